@@ -1,12 +1,10 @@
 //! The interface of a lane: input events and output actions.
 
 use crate::job::{Job, JobDone};
-use crate::peers::Peer;
-pub use crate::request::{Body, Caller, MemberChange, Request, StateQuery, WatchOpen};
-pub use crate::response::{
-    Level, Member, MemberError, Queues, RequestError, Response, ShardStatus, Status, WatchEvent,
+pub use crate::request::response::{
+    Level, Queues, RequestError, Response, ShardStatus, Status, WatchEvent,
 };
-use crate::users::Identity;
+pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,6 +13,9 @@ use bytes::Bytes;
 use consensus::members::Members;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
+pub use metadata::member::{Member, MemberError};
+pub use metadata::users::Caller;
+use metadata::users::Identity;
 pub use service::request::{
     Answer, Command, Filter, KeyRange, LeaseQuery, Need, Query, WatchChanges,
 };
@@ -166,6 +167,23 @@ pub enum Action {
     Note(Note),
     /// The lane has stopped permanently and acknowledges nothing more.
     Halt(Halt),
+}
+
+/// Another node of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Peer {
+    /// Its id.
+    pub id: NodeId,
+    /// Its name; empty until it is published.
+    pub name: String,
+    /// Where it is reached.
+    pub urls: Vec<String>,
+}
+
+impl From<&Member> for Peer {
+    fn from(member: &Member) -> Self {
+        Self { id: member.id, name: member.name.clone(), urls: member.peer_urls.clone() }
+    }
 }
 
 /// A command for the open outbound connections to a peer. The driver redials closed connections on its own.

@@ -1,8 +1,8 @@
 //! Errors that prevent a server from starting or force it to stop.
 
 use journal::disk::DiskError;
-use node::boot::BootError;
 use node::event::Halt;
+use node::lane::boot::BootError;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;

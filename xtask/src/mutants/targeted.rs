@@ -127,7 +127,7 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     turnover("ReplicaRemovedBeforeMove"),
     TargetedMutant {
         name: "LastReplicaHolderRemoved",
-        test: "crates/node/src/metadata/mod.rs",
+        test: "crates/metadata/src/state/mod.rs",
         protocol: "",
     },
     returns("NewReplicaVotesAsOld"),

@@ -14,11 +14,41 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("api", &["base", "kv", "proto"]),
     ("service", &["base", "kv", "cluster"]),
-    ("node", &["base", "consensus", "cluster", "journal", "service"]),
+    ("metadata", &["base", "consensus", "cluster", "journal", "service"]),
+    ("node", &["base", "consensus", "cluster", "journal", "service", "metadata"]),
+    ("recovery", &["base", "consensus", "journal", "service", "metadata", "node"]),
     ("tls", &[]),
     ("diagnosis", &["proto"]),
-    ("server", &["base", "kv", "journal", "node", "api", "proto", "tls", "diagnosis"]),
-    ("sim", &["base", "consensus", "kv", "journal", "service", "node", "api", "proto"]),
+    (
+        "server",
+        &[
+            "base",
+            "kv",
+            "journal",
+            "metadata",
+            "node",
+            "recovery",
+            "api",
+            "proto",
+            "tls",
+            "diagnosis",
+        ],
+    ),
+    (
+        "sim",
+        &[
+            "base",
+            "consensus",
+            "kv",
+            "journal",
+            "service",
+            "metadata",
+            "node",
+            "recovery",
+            "api",
+            "proto",
+        ],
+    ),
     ("sim-view", &["base", "consensus", "sim"]),
     ("explore", &["base", "consensus"]),
     ("client", &["base", "proto", "cluster", "tls"]),
@@ -27,8 +57,11 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ];
 
 /// Dependencies for tests only: from, to, reason.
-const TEST_DEPENDENCIES: &[(&str, &str, &str)] =
-    &[("node", "kv", "its tests send commands of etcd's data model")];
+const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
+    ("node", "kv", "its tests send commands of etcd's data model"),
+    ("recovery", "kv", "its tests save states of etcd's data model"),
+    ("node", "recovery", "its tests restore clusters"),
+];
 
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
@@ -69,7 +102,9 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("proto", &["prost", "tonic", "tonic-prost"]),
     ("api", &["bytes", "prost"]),
     ("service", &["bytes"]),
+    ("metadata", &["bytes"]),
     ("node", &["bytes"]),
+    ("recovery", &["bytes"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),
 ];

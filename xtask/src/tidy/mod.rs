@@ -15,8 +15,18 @@ use crate::{Outcome, metadata};
 use std::fmt;
 
 /// The crates without clock, sockets, files, threads, environment or randomness.
-const PURE_CRATES: &[&str] =
-    &["base", "consensus", "kv", "cluster", "journal", "service", "node", "api"];
+const PURE_CRATES: &[&str] = &[
+    "base",
+    "consensus",
+    "kv",
+    "cluster",
+    "journal",
+    "service",
+    "metadata",
+    "node",
+    "recovery",
+    "api",
+];
 
 /// Something that a rule found.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

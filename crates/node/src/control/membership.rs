@@ -1,20 +1,22 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
 
+use crate::event::Peer;
 use crate::event::{Action, Halt, Member, Note};
-use crate::groups::Selection;
 use crate::host::ReplicaHost;
-use crate::metadata::{Change, DesiredMembers, MemberRole};
-use crate::outgoing::Sender;
-use crate::peers::{Peer, PeerRef};
+use crate::host::groups::Selection;
+use crate::peer::addresses::PeerRef;
+use crate::peer::outgoing::Sender;
+use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
-use crate::replica::pending_changes::pending_changes;
-use crate::turn::TurnContext;
-use crate::wire::PeerMessage;
+use crate::replica::log::pending_changes::pending_changes;
+use crate::replica::turn::TurnContext;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
 use consensus::members::{self, Members};
+use metadata::state::change::Change;
+use metadata::state::{DesiredMembers, MemberRole};
 
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]

@@ -6,23 +6,26 @@
 //! ```
 //!
 //! It is a caller of the [`ReplicaHost`], like the request pipeline. No read or write of a keyspace passes through it.
+//!
+//! It also detects failed nodes and schedules background jobs. It may use `pipeline`, `host` and the folders below them.
 
+pub(crate) mod eligibility;
+pub(crate) mod failure_detector;
 mod membership;
 mod planner;
 mod repair;
+pub(crate) mod scheduler;
 pub(crate) mod shards;
 
 use crate::event::{Action, Member, MemberChange, Note, Response};
-use crate::execute::{ExecuteResult, write_metadata};
-use crate::groups::Selection;
 use crate::host::ReplicaHost;
+use crate::host::groups::Selection;
 use crate::job::{Job, StoredCheckpoint};
-use crate::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
-use crate::metadata::Change;
-use crate::retained_vote::RetainedVote;
-use crate::rights::check_change;
-use crate::watch_table::WatchTable;
-use crate::writes::WriteOrigin;
+use crate::pipeline::execute::{ExecuteResult, write_metadata};
+use crate::pipeline::watch_table::WatchTable;
+use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::write::pending::WriteOrigin;
+use crate::request::rights::check_change;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,6 +35,8 @@ use cluster::place::Placed;
 use cluster::plan::PlanError;
 use core::time::Duration;
 use membership::MembershipReconciler;
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
+use metadata::state::change::Change;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
 use shards::ShardReconciler;

@@ -1,15 +1,14 @@
-//! Gives a node its vote back after it has started with a new disk ([`crate::eligibility`]) or a damaged log
+//! Gives a node its vote back after it has started with a new disk ([`crate::control::eligibility`]) or a damaged log
 //! ([`consensus::heal`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
 
 use super::shards::ShardReconciler;
-use crate::eligibility::Eligibility;
+use crate::control::eligibility::Eligibility;
 use crate::event::{Action, Note};
 use crate::host::ReplicaHost;
 use crate::job::Job;
-use crate::metadata::Change;
+use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
-use crate::replica::pending_changes::pending_changes;
-use crate::wire::PeerMessage;
+use crate::replica::log::pending_changes::pending_changes;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -17,6 +16,7 @@ use base::{GroupId, Incarnation, Lsn, NodeId, Time};
 use consensus::contract::Input;
 use journal::disk::DiskOp;
 use journal::lost;
+use metadata::state::change::Change;
 
 /// What keeps this node from voting.
 #[derive(Debug)]

@@ -1,16 +1,15 @@
 //! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
 
+use crate::disk::restore::restored;
 use crate::event::{Action, RequestError, Response};
-use crate::factory::{FIRST_ERA, NewReplica};
 use crate::host::ReplicaHost;
+use crate::host::factory::NewReplica;
 use crate::job::{self, Job, StoredCheckpoint};
-use crate::keyspace::{ServiceKind, Shard};
-use crate::machine::GroupMachine;
-use crate::metadata::Metadata;
+use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
-use crate::restore::restored;
-use crate::retained_vote::RetainedVote;
-use crate::watch_table::WatchTable;
+use crate::replica::log::retained_vote::RetainedVote;
+use crate::state::FIRST_ERA;
+use crate::state::machine::GroupMachine;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
@@ -22,6 +21,8 @@ use consensus::protocol::Protocol;
 use consensus::quorum::Voters;
 use journal::checkpoint::{Contents, Slot};
 use journal::record::{Record, RecordKind};
+use metadata::keyspace::{ServiceKind, Shard};
+use metadata::state::Metadata;
 
 /// How many replicas are created, or removed, at one time.
 const AT_ONCE: usize = 32;

@@ -2,7 +2,7 @@
 //! obsolete chunks.
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
-use crate::snapshot::Source;
+use crate::request::snapshot::Source;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -127,12 +127,12 @@ impl Checkpoint {
 mod tests {
     use super::*;
     use crate::job::{Job, JobDone};
-    use crate::keyspace::ServiceKind;
-    use crate::machine::GroupMachine;
+    use crate::state::machine::GroupMachine;
     use base::{Ballot, ClusterId, GroupId, Incarnation, Index, NodeId};
     use bytes::Bytes;
     use journal::disk::Disk;
     use journal::memory::MemoryDisk;
+    use metadata::keyspace::ServiceKind;
 
     const GROUP: GroupId = GroupId::DEFAULT;
     const OWNER: Owner =

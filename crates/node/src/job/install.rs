@@ -2,8 +2,8 @@
 //! and verified, so the state matches what is on disk.
 
 use super::outcome::{InstallError, Outcome, StoredCheckpoint};
-use super::state_restore::{StateRestore, StateRestoreError};
-use crate::machine::GroupMachine;
+use crate::state::machine::GroupMachine;
+use crate::state::restore::{StateRestore, StateRestoreError};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::GroupId;

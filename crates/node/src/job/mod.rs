@@ -5,22 +5,22 @@
 //! concurrently with those of the log, and passes [`Job::finish`] back as [`crate::event::Event::JobDone`]. Expensive
 //! work (encoding, hashing, building a state) happens in [`Job::next_op`] and [`Job::on_done`], outside the lane's
 //! turns.
+//!
+//! Jobs may use `state` and `request`.
 
 mod checkpoint;
 mod install;
 mod outcome;
 mod plan;
-mod state_restore;
 mod transfer;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::{Install, InstallSteps};
 pub(crate) use outcome::{FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};
-pub(crate) use state_restore::{StateRestore, StateRestoreError};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
 
-use crate::machine::GroupMachine;
+use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;

@@ -1,8 +1,7 @@
 //! The results that background jobs report to the lane.
 
-use super::state_restore::StateRestoreError;
-use crate::keyspace::NewKeyspace;
-use crate::machine::GroupMachine;
+use crate::state::machine::GroupMachine;
+use crate::state::restore::StateRestoreError;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -13,6 +12,7 @@ use cluster::place::Placed;
 use cluster::plan::PlanError;
 use journal::checkpoint::{Chunk, Contents, Slot};
 use journal::disk::DiskError;
+use metadata::keyspace::NewKeyspace;
 
 /// The result of a job.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! The job that computes shard placement. It runs in the background because it is slow with many nodes and shards.
 
 use super::outcome::Outcome;
-use crate::keyspace::NewKeyspace;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId};
 use cluster::place::{Node, Placed};
 use cluster::plan::{PlanError, plan};
+use metadata::keyspace::NewKeyspace;
 
 /// The input of a placement job.
 #[derive(Clone, Debug)]

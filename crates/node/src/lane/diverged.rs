@@ -1,9 +1,9 @@
-//! Stops a node whose committed entries a quorum contradicts ([`crate::timeline`]). It may hold the only copy of
+//! Stops a node whose committed entries a quorum contradicts ([`crate::state::timeline`]). It may hold the only copy of
 //! acknowledged writes, so it neither takes the others' data nor serves its own. It still reports its status.
 
 use super::Lane;
+use crate::control::failure_detector::on_link;
 use crate::event::{Action, Body, Event, Level, Request, RequestError, StateQuery, WatchEvent};
-use crate::failure_detector::on_link;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};

@@ -3,9 +3,10 @@
 use super::Lane;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
-use crate::groups::Selection;
+use crate::host::groups::Selection;
+use crate::peer::wire;
+use crate::peer::wire::{GroupMessage, PeerMessage};
 use crate::replica::rollback::Rollback;
-use crate::wire::{self, GroupMessage, PeerMessage};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Read-only access to a lane for its driver, the simulator's checkers and tests.
 
 use super::Lane;
-use crate::authorizer::knows_rights;
+use crate::pipeline::authorizer::knows_rights;
 use base::checksum::hash64;
 use base::{GroupId, Incarnation, Index, NodeId, Revision, Time};
 use consensus::contract::Status;

@@ -7,24 +7,27 @@
 //!   tick -----> failure_detector, control ----------+
 //!   job done -> scheduler --------------------------+
 //! ```
+//!
+//! [`boot`] builds a lane from a data directory. This is the top folder: it may use all others.
 
+pub mod boot;
 mod diverged;
 mod frames;
 mod inspect;
-mod pipeline;
+pub(crate) mod requests;
 
-use crate::authorizer::{Authorizer, confirm_rights};
 use crate::control::ControlPlane;
+use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
+use crate::control::scheduler::JobScheduler;
 use crate::event::{Action, Class, Event, Halt, Note, RequestError, Response, WatchEvent};
-use crate::failure_detector::{FailureDetector, on_capacity, on_link};
-use crate::groups::Selection;
 use crate::host::ReplicaHost;
+use crate::host::groups::Selection;
+use crate::pipeline::authorizer::{Authorizer, confirm_rights};
+use crate::pipeline::revocations::Revocations;
+use crate::pipeline::router::Router;
+use crate::pipeline::subrequests::Subrequests;
+use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
-use crate::revocations::Revocations;
-use crate::router::Router;
-use crate::scheduler::JobScheduler;
-use crate::subrequests::Subrequests;
-use crate::watch_table::WatchTable;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;

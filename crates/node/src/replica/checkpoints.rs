@@ -3,13 +3,13 @@
 
 use super::log::ReplicatedLog;
 use super::state::AppliedState;
+use crate::disk::checkpoints::StoredCheckpoints;
+use crate::disk::fetch::{Fetch, FetchStep, FetchedPart, Offer};
 use crate::event::{Action, Note};
-use crate::fetch::{Fetch, FetchStep, FetchedPart, Offer};
 use crate::job::{self, InstallError, InstallSteps, Job, StoredCheckpoint};
-use crate::machine::GroupMachine;
-use crate::stored_checkpoints::StoredCheckpoints;
-use crate::turn::TurnContext;
-use crate::wire::PeerMessage;
+use crate::peer::wire::PeerMessage;
+use crate::replica::turn::TurnContext;
+use crate::state::machine::GroupMachine;
 use alloc::vec::Vec;
 use base::{ChunkId, Index, NodeId, Time};
 use bytes::Bytes;

@@ -1,9 +1,9 @@
 //! Decides when a replica campaigns, leaves an election to another one, or gives up its leadership.
 
 use super::log::ReplicatedLog;
+use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{RequestError, Response};
-use crate::stall::STALL_ELECTIONS;
-use crate::turn::TurnContext;
+use crate::replica::turn::TurnContext;
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::{Input, Setup};

@@ -2,11 +2,11 @@
 
 use super::Replica;
 use super::rollback::Rollback;
+use crate::disk::fetch::Fetch;
 use crate::event::{Action, Class, Note};
-use crate::fetch::Fetch;
-use crate::reads::ReadOrigin;
-use crate::turn::TurnContext;
-use crate::wire::PeerMessage;
+use crate::peer::wire::PeerMessage;
+use crate::replica::read::pending::ReadOrigin;
+use crate::replica::turn::TurnContext;
 use base::{Incarnation, NodeId};
 use consensus::contract::Input;
 use consensus::heal::SoFar;

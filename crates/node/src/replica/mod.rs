@@ -1,34 +1,38 @@
 //! One group's copy on this node. It passes events to its parts, and the output of the protocol back to them.
 //!
 //! ```text
-//!   write_path --proposals--> log --committed entries--> state --changes--> watches
-//!   read_path --read index--> log                        state <--> checkpoints
-//!   leadership --campaigns--> log
+//!   write ------proposals---> log --committed entries--> state --changes--> watch
+//!   read -------read index--> log                        state <--> checkpoints
+//!   leadership -campaigns---> log
 //! ```
+//!
+//! A replica knows no other replica. It may use `peer`, `disk` and the folders below them.
 
 mod checkpoints;
 mod leadership;
 pub(crate) mod log;
 mod messages;
-pub(crate) mod pending_changes;
-mod read_path;
+pub(crate) mod quiescence;
+pub(crate) mod read;
 pub(crate) mod rollback;
 mod state;
 mod timers;
-mod write_path;
+pub(crate) mod turn;
+pub(crate) mod watch;
+pub(crate) mod write;
 
+use crate::disk::fetch::Fetch;
+use crate::disk::restore::Restored;
 use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
-use crate::fetch::Fetch;
 use crate::job::{Install, InstallError, InstallSteps, Job, StoredCheckpoint};
-use crate::machine::GroupMachine;
-use crate::quiescence::Quiescence;
-use crate::reads::ReadOrigin;
-use crate::restore::Restored;
-use crate::retained_vote::RetainedVote;
-use crate::snapshot::Snapshot;
-use crate::turn::TurnContext;
-use crate::watches::Watches;
-use crate::writes::{WriteOrigin, WriteOutcome};
+use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::quiescence::Quiescence;
+use crate::replica::read::pending::ReadOrigin;
+use crate::replica::turn::TurnContext;
+use crate::replica::watch::Watches;
+use crate::replica::write::pending::{WriteOrigin, WriteOutcome};
+use crate::request::snapshot::Snapshot;
+use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -44,10 +48,10 @@ use core::time::Duration;
 use journal::checkpoint::Contents;
 use leadership::LeadershipPolicy;
 use log::ReplicatedLog;
-use read_path::ReadPath;
+use read::ReadPath;
 use service::volatile;
 use state::AppliedState;
-use write_path::WritePath;
+use write::WritePath;
 
 /// The resource limits of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,9 +3,9 @@
 
 use super::Replica;
 use crate::event::{Action, Class, Note};
-use crate::timeline::Timeline;
-use crate::turn::TurnContext;
-use crate::wire::{Acknowledged, PeerMessage};
+use crate::peer::wire::{Acknowledged, PeerMessage};
+use crate::replica::turn::TurnContext;
+use crate::state::timeline::Timeline;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;

@@ -1,13 +1,13 @@
 //! The state of one group: the result of applying its log.
 
 use crate::event::{RequestError, Response};
-use crate::machine::GroupMachine;
-use crate::reads::ReadOrigin;
+use crate::replica::read::pending::ReadOrigin;
 use crate::request::StateQuery;
-use crate::requests::Requests;
-use crate::rights::check_read;
-use crate::snapshot::{Snapshot, Source};
-use crate::timeline::Timeline;
+use crate::request::admission::Requests;
+use crate::request::rights::check_read;
+use crate::request::snapshot::{Snapshot, Source};
+use crate::state::machine::GroupMachine;
+use crate::state::timeline::Timeline;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
 use service::request::Command;

@@ -1,8 +1,9 @@
-//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::quiescence`]).
+//! The timers and heartbeats of a replica, and the conditions under which it stops them ([`crate::replica::quiescence`]).
 
 use super::Replica;
-use crate::quiescence::{Activity, IdlePosition, QUIESCENCE_MAX};
-use crate::turn::TurnContext;
+use crate::peer::heartbeat::Activity;
+use crate::replica::quiescence::{IdlePosition, QUIESCENCE_MAX};
+use crate::replica::turn::TurnContext;
 use base::time::earliest;
 use base::{NodeId, Time};
 use consensus::contract::{Input, Status};

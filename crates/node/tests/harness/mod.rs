@@ -12,12 +12,12 @@ use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::MemoryDisk;
 use kv::command::{Command, DeleteRange, KeyRange, OpReply, Put, Query, RangeQuery};
 use links::Links;
-use node::boot::{BootOptions, Booted, Joining, ProtocolKind, Timing, boot};
-use node::bootstrap::MemberSpec;
+use metadata::bootstrap::MemberSpec;
 use node::event::{
     self, Action, Answer, Body, Caller, Class, Connections, Event, Halt, Level, Member, Note,
     Reason, Request, RequestError, Response, StateQuery, Status, WatchEvent,
 };
+use node::lane::boot::{BootOptions, Booted, Joining, ProtocolKind, Timing, boot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 

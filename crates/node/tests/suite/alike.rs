@@ -12,8 +12,8 @@ use kv::command::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Query,
     RangeQuery, Txn, TxnOp,
 };
-use node::boot::BootOptions;
 use node::event::{self, Answer, Body, Level, Request, Response, StateQuery};
+use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 const SEEDS: u64 = 16;

@@ -8,14 +8,14 @@ use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use kv::command::{Command, KeyRange, LeaseGrant, Put};
 use kv::watch::WatchFilter;
-use node::backup::{BackupError, Found, Reading, Writing};
-use node::boot::{BootError, BootOptions, boot};
-use node::bootstrap::QuorumSpec;
+use metadata::bootstrap::QuorumSpec;
 use node::event::{
     Answer, Body, Caller, Event, Filter, LeaseQuery, Level, Query, Request, RequestError, Response,
     StateQuery, WatchChanges, WatchEvent, WatchOpen,
 };
-use node::import::{ImportError, ImportOptions, Imported, Importer};
+use node::lane::boot::{BootError, BootOptions, boot};
+use recovery::backup::{BackupError, Found, Reading, Writing};
+use recovery::import::{ImportError, ImportOptions, Imported, Importer};
 
 fn options(name: &str, seed: u64) -> BootOptions {
     BootOptions { token: "restored".into(), ..crate::harness::options(name, seed) }

@@ -6,12 +6,12 @@ use base::{GroupId, Index, KeyspaceId, Revision};
 use bytes::Bytes;
 use journal::memory::MemoryDisk;
 use kv::command::{Command, KeyRange, LeaseGrant, OpReply, Put, Query, RangeQuery};
-use node::backup::{Found, Reading, Writing, shards};
-use node::boot::BootOptions;
-use node::bootstrap::QuorumSpec;
+use metadata::bootstrap::QuorumSpec;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{self, Answer, Body, LeaseQuery, Level, Response, StateQuery};
-use node::import::{ImportError, ImportOptions, Importer};
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::lane::boot::BootOptions;
+use recovery::backup::{Found, Reading, Writing, shards};
+use recovery::import::{ImportError, ImportOptions, Importer};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 

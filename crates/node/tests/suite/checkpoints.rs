@@ -6,8 +6,8 @@ use crate::harness;
 use base::{GroupId, Index};
 use harness::{Cluster, get, plain};
 use journal::memory::MemoryDisk;
-use node::boot::{BootOptions, boot};
 use node::event::Level;
+use node::lane::boot::{BootOptions, boot};
 
 /// Writes, once both groups have a leader: time stands still meanwhile.
 fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
@@ -259,7 +259,7 @@ fn leadership_moves_to_whom_it_is_given_and_away_from_who_leaves() {
     assert_eq!(cluster.leader(), next);
     cluster.step(next, Event::Leave);
     cluster.run(|cluster| {
-        let led = |it: &node::boot::Booted| it.lane.leads(GroupId::DEFAULT);
+        let led = |it: &node::lane::boot::Booted| it.lane.leads(GroupId::DEFAULT);
         !led(cluster.nodes[next].as_ref().unwrap())
     });
     cluster.put(next, "a", "2");

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use journal::memory::MemoryDisk;
 use kv::command::KeyRange;
 use kv::watch::WatchFilter;
-use node::boot::{BootOptions, boot};
-use node::bootstrap::MemberSpec;
+use metadata::bootstrap::MemberSpec;
 use node::event::{
     Answer, Body, Caller, Event, Filter, Level, RequestError, Response, StateQuery, WatchChanges,
     WatchEvent, WatchOpen,
 };
+use node::lane::boot::{BootOptions, boot};
 
 #[test]
 fn every_node_takes_writes_and_serves_what_the_others_took() {

@@ -5,8 +5,8 @@ use crate::harness::{Cluster, plain};
 use base::KeyspaceId;
 use journal::disk::Disk;
 use kv::command::{Command, Put};
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Response};
-use node::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 
 const NAME: &str = "passing";
 

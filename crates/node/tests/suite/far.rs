@@ -2,8 +2,8 @@
 
 use crate::harness::{Cluster, get, options};
 use base::Time;
-use node::boot::{BootOptions, Timing};
 use node::event::{Answer, Event, Level, Request, Response};
+use node::lane::boot::{BootOptions, Timing};
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::harness::{Cluster, revision};
 use base::Revision;
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
-use node::boot::BootOptions;
+use node::lane::boot::BootOptions;
 use std::path::{Path, PathBuf};
 
 fn folder(version: &str) -> PathBuf {

@@ -5,8 +5,8 @@ use crate::harness::{Cluster, get, plain};
 use base::GroupId;
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
-use node::boot::boot;
 use node::event::{Body, Level, Request, RequestError, Response, StateQuery};
+use node::lane::boot::boot;
 
 fn in_step(cluster: &Cluster) -> bool {
     let mut groups = [GroupId::METADATA, GroupId::DEFAULT].into_iter();

@@ -15,15 +15,16 @@ use kv::command::{
     RangeReply, Reply, Txn, TxnOp,
 };
 use kv::watch::WatchFilter;
-use node::bootstrap::MemberSpec;
+use metadata::bootstrap::MemberSpec;
+use metadata::keyspace::{
+    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
+};
 use node::event::{
     self, Answer, Body, Caller, Event, Filter, LeaseQuery, Level, MemberChange, Request,
     RequestError, Response, StateQuery, WatchEvent, WatchOpen,
 };
-use node::keyspace::{
-    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
-};
-use node::rescue::{self, RescueOptions, Survivor};
+use recovery::rescue;
+use recovery::rescue::{RescueOptions, Survivor};
 
 const ORDERS: &str = "orders";
 
@@ -474,9 +475,9 @@ fn spread(cluster: &mut Cluster, at: usize) -> Option<Vec<usize>> {
         return None;
     };
     let shards = &keyspaces[0].shards;
-    let there = |shard: &node::keyspace::Shard| {
+    let there = |shard: &metadata::keyspace::Shard| {
         let nodes = || cluster.nodes.iter().flatten();
-        let holds = |node: &&node::boot::Booted| node.lane.applied(shard.group).is_some();
+        let holds = |node: &&node::lane::boot::Booted| node.lane.applied(shard.group).is_some();
         let held: Vec<_> = nodes().filter(holds).map(|node| node.me).collect();
         let gone = |id: &base::NodeId| nodes().all(|node| node.me != *id);
         !shard.moving

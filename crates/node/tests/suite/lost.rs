@@ -7,11 +7,11 @@ use base::{GroupId, Index, Revision};
 use harness::links::Links;
 use harness::{Cluster, KEYSPACE, about, get, plain, put, revision};
 use kv::command::{Command, LeaseGrant, OpReply, Reply};
-use node::boot::BootOptions;
 use node::event::{
     Answer, Body, Class, Event, LeaseQuery, Level, MemberChange, Query, RequestError, Response,
     StateQuery,
 };
+use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);

@@ -4,11 +4,11 @@
 use crate::harness::{Cluster, get, options, plain, revision};
 use base::{GroupId, NodeId};
 use kv::command::OpReply;
-use node::boot::BootOptions;
 use node::event::{
     Answer, Body, Event, Level, Member, MemberChange, MemberError, RequestError, Response,
     StateQuery,
 };
+use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 fn add(cluster: &mut Cluster, at: usize, learner: bool) -> (NodeId, Vec<Member>) {

@@ -4,10 +4,10 @@
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId, NodeId};
 use consensus::members::Members;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Answer, Body, Event, Request, Response};
-use node::frame_summary::{MessageSummary, What, frame_summary};
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::lane::Lane;
+use node::peer::summary::{MessageSummary, What, frame_summary};
 use std::time::Duration;
 
 const ORDERS: &str = "orders";

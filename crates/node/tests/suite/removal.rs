@@ -5,8 +5,8 @@ use crate::harness::Cluster;
 use crate::harness::plain;
 use base::{GroupId, KeyspaceId, NodeId};
 use bytes::Bytes;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Event, MemberChange, MemberError, Request, Response};
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

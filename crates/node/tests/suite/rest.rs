@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, options, revision};
 use base::{GroupId, Time};
 use node::event::Event;
-use node::frame_summary::{What, frame_summary};
+use node::peer::summary::{What, frame_summary};
 use std::time::Duration;
 
 /// A cluster whose groups all rest; who led the keyspace; and since when they do.

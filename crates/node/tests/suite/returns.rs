@@ -3,8 +3,8 @@
 
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Answer, Body, MemberChange, Request, Response};
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use std::time::Duration;
 
 const ORDERS: &str = "orders";

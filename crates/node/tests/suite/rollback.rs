@@ -7,12 +7,12 @@ use journal::disk::{Disk, DiskOp};
 use journal::lost::DIVERGED_FILE;
 use journal::memory::MemoryDisk;
 use kv::watch::WatchFilter;
-use node::boot::{BootOptions, ProtocolKind, boot};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{
     Body, Caller, Event, Filter, KeyRange, Level, MemberChange, Note, RequestError, Response,
     WatchEvent, WatchOpen,
 };
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::lane::boot::{BootOptions, ProtocolKind, boot};
 use std::time::Duration;
 
 const GROUPS: [GroupId; 2] = [GroupId::METADATA, GroupId::DEFAULT];

@@ -4,11 +4,11 @@
 use crate::harness::{Cluster, about, pair, plain};
 use base::{GroupId, KeyspaceId, Revision, WatchKey};
 use kv::command::Command;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{
     self, Answer, Body, Caller, Event, Filter, Query, Request, RequestError, Response,
     WatchChanges, WatchEvent, WatchOpen,
 };
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use service::counter::Add;
 
 const VISITS: &str = "visits";

@@ -9,8 +9,8 @@ use harness::{Cluster, KEYSPACE, Sick, about, get, options, plain, put};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
 use kv::command::{Command, Put};
-use node::boot::BootOptions;
 use node::event::{Answer, Body, Halt, Level, Request, RequestError, Response};
+use node::lane::boot::BootOptions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -227,7 +227,7 @@ fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
     let leader = cluster.leader();
     let non_voting = (leader + 1) % 3;
     let to: NodeId = cluster.nodes[non_voting].as_ref().unwrap().me;
-    let known = |it: &node::boot::Booted| it.lane.incarnation(to).is_some();
+    let known = |it: &node::lane::boot::Booted| it.lane.incarnation(to).is_some();
     cluster.run(|cluster| cluster.nodes.iter().flatten().all(known));
     cluster.kill(non_voting);
     cluster.disks[non_voting] = MemoryDisk::new();

@@ -3,8 +3,8 @@
 use crate::harness::links::Links;
 use crate::harness::{Cluster, get, options, plain, put};
 use base::GroupId;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Answer, Body, Class, Level, Note, Response, ShardStatus};
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

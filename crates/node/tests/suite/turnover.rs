@@ -9,11 +9,11 @@ use base::{GroupId, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
 use consensus::quorum::Quorum;
 use kv::command::{Command, KeyRange, KvError, LeaseGrant, OpReply, Put, Query, RangeQuery, Reply};
-use node::boot::Booted;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{
     self, Answer, Body, Level, Member, MemberChange, Request, RequestError, Response, StateQuery,
 };
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::lane::boot::Booted;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -7,12 +7,14 @@ use bytes::Bytes;
 use journal::memory::MemoryDisk;
 use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, RangeQuery, Txn, TxnOp};
 use kv::watch::WatchFilter;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::users::{
+    Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery,
+};
 use node::event::{
     Answer, Body, Caller, Class, Event, Filter, MemberChange, MemberError, Request, RequestError,
     Response, StateQuery, WatchEvent, WatchOpen,
 };
-use node::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery};
 use std::time::Duration;
 
 fn user(name: &'static str) -> Caller {
@@ -480,7 +482,7 @@ fn a_node_on_an_empty_disk_reports_its_status_and_permits_nothing_else() {
     let mut cluster = secured();
     wipe(&mut cluster, 2);
     watch(&mut cluster, 2, 1, &Caller::Anonymous);
-    let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(node::users::Need::Root)));
+    let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(metadata::users::Need::Root)));
     for request in [about(KEYSPACE, is_root).with(Level::Serializable), put("a1", "x")] {
         assert_eq!(cluster.answer(2, request), Response::Error(RequestError::NoLeader));
     }

@@ -20,11 +20,11 @@ use api::etcd::error::Status;
 use api::etcd::header::Header;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
+use metadata::users::{Need, UsersAnswer, UsersQuery};
 use node::event::{
     Answer, Body, Caller, Event, LeaseQuery, Level, Query, Request, RequestError, Response,
     StateQuery, WatchOpen,
 };
-use node::users::{Need, UsersAnswer, UsersQuery};
 use proto::trimaranpb::OpenPorts;
 use std::net::IpAddr;
 use std::sync::Arc;

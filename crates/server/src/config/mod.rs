@@ -5,9 +5,9 @@ pub(crate) mod bounds;
 use crate::error::ServerError;
 pub use base::NodeId;
 use bounds::PASSWORD_BYTES_MAX;
-pub use node::boot::{Joining, ProtocolKind};
-pub use node::bootstrap::QuorumSpec;
+pub use metadata::bootstrap::QuorumSpec;
 pub use node::event::Member;
+pub use node::lane::boot::{Joining, ProtocolKind};
 use proto::trimaranpb::OpenPorts;
 use std::io;
 use std::net::SocketAddr;
@@ -170,14 +170,14 @@ impl Default for Keepalive {
 /// Whether a data directory is already initialized. If so, the bootstrap settings are ignored.
 #[must_use]
 pub fn has_node(data_dir: &Path) -> bool {
-    data_dir.join(node::boot::IDENTITY_FILE).exists()
+    data_dir.join(node::lane::boot::IDENTITY_FILE).exists()
 }
 
 /// The node name stored in a data directory. `None` if it is missing or unreadable; startup reports the cause.
 #[must_use]
 pub fn name_in(data_dir: &Path) -> Option<String> {
-    let identity = std::fs::read(data_dir.join(node::boot::IDENTITY_FILE)).ok()?;
-    node::boot::name_in(&identity.into())
+    let identity = std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).ok()?;
+    node::lane::boot::name_in(&identity.into())
 }
 
 /// The process that has locked this data directory, if any: `process 4711`.

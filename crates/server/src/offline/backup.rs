@@ -7,10 +7,10 @@ use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
-use node::backup::{BackupError, Found, Reading, read_end, read_missing};
-pub use node::backup::{Head, ShardOf, Totals, end, missing};
-use node::bootstrap::MemberSpec;
-use node::import::{ImportError, ImportOptions, Importer};
+use metadata::bootstrap::MemberSpec;
+use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
+pub use recovery::backup::{Head, ShardOf, Totals, end, missing};
+use recovery::import::{ImportError, ImportOptions, Importer};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -127,7 +127,7 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
     let mut file = BackupFile::open(path)?;
     file.head()?;
     match file.next()? {
-        Found::Chunk(chunk) => node::backup::shards(&chunk).map_err(|why| file.unfit(why)),
+        Found::Chunk(chunk) => recovery::backup::shards(&chunk).map_err(|why| file.unfit(why)),
         Found::Head(_) | Found::End(_) => Err(file.unfit(BackupError::Short)),
     }
 }
@@ -200,7 +200,8 @@ fn read(
             each(&next)?;
             match next {
                 Found::Chunk(chunk) if head.keyspace == DIRECTORY => {
-                    (shards, _) = node::backup::shards(&chunk).map_err(|why| file.unfit(why))?;
+                    (shards, _) =
+                        recovery::backup::shards(&chunk).map_err(|why| file.unfit(why))?;
                 }
                 Found::End(totals) => break totals,
                 Found::Chunk(_) | Found::Head(_) => {}

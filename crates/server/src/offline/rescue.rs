@@ -5,9 +5,10 @@ use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
-use node::bootstrap::MemberSpec;
-use node::rescue::{self, RescueOptions};
-pub use node::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
+use metadata::bootstrap::MemberSpec;
+use recovery::rescue;
+use recovery::rescue::RescueOptions;
+pub use recovery::rescue::{Chosen, CopySummary, RescueError, Rescued, Survivor};
 use std::path::{Path, PathBuf};
 
 /// Why an inspection or rescue failed. Existing data is unchanged.

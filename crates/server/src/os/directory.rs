@@ -2,7 +2,7 @@
 //! makes are ever removed.
 
 use crate::error::ServerError;
-use node::boot::{IDENTITY_FILE, is_own_file};
+use node::lane::boot::{IDENTITY_FILE, is_own_file};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -9,7 +9,7 @@ use crate::os::socket;
 use crate::transport::evict::EvictOldest;
 use base::NodeId;
 use node::event::Class;
-use node::hello::Hello;
+use node::peer::hello::Hello;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -66,7 +66,7 @@ impl PeerAcceptor {
                 debug!(%from, "a connection on the peer port was closed before its handshake")
             }
             Err(why) => {
-                if let HandshakeError::Hello(node::hello::HelloError::Cluster(other)) = why {
+                if let HandshakeError::Hello(node::peer::hello::HelloError::Cluster(other)) = why {
                     self.peers.counted.other_cluster.record(other, from.ip());
                 }
                 warn!(%from, %why, "rejected a connection on the peer port");

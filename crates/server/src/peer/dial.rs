@@ -280,9 +280,9 @@ mod tests {
     use crate::transport::certificates::PeerTls;
     use base::{ClusterId, Incarnation};
     use bytes::Bytes;
-    use node::boot::Peer;
     use node::event::Event;
-    use node::hello::Hello;
+    use node::lane::boot::Peer;
+    use node::peer::hello::Hello;
     use std::collections::VecDeque;
     use tokio::net::TcpListener;
 

@@ -3,7 +3,7 @@
 use super::peers::{HELLO_TIMEOUT, LocalIdentity};
 use base::NodeId;
 use node::event::Class;
-use node::hello::{Hello, HelloError};
+use node::peer::hello::{Hello, HelloError};
 use std::io;
 use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

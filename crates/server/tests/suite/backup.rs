@@ -3,9 +3,9 @@
 use crate::world::{World, put};
 use base::sha256::Sha256;
 use bytes::Bytes;
-use node::backup::{Found, Reading};
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb as wire;
+use recovery::backup::{Found, Reading};
 use tonic::{Code, Streaming};
 
 /// Backups that a node streams at one time.

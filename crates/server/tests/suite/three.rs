@@ -4,7 +4,7 @@ use crate::world::World;
 use base::checksum::crc32c;
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
-use node::hello::Hello;
+use node::peer::hello::Hello;
 use proto::client::cluster_client::ClusterClient;
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb as wire;

@@ -9,7 +9,7 @@ use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::{paxos, raft, zab};
 use node::event::Class;
-use node::frame_summary::{What, frame_summary};
+use node::peer::summary::{What, frame_summary};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Allowed retransmitted bytes, as a percentage of the bytes sent once.

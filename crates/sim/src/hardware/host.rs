@@ -8,11 +8,12 @@ use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
 use consensus::quorum::Quorum;
 use core::time::Duration;
-use node::boot::{self, BootOptions, Joining, Timing};
-use node::bootstrap::{MemberSpec, QuorumSpec};
+use metadata::bootstrap::{MemberSpec, QuorumSpec};
 use node::event::{Action, Event, Member};
 use node::job::Job;
 use node::lane::Lane;
+use node::lane::boot;
+use node::lane::boot::{BootOptions, Joining, Timing};
 use std::collections::{BTreeMap, VecDeque};
 
 /// One machine.

@@ -17,10 +17,10 @@ use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
 use core::time::Duration;
 use kv::command::{Command, OpReply, Put, Reply, RequestError};
-use node::event::{self, Answer, Body, Query, Request, Response, StateQuery};
-use node::keyspace::{
+use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
+use node::event::{self, Answer, Body, Query, Request, Response, StateQuery};
 use service::counter::Add;
 use std::collections::{BTreeMap, BTreeSet};
 

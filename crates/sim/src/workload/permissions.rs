@@ -30,9 +30,9 @@ use core::time::Duration;
 use kv::command::{
     Command, KeyRange, Level, OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
 };
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use metadata::users::{Access, Permission, ROOT, Scope, UsersChange, UsersError, UsersQuery};
 use node::event::{Answer, Body, Caller, MemberChange, Query, Request, Response, StateQuery};
-use node::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
-use node::users::{Access, Permission, ROOT, Scope, UsersChange, UsersError, UsersQuery};
 use std::collections::BTreeMap;
 
 /// What the keyspace and its user are called.

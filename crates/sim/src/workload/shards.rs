@@ -18,10 +18,10 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
 use kv::command::{Command, KvError, LeaseGrant, OpReply, Put, RangeReply, Reply, RequestError};
-use node::event::{Answer, Body, Request, Response, StateQuery};
-use node::keyspace::{
+use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
+use node::event::{Answer, Body, Request, Response, StateQuery};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NAME: &str = "shared";

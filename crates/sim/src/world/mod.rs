@@ -32,8 +32,8 @@ use bytes::Bytes;
 use consensus::quorum::Voters;
 use core::time::Duration;
 use journal::memory::OpId;
+use metadata::users::ROOT;
 use node::event::{Action, Caller, Event, Request, Response, WatchEvent, WatchOpen};
-use node::users::ROOT;
 use std::collections::BTreeMap;
 
 /// A scheduled event.

@@ -3,8 +3,6 @@
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
 use crate::job::{PlanScope, Planning};
-use crate::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
-use crate::metadata::Change;
 use crate::replica::Replica;
 use alloc::vec::Vec;
 use base::limits::REPLICAS_USUAL;
@@ -12,6 +10,8 @@ use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use cluster::place::Placed;
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
+use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
+use metadata::state::change::Change;
 
 /// A requested keyspace whose shards are not placed yet.
 #[derive(Debug)]

@@ -11,10 +11,11 @@ use super::shards::ShardReconciler;
 use crate::event::{Note, Response};
 use crate::host::ReplicaHost;
 use crate::job::Planning;
-use crate::metadata::{Change, Metadata};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
+use metadata::state::Metadata;
+use metadata::state::change::Change;
 
 /// What the planner sees of the node.
 pub(crate) struct PlannerView<'a> {

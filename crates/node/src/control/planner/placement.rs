@@ -13,8 +13,6 @@ use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
 use crate::job::{PlanScope, Planning};
-use crate::keyspace::Shard;
-use crate::metadata::{Change, Keyspaces};
 use crate::replica::Replica;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -22,6 +20,9 @@ use base::limits::MOVES_MAX;
 use base::{GroupId, Index, NodeId, Time};
 use cluster::place::{Node, Placed};
 use core::time::Duration;
+use metadata::keyspace::Shard;
+use metadata::state::Keyspaces;
+use metadata::state::change::Change;
 
 /// The state of shard rebalancing.
 #[derive(Debug)]

@@ -11,10 +11,10 @@
 
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::{MemberError, Note, Response};
-use crate::keyspace::Shard;
-use crate::metadata::Change;
 use alloc::vec::Vec;
 use base::{NodeId, RequestId, Time};
+use metadata::keyspace::Shard;
+use metadata::state::change::Change;
 
 /// Election timeouts of silence after which a member counts as dead. A restart takes less.
 const DEAD_AFTER: u32 = 2;

@@ -14,11 +14,11 @@ use base::KeyspaceId;
 use budget::{LineBudget, Source};
 use bytes::Bytes;
 use kv::command::{AlarmChange, AlarmKind, Command as KvCommand};
+use metadata::keyspace::KeyspaceChange;
+use metadata::users::{Permission, Scope, UsersChange, UsersQuery};
 use node::event::{
     Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
 };
-use node::keyspace::KeyspaceChange;
-use node::users::{Permission, Scope, UsersChange, UsersQuery};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 use crate::auth::call::CallMetadata;
 use crate::auth::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
-use node::users::Need;
+use metadata::users::Need;
 use proto::server::events_server::Events;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};

@@ -5,9 +5,9 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::failure::keyspace_status;
 use crate::auth::status::{mismatch, refusal};
 use base::{GroupId, KeyspaceId, NodeId};
-use node::boot::ProtocolKind;
+use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{self, Body, Level, ShardStatus, StateQuery};
-use node::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::lane::boot::ProtocolKind;
 use proto::server::keyspaces_server::Keyspaces;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
@@ -123,7 +123,7 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
 fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     let Partition { delimiter, depth } = keyspace.partition;
     let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
-    let shard = |shard: node::keyspace::Shard| wire::Shard {
+    let shard = |shard: metadata::keyspace::Shard| wire::Shard {
         group: shard.group.0,
         nodes: shard.nodes.iter().map(|node| node.0).collect(),
         leader: shard.leader.0,

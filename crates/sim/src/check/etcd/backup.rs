@@ -3,7 +3,7 @@
 use crate::record::Violation;
 use base::{Index, KeyspaceId, Revision};
 use kv::snapshot::SnapshotRestore;
-use node::snapshot::Snapshot;
+use node::request::snapshot::Snapshot;
 
 /// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
 #[must_use]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::message::ProtocolMessage;
 use node::event::{Answer, Response};
-use node::frame_summary::{MessageSummary, What, frame_summary};
+use node::peer::summary::{MessageSummary, What, frame_summary};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {

@@ -1,0 +1,252 @@
+//! The bootstrap record: the members and ids of a new cluster, which every initial member computes independently and
+//! identically.
+
+use crate::member::Member;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::codec::Writer;
+use base::limits::VOTERS_MAX;
+use base::{ClusterId, NodeId};
+use consensus::kind::ProtocolKind;
+use consensus::quorum::{Quorum, QuorumError, Voters};
+use core::fmt;
+
+/// A member as listed in the initial cluster configuration.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct MemberSpec {
+    /// Its name, unique in the cluster.
+    pub name: String,
+    /// Where other nodes reach it.
+    pub peer_urls: Vec<String>,
+}
+
+/// The configured quorums of a cluster's groups, where they differ from majorities.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct QuorumSpec {
+    /// The minimum total weight that elects a leader; a majority by default.
+    pub claim: Option<u32>,
+    /// The minimum total weight that commits a write; a majority by default.
+    pub commit: Option<u32>,
+    /// Vote weights by member name; 1 by default.
+    pub votes: Vec<(String, u32)>,
+}
+
+/// Token, sorted members and their ids; identical on all nodes with the same configuration.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Bootstrap {
+    /// Distinguishes clusters that have the same members.
+    pub token: String,
+    /// The protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The members, ascending by id, without client addresses.
+    pub members: Vec<Member>,
+    /// Their vote weights and quorums.
+    pub voters: Voters,
+    /// The cluster id, if this node joined an existing cluster. Then `members` are the members at that time, and the
+    /// node learns the voters from its peers.
+    pub joined: Option<ClusterId>,
+}
+
+/// Why an initial cluster configuration is invalid. Nothing was changed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BootstrapError {
+    /// No member is named.
+    Empty,
+    /// More members than may vote.
+    TooMany(usize),
+    /// Two members have this name.
+    NameTwice(String),
+    /// The node's own name is not among the members.
+    NotAMember(String),
+    /// A vote weight is given for a name that is not a member.
+    NoSuchVoter(String),
+    /// The weights and thresholds do not form valid quorums.
+    Quorums(QuorumError),
+    /// Quorums other than majorities, which this protocol does not allow.
+    OnlyMajorities(ProtocolKind),
+}
+
+impl fmt::Display for BootstrapError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty => write!(f, "the initial cluster has no members"),
+            Self::TooMany(count) => {
+                write!(f, "{count} members were given, at most {VOTERS_MAX} can vote")
+            }
+            Self::NameTwice(name) => write!(f, "two members are called {name:?}"),
+            Self::NotAMember(name) => {
+                write!(f, "this node's name {name:?} is not in the initial cluster")
+            }
+            Self::NoSuchVoter(name) => {
+                write!(f, "{name:?} has a vote and is not in the initial cluster")
+            }
+            Self::Quorums(why) => write!(f, "these are no quorums: {why}"),
+            Self::OnlyMajorities(protocol) => write!(
+                f,
+                "{} decides by majorities of equal votes alone; other quorums need paxos",
+                protocol.name()
+            ),
+        }
+    }
+}
+
+impl core::error::Error for BootstrapError {}
+
+impl Bootstrap {
+    /// The record for these members.
+    pub fn new(
+        token: &str,
+        protocol: ProtocolKind,
+        specs: &[MemberSpec],
+    ) -> Result<Self, BootstrapError> {
+        let mut specs = specs.to_vec();
+        specs.sort();
+        if specs.is_empty() {
+            return Err(BootstrapError::Empty);
+        }
+        if specs.len() > VOTERS_MAX {
+            return Err(BootstrapError::TooMany(specs.len()));
+        }
+        let twice = specs.windows(2).find_map(|pair| match pair {
+            [a, b] if a.name == b.name => Some(a.name.clone()),
+            _ => None,
+        });
+        if let Some(name) = twice {
+            return Err(BootstrapError::NameTwice(name));
+        }
+        let mut members: Vec<Member> = specs.iter().map(|spec| member(token, spec)).collect();
+        members.sort_by_key(|member| member.id);
+        let voters = Voters::majority(members.iter().map(|member| member.id));
+        Ok(Self { token: token.into(), protocol, members, voters, joined: None })
+    }
+
+    /// The same cluster with these quorums.
+    pub fn with_quorums(mut self, spec: &QuorumSpec) -> Result<Self, BootstrapError> {
+        let QuorumSpec { claim, commit, votes } = spec;
+        let named = |name: &String| self.members.iter().any(|member| member.name == *name);
+        if let Some((name, _)) = votes.iter().find(|(name, _)| !named(name)) {
+            return Err(BootstrapError::NoSuchVoter(name.clone()));
+        }
+        let weight = |member: &Member| {
+            let given = votes.iter().find(|(name, _)| *name == member.name);
+            (member.id, given.map_or(1, |(_, weight)| *weight))
+        };
+        let votes = self.members.iter().map(weight).collect();
+        let voters = Voters::weighted(votes, *claim, *commit).map_err(BootstrapError::Quorums)?;
+        if !voters.is_majority() && !self.protocol.takes_any_quorums() {
+            return Err(BootstrapError::OnlyMajorities(self.protocol));
+        }
+        self.voters = voters;
+        Ok(self)
+    }
+
+    /// The member with this name.
+    pub fn named(&self, name: &str) -> Result<&Member, BootstrapError> {
+        let found = self.members.iter().find(|member| member.name == name);
+        found.ok_or_else(|| BootstrapError::NotAMember(name.into()))
+    }
+
+    /// The cluster id: a hash of the whole record, never 0, so nodes with different protocols or quorums cannot form
+    /// a cluster. Raft and majority quorums are left out of the hash to keep the ids of clusters that predate the
+    /// alternatives.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterId {
+        if let Some(cluster) = self.joined {
+            return cluster;
+        }
+        let mut bytes = Vec::new();
+        bytes.put_bytes(self.token.as_bytes());
+        self.members.iter().for_each(|member| bytes.put_u64(member.id.0));
+        if self.protocol != ProtocolKind::Raft {
+            bytes.put_u8(self.protocol as u8);
+        }
+        if !self.voters.is_majority() {
+            bytes.put_u32(self.voters.least(Quorum::Claim));
+            bytes.put_u32(self.voters.least(Quorum::Commit));
+            self.voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
+        }
+        ClusterId(base::checksum::hash64(&bytes).max(1))
+    }
+}
+
+/// A member's id is a hash of the token and its initial name and peer URLs; never 0.
+fn member(token: &str, spec: &MemberSpec) -> Member {
+    let mut bytes = Vec::new();
+    bytes.put_bytes(token.as_bytes());
+    bytes.put_bytes(spec.name.as_bytes());
+    spec.peer_urls.iter().for_each(|url| bytes.put_bytes(url.as_bytes()));
+    Member {
+        id: NodeId(base::checksum::hash64(&bytes).max(1)),
+        name: spec.name.clone(),
+        peer_urls: spec.peer_urls.clone(),
+        client_urls: Vec::new(),
+        learner: false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RAFT: ProtocolKind = ProtocolKind::Raft;
+
+    fn spec_of(name: &str) -> MemberSpec {
+        MemberSpec { name: name.into(), peer_urls: vec![format!("http://{name}:2380")] }
+    }
+
+    #[test]
+    fn every_node_computes_the_same_record() {
+        let one = Bootstrap::new("t", RAFT, &[spec_of("a"), spec_of("b"), spec_of("c")]).unwrap();
+        let two = Bootstrap::new("t", RAFT, &[spec_of("c"), spec_of("a"), spec_of("b")]).unwrap();
+        assert_eq!(one, two);
+        assert_eq!(one.cluster(), two.cluster());
+        assert!(one.voters.ids().is_sorted());
+    }
+
+    #[test]
+    fn the_protocol_sets_clusters_apart() {
+        let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();
+        let two = Bootstrap::new("t", ProtocolKind::Paxos, &[spec_of("a")]).unwrap();
+        assert_ne!(one.cluster(), two.cluster());
+        assert_eq!(one.voters, two.voters);
+    }
+
+    #[test]
+    fn quorums_set_clusters_apart_and_only_paxos_has_them() {
+        let of = |protocol, spec: &QuorumSpec| {
+            let members = [spec_of("a"), spec_of("b"), spec_of("c")];
+            Bootstrap::new("t", protocol, &members).unwrap().with_quorums(spec)
+        };
+        let usual = QuorumSpec { claim: Some(2), ..QuorumSpec::default() };
+        let plain = of(RAFT, &usual).unwrap();
+        assert_eq!(plain, of(RAFT, &QuorumSpec::default()).unwrap(), "said or not");
+        let flexible = QuorumSpec { claim: Some(1), commit: Some(3), ..QuorumSpec::default() };
+        let paxos = ProtocolKind::Paxos;
+        let (one, two) = (of(paxos, &flexible).unwrap(), of(paxos, &usual).unwrap());
+        assert_ne!(one.cluster(), two.cluster());
+        assert_eq!(of(RAFT, &flexible), Err(BootstrapError::OnlyMajorities(RAFT)));
+        let apart = QuorumSpec { commit: None, ..flexible };
+        assert!(matches!(of(paxos, &apart), Err(BootstrapError::Quorums(_))));
+        let stranger = QuorumSpec { votes: vec![("d".into(), 2)], ..usual };
+        assert_eq!(of(paxos, &stranger), Err(BootstrapError::NoSuchVoter("d".into())));
+    }
+
+    #[test]
+    fn the_token_sets_clusters_apart() {
+        let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();
+        let two = Bootstrap::new("u", RAFT, &[spec_of("a")]).unwrap();
+        assert_ne!(one.cluster(), two.cluster());
+        assert_ne!(one.voters, two.voters);
+    }
+
+    #[test]
+    fn what_makes_no_cluster_is_refused() {
+        assert_eq!(Bootstrap::new("t", RAFT, &[]), Err(BootstrapError::Empty));
+        let twice = Bootstrap::new("t", RAFT, &[spec_of("a"), spec_of("a")]);
+        assert_eq!(twice, Err(BootstrapError::NameTwice("a".into())));
+        let many: Vec<_> = "abcdefgh".chars().map(|c| spec_of(&c.to_string())).collect();
+        assert_eq!(Bootstrap::new("t", RAFT, &many), Err(BootstrapError::TooMany(8)));
+        let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();
+        assert_eq!(one.named("b"), Err(BootstrapError::NotAMember("b".into())));
+    }
+}

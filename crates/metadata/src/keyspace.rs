@@ -1,0 +1,211 @@
+//! Describes keyspaces: their partitioning, their shard placement, and changes to them.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{GroupId, Index, KeyspaceId, NodeId};
+pub use cluster::partition::Partition;
+use cluster::plan::PlanError;
+use consensus::kind::ProtocolKind;
+use core::fmt;
+pub use service::request::ServiceKind;
+use service::shards::Shards;
+
+/// A keyspace other than `default`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Keyspace {
+    /// Its id, which follows from its name.
+    pub id: KeyspaceId,
+    /// Its name.
+    pub name: String,
+    /// The part of a key that selects its shard.
+    pub partition: Partition,
+    /// Which data model it has.
+    pub service: ServiceKind,
+    /// The consensus protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The replication factor.
+    pub replicas: usize,
+    /// Its shards; they share the slots evenly, in this order.
+    pub shards: Vec<Shard>,
+}
+
+impl Keyspace {
+    /// How it is spread over its shards.
+    pub const fn spread(&self) -> Shards {
+        Shards { partition: self.partition, count: self.shards.len() }
+    }
+
+    /// The group of a shard, by the number of the shard.
+    pub fn group(&self, shard: usize) -> Option<GroupId> {
+        self.shards.get(shard).map(|shard| shard.group)
+    }
+}
+
+/// A part of a keyspace, with a log of its own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Shard {
+    /// The group that replicates it.
+    pub group: GroupId,
+    /// The assigned nodes, ascending.
+    pub nodes: Vec<NodeId>,
+    /// The index of the metadata entry that created it.
+    pub made: Index,
+    /// The initial members of its group.
+    pub founders: Vec<NodeId>,
+    /// The possible members of the group: the assigned nodes, and former ones whose removal the group has not
+    /// confirmed yet.
+    pub holders: Vec<Holder>,
+    /// The index of the metadata entry that last changed `nodes`.
+    pub assigned: Index,
+    /// The index of the metadata entry that last confirmed a completed move; initially `made`. A node that has been a
+    /// holder since then or longer has a complete replica.
+    pub settled: Index,
+    /// The preferred leader.
+    pub leader: NodeId,
+    /// Whether a move to `nodes` is in progress.
+    pub moving: bool,
+}
+
+/// A node that may take part in the group of a shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Holder {
+    /// Which node.
+    pub node: NodeId,
+    /// The index of the metadata entry that made it a holder. A node that leaves and returns starts empty with a new
+    /// index, which invalidates the data of its earlier replica.
+    pub since: Index,
+}
+
+/// The parameters of a keyspace to create.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewKeyspace {
+    /// Its name.
+    pub name: String,
+    /// Which data model it has.
+    pub service: ServiceKind,
+    /// How many shards it has.
+    pub shards: usize,
+    /// How many nodes hold each; `None`: three, or as many as there are.
+    pub replicas: Option<usize>,
+    /// The part of a key that selects its shard.
+    pub partition: Partition,
+    /// The consensus protocol; `None` selects the cluster's bootstrap protocol.
+    pub protocol: Option<ProtocolKind>,
+}
+
+/// A requested change to the keyspaces.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum KeyspaceChange {
+    /// Create a keyspace.
+    Create(NewKeyspace),
+    /// Delete a keyspace and its data.
+    Remove(KeyspaceId),
+    /// Start or stop draining a node, for example before removal or long downtime.
+    Drain {
+        /// Which node.
+        node: NodeId,
+        /// Whether the node is drained.
+        on: bool,
+    },
+    /// Set the replication factor of a keyspace.
+    Replicate {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// How many.
+        replicas: usize,
+    },
+    /// Move a shard to the given nodes.
+    Place {
+        /// Its group.
+        group: GroupId,
+        /// The target nodes, in any order.
+        nodes: Vec<NodeId>,
+    },
+}
+
+/// Why a keyspace change was rejected.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyspaceError {
+    /// The name is empty, too long, or has other characters than a-z, 0-9, `-`, `_` and `.`.
+    Name,
+    /// There is a keyspace of this name.
+    Exists,
+    /// A keyspace of this name was deleted, but the given node may still serve it.
+    Deleted(NodeId),
+    /// There is no such keyspace.
+    Unknown,
+    /// The keyspace `default` cannot be deleted.
+    Default,
+    /// The number of shards is out of range.
+    Shards {
+        /// The requested number.
+        wanted: usize,
+        /// The largest possible number.
+        most: usize,
+    },
+    /// The limit on keyspaces is reached.
+    TooMany,
+    /// The shards cannot be placed.
+    Plan(PlanError),
+    /// The node does not exist, or the other nodes are too few to hold all replicas.
+    Drain,
+    /// There is no such shard.
+    NoShard,
+    /// A shard cannot be held by these nodes.
+    Nodes,
+    /// The shard is already moving.
+    Moving,
+    /// The target node has sent no recent heartbeat.
+    Away(NodeId),
+    /// The membership changed concurrently. Nothing was done, and the request can be retried.
+    Changed,
+}
+
+impl fmt::Display for KeyspaceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name => write!(
+                f,
+                "a keyspace has a name of 1 to {} letters out of a-z, 0-9, -, _ and .",
+                base::limits::KEYSPACE_NAME_BYTES_MAX
+            ),
+            Self::Exists => f.write_str("there is a keyspace of this name"),
+            Self::Deleted(node) => write!(
+                f,
+                "the keyspace of this name was deleted, and {node} has not removed it yet: try again, \
+                 or remove that member if it is gone for good"
+            ),
+            Self::Unknown => f.write_str("there is no such keyspace"),
+            Self::Default => f.write_str("the keyspace default is always there"),
+            Self::Shards { wanted, most } => write!(f, "{wanted} shards: there may be 1 to {most}"),
+            Self::TooMany => {
+                write!(
+                    f,
+                    "there are {} keyspaces, as many as there may be",
+                    base::limits::KEYSPACES_MAX
+                )
+            }
+            Self::Plan(why) => why.fmt(f),
+            Self::Drain => f.write_str(
+                "there is no such member with a vote, or the others are too few to hold all replicas",
+            ),
+            Self::NoShard => f.write_str("there is no such shard"),
+            Self::Nodes => f.write_str(
+                "a shard is held by as many members as its keyspace has replicas, each named once, \
+                 with a vote and not drained",
+            ),
+            Self::Moving => f.write_str("the shard is moving already: wait until it is there"),
+            Self::Away(node) => write!(f, "{node} has not been heard lately: it could take nothing"),
+            Self::Changed => f.write_str("members came or went meanwhile: try again"),
+        }
+    }
+}
+
+impl core::error::Error for KeyspaceError {}
+
+/// Whether this can be the name of a keyspace.
+pub fn is_name(name: &str) -> bool {
+    let fits = (1..=base::limits::KEYSPACE_NAME_BYTES_MAX).contains(&name.len());
+    let allowed = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"-_.".contains(&it);
+    fits && name.bytes().all(allowed)
+}

@@ -1,0 +1,14 @@
+//! The state machine of the metadata group (group 0): members, keyspaces with their shards, and users.
+//!
+//! It stores decisions and makes none: the control plane in `node` proposes each [`state::change::Change`], and
+//! [`state::Metadata`] applies it.
+#![cfg_attr(not(test), no_std)]
+
+extern crate alloc;
+
+pub mod bootstrap;
+pub mod codec;
+pub mod keyspace;
+pub mod member;
+pub mod state;
+pub mod users;

@@ -1,0 +1,410 @@
+//! Defines and encodes the commands of the metadata group.
+
+use crate::bootstrap::Bootstrap;
+use crate::codec::{
+    put_member, put_nodes, put_strings, take_list, take_member, take_nodes, take_string,
+    take_strings,
+};
+use crate::keyspace::Keyspace;
+use crate::member::Member;
+use crate::state::keyspaces::{put_keyspace, take_keyspace};
+use crate::users::Caller;
+use crate::users::UsersChange;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::VOTERS_MAX;
+use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId};
+use bytes::Bytes;
+use consensus::kind::ProtocolKind;
+use consensus::quorum::{Quorum, Voters};
+
+const VERSION: u8 = 1;
+const KIND_BOOTSTRAP: u8 = 1;
+/// The same with the protocol, if that is not Raft.
+const KIND_BOOTSTRAP_OF: u8 = 4;
+/// The same with the quorums, if those are not majorities.
+const KIND_BOOTSTRAP_COUNTED: u8 = 5;
+const KIND_PUBLISH: u8 = 2;
+const KIND_INCARNATION: u8 = 3;
+const KIND_JOIN: u8 = 6;
+const KIND_PROMOTE: u8 = 7;
+const KIND_LEAVE: u8 = 8;
+const KIND_MOVE: u8 = 9;
+const KIND_NAME: u8 = 10;
+const KIND_CREATE_KEYSPACE: u8 = 11;
+const KIND_REMOVE_KEYSPACE: u8 = 12;
+const KIND_ASSIGN: u8 = 13;
+const KIND_SETTLED: u8 = 14;
+const KIND_DRAIN: u8 = 15;
+const KIND_REPLICATE: u8 = 16;
+const KIND_PLACE: u8 = 17;
+const KIND_REMOVE: u8 = 18;
+const KIND_DELETE_KEYSPACE: u8 = 19;
+const KIND_CLEARED: u8 = 20;
+const KIND_USERS: u8 = 21;
+const KIND_CHECKED: u8 = 22;
+const KIND_REQUESTED: u8 = 23;
+
+/// On whose authority a change is in the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Authority {
+    /// The caller, whose rights are checked when the change is applied.
+    Caller(Caller),
+    /// The auth revision at which a node authorized it. Only older versions write this; its semantics must not change.
+    Revision(u64),
+}
+
+/// A command of the metadata group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The first entry of every cluster: the record it was started from.
+    Bootstrap(Bootstrap),
+    /// Publishes a member's client URLs.
+    Publish {
+        /// Which member.
+        node: NodeId,
+        /// Where clients reach it.
+        client_urls: Vec<String>,
+    },
+    /// Registers a member's incarnation. A node with the same id and another incarnation has lost its disk.
+    Incarnation {
+        /// Which member.
+        node: NodeId,
+        /// The incarnation of its disk.
+        incarnation: Incarnation,
+    },
+    /// Adds a member under an unused id.
+    Join(Member),
+    /// Promotes a learner to a voter.
+    Promote(NodeId),
+    /// Removes a member, and also the replicas that it was about to replace. Only older versions write this; its
+    /// semantics must not change.
+    Leave(NodeId),
+    /// Removes a member permanently.
+    Remove {
+        /// Which member.
+        node: NodeId,
+        /// Remove it even if it holds shards.
+        dead: bool,
+    },
+    /// Changes a member's peer URLs.
+    Move {
+        /// Which member.
+        node: NodeId,
+        /// Where other nodes reach it.
+        peer_urls: Vec<String>,
+    },
+    /// Publishes a member's name, which is unknown when it is added.
+    Name {
+        /// Which member.
+        node: NodeId,
+        /// Its name.
+        name: String,
+    },
+    /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
+    CreateKeyspace(Keyspace),
+    /// Deletes a keyspace and frees its name at once. Only older versions write this; its semantics must not change.
+    RemoveKeyspace(KeyspaceId),
+    /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
+    DeleteKeyspace(KeyspaceId),
+    /// Confirms that a node has removed all keyspaces deleted up to an index.
+    Cleared {
+        /// Which node.
+        node: NodeId,
+        /// The entry.
+        until: Index,
+    },
+    /// Assigns a shard to other nodes or to another leader.
+    Assign {
+        /// The group of the shard.
+        group: GroupId,
+        /// The target nodes, ascending.
+        nodes: Vec<NodeId>,
+        /// The preferred leader.
+        leader: NodeId,
+    },
+    /// Confirms that a shard's group has reached its assigned membership.
+    Settled {
+        /// The group.
+        group: GroupId,
+        /// The index of the assignment.
+        assigned: Index,
+    },
+    /// Starts or stops draining a node.
+    Drain {
+        /// Which node.
+        node: NodeId,
+        /// Whether the node is drained.
+        on: bool,
+    },
+    /// Sets the replication factor of a keyspace.
+    Replicate {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// How many.
+        replicas: usize,
+    },
+    /// Moves a shard at an operator's request.
+    Place {
+        /// The group of the shard.
+        group: GroupId,
+        /// The target nodes, ascending.
+        nodes: Vec<NodeId>,
+    },
+    /// Users or roles change.
+    Users(UsersChange),
+}
+
+impl Change {
+    /// Whether it changes the set of members or voters.
+    pub const fn is_of_members(&self) -> bool {
+        matches!(self, Self::Join(_) | Self::Promote(_) | Self::Leave(_) | Self::Remove { .. })
+    }
+
+    /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
+    pub fn encode(&self) -> Bytes {
+        let mut bytes = Vec::new();
+        bytes.put_u8(VERSION);
+        match self {
+            Self::Bootstrap(record) => put_bootstrap(&mut bytes, record),
+            Self::Publish { node, client_urls } => {
+                bytes.put_u8(KIND_PUBLISH);
+                bytes.put_u64(node.0);
+                put_strings(&mut bytes, client_urls);
+            }
+            Self::Incarnation { node, incarnation } => {
+                bytes.put_u8(KIND_INCARNATION);
+                bytes.put_u64(node.0);
+                bytes.put_u64(incarnation.0);
+            }
+            Self::Join(member) => {
+                bytes.put_u8(KIND_JOIN);
+                put_member(&mut bytes, member);
+                bytes.put_u8(u8::from(member.learner));
+            }
+            Self::Promote(node) => {
+                bytes.put_u8(KIND_PROMOTE);
+                bytes.put_u64(node.0);
+            }
+            Self::Leave(node) => {
+                bytes.put_u8(KIND_LEAVE);
+                bytes.put_u64(node.0);
+            }
+            Self::Remove { node, dead } => {
+                bytes.put_u8(KIND_REMOVE);
+                bytes.put_u64(node.0);
+                bytes.put_u8(u8::from(*dead));
+            }
+            Self::Move { node, peer_urls } => {
+                bytes.put_u8(KIND_MOVE);
+                bytes.put_u64(node.0);
+                put_strings(&mut bytes, peer_urls);
+            }
+            Self::Name { node, name } => {
+                bytes.put_u8(KIND_NAME);
+                bytes.put_u64(node.0);
+                bytes.put_bytes(name.as_bytes());
+            }
+            Self::Users(change) => {
+                bytes.put_u8(KIND_USERS);
+                change.put(&mut bytes);
+            }
+            other => other.put_of_keyspaces(&mut bytes),
+        }
+        bytes.into()
+    }
+
+    /// Encodes the keyspace commands.
+    fn put_of_keyspaces(&self, bytes: &mut Vec<u8>) {
+        match self {
+            Self::CreateKeyspace(keyspace) => {
+                bytes.put_u8(KIND_CREATE_KEYSPACE);
+                put_keyspace(bytes, keyspace);
+            }
+            Self::RemoveKeyspace(id) => {
+                bytes.put_u8(KIND_REMOVE_KEYSPACE);
+                bytes.put_u64(id.0);
+            }
+            Self::DeleteKeyspace(id) => {
+                bytes.put_u8(KIND_DELETE_KEYSPACE);
+                bytes.put_u64(id.0);
+            }
+            Self::Cleared { node, until } => {
+                bytes.put_u8(KIND_CLEARED);
+                bytes.put_u64(node.0);
+                bytes.put_u64(until.0);
+            }
+            Self::Assign { group, nodes, leader } => {
+                bytes.put_u8(KIND_ASSIGN);
+                bytes.put_u64(group.0);
+                put_nodes(bytes, nodes);
+                bytes.put_u64(leader.0);
+            }
+            Self::Settled { group, assigned } => {
+                bytes.put_u8(KIND_SETTLED);
+                bytes.put_u64(group.0);
+                bytes.put_u64(assigned.0);
+            }
+            Self::Drain { node, on } => {
+                bytes.put_u8(KIND_DRAIN);
+                bytes.put_u64(node.0);
+                bytes.put_u8(u8::from(*on));
+            }
+            Self::Replicate { keyspace, replicas } => {
+                bytes.put_u8(KIND_REPLICATE);
+                bytes.put_u64(keyspace.0);
+                bytes.put_varint(*replicas as u64);
+            }
+            Self::Place { group, nodes } => {
+                bytes.put_u8(KIND_PLACE);
+                bytes.put_u64(group.0);
+                put_nodes(bytes, nodes);
+            }
+            // `encode` handles the other variants.
+            _ => {}
+        }
+    }
+
+    /// Reads an entry's bytes.
+    pub fn decode(body: &Bytes) -> Result<Self, CodecError> {
+        Self::decode_authorized(body).map(|(_, change)| change)
+    }
+
+    /// Decodes a change and its authority.
+    pub fn decode_authorized(body: &Bytes) -> Result<(Authority, Self), CodecError> {
+        let mut reader = Reader::new(body.clone());
+        let authority = match (reader.u8()?, reader.u8()?) {
+            (VERSION, KIND_CHECKED) => Authority::Revision(reader.varint()?),
+            (VERSION, KIND_REQUESTED) => Authority::Caller(match reader.bytes()? {
+                name if name.is_empty() => Caller::Anonymous,
+                name => Caller::User { name, since: reader.varint()? },
+            }),
+            _ => return Ok((Authority::Caller(Caller::Node), Self::take(body)?)),
+        };
+        Ok((authority, Self::take(&reader.rest())?))
+    }
+
+    /// Encodes the change with the caller that has requested it.
+    pub fn encode_for(&self, caller: &Caller) -> Bytes {
+        let mut bytes = Vec::from([VERSION, KIND_REQUESTED]);
+        match caller {
+            Caller::Node => return self.encode(),
+            Caller::User { name, since } if !name.is_empty() => {
+                bytes.put_bytes(name);
+                bytes.put_varint(*since);
+            }
+            _ if base::mutant!(NoUsersAssumed, false, true) => return self.encode(),
+            Caller::User { .. } | Caller::Anonymous => bytes.put_bytes(&[]),
+        }
+        bytes.extend_from_slice(&self.encode());
+        bytes.into()
+    }
+
+    fn take(body: &Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(body.clone());
+        let version = reader.u8()?;
+        if version != VERSION {
+            return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
+        }
+        let change = match reader.u8()? {
+            KIND_BOOTSTRAP => Self::Bootstrap(take_bootstrap(&mut reader, ProtocolKind::Raft)?),
+            kind @ (KIND_BOOTSTRAP_OF | KIND_BOOTSTRAP_COUNTED) => {
+                let got = reader.u8()?;
+                let invalid = CodecError::Invalid { what: "protocol", got: got.into() };
+                let protocol = ProtocolKind::from_u8(got).ok_or(invalid)?;
+                let mut record = take_bootstrap(&mut reader, protocol)?;
+                if kind == KIND_BOOTSTRAP_COUNTED {
+                    record.voters = take_quorums(&mut reader, &record.voters)?;
+                }
+                Self::Bootstrap(record)
+            }
+            KIND_PUBLISH => Self::Publish {
+                node: NodeId(reader.u64()?),
+                client_urls: take_strings(&mut reader)?,
+            },
+            KIND_INCARNATION => Self::Incarnation {
+                node: NodeId(reader.u64()?),
+                incarnation: Incarnation(reader.u64()?),
+            },
+            KIND_JOIN => {
+                let member = take_member(&mut reader)?;
+                Self::Join(Member { learner: reader.u8()? != 0, ..member })
+            }
+            KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),
+            KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
+            KIND_REMOVE => Self::Remove { node: NodeId(reader.u64()?), dead: reader.u8()? != 0 },
+            KIND_MOVE => {
+                Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
+            }
+            KIND_NAME => {
+                Self::Name { node: NodeId(reader.u64()?), name: take_string(&mut reader)? }
+            }
+            KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
+            KIND_REMOVE_KEYSPACE => Self::RemoveKeyspace(KeyspaceId(reader.u64()?)),
+            KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
+            KIND_CLEARED => {
+                Self::Cleared { node: NodeId(reader.u64()?), until: Index(reader.u64()?) }
+            }
+            KIND_ASSIGN => Self::Assign {
+                group: GroupId(reader.u64()?),
+                nodes: take_nodes(&mut reader)?,
+                leader: NodeId(reader.u64()?),
+            },
+            KIND_SETTLED => {
+                Self::Settled { group: GroupId(reader.u64()?), assigned: Index(reader.u64()?) }
+            }
+            KIND_DRAIN => Self::Drain { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
+            KIND_REPLICATE => {
+                let keyspace = KeyspaceId(reader.u64()?);
+                let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+                Self::Replicate { keyspace, replicas }
+            }
+            KIND_PLACE => {
+                Self::Place { group: GroupId(reader.u64()?), nodes: take_nodes(&mut reader)? }
+            }
+            KIND_USERS => Self::Users(UsersChange::take(&mut reader)?),
+            kind => return Err(CodecError::Invalid { what: "kind", got: u64::from(kind) }),
+        };
+        reader.finish().map(|()| change)
+    }
+}
+
+fn put_bootstrap(bytes: &mut Vec<u8>, record: &Bootstrap) {
+    let counted = !record.voters.is_majority();
+    match record.protocol {
+        ProtocolKind::Raft if !counted => bytes.put_u8(KIND_BOOTSTRAP),
+        protocol => {
+            let kind = if counted { KIND_BOOTSTRAP_COUNTED } else { KIND_BOOTSTRAP_OF };
+            bytes.put_u8(kind);
+            bytes.put_u8(protocol as u8);
+        }
+    }
+    bytes.put_bytes(record.token.as_bytes());
+    bytes.put_varint(record.members.len() as u64);
+    record.members.iter().for_each(|member| put_member(bytes, member));
+    if counted {
+        put_quorums(bytes, &record.voters);
+    }
+}
+
+fn take_bootstrap(reader: &mut Reader, protocol: ProtocolKind) -> Result<Bootstrap, CodecError> {
+    let token = take_string(reader)?;
+    let members = take_list(reader, VOTERS_MAX, take_member)?;
+    let voters = Voters::majority(members.iter().map(|member| member.id));
+    Ok(Bootstrap { token, protocol, members, voters, joined: None })
+}
+
+fn put_quorums(bytes: &mut Vec<u8>, voters: &Voters) {
+    bytes.put_u32(voters.least(Quorum::Claim));
+    bytes.put_u32(voters.least(Quorum::Commit));
+    voters.votes().iter().for_each(|(_, weight)| bytes.put_u32(*weight));
+}
+
+/// Decodes the voters' weights and the quorum thresholds.
+fn take_quorums(reader: &mut Reader, voters: &Voters) -> Result<Voters, CodecError> {
+    let (claim, commit) = (reader.u32()?, reader.u32()?);
+    let votes: Result<_, _> = voters.ids().map(|id| Ok((id, reader.u32()?))).collect();
+    let invalid = CodecError::Invalid { what: "quorums", got: claim.into() };
+    Voters::weighted(votes?, Some(claim), Some(commit)).map_err(|_| invalid)
+}

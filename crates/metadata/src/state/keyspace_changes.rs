@@ -1,0 +1,103 @@
+//! Validates keyspace changes against the membership and applies them.
+
+use super::ChangeOutcome;
+use super::Metadata;
+use crate::keyspace::KeyspaceError;
+use crate::member::Member;
+use crate::state::change::Change;
+use base::{Index, NodeId};
+use cluster::plan::PlanError;
+
+impl Metadata {
+    /// Applies a keyspace change. Returns the response if the change has one.
+    pub(super) fn apply_to_keyspaces(
+        &mut self,
+        index: Index,
+        change: Change,
+    ) -> Option<ChangeOutcome> {
+        match change {
+            Change::CreateKeyspace(keyspace) => {
+                let Self { keyspaces, members, .. } = self;
+                let votes = |node| members.get(&node).is_some_and(|member| !member.learner);
+                let made = keyspaces.create(index, keyspace, votes);
+                Some(self.keyspaces_or(made))
+            }
+            Change::Assign { group, nodes, leader } => {
+                let Self { keyspaces, members, .. } = self;
+                let votes = |node| members.get(&node).is_some_and(|member| !member.learner);
+                keyspaces.assign(index, (group, &nodes, leader), votes);
+                None
+            }
+            Change::Settled { group, assigned } => {
+                self.keyspaces.on_settled(index, group, assigned);
+                None
+            }
+            Change::Drain { node, on } => {
+                let drained = self.drain(node, on);
+                Some(self.keyspaces_or(drained))
+            }
+            Change::Replicate { keyspace, replicas } => {
+                let nodes = self.holders().count();
+                let few = PlanError::TooFewNodes { replicas, nodes };
+                let done = match replicas {
+                    0 => Err(KeyspaceError::Plan(PlanError::NoReplicas)),
+                    many if many > nodes => Err(KeyspaceError::Plan(few)),
+                    _ => self.keyspaces.replicate(keyspace, replicas),
+                };
+                Some(self.keyspaces_or(done))
+            }
+            Change::Place { group, nodes } => {
+                let fit = nodes.iter().all(|node| self.holders().any(|it| it.id == *node));
+                let done = if fit { Ok(()) } else { Err(KeyspaceError::Nodes) };
+                let done = done.and_then(|()| self.keyspaces.place(index, group, &nodes));
+                Some(self.keyspaces_or(done))
+            }
+            Change::RemoveKeyspace(id) => {
+                let removed = self.keyspaces.remove(id);
+                if removed.is_ok() {
+                    self.users.forget_keyspace(id);
+                }
+                Some(self.keyspaces_or(removed.map(drop)))
+            }
+            Change::DeleteKeyspace(id) => {
+                let deleted = self.keyspaces.delete(index, id);
+                if deleted.is_ok() {
+                    self.users.forget_keyspace(id);
+                }
+                Some(self.keyspaces_or(deleted))
+            }
+            Change::Cleared { node, until } => {
+                self.keyspaces.tombstones.on_cleared(node, until);
+                None
+            }
+            // `apply` handles the other variants.
+            _ => None,
+        }
+    }
+
+    /// Fails if the remaining nodes would be too few to hold all replicas.
+    fn drain(&mut self, node: NodeId, on: bool) -> Result<(), KeyspaceError> {
+        let votes = self.members.get(&node).is_some_and(|member| !member.learner);
+        if !votes || on && !self.can_drain(node) {
+            return Err(KeyspaceError::Drain);
+        }
+        self.keyspaces.drain(node, on);
+        Ok(())
+    }
+
+    /// Whether the others are enough to hold everything.
+    pub fn can_drain(&self, node: NodeId) -> bool {
+        let staying = self.holders().filter(|member| member.id != node).count();
+        staying >= self.keyspaces.replicas()
+    }
+
+    /// The members that may hold shards.
+    fn holders(&self) -> impl Iterator<Item = &Member> {
+        let holds = |it: &&Member| it.may_hold() && !self.keyspaces.is_drained(it.id);
+        self.members.values().filter(holds)
+    }
+
+    fn keyspaces_or(&self, done: Result<(), KeyspaceError>) -> ChangeOutcome {
+        ChangeOutcome::Keyspaces(done.map(|()| self.keyspaces.all().cloned().collect()))
+    }
+}

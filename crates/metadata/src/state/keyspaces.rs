@@ -1,0 +1,457 @@
+//! Stores the keyspaces other than `default` and the placement of their shards.
+
+use super::tombstones::{HOLDERS_MAX, Tombstones};
+use crate::codec::{put_nodes, take_list, take_nodes, take_string};
+use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
+use base::{GroupId, Index, KeyspaceId, NodeId};
+use consensus::kind::ProtocolKind;
+
+/// The first group id after the built-in groups.
+const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);
+
+/// All keyspaces that were made.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Keyspaces {
+    pub(super) all: BTreeMap<KeyspaceId, Keyspace>,
+    /// The next group id. Ids are never reused, so leftovers of an old group cannot be mistaken for a new one.
+    next: GroupId,
+    /// The keyspace and shard number of each group.
+    pub(super) places: BTreeMap<GroupId, (KeyspaceId, usize)>,
+    /// The nodes that must hold no shards.
+    pub(super) drained: BTreeSet<NodeId>,
+    /// Deleted keyspaces whose names are not free yet.
+    pub(super) tombstones: Tombstones,
+}
+
+impl Default for Keyspaces {
+    fn default() -> Self {
+        let (all, places, drained, tombstones) = Default::default();
+        Self { all, next: FIRST_GROUP, places, drained, tombstones }
+    }
+}
+
+impl Keyspaces {
+    /// Whether no keyspace was ever created and no node is drained.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.next == FIRST_GROUP && self.drained.is_empty()
+    }
+
+    /// Whether the node must hold no shards.
+    pub fn is_drained(&self, node: NodeId) -> bool {
+        self.drained.contains(&node)
+    }
+
+    /// The drained nodes, ascending.
+    pub fn drained(&self) -> impl Iterator<Item = NodeId> {
+        self.drained.iter().copied()
+    }
+
+    /// All of them, ascending by id.
+    pub fn all(&self) -> impl Iterator<Item = &Keyspace> {
+        self.all.values()
+    }
+
+    /// Whether there is no such keyspace.
+    pub fn lacks(&self, id: KeyspaceId) -> bool {
+        id != KeyspaceId::DEFAULT && !self.all.contains_key(&id)
+    }
+
+    /// The keyspace with this id.
+    pub fn get(&self, id: KeyspaceId) -> Option<&Keyspace> {
+        self.all.get(&id)
+    }
+
+    /// All their shards.
+    pub fn shards(&self) -> impl Iterator<Item = &Shard> {
+        self.all.values().flat_map(|keyspace| &keyspace.shards)
+    }
+
+    /// The shard that this group replicates.
+    pub fn shard(&self, group: GroupId) -> Option<&Shard> {
+        let (keyspace, at) = self.places.get(&group)?;
+        self.all.get(keyspace)?.shards.get(*at)
+    }
+
+    /// The keyspace of the shard that this group replicates.
+    pub fn of_shard(&self, group: GroupId) -> Option<&Keyspace> {
+        self.places.get(&group).and_then(|(keyspace, _)| self.all.get(keyspace))
+    }
+
+    /// Whether this group was deleted.
+    pub fn is_gone(&self, group: GroupId) -> bool {
+        (FIRST_GROUP..self.next).contains(&group) && self.shard(group).is_none()
+    }
+
+    /// How many more shards can be created.
+    pub fn shards_left(&self) -> usize {
+        GROUPS_MAX.saturating_sub(self.places.len())
+    }
+
+    /// The id of a new keyspace of this name, if there can be one.
+    pub fn free_id(&self, name: &str) -> Result<KeyspaceId, KeyspaceError> {
+        let id = KeyspaceId::named(name);
+        if !is_name(name) {
+            return Err(KeyspaceError::Name);
+        }
+        if id == KeyspaceId::DEFAULT || self.all.contains_key(&id) {
+            return Err(KeyspaceError::Exists);
+        }
+        let holder = base::mutant!(DeletedNameReusedEarly, self.tombstones.holder(id), None);
+        holder.map_or(Ok(id), |node| Err(KeyspaceError::Deleted(node)))
+    }
+
+    /// The newest keyspace deletion that `node` has yet to confirm.
+    pub fn deletion_to_confirm(&self, node: NodeId) -> Option<Index> {
+        self.tombstones.newest_of(node)
+    }
+
+    /// Creates a keyspace and assigns its group ids.
+    pub(super) fn create(
+        &mut self,
+        index: Index,
+        keyspace: Keyspace,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> Result<(), KeyspaceError> {
+        let count = keyspace.shards.len();
+        self.free_id(&keyspace.name)?;
+        if !(1..=self.shards_left()).contains(&count) {
+            return Err(KeyspaceError::Shards { wanted: count, most: self.shards_left() });
+        }
+        if self.all.len() + self.tombstones.len() >= KEYSPACES_MAX {
+            return Err(KeyspaceError::TooMany);
+        }
+        if !keyspace.shards.iter().flat_map(|shard| &shard.nodes).all(|node| is_member(*node)) {
+            return Err(KeyspaceError::Changed);
+        }
+        let mut keyspace = keyspace;
+        for shard in &mut keyspace.shards {
+            (shard.group, shard.made) = (self.next, index);
+            (shard.assigned, shard.settled) = (index, index);
+            shard.hold(index);
+            self.next = self.next.next();
+        }
+        self.places.extend(places(&keyspace));
+        self.all.insert(keyspace.id, keyspace);
+        Ok(())
+    }
+
+    /// Sets a shard's nodes and preferred leader. Its group then changes its membership to match.
+    pub(super) fn assign(
+        &mut self,
+        index: Index,
+        (group, nodes, leader): (GroupId, &[NodeId], NodeId),
+        is_member: impl Fn(NodeId) -> bool,
+    ) {
+        let fit = nodes.contains(&leader) && nodes.iter().all(|node| is_member(*node));
+        if let Some(shard) = self.shard_mut(group).filter(|_| fit) {
+            if shard.nodes != nodes {
+                (shard.moving, shard.assigned) = (true, index);
+                shard.nodes = nodes.to_vec();
+            }
+            shard.leader = leader;
+            shard.hold(index);
+        }
+    }
+
+    /// Sets the replication factor. The planner then adds or removes replicas.
+    pub(super) fn replicate(
+        &mut self,
+        id: KeyspaceId,
+        replicas: usize,
+    ) -> Result<(), KeyspaceError> {
+        self.all.get_mut(&id).ok_or(KeyspaceError::Unknown)?.replicas = replicas;
+        Ok(())
+    }
+
+    /// Moves a shard to `nodes`, which must be eligible. Keeps the leader if possible.
+    pub(super) fn place(
+        &mut self,
+        index: Index,
+        group: GroupId,
+        nodes: &[NodeId],
+    ) -> Result<(), KeyspaceError> {
+        let (keyspace, _) = self.places.get(&group).ok_or(KeyspaceError::NoShard)?;
+        let replicas = self.all.get(keyspace).map_or(0, |keyspace| keyspace.replicas);
+        let shard = self.shard(group).ok_or(KeyspaceError::NoShard)?;
+        let distinct = nodes.is_sorted_by(|one, next| one < next);
+        if !distinct || nodes.len() != replicas {
+            return Err(KeyspaceError::Nodes);
+        }
+        if shard.moving {
+            return Err(KeyspaceError::Moving);
+        }
+        let leader = nodes.iter().find(|node| **node == shard.leader).or(nodes.first()).copied();
+        self.assign(index, (group, nodes, leader.unwrap_or_default()), |_| true);
+        Ok(())
+    }
+
+    /// Completes the move assigned at index `assigned`. A delayed report about an older assignment is ignored,
+    /// because the holders that it would drop may be needed.
+    pub(super) fn on_settled(&mut self, index: Index, group: GroupId, assigned: Index) {
+        if let Some(shard) = self.shard_mut(group)
+            && base::mutant!(StaleReportEndsMove, shard.assigned == assigned, true)
+        {
+            (shard.moving, shard.settled) = (false, index);
+            let nodes = &shard.nodes;
+            shard.holders.retain(|holder| nodes.contains(&holder.node));
+        }
+    }
+
+    fn shard_mut(&mut self, group: GroupId) -> Option<&mut Shard> {
+        let (keyspace, at) = self.places.get(&group)?;
+        self.all.get_mut(keyspace)?.shards.get_mut(*at)
+    }
+
+    pub(super) fn drain(&mut self, node: NodeId, on: bool) {
+        if on {
+            self.drained.insert(node);
+        } else {
+            self.drained.remove(&node);
+        }
+    }
+
+    /// The largest replication factor.
+    pub(super) fn replicas(&self) -> usize {
+        self.all.values().map(|keyspace| keyspace.replicas).max().unwrap_or_default()
+    }
+
+    /// Deletes a keyspace and reserves its name until its nodes have confirmed.
+    pub(super) fn delete(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
+        let gone = self.remove(id)?;
+        self.tombstones.add(index, &gone);
+        Ok(())
+    }
+
+    /// Removes a keyspace without leaving a tombstone.
+    pub(super) fn remove(&mut self, id: KeyspaceId) -> Result<Keyspace, KeyspaceError> {
+        if id == KeyspaceId::DEFAULT {
+            return Err(KeyspaceError::Default);
+        }
+        let gone = self.all.remove(&id).ok_or(KeyspaceError::Unknown)?;
+        for shard in &gone.shards {
+            self.places.remove(&shard.group);
+        }
+        Ok(gone)
+    }
+
+    /// Assigns all shards to the only surviving node.
+    pub(super) fn rescue(&mut self, index: Index, node: NodeId) {
+        self.drained.clear();
+        self.tombstones = Tombstones::default();
+        for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
+            (shard.nodes, shard.leader) = (Vec::from([node]), node);
+            shard.holders = Vec::from([Holder { node, since: index }]);
+            (shard.assigned, shard.settled, shard.moving) = (index, index, false);
+        }
+    }
+
+    pub(super) fn put(&self, bytes: &mut Vec<u8>, tombstones: bool) {
+        bytes.put_varint(self.next.0);
+        bytes.put_varint(self.all.len() as u64);
+        for keyspace in self.all.values() {
+            put_keyspace(bytes, keyspace);
+            for shard in &keyspace.shards {
+                bytes.put_varint(shard.group.0);
+                bytes.put_varint(shard.made.0);
+                bytes.put_varint(shard.assigned.0);
+                bytes.put_varint(shard.settled.0);
+                put_nodes(bytes, &shard.founders);
+                bytes.put_u8(u8::from(shard.moving));
+                bytes.put_varint(shard.holders.len() as u64);
+                for Holder { node, since } in &shard.holders {
+                    bytes.put_u64(node.0);
+                    bytes.put_varint(since.0);
+                }
+            }
+        }
+        put_nodes(bytes, &self.drained.iter().copied().collect::<Vec<_>>());
+        if tombstones {
+            self.tombstones.put(bytes);
+        }
+    }
+
+    /// Reads them; `tombstones` says whether there are any.
+    pub(super) fn take(reader: &mut Reader, tombstones: bool) -> Result<Self, CodecError> {
+        let next = GroupId(reader.varint()?);
+        let all = take_list(reader, KEYSPACES_MAX, |reader| {
+            let mut keyspace = take_keyspace(reader)?;
+            for shard in &mut keyspace.shards {
+                shard.group = GroupId(reader.varint()?);
+                shard.made = Index(reader.varint()?);
+                shard.assigned = Index(reader.varint()?);
+                shard.settled = Index(reader.varint()?);
+                shard.founders = take_nodes(reader)?;
+                shard.moving = reader.u8()? != 0;
+                shard.holders = take_list(reader, HOLDERS_MAX, |reader| {
+                    Ok(Holder { node: NodeId(reader.u64()?), since: Index(reader.varint()?) })
+                })?;
+            }
+            Ok((keyspace.id, keyspace))
+        })?;
+        let drained = take_nodes(reader)?.into_iter().collect();
+        let tombstones = if tombstones { Tombstones::take(reader)? } else { Tombstones::default() };
+        let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
+        let places = all.values().flat_map(places).collect();
+        Ok(Self { all, next, places, drained, tombstones })
+    }
+}
+
+fn places(keyspace: &Keyspace) -> impl Iterator<Item = (GroupId, (KeyspaceId, usize))> {
+    let shards = keyspace.shards.iter().enumerate();
+    shards.map(|(at, shard)| (shard.group, (keyspace.id, at)))
+}
+
+impl Shard {
+    /// A shard that is not in the metadata yet.
+    pub fn new(nodes: Vec<NodeId>, leader: NodeId) -> Self {
+        let (group, made, assigned, settled) = Default::default();
+        let (founders, holders) = (nodes.clone(), Vec::new());
+        Self { group, nodes, made, founders, holders, assigned, settled, leader, moving: false }
+    }
+
+    /// Adds the newly assigned nodes as holders since `index`.
+    pub fn hold(&mut self, index: Index) {
+        let Self { nodes, holders, .. } = self;
+        let new = nodes.iter().filter(|node| holders.iter().all(|it| it.node != **node));
+        let new: Vec<Holder> = new.map(|node| Holder { node: *node, since: index }).collect();
+        holders.extend(new);
+    }
+
+    /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
+    /// holders may have no data yet.
+    pub fn has_majority(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
+        let of = |holders: Vec<&Holder>| {
+            2 * holders.iter().filter(|holder| is_reachable(holder.node)).count() > holders.len()
+        };
+        let old = self.holders.iter().filter(|holder| holder.since <= self.settled);
+        of(self.holders.iter().collect()) && of(old.collect())
+    }
+
+    /// The index at which a node became a holder.
+    pub fn since(&self, node: NodeId) -> Option<Index> {
+        self.holders.iter().find(|holder| holder.node == node).map(|holder| holder.since)
+    }
+}
+
+/// One byte holds the numbers of the protocol and, above these bits, of the service.
+const SERVICE_SHIFT: u32 = 4;
+
+/// Encodes a keyspace without the fields set at creation, such as groups and founders.
+pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
+    bytes.put_bytes(keyspace.name.as_bytes());
+    bytes.put_u8(keyspace.partition.delimiter);
+    bytes.put_u8(keyspace.partition.depth);
+    bytes.put_u8(keyspace.protocol as u8 | (keyspace.service as u8) << SERVICE_SHIFT);
+    bytes.put_varint(keyspace.replicas as u64);
+    bytes.put_varint(keyspace.shards.len() as u64);
+    for shard in &keyspace.shards {
+        put_nodes(bytes, &shard.nodes);
+        bytes.put_u64(shard.leader.0);
+    }
+}
+
+pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError> {
+    let name = take_string(reader)?;
+    let partition = Partition { delimiter: reader.u8()?, depth: reader.u8()? };
+    let got = reader.u8()?;
+    let invalid = CodecError::Invalid { what: "protocol or service", got: got.into() };
+    let protocol = ProtocolKind::from_u8(got % (1 << SERVICE_SHIFT)).ok_or(invalid)?;
+    let service = ServiceKind::from_u8(got >> SERVICE_SHIFT).ok_or(invalid)?;
+    let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+    let shards = take_list(reader, GROUPS_MAX, |reader| {
+        let nodes = take_nodes(reader)?;
+        let leader = NodeId(reader.u64()?);
+        Ok(Shard::new(nodes, leader))
+    })?;
+    let id = KeyspaceId::named(&name);
+    Ok(Keyspace { id, name, service, partition, protocol, replicas, shards })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use alloc::string::String;
+
+    pub(in super::super) const GROUP: GroupId = FIRST_GROUP;
+
+    pub(in super::super) fn nodes(ids: &[u64]) -> Vec<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    /// One shard, made at 5.
+    pub(in super::super) fn keyspaces() -> Keyspaces {
+        let (name, partition) = (String::from("orders"), Partition::default());
+        let protocol = ProtocolKind::Zab;
+        let shards = vec![Shard::new(nodes(&[1, 2, 3]), NodeId(1))];
+        let id = KeyspaceId::named(&name);
+        let mut all = Keyspaces::default();
+        let service = ServiceKind::Etcd;
+        let keyspace = Keyspace { id, name, service, partition, protocol, replicas: 3, shards };
+        all.create(Index(5), keyspace, |_| true).unwrap();
+        all
+    }
+
+    pub(in super::super) fn assign(all: &mut Keyspaces, index: u64, to: &[u64]) {
+        all.assign(Index(index), (GROUP, &nodes(to), NodeId(1)), |_| true);
+    }
+
+    #[test]
+    fn an_old_word_that_a_shard_is_settled_changes_nothing() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 2, 4]);
+        all.on_settled(Index(7), GROUP, Index(6));
+        assign(&mut all, 8, &[1, 2, 3]);
+        // A stale report about the same set of nodes. Node 3 now starts empty, and node 4 is needed.
+        all.on_settled(Index(9), GROUP, Index(5));
+        let shard = all.shard(GROUP).unwrap();
+        assert!(shard.moving && shard.since(NodeId(4)) == Some(Index(6)));
+        assert_eq!(shard.since(NodeId(3)), Some(Index(8)), "not since it was made");
+        all.on_settled(Index(10), GROUP, Index(8));
+        let shard = all.shard(GROUP).unwrap();
+        assert!(!shard.moving && shard.since(NodeId(4)).is_none());
+    }
+
+    #[test]
+    fn an_operator_can_place_a_shard_that_is_not_moving() {
+        let mut all = keyspaces();
+        let place = |all: &mut Keyspaces, group, to: &[u64]| {
+            all.place(Index(6), GroupId(group), &nodes(to))
+        };
+        assert_eq!(place(&mut all, 99, &[1, 2, 4]), Err(KeyspaceError::NoShard));
+        for wrong in [&[1, 2][..], &[2, 1, 4], &[1, 1, 2]] {
+            assert_eq!(place(&mut all, GROUP.0, wrong), Err(KeyspaceError::Nodes));
+        }
+        assert_eq!(place(&mut all, GROUP.0, &[2, 3, 4]), Ok(()));
+        assert_eq!(
+            all.shard(GROUP).map(|shard| (shard.leader, shard.moving)),
+            Some((NodeId(2), true))
+        );
+        assert_eq!(place(&mut all, GROUP.0, &[1, 2, 4]), Err(KeyspaceError::Moving));
+    }
+
+    /// Two of three died, and two others are to take their places, but have nothing yet.
+    #[test]
+    fn who_has_nothing_yet_makes_no_majority() {
+        let mut all = keyspaces();
+        let is_alive = |node: NodeId| ![2, 3].contains(&node.0);
+        assign(&mut all, 6, &[1, 4, 5]);
+        assert!(!all.shard(GROUP).unwrap().has_majority(is_alive));
+        all.on_settled(Index(7), GROUP, Index(6));
+        assert!(all.shard(GROUP).unwrap().has_majority(is_alive));
+    }
+
+    #[test]
+    fn what_is_written_is_read_back() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 2, 4]);
+        all.drain(NodeId(3), true);
+        let mut bytes = Vec::new();
+        all.put(&mut bytes, !all.tombstones.is_empty());
+        let mut reader = Reader::new(bytes::Bytes::from(bytes));
+        assert_eq!(Keyspaces::take(&mut reader, false), Ok(all));
+    }
+}

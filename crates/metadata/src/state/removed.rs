@@ -1,0 +1,98 @@
+//! Updates shard placement when a node is removed.
+
+use super::Keyspaces;
+use crate::keyspace::{Holder, Shard};
+use alloc::vec::Vec;
+use base::{Index, NodeId};
+
+impl Keyspaces {
+    /// Whether `node` has the last replica of a shard. Non-members do not count, because they may be dead.
+    pub(super) fn has_last_replica_on(
+        &self,
+        node: NodeId,
+        is_member: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        self.shards().any(|shard| {
+            let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
+            let whole = whole.filter(|holder| is_member(holder.node));
+            shard.nodes == [node] || whole.map(|holder| holder.node).eq([node])
+        })
+    }
+
+    /// Whether a node may still take part in the group of a shard.
+    pub fn has_holder(&self, node: NodeId) -> bool {
+        self.shards().any(|shard| shard.since(node).is_some())
+    }
+
+    /// Unassigns all shards from a node.
+    pub(super) fn on_left(&mut self, index: Index, node: NodeId) {
+        self.drained.remove(&node);
+        self.tombstones.on_cleared(node, Index(u64::MAX));
+        for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
+            if shard.since(node).is_some() {
+                (shard.moving, shard.assigned) = (true, index);
+                shard.nodes.retain(|it| *it != node);
+            }
+            if shard.leader == node {
+                shard.leader = shard.nodes.first().copied().unwrap_or_default();
+            }
+        }
+    }
+
+    /// Unassigns a removed node. Where it was about to replace another holder, that holder stays, because it has the
+    /// data.
+    pub(super) fn on_removed(
+        &mut self,
+        index: Index,
+        node: NodeId,
+        is_member: impl Fn(NodeId) -> bool,
+    ) {
+        let shards = self.all.values().flat_map(|keyspace| &keyspace.shards);
+        let wanted: Vec<usize> = shards.map(|shard| shard.nodes.len()).collect();
+        self.on_left(index, node);
+        let shards = self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards);
+        for (shard, wanted) in shards.zip(wanted) {
+            let Shard { nodes, holders, settled, .. } = shard;
+            for Holder { node: id, since } in holders {
+                let whole = *since <= *settled && *id != node && is_member(*id);
+                if nodes.len() < wanted && whole && !nodes.contains(id) {
+                    nodes.push(*id);
+                }
+            }
+            nodes.sort_unstable();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::keyspaces::tests::{GROUP, assign, keyspaces, nodes};
+    use super::*;
+
+    #[test]
+    fn the_last_who_has_all_of_a_shard_is_needed() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 4, 5]);
+        all.on_left(Index(7), NodeId(2));
+        all.on_left(Index(8), NodeId(3));
+        let has_last_replica_on = |all: &Keyspaces, id| {
+            all.has_last_replica_on(NodeId(id), |node| ![2, 3].contains(&node.0))
+        };
+        assert!(!has_last_replica_on(&all, 4), "it has nothing yet");
+        assert!(has_last_replica_on(&all, 1), "two more are to hold it, and do not yet");
+        all.on_settled(Index(9), GROUP, Index(8));
+        assert!(!has_last_replica_on(&all, 1));
+    }
+
+    #[test]
+    fn who_was_to_go_for_a_dead_node_stays() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 2, 4]);
+        all.on_removed(Index(7), NodeId(4), |_| true);
+        let shard = all.shard(GROUP).unwrap();
+        assert_eq!((shard.nodes.clone(), shard.assigned), (nodes(&[1, 2, 3]), Index(7)));
+        all.on_settled(Index(8), GROUP, Index(7));
+        all.on_removed(Index(9), NodeId(3), |_| true);
+        assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2]), "nobody else has it");
+    }
+}

@@ -1,0 +1,165 @@
+//! Reserves the names of deleted keyspaces that some nodes may still serve.
+//!
+//! A quorum of holders that have not applied a deletion keeps serving the shard. If the name were reused by then,
+//! their clients would read deleted data and lose their writes. So each node confirms when its replicas are
+//! permanently removed, and the name is freed when no shard has a majority left.
+
+use crate::codec::{put_nodes, take_list, take_nodes_of};
+use crate::keyspace::{Keyspace, Shard};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
+use base::{Index, KeyspaceId, NodeId};
+
+/// The limit on holders of one shard. They accumulate if a move is reassigned before it completes.
+pub(super) const HOLDERS_MAX: usize = 64;
+
+/// The deleted keyspaces whose names are still reserved.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Tombstones(BTreeMap<KeyspaceId, Tombstone>);
+
+/// A deleted keyspace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Tombstone {
+    /// The entry that deleted it.
+    deleted: Index,
+    /// The distinct holder sets that may still have a shard. Most shards share the same few sets.
+    left: Vec<RemainingHolders>,
+}
+
+/// Nodes that held a shard together and may still have it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct RemainingHolders {
+    /// How many of them are needed to serve it.
+    quorum: u64,
+    /// Ascending.
+    nodes: Vec<NodeId>,
+}
+
+impl RemainingHolders {
+    fn of(shard: &Shard) -> Self {
+        let mut nodes: Vec<NodeId> = shard.holders.iter().map(|holder| holder.node).collect();
+        nodes.sort_unstable();
+        // During a move, the metadata does not know which holders are voters.
+        let quorum = if shard.moving { 1 } else { nodes.len() as u64 / 2 + 1 };
+        Self { quorum, nodes }
+    }
+}
+
+impl Tombstones {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn add(&mut self, deleted: Index, keyspace: &Keyspace) {
+        let mut left: Vec<RemainingHolders> =
+            keyspace.shards.iter().map(RemainingHolders::of).collect();
+        left.sort_unstable();
+        left.dedup();
+        self.0.insert(keyspace.id, Tombstone { deleted, left });
+    }
+
+    /// A node that may still answer for the deleted keyspace of this id.
+    pub(super) fn holder(&self, id: KeyspaceId) -> Option<NodeId> {
+        self.0.get(&id)?.left.first()?.nodes.first().copied()
+    }
+
+    /// The newest deletion that `node` has not confirmed.
+    pub(super) fn newest_of(&self, node: NodeId) -> Option<Index> {
+        let held = |it: &&Tombstone| it.left.iter().any(|left| left.nodes.contains(&node));
+        self.0.values().filter(held).map(|it| it.deleted).max()
+    }
+
+    /// Records that `node` has removed all keyspaces deleted up to `until`.
+    pub(super) fn on_cleared(&mut self, node: NodeId, until: Index) {
+        self.0.retain(|_, it| {
+            if it.deleted <= until {
+                it.left.iter_mut().for_each(|left| left.nodes.retain(|other| *other != node));
+                it.left.retain(|left| left.nodes.len() as u64 >= left.quorum);
+            }
+            !it.left.is_empty()
+        });
+    }
+
+    pub(super) fn put(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.0.len() as u64);
+        for (id, Tombstone { deleted, left }) in &self.0 {
+            bytes.put_u64(id.0);
+            bytes.put_varint(deleted.0);
+            bytes.put_varint(left.len() as u64);
+            for RemainingHolders { quorum, nodes } in left {
+                bytes.put_varint(*quorum);
+                put_nodes(bytes, nodes);
+            }
+        }
+    }
+
+    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
+        let left = |reader: &mut Reader| {
+            Ok(RemainingHolders {
+                quorum: reader.varint()?,
+                nodes: take_nodes_of(reader, HOLDERS_MAX)?,
+            })
+        };
+        let all = take_list(reader, KEYSPACES_MAX, |reader| {
+            let (id, deleted) = (KeyspaceId(reader.u64()?), Index(reader.varint()?));
+            Ok((id, Tombstone { deleted, left: take_list(reader, GROUPS_MAX, left)? }))
+        })?;
+        Ok(Self(all.into_iter().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::keyspaces::tests::{assign, keyspaces};
+    use super::*;
+
+    const ORDERS: &str = "orders";
+
+    /// The keyspace of one shard on the nodes 1, 2 and 3 is deleted at 9.
+    fn deleted(moving: bool) -> (Tombstones, impl Fn(&Tombstones) -> bool) {
+        let mut all = keyspaces();
+        if moving {
+            assign(&mut all, 6, &[1, 2, 4]);
+        }
+        let id = KeyspaceId::named(ORDERS);
+        let mut tombstones = Tombstones::default();
+        tombstones.add(Index(9), all.get(id).expect("it was made"));
+        (tombstones, move |it| it.holder(id).is_none())
+    }
+
+    #[test]
+    fn a_name_is_free_when_no_majority_has_the_old_keyspace() {
+        let (mut all, is_free) = deleted(false);
+        all.on_cleared(NodeId(1), Index(8));
+        assert_eq!(all.newest_of(NodeId(1)), Some(Index(9)), "it spoke of an older one");
+        all.on_cleared(NodeId(1), Index(9));
+        assert_eq!((all.newest_of(NodeId(1)), is_free(&all)), (None, false));
+        all.on_cleared(NodeId(3), Index(12));
+        assert!(is_free(&all) && all.is_empty());
+    }
+
+    #[test]
+    fn of_a_shard_that_moved_all_holders_must_be_gone() {
+        let (mut all, is_free) = deleted(true);
+        for node in 1..=4 {
+            assert!(!is_free(&all));
+            all.on_cleared(NodeId(node), Index(9));
+        }
+        assert!(is_free(&all));
+    }
+
+    #[test]
+    fn what_is_written_is_read_back() {
+        let (all, _) = deleted(true);
+        let mut bytes = Vec::new();
+        all.put(&mut bytes);
+        let mut reader = Reader::new(bytes::Bytes::from(bytes));
+        assert_eq!(Tombstones::take(&mut reader), Ok(all));
+    }
+}

@@ -1,0 +1,185 @@
+//! Encodes users, roles and their changes (docs/reference/formats.md).
+
+use super::{Access, Permission, ROOT, Scope, User, Users, UsersChange};
+use alloc::vec::Vec;
+use base::KeyspaceId;
+use base::codec::{CodecError, Reader, Writer};
+use bytes::Bytes;
+
+type Read<T> = Result<T, CodecError>;
+
+/// Kinds of changes.
+mod kind {
+    pub(super) const ENABLE: u8 = 1;
+    pub(super) const DISABLE: u8 = 2;
+    pub(super) const ADD_USER: u8 = 3;
+    pub(super) const DELETE_USER: u8 = 4;
+    pub(super) const CHANGE_PASSWORD: u8 = 5;
+    pub(super) const GRANT_ROLE: u8 = 6;
+    pub(super) const REVOKE_ROLE: u8 = 7;
+    pub(super) const ADD_ROLE: u8 = 8;
+    pub(super) const DELETE_ROLE: u8 = 9;
+    pub(super) const GRANT_PERMISSION: u8 = 10;
+    pub(super) const REVOKE_PERMISSION: u8 = 11;
+    pub(super) const BEGIN: u8 = 12;
+    pub(super) const SET_SECRET: u8 = 13;
+}
+
+impl UsersChange {
+    /// Appends the change.
+    pub fn put(&self, bytes: &mut Vec<u8>) {
+        let (kind, names): (u8, &[&Bytes]) = match self {
+            Self::Enable { secret } => (kind::ENABLE, &[secret]),
+            Self::Begin { password, secret } => (kind::BEGIN, &[password, secret]),
+            Self::SetSecret(secret) => (kind::SET_SECRET, &[secret]),
+            Self::Disable => (kind::DISABLE, &[]),
+            Self::AddUser { name, password: None } => (kind::ADD_USER, &[name]),
+            Self::AddUser { name, password: Some(password) } => (kind::ADD_USER, &[name, password]),
+            Self::DeleteUser(name) => (kind::DELETE_USER, &[name]),
+            Self::ChangePassword { name, password } => (kind::CHANGE_PASSWORD, &[name, password]),
+            Self::GrantRole { user, role } => (kind::GRANT_ROLE, &[user, role]),
+            Self::RevokeRole { user, role } => (kind::REVOKE_ROLE, &[user, role]),
+            Self::AddRole(name) => (kind::ADD_ROLE, &[name]),
+            Self::DeleteRole(name) => (kind::DELETE_ROLE, &[name]),
+            Self::GrantPermission { role, .. } => (kind::GRANT_PERMISSION, &[role]),
+            Self::RevokePermission { role, .. } => (kind::REVOKE_PERMISSION, &[role]),
+        };
+        bytes.put_u8(kind);
+        bytes.put_varint(names.len() as u64);
+        names.iter().for_each(|name| bytes.put_bytes(name));
+        match self {
+            Self::GrantPermission { permission: Permission { scope, access }, .. } => {
+                scope.put(bytes);
+                bytes.put_u8(*access as u8);
+            }
+            Self::RevokePermission { scope, .. } => scope.put(bytes),
+            _ => {}
+        }
+    }
+
+    /// The inverse of [`UsersChange::put`].
+    pub fn take(reader: &mut Reader) -> Read<Self> {
+        let kind = reader.u8()?;
+        let count = reader.varint()?;
+        let mut names = (0..count.min(2)).map(|_| reader.bytes()).collect::<Read<Vec<Bytes>>>()?;
+        let invalid = CodecError::Invalid { what: "change of users", got: kind.into() };
+        let (second, first) = match (count, names.pop()) {
+            (2, second) => (second, names.pop()),
+            (0 | 1, first) => (None, first),
+            _ => return Err(invalid),
+        };
+        Ok(match (kind, first, second) {
+            (kind::ENABLE, Some(secret), None) => Self::Enable { secret },
+            (kind::BEGIN, Some(password), Some(secret)) => Self::Begin { password, secret },
+            (kind::SET_SECRET, Some(secret), None) => Self::SetSecret(secret),
+            (kind::DISABLE, None, None) => Self::Disable,
+            (kind::ADD_USER, Some(name), password) => Self::AddUser { name, password },
+            (kind::DELETE_USER, Some(name), None) => Self::DeleteUser(name),
+            (kind::CHANGE_PASSWORD, Some(name), Some(password)) => {
+                Self::ChangePassword { name, password }
+            }
+            (kind::GRANT_ROLE, Some(user), Some(role)) => Self::GrantRole { user, role },
+            (kind::REVOKE_ROLE, Some(user), Some(role)) => Self::RevokeRole { user, role },
+            (kind::ADD_ROLE, Some(name), None) => Self::AddRole(name),
+            (kind::DELETE_ROLE, Some(name), None) => Self::DeleteRole(name),
+            (kind::GRANT_PERMISSION, Some(role), None) => {
+                let permission =
+                    Permission { scope: Scope::take(reader)?, access: take_access(reader)? };
+                Self::GrantPermission { role, permission }
+            }
+            (kind::REVOKE_PERMISSION, Some(role), None) => {
+                Self::RevokePermission { role, scope: Scope::take(reader)? }
+            }
+            _ => return Err(invalid),
+        })
+    }
+}
+
+impl Scope {
+    fn put(&self, bytes: &mut Vec<u8>) {
+        bytes.put_varint(self.keyspace.0);
+        bytes.put_bytes(&self.key);
+        bytes.put_bytes(&self.range_end);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let keyspace = KeyspaceId(reader.varint()?);
+        Ok(Self { keyspace, key: reader.bytes()?, range_end: reader.bytes()? })
+    }
+}
+
+fn take_access(reader: &mut Reader) -> Read<Access> {
+    match reader.u8()? {
+        0 => Ok(Access::Read),
+        1 => Ok(Access::Write),
+        2 => Ok(Access::ReadWrite),
+        got => Err(CodecError::Invalid { what: "access", got: got.into() }),
+    }
+}
+
+impl Users {
+    /// Appends all users and roles.
+    pub fn put(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u8(u8::from(self.enabled));
+        [self.revision, self.changes, self.restricted].iter().for_each(|it| bytes.put_varint(*it));
+        bytes.put_bytes(&self.secret);
+        bytes.put_varint(self.roles.len() as u64);
+        for (name, role) in &self.roles {
+            bytes.put_bytes(name);
+            bytes.put_varint(role.len() as u64);
+            for (scope, access) in role {
+                scope.put(bytes);
+                bytes.put_u8(*access as u8);
+            }
+        }
+        bytes.put_varint(self.users.len() as u64);
+        for (name, user) in &self.users {
+            bytes.put_bytes(name);
+            bytes.put_varint(user.since);
+            bytes.put_u8(u8::from(user.password.is_some()));
+            user.password.iter().for_each(|password| bytes.put_bytes(password));
+            bytes.put_varint(user.roles.len() as u64);
+            user.roles.iter().for_each(|role| bytes.put_bytes(role));
+        }
+    }
+
+    /// Copies the decoded bytes, because a slice would keep the whole chunk alive.
+    pub fn take(reader: &mut Reader) -> Read<Self> {
+        let mut users = Self { enabled: reader.u8()? != 0, ..Self::default() };
+        users.revision = reader.varint()?;
+        users.changes = reader.varint()?;
+        users.restricted = reader.varint()?;
+        users.secret = copied(reader)?;
+        for _ in 0..reader.varint()? {
+            let name = copied(reader)?;
+            users.bytes += super::cost(&name);
+            let role = users.roles.entry(name).or_default();
+            for _ in 0..reader.varint()? {
+                let Scope { keyspace, key, range_end } = Scope::take(reader)?;
+                let own = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
+                let scope = Scope { keyspace, key: own(key), range_end: own(range_end) };
+                users.bytes += scope.cost();
+                role.insert(scope, take_access(reader)?);
+            }
+        }
+        for _ in 0..reader.varint()? {
+            let (name, since) = (copied(reader)?, reader.varint()?);
+            let password = if reader.u8()? != 0 { Some(copied(reader)?) } else { None };
+            let mut user = User { password, since, ..User::default() };
+            for _ in 0..reader.varint()? {
+                user.roles.insert(copied(reader)?);
+            }
+            let known = |role: &Bytes| **role == *ROOT || users.roles.contains_key(role);
+            if !user.roles.iter().all(known) {
+                return Err(CodecError::Invalid { what: "role of a user", got: 0 });
+            }
+            users.bytes += user.bytes(&name);
+            users.users.insert(name, user);
+        }
+        Ok(users)
+    }
+}
+
+fn copied(reader: &mut Reader) -> Read<Bytes> {
+    reader.bytes().map(|bytes| Bytes::copy_from_slice(&bytes))
+}

@@ -1,0 +1,201 @@
+//! Starts the background jobs of a lane, and passes on their results.
+
+use crate::control::ControlPlane;
+use crate::control::failure_detector::send_heartbeats;
+use crate::disk::fetch::Fetch;
+use crate::event::{Action, Class, Note};
+use crate::host::ReplicaHost;
+use crate::job::{FailedWrite, Job, Outcome};
+use crate::peer::wire::PeerMessage;
+use crate::replica::Replica;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use base::{GroupId, Time};
+use journal::disk::DiskError;
+
+/// Decides when log files are prepared, checkpoints are written and chunks are read for other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct JobScheduler {
+    /// Some group has wanted a checkpoint.
+    checkpoint_wanted: bool,
+    /// The groups whose checkpoints come next, one at a time. When one is due all are written, so that no group
+    /// keeps the shared log from being trimmed.
+    round: VecDeque<GroupId>,
+}
+
+impl JobScheduler {
+    /// Starts the jobs that are due. Log files come before checkpoints, because writes may wait for them.
+    pub(crate) fn start_jobs(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        while let Some(load) =
+            host.loads.next(|node| host.connectivity.has_capacity(node, Class::Checkpoints))
+        {
+            out.push(Action::Job(Job::load(load)));
+        }
+        if host.space.may_log(now)
+            && let Some(ops) = host.wal.next_maintenance()
+        {
+            out.push(Action::Job(Job::maintenance(ops)));
+        }
+        self.checkpoint_wanted |= host.groups.touched().any(|it| it.checkpoints.is_due());
+        if (self.checkpoint_wanted || !self.round.is_empty() || host.space.is_short())
+            && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
+            && host.space.may_checkpoint(now)
+        {
+            self.start_checkpoint(host, now, out);
+        }
+    }
+
+    fn start_checkpoint(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        if self.round.is_empty() {
+            self.checkpoint_wanted = host.groups.awake().any(|it| it.checkpoints.is_due());
+            if self.checkpoint_wanted {
+                let is_outdated = |it: &Replica| it.checkpoints.is_outdated(it.machine().applied());
+                let outdated = host.groups.iter().filter(|(_, replica)| is_outdated(replica));
+                self.round.extend(outdated.map(|(group, _)| group));
+            } else if host.space.is_short() {
+                host.space.no_checkpoint_needed();
+                report_free_space(host, out);
+            }
+        }
+        while let Some(group) = self.round.pop_front() {
+            let begun = host.with_replica(now, out, group, |replica, turn| {
+                replica.checkpoints.maybe_begin(turn, &replica.log, &replica.state)
+            });
+            if begun == Some(true) {
+                return;
+            }
+        }
+    }
+
+    /// Passes the result of a job to the component that waits for it.
+    pub(crate) fn on_done(
+        &mut self,
+        host: &mut ReplicaHost,
+        control: &mut ControlPlane,
+        now: Time,
+        outcome: Outcome,
+        out: &mut Vec<Action>,
+    ) {
+        let was_full = host.space.is_short();
+        match outcome {
+            Outcome::Maintenance => {
+                host.wal.on_maintenance(Ok(()));
+                host.space.on_log(host.wal.is_disk_full());
+            }
+            Outcome::DiskFull { wanted, why } => {
+                self.on_disk_full(host, control, now, wanted, why, out)
+            }
+            Outcome::Checkpoint(kept) => {
+                let group = kept.contents.group;
+                host.space.on_checkpoint(group);
+                if control.shards.is_creating(group) {
+                    control.on_shard_created(host, now, kept, out);
+                } else {
+                    host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept));
+                }
+            }
+            Outcome::Cancelled(group) => {
+                host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
+            }
+            Outcome::Loaded { group, to, id, slot, plain } => {
+                host.loads.on_read();
+                host.with_replica(now, out, group, |it, turn| {
+                    if plain.is_none() {
+                        it.checkpoints.on_unreadable(turn, &it.log, slot, id);
+                    }
+                    let part = plain.map(|plain| PeerMessage::Part { id, plain });
+                    it.log.send(turn, to, part.unwrap_or(PeerMessage::Gone { id }));
+                });
+            }
+            Outcome::MissingChunks { group, lacking } => {
+                update_fetch(host, now, out, group, |fetch| fetch.on_lacking(lacking));
+            }
+            Outcome::Saved { group, chunk, good } => {
+                update_fetch(host, now, out, group, |fetch| fetch.on_saved(chunk, good));
+            }
+            Outcome::Fetched(kept) => {
+                let group = kept.contents.group;
+                host.space.on_checkpoint(group);
+                host.with_replica(now, out, group, |replica, turn| replica.on_fetched(turn, kept));
+            }
+            Outcome::Installed { group, result } => {
+                if result.is_ok() {
+                    host.space.on_checkpoint(group);
+                }
+                host.with_replica(now, out, group, |replica, turn| replica.install(turn, result));
+            }
+            Outcome::VoteRegained => control.repair.on_vote_regained(host, now, out),
+            Outcome::Marked => control.repair.on_marked(true),
+            Outcome::Healed => control.repair.on_repaired(host, now, out),
+            Outcome::Cleared(groups) => control.shards.on_cleared(host, groups),
+            Outcome::Planned { id, new, placed } => {
+                control.on_planned(host, now, (id, new), placed, out)
+            }
+            Outcome::Balanced(changes) => control.on_balanced(host, now, changes, out),
+            Outcome::Nothing => {}
+        }
+        if was_full {
+            report_free_space(host, out);
+        }
+    }
+
+    /// A job has found the disk full. It is retried later, and meanwhile other nodes should lead.
+    fn on_disk_full(
+        &mut self,
+        host: &mut ReplicaHost,
+        control: &mut ControlPlane,
+        now: Time,
+        wanted: FailedWrite,
+        why: DiskError,
+        out: &mut Vec<Action>,
+    ) {
+        let (was_full, timeout) = (host.space.is_short(), host.election_timeout());
+        match wanted {
+            FailedWrite::Maintenance => {
+                host.wal.on_maintenance(Err(why.clone()));
+                host.space.on_log_full(now, timeout);
+            }
+            FailedWrite::Marker => return control.repair.on_marked(false),
+            FailedWrite::Checkpoint(group) => {
+                base::sometimes!(CheckpointNoSpace);
+                self.round.clear();
+                host.space.on_checkpoint_full(group, now, timeout);
+                control.shards.cancel_creation(group);
+                host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
+            }
+            FailedWrite::Save(group) | FailedWrite::Install(group) => {
+                let installing = matches!(wanted, FailedWrite::Install(_));
+                host.with_replica(now, out, group, |replica, turn| {
+                    turn.space.on_fetch_full(now, timeout);
+                    replica.checkpoints.on_disk_full(replica.machine().applied(), installing);
+                });
+                return out.push(Action::Note(Note::DiskFull { why }));
+            }
+        }
+        if !was_full {
+            out.push(Action::Note(Note::DiskFull { why }));
+            // The rest of the log is reserved for commands that free space. The other nodes must know at once.
+            send_heartbeats(host, now, out);
+            host.space.should_hand_over(now, timeout);
+            host.for_all_replicas(now, out, |it, turn| it.transfer_leadership(turn, None));
+        }
+    }
+}
+
+/// Reports that a disk which was full has space again, if it has.
+fn report_free_space(host: &ReplicaHost, out: &mut Vec<Action>) {
+    if !host.space.is_short() {
+        base::sometimes!(DiskSpaceFreed);
+        out.push(Action::Note(Note::DiskHasSpace));
+    }
+}
+
+fn update_fetch(
+    host: &mut ReplicaHost,
+    now: Time,
+    out: &mut Vec<Action>,
+    group: GroupId,
+    update: impl FnOnce(&mut Fetch),
+) {
+    host.with_replica(now, out, group, |replica, turn| replica.update_fetch(turn, update));
+}

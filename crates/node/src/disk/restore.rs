@@ -1,0 +1,152 @@
+//! Restores a group's state from its newest checkpoint, or from the older one if the newest is corrupt.
+
+use crate::disk::checkpoints::StoredCheckpoints;
+use crate::job::StoredCheckpoint;
+use crate::state::machine::GroupMachine;
+use crate::state::restore::StateRestore;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{Ballot, GroupId, Index};
+use bytes::Bytes;
+use consensus::entry::Place;
+use consensus::kind::ProtocolKind;
+use consensus::members::Members;
+use journal::checkpoint::{self, Chunk, Contents, Found};
+use journal::disk::{Disk, DiskDone, DiskError};
+use journal::record::Owner;
+use metadata::keyspace::ServiceKind;
+
+/// A group's state, restored from a checkpoint.
+#[derive(Debug)]
+pub struct Restored {
+    /// The state; the empty one if there is no checkpoint.
+    pub machine: GroupMachine,
+    /// The log position of the state.
+    pub place: Place,
+    /// The log time there.
+    pub clock: u64,
+    /// The protocol named by the checkpoint; `None` means the cluster's bootstrap protocol.
+    pub protocol: Option<ProtocolKind>,
+    /// The members, if a checkpoint records them.
+    pub members: Option<Members>,
+    /// The checkpoints.
+    pub(crate) stored: StoredCheckpoints,
+    /// Descriptions of unusable checkpoints, for operators.
+    pub(crate) damaged: Vec<String>,
+}
+
+/// Reads the checkpoints of a group, `found` being the newest first.
+pub(crate) fn restore(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    group: GroupId,
+    found: Vec<Found>,
+) -> Result<Restored, DiskError> {
+    let mut damaged = Vec::new();
+    let mut found = found.into_iter();
+    while let Some(next) = found.next() {
+        let kept = match next {
+            Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
+            Found::Damaged { file, why, .. } => {
+                base::sometimes!(CheckpointFellBack);
+                damaged.push(format!("{file}: {why}"));
+                continue;
+            }
+        };
+        match read(disk, owner, &kept)? {
+            Ok(machine) => {
+                let older = found.next().map(|older| verify(disk, owner, older));
+                let older = older.and_then(|it| it.map_err(|why| damaged.push(why)).ok());
+                return Ok(restored(machine, kept, older, damaged));
+            }
+            Err(why) => {
+                base::sometimes!(CheckpointFellBack);
+                damaged.push(why);
+            }
+        }
+    }
+    let (machine, place) = (
+        GroupMachine::new(group, ServiceKind::Etcd),
+        Place { ballot: Ballot::ZERO, index: Index::ZERO },
+    );
+    let (clock, protocol, members, stored) = Default::default();
+    Ok(Restored { machine, place, clock, protocol, members, stored, damaged })
+}
+
+/// The state of the checkpoint `kept`.
+pub(crate) fn restored(
+    machine: GroupMachine,
+    kept: StoredCheckpoint,
+    older: Option<StoredCheckpoint>,
+    damaged: Vec<String>,
+) -> Restored {
+    let Contents { index, ballot, clock, protocol, .. } = kept.contents;
+    let protocol = ProtocolKind::from_u8(protocol);
+    let members = Members::decode(&kept.contents.members).ok();
+    let stored = StoredCheckpoints::found(Some(kept), older);
+    Restored { machine, place: Place { ballot, index }, clock, protocol, members, stored, damaged }
+}
+
+/// The older checkpoint if all of it is intact, or what is wrong with it. Nothing on disk records that an earlier
+/// start found it damaged, and it must not pass for a fallback.
+fn verify(disk: &mut dyn Disk, owner: &Owner, found: Found) -> Result<StoredCheckpoint, String> {
+    let kept = match found {
+        Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
+        Found::Damaged { file, why, .. } => return Err(format!("{file}: {why}")),
+    };
+    for chunk in &kept.contents.chunks {
+        // The start does not need this checkpoint, so not even a read error ends it.
+        read_chunk(disk, owner, &kept, chunk).map_err(|error| format!("{error}"))??;
+    }
+    Ok(kept)
+}
+
+/// The verified content of a chunk, or what is wrong with it.
+fn read_chunk(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    kept: &StoredCheckpoint,
+    chunk: &Chunk,
+) -> Result<Result<Bytes, String>, DiskError> {
+    let (group, slot) = (kept.contents.group, kept.slot);
+    let file = match disk.perform(checkpoint::read_chunk(group, slot, chunk)) {
+        DiskDone::Read(file) => file,
+        DiskDone::Failed(error) => return Err(error),
+        DiskDone::Listed(_) | DiskDone::Synced => Bytes::new(),
+    };
+    let plain = checkpoint::open_chunk(owner, group, chunk, &file);
+    Ok(plain.map_err(|why| format!("{}: {why}", checkpoint::chunk_name(group, slot, chunk.id))))
+}
+
+/// The state of one checkpoint, or what is wrong with it.
+fn read(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    kept: &StoredCheckpoint,
+) -> Result<Result<GroupMachine, String>, DiskError> {
+    let StoredCheckpoint { contents, slot } = kept;
+    let mut restoring = StateRestore::new(contents.group);
+    for chunk in &contents.chunks {
+        let name = || checkpoint::chunk_name(contents.group, *slot, chunk.id);
+        let plain = match read_chunk(disk, owner, kept, chunk)? {
+            Ok(plain) => plain,
+            Err(why) => return Ok(Err(why)),
+        };
+        if let Err(why) = restoring.add(&plain) {
+            return Ok(Err(format!("{}: {why}", name())));
+        }
+    }
+    // All chunks are intact, so the remaining errors are attributed to the manifest.
+    let name = || checkpoint::manifest_name(contents.group, *slot);
+    if !contents.members.is_empty()
+        && let Err(why) = Members::decode(&contents.members)
+    {
+        return Ok(Err(format!("{}: {why}", name())));
+    }
+    if contents.protocol != 0 && ProtocolKind::from_u8(contents.protocol).is_none() {
+        let number = contents.protocol;
+        return Ok(Err(format!("{}: a newer version wrote it, protocol {number}", name())));
+    }
+    Ok(restoring.finish(contents.index).map_err(|why| format!("{}: {why}", name())))
+}

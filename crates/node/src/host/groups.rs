@@ -1,0 +1,260 @@
+//! Holds the replicas of a lane and tracks which need work. A node may have hundreds, so quiescent replicas and those
+//! untouched in a turn cost nothing.
+
+use crate::peer::heartbeat::Activity;
+use crate::replica::Replica;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+use consensus::coordinator::Heartbeat;
+use core::ops::RangeFrom;
+
+/// The replicas of a lane.
+#[derive(Debug)]
+pub(crate) struct Groups {
+    all: BTreeMap<GroupId, Replica>,
+    /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
+    /// late.
+    awake: BTreeMap<GroupId, Option<Time>>,
+    /// The same timers, earliest first.
+    due: BTreeSet<(Time, GroupId)>,
+    /// The awake replicas touched in this turn, ascending. Only they have work at the end of the turn.
+    touched: Vec<GroupId>,
+    /// The untouched replicas that wait for the disk.
+    writing: BTreeSet<GroupId>,
+    /// The quiescent replicas, each with its latest wake time.
+    quiescent: BTreeMap<GroupId, Time>,
+    /// Quiescent leaders with a follower that missed the announcement.
+    unannounced: BTreeSet<GroupId>,
+}
+
+/// Selects the replicas to visit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Selection {
+    /// All that are not quiescent.
+    Awake,
+    /// Those whose timer has expired, and the touched ones.
+    Due(Time),
+    /// Those that wait for the disk, and the touched ones.
+    Written,
+    /// Those touched in this turn.
+    Touched,
+}
+
+impl Groups {
+    /// All replicas start awake.
+    pub(crate) fn new(all: BTreeMap<GroupId, Replica>) -> Self {
+        let awake = all.keys().map(|group| (*group, None)).collect();
+        let touched = all.keys().copied().collect();
+        let (writing, quiescent, unannounced) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
+        let due = BTreeSet::new();
+        let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
+        groups.end_turn(Time::ZERO);
+        groups
+    }
+
+    pub(crate) fn get(&self, group: GroupId) -> Option<&Replica> {
+        self.all.get(&group)
+    }
+
+    /// Accesses a replica without waking it, for changes that create no work.
+    pub(crate) fn get_mut(&mut self, group: GroupId) -> Option<&mut Replica> {
+        if self.awake.contains_key(&group) {
+            self.touch(group);
+        }
+        self.all.get_mut(&group)
+    }
+
+    /// Marks an awake replica as touched.
+    fn touch(&mut self, group: GroupId) {
+        if let Err(place) = self.touched.binary_search(&group) {
+            self.touched.insert(place, group);
+        }
+    }
+
+    fn touch_all(&mut self) {
+        if self.touched.len() < self.awake.len() {
+            self.touched.clear();
+            self.touched.extend(self.awake.keys());
+        }
+    }
+
+    /// Accesses all replicas without waking them.
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
+        self.touch_all();
+        self.all.values_mut()
+    }
+
+    pub(crate) fn has(&self, group: GroupId) -> bool {
+        self.all.contains_key(&group)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (GroupId, &Replica)> {
+        self.all.iter().map(|(group, replica)| (*group, replica))
+    }
+
+    pub(crate) fn range(
+        &self,
+        from: RangeFrom<GroupId>,
+    ) -> impl Iterator<Item = (GroupId, &Replica)> {
+        self.all.range(from).map(|(group, replica)| (*group, replica))
+    }
+
+    pub(crate) fn awake(&self) -> impl Iterator<Item = &Replica> {
+        self.awake.keys().filter_map(|group| self.all.get(group))
+    }
+
+    /// The replicas touched in this turn.
+    pub(crate) fn touched(&self) -> impl Iterator<Item = &Replica> {
+        self.touched.iter().filter_map(|group| self.all.get(group))
+    }
+
+    /// Calls `work` on each selected replica.
+    pub(crate) fn for_each_selected(
+        &mut self,
+        selection: Selection,
+        mut work: impl FnMut(&mut Replica),
+    ) {
+        match selection {
+            Selection::Awake => self.touch_all(),
+            Selection::Due(now) => {
+                let due = self.due.iter().take_while(|(due, _)| *due <= now);
+                let due: Vec<GroupId> = due.map(|(_, group)| *group).collect();
+                due.into_iter().for_each(|group| self.touch(group));
+            }
+            Selection::Written => {
+                let written = core::mem::take(&mut self.writing);
+                written.into_iter().for_each(|group| self.touch(group));
+            }
+            Selection::Touched => {}
+        }
+        let Self { all, touched, .. } = self;
+        for group in touched.iter() {
+            all.get_mut(group).into_iter().for_each(&mut work);
+        }
+    }
+
+    /// Ends a turn and updates the timers. Replicas with remaining work stay touched.
+    pub(crate) fn end_turn(&mut self, now: Time) {
+        let Self { all, awake, due, touched, writing, .. } = self;
+        touched.retain(|group| {
+            let Some(replica) = all.get(group) else { return false };
+            let alarm = awake.entry(*group).or_default();
+            let next = replica.deadline().map(|due| replica.quiescence.clock(due));
+            // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
+            let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
+            if !early && *alarm != next {
+                alarm.map(|alarm| due.remove(&(alarm, *group)));
+                due.extend(next.map(|next| (next, *group)));
+                *alarm = next;
+            }
+            if replica.log.waits_for_disk() {
+                writing.insert(*group);
+            }
+            replica.log.dirty
+        });
+    }
+
+    /// The earliest timer, as of the end of the last turn.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.due.first().map(|(due, _)| *due)
+    }
+
+    pub(crate) fn insert(&mut self, group: GroupId, replica: Replica) {
+        self.unschedule(group);
+        self.all.insert(group, replica);
+        self.awake.insert(group, None);
+        self.touch(group);
+    }
+
+    pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
+        self.unschedule(group);
+        self.quiescent.remove(&group);
+        self.all.remove(&group)
+    }
+
+    /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
+    pub(crate) fn wake(
+        &mut self,
+        now: Time,
+        group: GroupId,
+        heard: impl Fn(NodeId) -> Option<Time>,
+    ) -> Option<&mut Replica> {
+        if self.touched.binary_search(&group).is_ok() {
+            return self.all.get_mut(&group);
+        }
+        if self.quiescent.remove(&group).is_some() {
+            base::sometimes!(Woken);
+            let Replica { log, quiescence, .. } = self.all.get_mut(&group)?;
+            quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
+            self.awake.insert(group, None);
+        }
+        self.get_mut(group)
+    }
+
+    /// Wakes the replicas that match `wakes` or have reached their wake time.
+    pub(crate) fn wake_if(
+        &mut self,
+        now: Time,
+        heard: impl Fn(NodeId) -> Option<Time>,
+        wakes: impl Fn(&Replica) -> bool,
+    ) {
+        let due = |(group, until): (&GroupId, &Time)| {
+            let wakes = *until <= now || self.all.get(group).is_some_and(&wakes);
+            wakes.then_some(*group)
+        };
+        let due: Vec<GroupId> = self.quiescent.iter().filter_map(due).collect();
+        for group in due {
+            self.wake(now, group, &heard);
+        }
+    }
+
+    /// Quiesces a replica, at most until `until`.
+    pub(crate) fn quiesce(&mut self, group: GroupId, until: Time) {
+        base::sometimes!(Quiesced);
+        self.unschedule(group);
+        self.quiescent.insert(group, until);
+    }
+
+    /// Removes a replica from all work sets.
+    fn unschedule(&mut self, group: GroupId) {
+        if let Some(due) = self.awake.remove(&group).flatten() {
+            self.due.remove(&(due, group));
+        }
+        self.touched.retain(|it| *it != group);
+        self.writing.remove(&group);
+    }
+
+    /// The number of quiescent replicas.
+    pub(crate) fn quiescent(&self) -> usize {
+        self.quiescent.len()
+    }
+
+    /// Handles a peer's heartbeat for a group and returns whether the group stays quiescent.
+    pub(crate) fn stays_quiescent(
+        &mut self,
+        group: GroupId,
+        activity: Activity,
+        heartbeat: &Heartbeat,
+    ) -> bool {
+        let is_quiescent = self.quiescent.contains_key(&group);
+        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| is_quiescent) else {
+            return false;
+        };
+        let position = (log.protocol().status().ballot, log.protocol().last());
+        let idle_here =
+            activity == Activity::Idle && (heartbeat.ballot, heartbeat.last) == position;
+        if idle_here && log.leads() {
+            // The follower has missed that the leader is quiescent.
+            self.unannounced.insert(group);
+        }
+        idle_here || activity == Activity::Quiescent
+    }
+
+    /// Takes the quiescent leaders that must announce their quiescence again.
+    pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = &Replica> {
+        let unannounced = core::mem::take(&mut self.unannounced);
+        let quiescent = unannounced.into_iter().filter(|group| self.quiescent.contains_key(group));
+        quiescent.filter_map(|group| self.all.get(&group))
+    }
+}

@@ -1,0 +1,254 @@
+//! The replicas of a lane, and the disk, network and request table that they share.
+//!
+//! It may use `replica` and the folders below it.
+
+pub(crate) mod factory;
+pub(crate) mod groups;
+
+use crate::disk::loads::Loads;
+use crate::disk::space::DiskSpace;
+use crate::disk::stall::Stall;
+use crate::event::{Action, Halt, Note};
+use crate::host::factory::Factory;
+use crate::host::groups::{Groups, Selection};
+use crate::peer::addresses;
+use crate::peer::addresses::Peers;
+use crate::peer::connectivity::Connectivity;
+use crate::peer::outgoing::Outgoing;
+use crate::peer::round_trip::RoundTrips;
+use crate::peer::wire::PeerMessage;
+use crate::replica::Replica;
+use crate::replica::turn::TurnContext;
+use crate::request::admission::Requests;
+use alloc::vec::Vec;
+use base::prng::Prng;
+use base::{GroupId, Index, KeyspaceId, Lsn, NodeId, Time};
+use consensus::coordinator::lately;
+use core::time::Duration;
+use journal::disk::DiskDone;
+use journal::wal::Wal;
+use metadata::keyspace::Keyspace;
+use metadata::state::{LocalNode, Metadata};
+use metadata::users::Users;
+
+/// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
+#[derive(Debug)]
+pub(crate) struct ReplicaHost {
+    /// This node's identity and addresses.
+    pub(crate) own: LocalNode,
+    pub(crate) groups: Groups,
+    pub(crate) factory: Factory,
+    pub(crate) wal: Wal,
+    /// I76: only what the log has confirmed as durable. Every acknowledgement relies on it.
+    durable: Lsn,
+    /// Which disks are full.
+    pub(crate) space: DiskSpace,
+    /// Which disks have stalled.
+    pub(crate) stall: Stall,
+    /// Checkpoint chunks to read for other nodes.
+    pub(crate) loads: Loads,
+    pub(crate) peers: Peers,
+    pub(crate) connectivity: Connectivity,
+    pub(crate) round_trips: RoundTrips,
+    pub(crate) outgoing: Outgoing,
+    pub(crate) requests: Requests,
+    /// The applied index of the metadata at which the groups that span all nodes last had the members it names.
+    pub(crate) reconciled: Index,
+    pub(crate) prng: Prng,
+    /// Set when the lane must stop.
+    pub(crate) halt: Option<Halt>,
+}
+
+impl ReplicaHost {
+    pub(crate) fn new(
+        own: LocalNode,
+        groups: Groups,
+        factory: Factory,
+        wal: Wal,
+        request_timeout: Duration,
+        mut prng: Prng,
+        now: Time,
+    ) -> Self {
+        let timing = factory.timing;
+        Self {
+            peers: Peers::new(addresses::first(&own.bootstrap, own.me)),
+            own,
+            groups,
+            factory,
+            durable: wal.durable(),
+            wal,
+            space: DiskSpace::default(),
+            stall: Stall::new(timing.election),
+            loads: Loads::default(),
+            connectivity: Connectivity::new(timing.heartbeat, lately(timing), now),
+            round_trips: RoundTrips::new(prng.next()),
+            outgoing: Outgoing::default(),
+            requests: Requests::new(request_timeout),
+            reconciled: Index::ZERO,
+            prng,
+            halt: None,
+        }
+    }
+
+    fn split<'a>(
+        &'a mut self,
+        now: Time,
+        out: &'a mut Vec<Action>,
+    ) -> (&'a mut Groups, TurnContext<'a>) {
+        let turn = TurnContext {
+            now,
+            clock: now,
+            durable: self.durable,
+            own: &self.own,
+            connectivity: &self.connectivity,
+            reconciled: self.reconciled,
+            wal: &mut self.wal,
+            outgoing: &mut self.outgoing,
+            loads: &mut self.loads,
+            space: &mut self.space,
+            stall: &self.stall,
+            requests: &mut self.requests,
+            halt: &mut self.halt,
+            out,
+        };
+        (&mut self.groups, turn)
+    }
+
+    /// Wakes the replica of a group and runs `work` on it. Returns `None` if this node has none.
+    pub(crate) fn with_replica<T>(
+        &mut self,
+        now: Time,
+        out: &mut Vec<Action>,
+        group: GroupId,
+        work: impl FnOnce(&mut Replica, &mut TurnContext<'_>) -> T,
+    ) -> Option<T> {
+        let (groups, mut turn) = self.split(now, out);
+        let replica = groups.wake(now, group, |node| turn.connectivity.heard(node))?;
+        turn.now = replica.quiescence.time(now);
+        Some(work(replica, &mut turn))
+    }
+
+    /// Runs `work` on the selected replicas.
+    pub(crate) fn for_replicas(
+        &mut self,
+        selection: Selection,
+        now: Time,
+        out: &mut Vec<Action>,
+        mut work: impl FnMut(&mut Replica, &mut TurnContext<'_>),
+    ) {
+        let (groups, mut turn) = self.split(now, out);
+        groups.for_each_selected(selection, |replica| {
+            turn.now = replica.quiescence.time(now);
+            work(replica, &mut turn);
+        });
+    }
+
+    /// Wakes all replicas and runs `work` on each.
+    pub(crate) fn for_all_replicas(
+        &mut self,
+        now: Time,
+        out: &mut Vec<Action>,
+        work: impl FnMut(&mut Replica, &mut TurnContext<'_>),
+    ) {
+        self.wake_if(now, |_| true);
+        self.for_replicas(Selection::Awake, now, out, work);
+    }
+
+    pub(crate) fn wake(&mut self, now: Time, group: GroupId) -> Option<&mut Replica> {
+        self.groups.wake(now, group, |node| self.connectivity.heard(node))
+    }
+
+    /// Wakes the replicas that match, and those that have been quiescent for the longest allowed time.
+    pub(crate) fn wake_if(&mut self, now: Time, matches: impl Fn(&Replica) -> bool) {
+        self.groups.wake_if(now, |node| self.connectivity.heard(node), matches);
+    }
+
+    /// Quiesces the replicas that have decided to in this turn.
+    pub(crate) fn quiesce_replicas(&mut self, now: Time, out: &mut Vec<Action>) {
+        let mut quiescent = Vec::new();
+        self.for_replicas(Selection::Touched, now, out, |replica, turn| {
+            if let Some(until) = replica.maybe_quiesce(turn) {
+                quiescent.push((replica.log.sender.group, until));
+            }
+        });
+        quiescent.into_iter().for_each(|(group, until)| self.groups.quiesce(group, until));
+    }
+
+    /// Starts one disk operation for all records of the turn, unless one is running.
+    pub(crate) fn flush_wal(&mut self, now: Time, out: &mut Vec<Action>) {
+        if let Some(op) = self.wal.next_op(now) {
+            out.push(Action::Disk(op));
+            let early = self.wal.last_lsn();
+            base::mutant!(AckBeforeSync, (), self.on_durable(now, early, out));
+        }
+        // Records that wait for free space do not show a stalled disk.
+        let waits = self.wal.is_busy() || self.wal.waits_for_segment() && !self.space.is_short();
+        if let Some(lasted) = self.stall.end_turn(now, waits) {
+            out.push(Action::Note(Note::DiskAnswers { lasted }));
+        }
+    }
+
+    /// A disk operation of the write-ahead log has ended.
+    pub(crate) fn on_disk(&mut self, now: Time, done: DiskDone, out: &mut Vec<Action>) {
+        self.stall.on_done(now);
+        match self.wal.on_done(now, done) {
+            Ok(durable) => self.on_durable(now, durable, out),
+            Err(error) => self.halt = Some(Halt::Disk(error)),
+        }
+    }
+
+    fn on_durable(&mut self, now: Time, durable: Lsn, out: &mut Vec<Action>) {
+        base::invariant!(I76, durable <= self.wal.last_lsn());
+        if durable > self.durable {
+            self.durable = durable;
+            self.outgoing.release(durable);
+            self.for_replicas(Selection::Written, now, out, Replica::on_durable);
+        }
+    }
+
+    /// Sends a message that concerns the node and not one group.
+    pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
+        if let Some(replica) = self.groups.get(GroupId::METADATA) {
+            self.outgoing.send(replica.log.sender, to, message);
+        }
+    }
+
+    pub(crate) const fn durable(&self) -> Lsn {
+        self.durable
+    }
+
+    pub(crate) const fn election_timeout(&self) -> Duration {
+        self.factory.timing.election
+    }
+
+    /// The cluster's metadata, as far as this node has applied it.
+    pub(crate) fn metadata(&self) -> Option<&Metadata> {
+        self.groups.get(GroupId::METADATA)?.machine().metadata()
+    }
+
+    pub(crate) fn users(&self) -> Option<&Users> {
+        self.metadata().map(Metadata::users)
+    }
+
+    /// A keyspace other than `default`, if this node knows of it.
+    pub(crate) fn keyspace(&self, id: KeyspaceId) -> Option<&Keyspace> {
+        self.metadata()?.keyspaces().get(id)
+    }
+
+    /// The term of a group for responses; 1 if this node has no replica of it.
+    pub(crate) fn term(&self, group: GroupId) -> u64 {
+        self.groups.get(group).map_or(1, |replica| replica.log.term())
+    }
+
+    /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled
+    /// disk cannot: it buffers one window of entries, and then the leader sends no more.
+    pub(crate) fn can_serve(&self, group: GroupId) -> bool {
+        let disk_works = || !self.space.is_short() && !self.stall.is_stalled();
+        self.groups.get(group).is_some_and(|it| it.log.leads() || it.is_caught_up() && disk_works())
+    }
+
+    /// Whether `node` is this one, or messages get through in both directions.
+    pub(crate) fn reaches(&self, now: Time, node: NodeId) -> bool {
+        node == self.own.me || self.connectivity.reaches(now, node)
+    }
+}

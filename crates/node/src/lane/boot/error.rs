@@ -1,0 +1,128 @@
+//! Errors that prevent a node from starting.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{GroupId, Index};
+use consensus::kind::ProtocolKind;
+use consensus::protocol::OpenError;
+use core::fmt::{self, Display as _};
+use journal::checkpoint::CheckpointError;
+use journal::disk::DiskError;
+use journal::identity::IdentityError;
+use journal::recover::RecoverError;
+use metadata::bootstrap::BootstrapError;
+
+/// Why a node does not start. Nothing was changed, except that a torn end of
+/// the log may have been cut.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BootError {
+    /// The initial cluster configuration is invalid.
+    Bootstrap(BootstrapError),
+    /// The identity of the data directory cannot be read.
+    Identity(IdentityError),
+    /// The log cannot be used.
+    Recover(RecoverError),
+    /// The disk failed while a checkpoint was read.
+    Disk(DiskError),
+    /// The checkpoints cannot be used.
+    Checkpoint(CheckpointError),
+    /// The data directory was made for another protocol.
+    Protocol {
+        /// The name of the protocol that it was made for, or its number if this
+        /// version does not know it.
+        is: String,
+        /// The configured protocol, if any.
+        given: Option<ProtocolKind>,
+    },
+    /// The data directory was made for other quorums.
+    Quorums {
+        /// The quorums stored in the data directory.
+        is: String,
+        /// The configured quorums.
+        given: String,
+    },
+    /// A group's protocol cannot resume from its log.
+    Open {
+        /// The group.
+        group: GroupId,
+        /// The protocol's error.
+        error: OpenError,
+    },
+    /// A group's log holds what this version cannot read.
+    Log {
+        /// The group.
+        group: GroupId,
+        /// The index of the affected entry.
+        index: Index,
+        /// What is wrong.
+        why: &'static str,
+        /// Checkpoints that cannot be read.
+        damaged: Vec<String>,
+    },
+}
+
+impl BootError {
+    /// Whether startup failed because the disk is full. Nothing is lost, and the node starts once there is space.
+    #[must_use]
+    pub const fn is_disk_full(&self) -> bool {
+        match self {
+            Self::Disk(error)
+            | Self::Recover(RecoverError::Disk(error))
+            | Self::Identity(IdentityError::Disk(error))
+            | Self::Checkpoint(CheckpointError::Disk(error)) => error.full,
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for BootError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.fmt_reason(f)?;
+        let advice = "; nothing is lost: free some disk space and start again";
+        if self.is_disk_full() { f.write_str(advice) } else { Ok(()) }
+    }
+}
+
+impl BootError {
+    fn fmt_reason(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bootstrap(error) => error.fmt(f),
+            Self::Identity(error) => error.fmt(f),
+            Self::Recover(error) => error.fmt(f),
+            Self::Disk(error) => error.fmt(f),
+            Self::Checkpoint(error) => error.fmt(f),
+            Self::Protocol { is, given: Some(given) } => write!(
+                f,
+                "the data directory was made for {is}, this node was started for {}; leave \
+                 --protocol out or say --protocol {is}: a cluster cannot change its protocol yet",
+                given.name()
+            ),
+            Self::Protocol { is, given: None } => write!(
+                f,
+                "the data directory was made for a protocol that this version does not know \
+                 ({is}); start a newer version"
+            ),
+            Self::Quorums { is, given } => write!(
+                f,
+                "the data directory was made for a cluster where {is}, this node was started for \
+                 one where {given}; leave --quorums and --votes out: a cluster cannot change them \
+                 yet"
+            ),
+            Self::Open { group, error } => write!(f, "the log of {group}: {error}"),
+            Self::Log { group, index, why, damaged } => {
+                write!(f, "the log of {group} at {index}: {why}")?;
+                if damaged.is_empty() {
+                    return Ok(());
+                }
+                write!(
+                    f,
+                    "; damaged checkpoints: {}; let this node join again as a new replica with an \
+                     empty data directory",
+                    damaged.join("; ")
+                )
+            }
+        }
+    }
+}
+
+impl core::error::Error for BootError {}

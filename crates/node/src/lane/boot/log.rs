@@ -1,0 +1,181 @@
+//! Opens the lane's log at startup and derives each group's stable protocol state. A corrupt log is quarantined if
+//! there are peers to repair it from.
+
+use super::error::BootError;
+use crate::disk::restore::Restored;
+use crate::replica::log::retained_vote::RetainedVote;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, Index, Lsn};
+use consensus::contract::Stable;
+use consensus::entry::{Entry, EntryKind};
+use consensus::kind::ProtocolKind;
+use journal::disk::Disk;
+use journal::history::GroupRecovered;
+use journal::lost;
+use journal::record::Owner;
+use journal::recover::{RecoverError, Recovered, recover};
+use journal::wal::Options;
+
+const MISSING: &str = "an entry before it is missing";
+
+/// The parameters for opening the log.
+#[derive(Clone, Copy)]
+pub(super) struct LogOpener {
+    /// The protocol of groups whose checkpoint does not record one.
+    pub(super) protocol: ProtocolKind,
+    pub(super) segment_bytes: u64,
+    /// Whether the data directory had a log before.
+    pub(super) must_exist: bool,
+    pub(super) has_peers: bool,
+}
+
+pub(super) struct OpenedLog {
+    pub(super) recovered: Recovered,
+    pub(super) owner: Owner,
+    pub(super) stables: BTreeMap<GroupId, Stable>,
+    /// The incarnation and vote of every group that appears in the log.
+    pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
+    /// The corruption of an earlier log, which stays quarantined until the node is repaired.
+    pub(super) healing: Option<String>,
+}
+
+impl LogOpener {
+    /// Opens the log. If it is corrupt and the node has peers, it is quarantined, and the groups resume from their
+    /// checkpoints without their votes.
+    pub(super) fn open(
+        self,
+        disk: &mut dyn Disk,
+        owner: Owner,
+        states: &BTreeMap<GroupId, Restored>,
+    ) -> Result<OpenedLog, BootError> {
+        let found = self.read(disk, owner, states);
+        let why = match &found {
+            Err(why) if self.must_exist && self.has_peers && is_damage(why) => why.to_string(),
+            _ => return found,
+        };
+        base::sometimes!(LogSetAside);
+        let lacks =
+            states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
+        let why = format!("{}; what is lacking is in{}", brief(&why), lacks.collect::<String>());
+        lost::quarantine(disk, 0, &why).map_err(BootError::Disk)?;
+        Self { must_exist: false, ..self }.read(disk, owner, states)
+    }
+
+    fn read(
+        self,
+        disk: &mut dyn Disk,
+        owner: Owner,
+        states: &BTreeMap<GroupId, Restored>,
+    ) -> Result<OpenedLog, BootError> {
+        let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
+        let (mut recovered, owner) = self.recover(disk, owner, &held)?;
+        let healing = lost::marked(disk).map_err(BootError::Disk)?;
+        let retained = |found: &GroupRecovered| {
+            let (incarnation, promise) = (found.incarnation, found.vote.clone());
+            RetainedVote { incarnation, promise }
+        };
+        let retained_votes =
+            recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
+        let mut stables = BTreeMap::new();
+        for (group, state) in states {
+            let found = recovered.groups.remove(group);
+            let durable = recovered.wal.durable();
+            let from = (state.protocol.unwrap_or(self.protocol), *group);
+            let stable = stable(from, found, state, durable, healing.is_some())?;
+            stables.insert(*group, stable);
+        }
+        Ok(OpenedLog { recovered, owner, stables, retained_votes, healing })
+    }
+
+    /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated
+    /// in any group; its incarnation is adopted.
+    fn recover(
+        self,
+        disk: &mut dyn Disk,
+        owner: Owner,
+        held: &BTreeMap<GroupId, Index>,
+    ) -> Result<(Recovered, Owner), BootError> {
+        let Self { segment_bytes, must_exist, .. } = self;
+        let options = |owner| Options { owner, lane: 0, segment_bytes, must_exist };
+        match recover(disk, &options(owner), held) {
+            Ok(recovered) => Ok((recovered, owner)),
+            Err(RecoverError::Foreign { what: "incarnation", got, .. }) if !must_exist => {
+                let owner = Owner { incarnation: Incarnation(got), ..owner };
+                let recovered = recover(disk, &options(owner), held).map_err(BootError::Recover)?;
+                Ok((recovered, owner))
+            }
+            Err(error) => Err(BootError::Recover(error)),
+        }
+    }
+}
+
+/// Strips the advice from an error message: it applies only to nodes without peers.
+fn brief(why: &str) -> &str {
+    let whole = |cut| why.split_once(cut).map(|(what, _)| what);
+    whole("; restore").or_else(|| whole("; let this node")).unwrap_or(why)
+}
+
+/// Whether durable data is lost, and not merely inaccessible.
+fn is_damage(why: &BootError) -> bool {
+    match why {
+        BootError::Recover(why) => matches!(
+            why,
+            RecoverError::Damage { .. } | RecoverError::Floor { .. } | RecoverError::Gone
+        ),
+        BootError::Log { why, .. } => *why == MISSING,
+        _ => false,
+    }
+}
+
+/// Converts a group's log after its checkpoint into the protocol's stable state.
+fn stable(
+    (kind, group): (ProtocolKind, GroupId),
+    found: Option<GroupRecovered>,
+    state: &Restored,
+    durable: Lsn,
+    healing: bool,
+) -> Result<Stable, BootError> {
+    let (base, base_clock) = (state.place, state.clock);
+    let empty = Stable { base, base_clock, durable, ..Stable::default() };
+    let Some(mut found) = found else {
+        // A new log does not reach back to the older checkpoint. It must record that, or it would appear complete if
+        // the newest checkpoint became corrupt.
+        let stale = Some(base.index).filter(|index| healing && *index > Index::ZERO);
+        return Ok(Stable { stale, ..empty });
+    };
+    let bad = |index, why| BootError::Log { group, index, why, damaged: state.damaged.clone() };
+    let needed = found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released);
+    if needed > base.index {
+        return Err(bad(base.index.next(), MISSING));
+    }
+    let vote = found.vote.map(|(_, body)| body);
+    let last = found.entries.keys().next_back().copied();
+    let at_base = found.entries.remove(&base.index);
+    if !kind.has_gaps() && at_base.is_some_and(|entry| entry.ballot != base.ballot) {
+        // A checkpoint from another node was installed, and the node crashed before logging that. The entries after
+        // that position were never committed.
+        base::sometimes!(LogVoidAtBoot);
+        return Ok(Stable { vote, stale: last, ..empty });
+    }
+    let mut entries = Vec::with_capacity(found.entries.len());
+    let mut accepted = Vec::new();
+    for (index, entry) in found.entries {
+        if index <= base.index {
+            continue;
+        }
+        if kind.has_gaps() {
+            accepted.push(entry.accepted);
+        } else if index.0 != base.index.0 + entries.len() as u64 + 1 {
+            return Err(bad(index, MISSING));
+        }
+        let kind = EntryKind::from_u8(entry.entry_kind)
+            .ok_or_else(|| bad(index, "its kind is unknown; a newer version wrote it"))?;
+        let (ballot, clock, body) = (entry.ballot, entry.clock, entry.body);
+        entries.push(Entry { index, ballot, kind, clock, body });
+    }
+    let chosen = found.chosen;
+    Ok(Stable { vote, entries, accepted, chosen, ..empty })
+}

@@ -1,0 +1,367 @@
+//! Node startup: loads the identity, checkpoints and log from a data directory and builds the lane with its replicas.
+//! Shared by the server and the simulator.
+
+mod error;
+mod log;
+mod resolve;
+
+use crate::control::eligibility::Eligibility;
+use crate::control::{ControlPlane, Repair};
+use crate::disk::restore::{Restored, restore};
+use crate::event::Member;
+pub use crate::event::Peer;
+use crate::host::ReplicaHost;
+use crate::host::factory::{Factory, NewReplica};
+use crate::host::groups::Groups;
+use crate::lane::Lane;
+use crate::peer::addresses;
+use crate::replica::Limits;
+use crate::replica::log::retained_vote::RetainedVote;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::limits::STATE_BYTES_MAX;
+use base::{ClusterId, GroupId, Incarnation, Index, NodeId, Time};
+use bytes::Bytes;
+pub use consensus::contract::Timing;
+use consensus::contract::{Retention, Stable};
+pub use consensus::kind::ProtocolKind;
+use consensus::members::Members;
+use consensus::quorum::{Quorum, Voters};
+use core::time::Duration;
+pub use error::BootError;
+use journal::checkpoint;
+use journal::disk::Disk;
+use journal::identity::{self, Identity};
+use journal::record::Owner;
+use journal::recover::Recovered;
+use journal::wal::Wal;
+use log::{LogOpener, OpenedLog};
+use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use metadata::state::LocalNode;
+
+/// The name of the file that identifies a data directory's node. It exists from the first start on.
+pub const IDENTITY_FILE: &str = journal::identity::FILE;
+
+pub use journal::names::is_own as is_own_file;
+
+/// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
+/// ([`boot`] reports why).
+#[must_use]
+pub fn name_in(identity: &Bytes) -> Option<String> {
+    identity::decode(identity).ok().map(|identity| identity.name)
+}
+
+/// The startup options of a node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BootOptions {
+    /// Its name; one of the members'.
+    pub name: String,
+    /// Distinguishes clusters with the same members. Ignored if the data directory has an identity.
+    pub token: String,
+    /// The initial members, in any order. Ignored if the data directory has an identity.
+    pub members: Vec<MemberSpec>,
+    /// The protocol of its groups. `None` selects the stored one, or Raft for a new data directory.
+    pub protocol: Option<ProtocolKind>,
+    /// The election and commit quorums. `None` selects the stored ones, or majorities for a new data directory.
+    pub quorums: Option<QuorumSpec>,
+    /// The cluster to join, if the data directory is new.
+    pub joining: Option<Joining>,
+    /// Where clients reach this node.
+    pub client_urls: Vec<String>,
+    /// How often to tick and how long to wait for a leader.
+    pub timing: Timing,
+    /// How long a request may take.
+    pub request_timeout: Duration,
+    /// Bytes of data and history that a keyspace may hold; `None` is no limit.
+    pub quota: Option<u64>,
+    /// How long history is kept; `None`: until a client compacts it.
+    pub keep_history: Option<Duration>,
+    /// How long a node may be silent before its shards are moved to other nodes; `None`: never.
+    pub replace_after: Option<Duration>,
+    /// The size of a segment of the log, in bytes.
+    pub segment_bytes: u64,
+    /// The log growth since a group's newest checkpoint that triggers the next one, if it also exceeds half the size
+    /// of that checkpoint.
+    pub checkpoint_bytes: u64,
+    /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
+    pub held_bytes: usize,
+    /// Changes that one turn takes out of a compacted keyspace.
+    pub sweep_per_turn: usize,
+    /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
+    pub pending_bytes: usize,
+    /// Seeds all random choices of this process. Must differ at each start.
+    pub seed: u64,
+    /// The incarnation for a new data directory. Ignored if the directory has one.
+    pub incarnation: u64,
+}
+
+/// The information that a cluster gives to a joining node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Joining {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The id under which the node was added. No node has started with it yet.
+    pub me: NodeId,
+    /// The protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The members, with this node.
+    pub members: Vec<Member>,
+}
+
+impl Joining {
+    /// Creates the join information from raw cluster and node ids.
+    #[must_use]
+    pub const fn new(cluster: u64, me: u64, protocol: ProtocolKind, members: Vec<Member>) -> Self {
+        Self { cluster: ClusterId(cluster), me: NodeId(me), protocol, members }
+    }
+}
+
+/// A node that is ready to be driven.
+#[derive(Debug)]
+pub struct Booted {
+    /// The lane with its replicas.
+    pub lane: Lane,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its id.
+    pub me: NodeId,
+    /// The incarnation of its data directory.
+    pub incarnation: Incarnation,
+    /// The protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The other members.
+    pub peers: Vec<Peer>,
+    /// A one-line recovery report for operators.
+    pub report: String,
+}
+
+/// Opens the data directory, initialises it if it is new, and builds the lane.
+pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Booted, BootError> {
+    let known = identity::load(disk).map_err(BootError::Identity)?;
+    let bootstrap = resolve::bootstrap(known.as_ref(), options)?;
+    let protocol = bootstrap.protocol;
+    let me = resolve::me(known.as_ref(), &bootstrap, options)?;
+    let cluster = bootstrap.cluster();
+    let incarnation = known
+        .as_ref()
+        .map_or(Incarnation(options.incarnation.max(1)), |known| known.owner.incarnation);
+    let owner = Owner { cluster, node: me, incarnation };
+    let mut states = restore_all(disk, &owner)?;
+    let has_peers = bootstrap.members.len() > 1;
+    let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
+    let log = LogOpener { protocol, segment_bytes, must_exist, has_peers };
+    let found = log.open(disk, owner, &states)?;
+    let OpenedLog { mut recovered, owner, stables, retained_votes, healing } = found;
+    let non_voting = if known.is_none() && has_peers {
+        identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
+        true
+    } else {
+        identity::is_non_voting(disk).map_err(BootError::Identity)?
+    };
+    if known.is_none() {
+        let identity = new_identity(owner, &options.name, &bootstrap);
+        identity::store(disk, &identity).map_err(BootError::Identity)?;
+    }
+    let report = report(&recovered, &states, healing.as_deref());
+    let peers = addresses::first(&bootstrap, me);
+    for (group, state) in &states {
+        recovered.wal.release(*group, state.stored.released());
+    }
+    // These shards were deleted, were moved away, or are being created.
+    recovered.groups.keys().for_each(|group| recovered.wal.release_held(*group));
+    let divergence = journal::lost::diverged(disk).map_err(BootError::Disk)?;
+    let parts = LaneParts {
+        owner,
+        non_voting,
+        healing,
+        divergence,
+        wal: recovered.wal,
+        stables,
+        retained_votes,
+    };
+    let lane = assemble(parts, &mut states, bootstrap, options, now)?;
+    let incarnation = owner.incarnation;
+    Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
+}
+
+/// Restores the states of all groups from their checkpoints.
+fn restore_all(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+) -> Result<BTreeMap<GroupId, Restored>, BootError> {
+    let mut found = checkpoint::find(disk, owner).map_err(BootError::Checkpoint)?;
+    let mut states = BTreeMap::new();
+    // All other groups have a checkpoint from their creation on.
+    found.entry(GroupId::METADATA).or_default();
+    found.entry(GroupId::DEFAULT).or_default();
+    for (group, found) in found {
+        states.insert(group, restore(disk, owner, group, found).map_err(BootError::Disk)?);
+    }
+    Ok(states)
+}
+
+/// Formats a one-line recovery report for operators.
+fn report(
+    recovered: &Recovered,
+    states: &BTreeMap<GroupId, Restored>,
+    healing: Option<&str>,
+) -> String {
+    let mut line = format!(
+        "{} records in {} segments from number {} on, {} bytes of a torn end cut",
+        recovered.report.records,
+        recovered.report.segments,
+        recovered.report.floor,
+        recovered.report.cut_bytes
+    );
+    if let Some(damage) = healing {
+        line.push_str(&format!(
+            "; the log was damaged: {damage}; it will be repaired from peers, and \
+             until then this node does not vote or count towards a quorum"
+        ));
+    }
+    for (group, state) in states {
+        if state.place.index > Index::ZERO {
+            line.push_str(&format!("; {group} from a checkpoint at {}", state.place.index));
+        }
+        for damaged in &state.damaged {
+            line.push_str(&format!("; a damaged checkpoint of {group} was passed over, {damaged}"));
+        }
+    }
+    line
+}
+
+/// What the data directory of a stopped node holds.
+#[derive(Debug)]
+pub struct StoredGroups {
+    /// Each group's checkpointed state, and its log after that.
+    pub groups: BTreeMap<GroupId, (Restored, Stable)>,
+    /// The corruption in the log, if any. In that case only the checkpoints count.
+    pub damage: Option<String>,
+}
+
+/// Reads all groups as a start would, without running them. Like a start, it may write to `disk`.
+pub fn read_groups(
+    disk: &mut dyn Disk,
+    owner: Owner,
+    protocol: ProtocolKind,
+    segment_bytes: u64,
+) -> Result<StoredGroups, BootError> {
+    let states = restore_all(disk, &owner)?;
+    let opener = LogOpener { protocol, segment_bytes, must_exist: true, has_peers: true };
+    let mut log = opener.open(disk, owner, &states)?;
+    let with_log =
+        |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
+    Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage: log.healing })
+}
+
+/// The content of the identity file of a new data directory.
+pub fn new_identity(owner: Owner, name: &str, bootstrap: &Bootstrap) -> Identity {
+    let member = |it: &Member| identity::Member {
+        node: it.id,
+        name: it.name.clone(),
+        peer_urls: it.peer_urls.clone(),
+    };
+    Identity {
+        owner,
+        name: name.to_string(),
+        bootstrap: identity::Bootstrap {
+            token: Bytes::copy_from_slice(bootstrap.token.as_bytes()),
+            protocol: bootstrap.protocol as u8,
+            members: bootstrap.members.iter().map(member).collect(),
+            quorums: (!bootstrap.voters.is_majority()).then(|| quorums(&bootstrap.voters)),
+            joined: bootstrap.joined.is_some(),
+        },
+    }
+}
+
+fn quorums(voters: &Voters) -> identity::Quorums {
+    identity::Quorums {
+        claim: voters.least(Quorum::Claim),
+        commit: voters.least(Quorum::Commit),
+        votes: voters.votes().iter().map(|(_, weight)| *weight).collect(),
+    }
+}
+
+/// The inputs for building a lane, apart from the group states.
+struct LaneParts {
+    owner: Owner,
+    non_voting: bool,
+    healing: Option<String>,
+    divergence: Option<String>,
+    wal: Wal,
+    stables: BTreeMap<GroupId, Stable>,
+    retained_votes: BTreeMap<GroupId, RetainedVote>,
+}
+
+fn assemble(
+    parts: LaneParts,
+    states: &mut BTreeMap<GroupId, Restored>,
+    bootstrap: Bootstrap,
+    options: &BootOptions,
+    now: Time,
+) -> Result<Lane, BootError> {
+    let LaneParts { owner, non_voting, healing, divergence, wal, mut stables, mut retained_votes } =
+        parts;
+    let mut prng = base::prng::Prng::new(options.seed);
+    let mut groups = BTreeMap::new();
+    let factory = Factory {
+        lease_ttl_min_s: lease_floor_s(options.timing.election),
+        owner,
+        protocol: bootstrap.protocol,
+        timing: options.timing,
+        retention: retention(options),
+        limits: Limits {
+            service: service::volatile::Limits {
+                quota: Some(
+                    options.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX)),
+                ),
+                keep_history: options.keep_history,
+            },
+            checkpoint_bytes: options.checkpoint_bytes,
+            sweep_per_turn: options.sweep_per_turn,
+            pending_bytes: options.pending_bytes,
+        },
+    };
+    for (group, state) in core::mem::take(states) {
+        // A shard's initial members are in its first checkpoint, and a joining node learns earlier memberships from
+        // the log.
+        let named = group > GroupId::DEFAULT || bootstrap.joined.is_some();
+        let voters = if named { Voters::majority([]) } else { bootstrap.voters.clone() };
+        let (stable, first) = (stables.remove(&group).unwrap_or_default(), Members::new(voters));
+        let (healing, retained) = (healing.is_some(), retained_votes.remove(&group));
+        let retained = retained.unwrap_or_else(|| factory.no_retained_vote());
+        let new = NewReplica { group, state, stable, first, non_voting, healing, retained };
+        let replica = factory.replica(new, &mut prng, now);
+        groups.insert(group, replica.map_err(|error| BootError::Open { group, error })?);
+    }
+    let eligibility =
+        if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
+    let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
+    let own = LocalNode { me: owner.node, name, owner, client_urls, bootstrap };
+    let groups = Groups::new(groups);
+    let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
+    Ok(Lane::new(
+        host,
+        ControlPlane::new(
+            options.replace_after,
+            retained_votes,
+            Repair::new(eligibility, healing, divergence),
+        ),
+    ))
+}
+
+/// How much of the log below a checkpoint stays in memory: at most half the checkpoint threshold, or followers would
+/// never need a checkpoint.
+fn retention(options: &BootOptions) -> Retention {
+    let usual = Retention::default();
+    let half = usize::try_from(options.checkpoint_bytes / 2).unwrap_or(usize::MAX);
+    Retention { bytes: usual.bytes.min(half), held_bytes: options.held_bytes, ..usual }
+}
+
+/// The minimum lease TTL: 1.5 election timeouts, rounded up to seconds (etcd's rule), so that a leader change alone
+/// expires no lease.
+fn lease_floor_s(election: Duration) -> u64 {
+    (election * 3 / 2).as_nanos().div_ceil(1_000_000_000).try_into().unwrap_or(u64::MAX)
+}

@@ -1,0 +1,190 @@
+//! The request pipeline: authorize, route, execute, respond. Every request takes it, whether a client, another
+//! node or the lane itself has made it.
+
+use super::{Lane, diverged};
+use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
+use crate::pipeline::authorizer::knows_users;
+use crate::pipeline::execute;
+use crate::pipeline::execute::ExecuteResult;
+use crate::pipeline::router;
+use crate::pipeline::router::references;
+use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
+use crate::request::admission::QueuedResponse;
+use crate::request::forwarding::RemoteAnswer;
+use crate::request::{Body, Request, StateQuery};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, RequestId, Time, WatchKey};
+use metadata::state::change::Change;
+
+impl Lane {
+    /// Runs a request through the stages. A stage that returns `Ok(None)` has taken it over, and its response comes
+    /// later through [`Lane::deliver_responses`].
+    pub(super) fn on_request(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        request: Box<Request>,
+        out: &mut Vec<Action>,
+    ) {
+        if self.has_diverged() && !diverged::serves(&request) {
+            return self.host.requests.refuse(id, diverged::REFUSAL);
+        }
+        let Self { host, authorizer, router, subrequests, .. } = self;
+        let routed = match authorizer.authorize(host, subrequests, now, id, request) {
+            Ok(Some(request)) => router.route(host, subrequests, now, id, request),
+            waiting_or_rejected => waiting_or_rejected,
+        };
+        let mut request = match routed {
+            Ok(Some(request)) => request,
+            Ok(None) => return,
+            Err(why) => return host.requests.refuse(id, why),
+        };
+        let group = request.group();
+        let response = match self.execute(now, id, group, &mut request, out) {
+            Ok(None) => return,
+            Ok(Some(response)) => response,
+            Err(why) => Response::Error(why),
+        };
+        self.host.requests.answer_at_once(id, self.host.term(group), response);
+    }
+
+    /// Takes the body out of a request that this node is to serve, and starts it.
+    fn execute(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        group: GroupId,
+        request: &mut Request,
+        out: &mut Vec<Action>,
+    ) -> ExecuteResult {
+        let Self { host, control, subrequests, .. } = self;
+        // The rest of the request is still needed, so a body without data takes the place of the real one.
+        match core::mem::replace(&mut request.body, Body::Status) {
+            Body::Write(command) => {
+                execute::write(host, now, id, &request.envelope(), command, out)
+            }
+            Body::Read(StateQuery::Service(query)) if query.is_for_leader() => {
+                execute::query_leader(host, now, id, group, query, out)
+            }
+            Body::Read(query) => execute::read(host, now, id, group, query, request.consistency),
+            Body::Status => {
+                execute::status(host, now, control.repair.damage(), control.repair.divergence())
+            }
+            Body::Shards => Ok(Some(execute::shards(host, now))),
+            Body::MoveLeader(to) => execute::move_leader(host, now, id, to, out),
+            Body::ChangeKeyspaces(change) => control.change_keyspaces(host, now, id, change, out),
+            Body::ChangeMembers(change) => control.change_members(host, now, id, change, out),
+            Body::ChangeUsers(change) => {
+                host.requests.admit(now, id, group, size_of::<Response>())?;
+                let write = subrequests.register(Continuation::UsersChanged(id));
+                if let Err(why) =
+                    execute::write_metadata(host, now, write, &Change::Users(change), out)
+                {
+                    host.requests.refuse(write, why);
+                }
+                Ok(None)
+            }
+        }
+    }
+
+    pub(super) fn on_watch(
+        &mut self,
+        now: Time,
+        key: WatchKey,
+        open: WatchOpen,
+        out: &mut Vec<Action>,
+    ) {
+        if router::is_unknown(&self.host, open.keyspace) || !knows_users(&self.host) {
+            self.subrequests.submit(router::list_keyspaces(), Continuation::Watch { key, open });
+            self.run_subrequests(now, out);
+        } else {
+            self.watches.open(&mut self.host, &mut self.authorizer, now, key, open, out);
+        }
+    }
+
+    /// Runs the requests that components have queued. Follows every call that gets `subrequests`.
+    pub(super) fn run_subrequests(&mut self, now: Time, out: &mut Vec<Action>) {
+        while let Some(QueuedRequest { id, request, shard }) = self.subrequests.pop() {
+            let Some(shard) = shard.filter(|shard| !self.host.can_serve(*shard)) else {
+                self.on_request(now, id, request, out);
+                continue;
+            };
+            if let Err(why) = self.router.remote.call(&mut self.host, now, id, shard, &request) {
+                self.host.requests.refuse(id, why);
+            }
+        }
+    }
+
+    /// Starts the subrequests that are retried or repeated at a tick.
+    pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
+        let Self { host, router, revocations, subrequests, .. } = self;
+        router.remote.tick(host, subrequests, now);
+        router.references.verify(host, subrequests, now);
+        revocations.send_fences(host, subrequests);
+        self.run_subrequests(now, out);
+    }
+
+    /// Passes each response to its client, or to the continuation of its subrequest.
+    pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
+        while let Some(QueuedResponse { id, term, answer }) = self.host.requests.next_answer() {
+            if !Subrequests::is_subrequest(id) {
+                out.push(Action::Reply { id, term, answer });
+            } else if let Some(continuation) = self.subrequests.complete(id) {
+                self.continue_with(now, continuation, term, answer, out);
+                self.run_subrequests(now, out);
+            }
+        }
+    }
+
+    fn continue_with(
+        &mut self,
+        now: Time,
+        continuation: Continuation,
+        term: u64,
+        response: Response,
+        out: &mut Vec<Action>,
+    ) {
+        let Self { host, authorizer, router, revocations, subrequests, watches, .. } = self;
+        match continuation {
+            Continuation::Peer { to, group, call_id } => {
+                let applied =
+                    host.groups.get(group).map(|it| it.machine().applied()).unwrap_or_default();
+                let remote = RemoteAnswer { term, applied, answer: response };
+                router.remote.respond(host, (to, call_id), group, &remote);
+            }
+            Continuation::Part(number) => router.gather(host, number, term, response),
+            Continuation::Reference { id, request, missing } => {
+                let response = (term, response);
+                router.references.on_response(host, subrequests, id, request, missing, response);
+            }
+            Continuation::Verification(group) => {
+                references::on_verified(subrequests, group, &response)
+            }
+            Continuation::UsersChanged(client) => {
+                revocations.on_users_changed(host, subrequests, client, (term, response));
+            }
+            Continuation::Fence(number, group) => {
+                revocations.on_fence(host, number, group, &response)
+            }
+            Continuation::LeaseKeys(keyspace, lease) => {
+                let response = (term, response);
+                authorizer.on_lease_keys(host, subrequests, now, (keyspace, lease), response);
+            }
+            Continuation::Route { id, request } => match response {
+                Response::Keyspaces(all) if all.iter().any(|it| it.id == request.keyspace) => {
+                    subrequests.resume(id, request, None);
+                }
+                Response::Error(why) => host.requests.refuse(id, why),
+                _ => host.requests.refuse(id, RequestError::NoSuchKeyspace),
+            },
+            Continuation::Watch { key, open } => match response {
+                Response::Error(why) if knows_users(host) => {
+                    out.push(Action::Watch { key, term, event: WatchEvent::Error(why) })
+                }
+                _ => watches.open(host, authorizer, now, key, open, out),
+            },
+            Continuation::Ignore => {}
+        }
+    }
+}

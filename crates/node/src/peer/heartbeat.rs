@@ -1,0 +1,107 @@
+//! Encodes the node heartbeat: one message per tick for all groups.
+
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::{Ballot, GroupId, Index, NodeId};
+use consensus::coordinator::Heartbeat;
+use consensus::entry::Place;
+use core::time::Duration;
+
+/// The activity that a replica reports in its heartbeats.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Activity {
+    /// It has work, or had some recently.
+    Awake,
+    /// It has no work and could quiesce.
+    Idle,
+    /// It leads, all members are idle, and it has quiesced.
+    Quiescent,
+}
+
+const LEADS: u8 = 1;
+const QUORUM: u8 = 2;
+const FOLLOWS: u8 = 4;
+const IDLE: u8 = 8;
+const QUIESCENT: u8 = 16;
+const CANDIDATE: u8 = 32;
+
+/// A group with its activity and heartbeat.
+pub(crate) type GroupHeartbeat = (GroupId, Activity, Heartbeat);
+
+/// Flags that describe the sender.
+const HEARS: u8 = 1;
+const FULL: u8 = 2;
+const STALLED: u8 = 4;
+
+/// The health of the sender's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct DiskHealth {
+    /// It has no space for what must be written.
+    pub(crate) full: bool,
+    /// It has not answered for long.
+    pub(crate) stalled: bool,
+}
+
+/// Encodes whether the sender hears the receiver, its disk health, and its groups' heartbeats.
+pub(crate) fn put_heartbeats(
+    frame: &mut Vec<u8>,
+    (hears, disk): (bool, DiskHealth),
+    groups: &[GroupHeartbeat],
+) {
+    let flag = |set: bool, flag: u8| if set { flag } else { 0 };
+    // Older nodes read any nonzero value as "hears", so the other flags are only sent together with it.
+    let own = HEARS | flag(disk.full, FULL) | flag(disk.stalled, STALLED);
+    frame.put_u8(flag(hears, own));
+    for (group, activity, heartbeat) in groups {
+        let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
+        frame.put_varint(group.0);
+        let activity = flag(*activity == Activity::Idle, IDLE)
+            | flag(*activity == Activity::Quiescent, QUIESCENT);
+        let role = flag(heartbeat.leads, LEADS) | flag(heartbeat.candidate, CANDIDATE);
+        frame.put_u8(role | flag(heartbeat.quorum, QUORUM) | follows | activity);
+        put_ballot(frame, heartbeat.ballot);
+        put_ballot(frame, heartbeat.last.ballot);
+        frame.put_varint(heartbeat.last.index.0);
+        if let Some(silence) = heartbeat.silence {
+            frame.put_varint(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX));
+        }
+    }
+}
+
+/// Decodes the body of a heartbeat message.
+pub(crate) fn take_heartbeats(
+    body: &mut Reader,
+) -> Result<((bool, DiskHealth), Vec<GroupHeartbeat>), CodecError> {
+    let own = body.u8()?;
+    let mut groups = Vec::new();
+    while body.left() > 0 {
+        let (group, flags) = (GroupId(body.varint()?), body.u8()?);
+        let (ballot, at) = (take_ballot(body)?, take_ballot(body)?);
+        let last = Place { ballot: at, index: Index(body.varint()?) };
+        let silence = if flags & FOLLOWS == 0 { None } else { Some(body.varint()?) };
+        let silence = silence.map(Duration::from_millis);
+        let (leads, quorum) = (flags & LEADS != 0, flags & QUORUM != 0);
+        let activity = match flags & (IDLE | QUIESCENT) {
+            0 => Activity::Awake,
+            IDLE => Activity::Idle,
+            _ => Activity::Quiescent,
+        };
+        let candidate = flags & CANDIDATE != 0;
+        groups.push((
+            group,
+            activity,
+            Heartbeat { ballot, leads, candidate, quorum, silence, last },
+        ));
+    }
+    let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
+    Ok(((own & HEARS != 0, disk), groups))
+}
+
+fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {
+    frame.put_varint(ballot.round);
+    frame.put_varint(ballot.node.0);
+}
+
+fn take_ballot(body: &mut Reader) -> Result<Ballot, CodecError> {
+    Ok(Ballot { round: body.varint()?, node: NodeId(body.varint()?) })
+}

@@ -1,0 +1,13 @@
+//! What nodes send each other, and what a node knows about its connections. It may use `event` and the folders below
+//! that, and `disk` for checkpoint offers. It knows no replica.
+
+pub(crate) mod addresses;
+pub(crate) mod connectivity;
+pub(crate) mod duplicates;
+pub(crate) mod heartbeat;
+pub mod hello;
+pub(crate) mod outgoing;
+pub(crate) mod redial;
+pub(crate) mod round_trip;
+pub mod summary;
+pub(crate) mod wire;

@@ -1,0 +1,128 @@
+//! Holds outgoing messages until their writes are durable, then batches them into one frame per peer and connection.
+
+use crate::event::{Action, Class};
+use crate::peer::wire;
+use crate::peer::wire::{GroupMessage, PeerMessage};
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
+use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
+use consensus::contract::Parcel;
+
+/// A frame is closed before the largest message could overflow it.
+const FRAME_FULL: usize = FRAME_BYTES_MAX - PROTOCOL_MESSAGE_BYTES_MAX - ENTRY_BYTES_MAX - 1024;
+
+/// Identifies the sending replica in every message.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Sender {
+    /// Its group.
+    pub(crate) group: GroupId,
+    /// The era that it is in.
+    pub(crate) era: Era,
+    /// The incarnation of its disk.
+    pub(crate) incarnation: Incarnation,
+}
+
+/// Messages that wait, and frames that are being filled.
+#[derive(Debug, Default)]
+pub(crate) struct Outgoing {
+    /// I71: in LSN order within a group. No message leaves before its LSN is durable, because only
+    /// [`Parcel::release`] gives access to it.
+    waiting: VecDeque<(Sender, Parcel)>,
+    /// The open frames, sorted by peer and connection class.
+    frames: Vec<Frame>,
+    full: Vec<Frame>,
+}
+
+/// The receiver, the connection class and the bytes.
+type Frame = (NodeId, Class, Vec<u8>);
+
+impl Outgoing {
+    /// Takes a message; it leaves when its write is durable.
+    pub(crate) fn send_when_durable(&mut self, sender: Sender, parcel: Parcel, durable: Lsn) {
+        match parcel.release(durable) {
+            Ok((to, message)) => self.send(sender, to, PeerMessage::ProtocolMessage(message)),
+            Err(parcel) => {
+                sometimes!(MessageGated);
+                self.waiting.push_back((sender, parcel));
+            }
+        }
+    }
+
+    /// How many messages wait for their writes.
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Puts a message into the frame for `to`.
+    pub(crate) fn send(&mut self, sender: Sender, to: NodeId, message: PeerMessage) {
+        let class = match &message {
+            PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
+            PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
+            PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => Class::Urgent,
+            PeerMessage::Offer(_) | PeerMessage::ChunkRequest { .. } | PeerMessage::Gone { .. } => {
+                Class::Urgent
+            }
+            PeerMessage::IncarnationQuery
+            | PeerMessage::IncarnationAnswer { .. }
+            | PeerMessage::Heartbeat { .. }
+            | PeerMessage::Stamp(_) => Class::Urgent,
+            PeerMessage::PositionQuery { .. }
+            | PeerMessage::PositionAnswer(_)
+            | PeerMessage::Acknowledged(_)
+            | PeerMessage::RolledBack { .. }
+            | PeerMessage::Timeline(_)
+            | PeerMessage::Lost { .. } => Class::Urgent,
+            PeerMessage::MemberAddress { .. }
+            | PeerMessage::VerifyRemoval { .. }
+            | PeerMessage::RemovalNotice { .. } => Class::Urgent,
+            PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,
+            PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteAnswer { .. } => Class::Bulk,
+            PeerMessage::Part { .. } => Class::Checkpoints,
+        };
+        self.send_over(class, sender, to, message);
+    }
+
+    /// Puts a message into the frame for one connection.
+    pub(crate) fn send_over(
+        &mut self,
+        class: Class,
+        sender: Sender,
+        to: NodeId,
+        message: PeerMessage,
+    ) {
+        let place = self.frame(to, class);
+        let Some((.., frame)) = self.frames.get_mut(place) else { return };
+        let Sender { group, era, incarnation } = sender;
+        wire::put_envelope(frame, &GroupMessage { group, era, incarnation, message });
+        if frame.len() >= FRAME_FULL {
+            self.full.push(self.frames.remove(place));
+        }
+    }
+
+    /// The position of the open frame for this connection. There are few, so a vector is cheaper than a tree.
+    fn frame(&mut self, to: NodeId, class: Class) -> usize {
+        let found = self.frames.binary_search_by_key(&(to, class), |it| (it.0, it.1));
+        found.unwrap_or_else(|place| {
+            self.frames.insert(place, (to, class, wire::begin_frame()));
+            place
+        })
+    }
+
+    /// Releases the messages whose writes are durable.
+    pub(crate) fn release(&mut self, durable: Lsn) {
+        for _ in 0..self.waiting.len() {
+            let Some((sender, parcel)) = self.waiting.pop_front() else { return };
+            match parcel.release(durable) {
+                Ok((to, message)) => self.send(sender, to, PeerMessage::ProtocolMessage(message)),
+                Err(parcel) => self.waiting.push_back((sender, parcel)),
+            }
+        }
+    }
+
+    /// Closes and sends all frames.
+    pub(crate) fn flush(&mut self, out: &mut Vec<Action>) {
+        let all = self.full.drain(..).chain(self.frames.drain(..));
+        out.extend(all.map(|(to, class, frame)| Action::Send { to, class, frame: frame.into() }));
+    }
+}

@@ -1,0 +1,136 @@
+//! Decodes frames into summaries, for diagrams of simulated runs.
+
+use crate::peer::wire;
+use crate::peer::wire::PeerMessage;
+use alloc::vec::Vec;
+use base::{GroupId, Index};
+use bytes::Bytes;
+use consensus::message::ProtocolMessage;
+
+/// One message of a frame.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MessageSummary {
+    /// The group that the message belongs to.
+    pub group: GroupId,
+    /// Its bytes in the frame.
+    pub bytes: usize,
+    /// The kind of message.
+    pub what: What,
+}
+
+/// The kind of a message, with the details that diagrams show.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum What {
+    /// A message of the group's protocol.
+    ProtocolMessage(ProtocolMessage),
+    /// A client's command on its way to the leader.
+    Forward {
+        /// Its encoded bytes.
+        bytes: usize,
+    },
+    /// The index of a forwarded command in the leader's log, if it was appended.
+    Forwarded(Option<Index>),
+    /// A forwarded command was not proposed and never will be.
+    NotProposed,
+    /// A question about a lease, or its answer.
+    Lease,
+    /// An offer of a checkpoint at this index to a lagging replica.
+    Offer(Index),
+    /// A request for part of a checkpoint.
+    Want,
+    /// A part of a checkpoint.
+    Part {
+        /// Its bytes.
+        bytes: usize,
+    },
+    /// The requested part no longer exists.
+    Gone,
+    /// An incarnation query or its response.
+    Eligibility,
+    /// A node heartbeat.
+    Heartbeat,
+    /// A log position query from a node under repair, or its response.
+    Healing,
+    /// A member's address or a removal notice.
+    Membership,
+    /// A forwarded client request or its response.
+    RemoteRequest {
+        /// Its encoded bytes.
+        bytes: usize,
+    },
+}
+
+/// Summarizes the messages of a frame. The result is empty if the frame is invalid.
+#[must_use]
+pub fn frame_summary(frame: &Bytes) -> Vec<MessageSummary> {
+    let envelopes = wire::decode_frame(frame.clone()).unwrap_or_default();
+    let seen = |envelope: wire::GroupMessage| MessageSummary {
+        group: envelope.group,
+        bytes: size(&envelope),
+        what: what(envelope.message),
+    };
+    envelopes.into_iter().map(seen).collect()
+}
+
+/// The encoding is canonical, so encoding again gives the original size.
+fn size(envelope: &wire::GroupMessage) -> usize {
+    let mut bytes = Vec::new();
+    wire::put_envelope(&mut bytes, envelope);
+    bytes.len()
+}
+
+fn what(message: PeerMessage) -> What {
+    match message {
+        PeerMessage::ProtocolMessage(message) => What::ProtocolMessage(message),
+        PeerMessage::Forward { body, .. } => What::Forward { bytes: body.len() },
+        PeerMessage::Forwarded { place, .. } => What::Forwarded(place.map(|(index, _)| index)),
+        PeerMessage::NotProposed { .. } => What::NotProposed,
+        PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => What::Lease,
+        PeerMessage::Offer(offer) => What::Offer(offer.index),
+        PeerMessage::ChunkRequest { .. } => What::Want,
+        PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },
+        PeerMessage::Gone { .. } => What::Gone,
+        PeerMessage::IncarnationQuery | PeerMessage::IncarnationAnswer { .. } => What::Eligibility,
+        PeerMessage::Heartbeat { .. }
+        | PeerMessage::Stamp(_)
+        | PeerMessage::Acknowledged(_)
+        | PeerMessage::RolledBack { .. }
+        | PeerMessage::Timeline(_)
+        | PeerMessage::Lost { .. } => What::Heartbeat,
+        PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,
+        PeerMessage::MemberAddress { .. }
+        | PeerMessage::VerifyRemoval { .. }
+        | PeerMessage::RemovalNotice { .. } => What::Membership,
+        PeerMessage::RemoteRequest { body, .. } | PeerMessage::RemoteAnswer { body, .. } => {
+            What::RemoteRequest { bytes: body.len() }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::wire::{GroupMessage, begin_frame, put_envelope};
+    use base::{ChunkId, Era, Incarnation};
+
+    #[test]
+    fn a_frame_is_seen_through_and_noise_is_nothing() {
+        let envelope = |message| GroupMessage {
+            group: GroupId::DEFAULT,
+            era: Era(1),
+            incarnation: Incarnation(5),
+            message,
+        };
+        let mut frame = begin_frame();
+        let part = PeerMessage::Part { id: ChunkId([9; 32]), plain: Bytes::from_static(b"chunk") };
+        [envelope(part), envelope(PeerMessage::IncarnationQuery)]
+            .iter()
+            .for_each(|envelope| put_envelope(&mut frame, envelope));
+        let bytes = frame.len() - begin_frame().len();
+        let seen = frame_summary(&frame.into());
+        assert_eq!(seen.iter().map(|it| it.bytes).sum::<usize>(), bytes);
+        let seen: Vec<What> = seen.into_iter().map(|it| it.what).collect();
+        assert_eq!(seen, [What::Part { bytes: 5 }, What::Eligibility]);
+        assert_eq!(frame_summary(&Bytes::from_static(b"noise")), []);
+    }
+}

@@ -1,0 +1,243 @@
+//! Defines the messages between nodes.
+
+use crate::disk::fetch::Offer;
+use crate::event::Class;
+use crate::peer::heartbeat::{DiskHealth, GroupHeartbeat};
+use crate::peer::round_trip::Stamp;
+use crate::request::response::RequestError;
+use crate::state::timeline::Timeline;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::codec::CodecError;
+use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
+use bytes::Bytes;
+use consensus::entry::Place;
+use consensus::heal::SoFar;
+use consensus::message::ProtocolMessage;
+use service::request::{Answer, Query};
+
+/// One message in a frame, with the identity of the sending replica.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct GroupMessage {
+    /// The group.
+    pub(crate) group: GroupId,
+    /// The era that the sender's replica is in.
+    pub(crate) era: Era,
+    /// The incarnation of the sender's disk.
+    pub(crate) incarnation: Incarnation,
+    /// The payload.
+    pub(crate) message: PeerMessage,
+}
+
+/// The payload of a message between nodes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum PeerMessage {
+    /// A message of the group's protocol.
+    ProtocolMessage(ProtocolMessage),
+    /// Asks the receiver to propose a command if it still leads under `ballot`.
+    Forward {
+        /// Identifies the response.
+        call_id: CallId,
+        /// The target ballot. Under any other the message is stale.
+        ballot: Ballot,
+        /// The encoded command.
+        body: Bytes,
+    },
+    /// Reports the log position of a forwarded command. `None` means that this delivery was not proposed, but an
+    /// earlier one may have been.
+    Forwarded {
+        /// Which command.
+        call_id: CallId,
+        /// Its position in the leader's log.
+        place: Option<(Index, Ballot)>,
+    },
+    /// The forwarded command was not proposed and never will be, however often
+    /// its message is repeated.
+    NotProposed {
+        /// Which command.
+        call_id: CallId,
+        /// Why.
+        why: NotProposed,
+    },
+    /// A client query that only the leader can answer.
+    LeaderQuery {
+        /// Identifies the response.
+        call_id: CallId,
+        /// The auth revision at which the client was authorized.
+        auth_revision: u64,
+        /// Boxed to keep the enum small.
+        query: Box<Query>,
+    },
+    /// The response to a leader query; `None` if the sender does not lead.
+    LeaderAnswer {
+        /// Which query.
+        call_id: CallId,
+        /// The answer.
+        answer: Option<Box<Answer>>,
+    },
+    /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
+    Offer(Offer),
+    /// Requests part of an offered checkpoint.
+    ChunkRequest {
+        /// The id of a chunk or of the table of contents.
+        id: ChunkId,
+    },
+    /// A requested part of a checkpoint.
+    Part {
+        /// Its content id.
+        id: ChunkId,
+        /// The bytes.
+        plain: Bytes,
+    },
+    /// The requested part no longer exists.
+    Gone {
+        /// Its content id.
+        id: ChunkId,
+    },
+    /// Asks whether the receiver knows the sender under an incarnation other than this message's.
+    IncarnationQuery,
+    /// The response to an incarnation query.
+    IncarnationAnswer {
+        /// The incarnation in the query.
+        asked: Incarnation,
+        /// The incarnation that the sender knows, if any.
+        known: Option<Incarnation>,
+    },
+    /// The node heartbeat, which also carries the state of the groups' election coordinators.
+    Heartbeat {
+        /// Whether the receiver was heard lately.
+        hears: bool,
+        /// The sender's disk health. Only transmitted if `hears` is set.
+        disk: DiskHealth,
+        /// The heartbeats of the groups that are not quiescent.
+        groups: Vec<GroupHeartbeat>,
+    },
+    /// Timestamps for measuring round trips, sent with each heartbeat.
+    Stamp(Stamp),
+    /// Asks for the receiver's log position, while the sender repairs its log.
+    PositionQuery {
+        /// Identifies the response.
+        ctx: u64,
+    },
+    /// The sender's log position.
+    PositionAnswer(SoFar),
+    /// Reminds a follower whose log seems too short of what it has acknowledged.
+    Acknowledged(Acknowledged),
+    /// Answers that reminder: the entries are lost, and no repair is possible.
+    RolledBack {
+        /// The ballot of the reminder.
+        ballot: Ballot,
+    },
+    /// The leaderships whose entries the sender has applied.
+    Timeline(Timeline),
+    /// Announces a member that the receiver may not know: the sender or the leader.
+    MemberAddress {
+        /// The member.
+        node: NodeId,
+        /// Where it is reached.
+        urls: Vec<String>,
+    },
+    /// Asks the receiver to confirm a notice that the sender was removed.
+    VerifyRemoval {
+        /// The answer repeats it.
+        nonce: u64,
+    },
+    /// Responses on this connection may be lost, so the receiver should repeat its pending requests.
+    Lost {
+        /// The connection. `Urgent` stands for all classes, because it may have lost such a notice too.
+        class: Class,
+    },
+    /// Notifies the receiver that it was removed from the cluster.
+    RemovalNotice {
+        /// The nonce of the receiver's query; 0 if unsolicited.
+        nonce: u64,
+    },
+    /// Forwards a client request for a shard that the receiver holds and the sender does not.
+    RemoteRequest {
+        /// Identifies the response.
+        call_id: CallId,
+        /// The process that the request was first sent to. If the receiver has restarted since, the outcome is
+        /// unknown.
+        process: u64,
+        /// The encoded request.
+        body: Bytes,
+    },
+    /// The response to a remote request.
+    RemoteAnswer {
+        /// Which one.
+        call_id: CallId,
+        /// The answer.
+        body: Bytes,
+    },
+}
+
+/// What a follower has acknowledged to its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Acknowledged {
+    /// The leader's ballot.
+    pub(crate) ballot: Ballot,
+    /// The follower's log was durable up to here.
+    pub(crate) place: Place,
+    /// Which of the node's successive replicas is meant; 0 if the members name none.
+    pub(crate) incarnation: u64,
+    /// Whether the group can elect and commit without the follower, by the leader's membership.
+    pub(crate) is_repairable: bool,
+}
+
+/// Identifies a forwarded command, uniquely across restarts of the forwarding node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct CallId {
+    /// Drawn at random when the process started.
+    pub(crate) process: u64,
+    /// Counts the commands of that process from 1.
+    pub(crate) number: u64,
+}
+
+/// Why a forwarded command was not proposed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub(crate) enum NotProposed {
+    /// This node does not lead any more, or is about to hand over: ask the next leader.
+    NotLeader = 1,
+    /// The leader is overloaded.
+    Busy = 2,
+    /// The leader's disk is full.
+    NoSpace = 3,
+    /// The leader does not know such a command.
+    NotUnderstood = 4,
+    /// Too few of the remaining members are reachable.
+    AtRisk = 5,
+    /// The learner to promote has not caught up.
+    LearnerBehind = 6,
+    /// Members of this cluster cannot change.
+    Fixed = 7,
+}
+
+impl From<NotProposed> for RequestError {
+    fn from(why: NotProposed) -> Self {
+        match why {
+            NotProposed::NotLeader | NotProposed::NotUnderstood => Self::LeaderChanged,
+            NotProposed::Busy => Self::TooManyRequests,
+            NotProposed::NoSpace => Self::NoSpace,
+            NotProposed::AtRisk => Self::AtRisk,
+            NotProposed::LearnerBehind => Self::LearnerBehind,
+            NotProposed::Fixed => Self::Fixed,
+        }
+    }
+}
+
+impl NotProposed {
+    pub(super) fn decode(number: u8) -> Result<Self, CodecError> {
+        match number {
+            1 => Ok(Self::NotLeader),
+            2 => Ok(Self::Busy),
+            3 => Ok(Self::NoSpace),
+            4 => Ok(Self::NotUnderstood),
+            5 => Ok(Self::AtRisk),
+            6 => Ok(Self::LearnerBehind),
+            7 => Ok(Self::Fixed),
+            got => Err(CodecError::Invalid { what: "why not proposed", got: u64::from(got) }),
+        }
+    }
+}

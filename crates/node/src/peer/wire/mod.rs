@@ -1,0 +1,526 @@
+//! Encodes and decodes the frames of a peer connection. See docs/reference/formats.md.
+
+mod message;
+
+use crate::disk::fetch::Offer;
+use crate::event::Class;
+use crate::peer::heartbeat::{put_heartbeats, take_heartbeats};
+use crate::peer::hello::VERSION;
+use crate::peer::round_trip::Stamp;
+use crate::state::timeline::Timeline;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
+use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
+use bytes::Bytes;
+use consensus::entry::Place;
+use consensus::heal::SoFar;
+use consensus::message::ProtocolMessage;
+use core::time::Duration;
+pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PeerMessage};
+use metadata::codec::{put_strings, take_strings};
+use service::request::{Answer, Query};
+
+const KIND_MESSAGE: u8 = 1;
+const KIND_FORWARD: u8 = 2;
+const KIND_FORWARDED: u8 = 3;
+const KIND_NOT_FORWARDED: u8 = 4;
+const KIND_LEADER_QUERY: u8 = 5;
+const KIND_LEADER_ANSWER: u8 = 6;
+const KIND_NO_LEADER_ANSWER: u8 = 7;
+const KIND_OFFER: u8 = 8;
+const KIND_CHUNK_REQUEST: u8 = 9;
+const KIND_PART: u8 = 10;
+const KIND_GONE: u8 = 11;
+const KIND_INCARNATION_QUERY: u8 = 12;
+const KIND_INCARNATION_ANSWER: u8 = 13;
+const KIND_NOT_PROPOSED: u8 = 14;
+const KIND_HEARTBEAT: u8 = 15;
+const KIND_POSITION_QUERY: u8 = 16;
+const KIND_POSITION_ANSWER: u8 = 17;
+const KIND_MEMBER_ADDRESS: u8 = 18;
+const KIND_REMOVAL_NOTICE: u8 = 19;
+const KIND_REMOTE_REQUEST: u8 = 20;
+const KIND_REMOTE_ANSWER: u8 = 21;
+const KIND_VERIFY_REMOVAL: u8 = 22;
+const KIND_LOST: u8 = 23;
+const KIND_STAMP: u8 = 24;
+const KIND_ACKNOWLEDGED: u8 = 25;
+const KIND_TIMELINE: u8 = 26;
+const KIND_ROLLED_BACK: u8 = 27;
+
+/// In nanoseconds.
+const MICROSECOND: u64 = 1000;
+
+/// The first bytes of a frame.
+pub(crate) fn begin_frame() -> Vec<u8> {
+    let mut frame = Vec::with_capacity(512);
+    frame.put_u16(VERSION);
+    frame
+}
+
+/// Appends a message to a frame.
+pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
+    let (kind, length_at) = (frame.len(), frame.len() + 1);
+    frame.extend_from_slice(&[0; 5]); // kind and length, known at the end
+    frame.put_varint(envelope.group.0);
+    frame.put_varint(envelope.era.0);
+    frame.put_u64(envelope.incarnation.0);
+    let number = put_message(frame, &envelope.message);
+    let length = u32::try_from(frame.len() - length_at - 4).unwrap_or(u32::MAX);
+    let [a, b, c, d] = length.to_le_bytes();
+    if let Some(head) = frame.get_mut(kind..length_at + 4) {
+        head.copy_from_slice(&[number, a, b, c, d]);
+    }
+}
+
+fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
+    match message {
+        PeerMessage::ProtocolMessage(message) => {
+            message.encode(frame);
+            KIND_MESSAGE
+        }
+        PeerMessage::Forward { call_id, ballot, body } => {
+            put_call_id(frame, *call_id);
+            put_ballot(frame, *ballot);
+            put_bytes(frame, body, KIND_FORWARD)
+        }
+        PeerMessage::Forwarded { call_id, place } => {
+            put_call_id(frame, *call_id);
+            put_place(frame, *place)
+        }
+        PeerMessage::NotProposed { call_id, why } => {
+            put_call_id(frame, *call_id);
+            put_byte(frame, *why as u8, KIND_NOT_PROPOSED)
+        }
+        PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
+            put_leader_query(frame, (*call_id, *auth_revision), query)
+        }
+        PeerMessage::LeaderAnswer { call_id, answer } => {
+            put_call_id(frame, *call_id);
+            put_leader_answer(frame, answer.as_deref())
+        }
+        PeerMessage::Offer(offer) => put_offer(frame, offer),
+        PeerMessage::ChunkRequest { id } => put_bytes(frame, &id.0, KIND_CHUNK_REQUEST),
+        PeerMessage::Part { id, plain } => {
+            frame.extend_from_slice(&id.0);
+            put_bytes(frame, plain, KIND_PART)
+        }
+        PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
+        PeerMessage::IncarnationQuery => KIND_INCARNATION_QUERY,
+        PeerMessage::IncarnationAnswer { asked, known } => {
+            frame.put_u64(asked.0);
+            frame.put_u64(known.unwrap_or_default().0);
+            KIND_INCARNATION_ANSWER
+        }
+        PeerMessage::Heartbeat { hears, disk, groups } => {
+            put_heartbeats(frame, (*hears, *disk), groups);
+            KIND_HEARTBEAT
+        }
+        PeerMessage::Stamp(stamp) => {
+            put_stamp(frame, *stamp);
+            KIND_STAMP
+        }
+        PeerMessage::PositionQuery { ctx } => put_number(frame, *ctx, KIND_POSITION_QUERY),
+        PeerMessage::PositionAnswer(position) => put_position(frame, position),
+        PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
+        PeerMessage::RolledBack { ballot } => put_rolled_back(frame, *ballot),
+        PeerMessage::Timeline(timeline) => put_timeline(frame, timeline),
+        PeerMessage::MemberAddress { node, urls } => {
+            frame.put_u64(node.0);
+            put_strings(frame, urls);
+            KIND_MEMBER_ADDRESS
+        }
+        PeerMessage::VerifyRemoval { nonce } => put_number(frame, *nonce, KIND_VERIFY_REMOVAL),
+        PeerMessage::RemovalNotice { nonce } => put_number(frame, *nonce, KIND_REMOVAL_NOTICE),
+        PeerMessage::Lost { class } => put_byte(frame, *class as u8, KIND_LOST),
+        PeerMessage::RemoteRequest { call_id, process, body } => {
+            put_remote_request(frame, *call_id, *process, body)
+        }
+        PeerMessage::RemoteAnswer { call_id, body } => {
+            put_call_id(frame, *call_id);
+            put_bytes(frame, body, KIND_REMOTE_ANSWER)
+        }
+    }
+}
+
+fn put_leader_query(
+    frame: &mut Vec<u8>,
+    (call_id, auth_revision): (CallId, u64),
+    query: &Query,
+) -> u8 {
+    put_call_id(frame, call_id);
+    frame.put_varint(auth_revision);
+    query.put_for_leader(frame);
+    KIND_LEADER_QUERY
+}
+
+fn take_leader_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
+    let (call_id, auth_revision) = (take_call_id(body)?, body.varint()?);
+    let query = Box::new(Query::take_for_leader(body)?);
+    Ok(PeerMessage::LeaderQuery { call_id, auth_revision, query })
+}
+
+fn put_leader_answer(frame: &mut Vec<u8>, answer: Option<&Answer>) -> u8 {
+    let Some(answer) = answer else { return KIND_NO_LEADER_ANSWER };
+    answer.put_of_leader(frame);
+    KIND_LEADER_ANSWER
+}
+
+fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: &Bytes) -> u8 {
+    put_call_id(frame, call_id);
+    frame.put_u64(process);
+    put_bytes(frame, body, KIND_REMOTE_REQUEST)
+}
+
+fn put_bytes(frame: &mut Vec<u8>, bytes: &[u8], kind: u8) -> u8 {
+    frame.extend_from_slice(bytes);
+    kind
+}
+
+fn put_byte(frame: &mut Vec<u8>, byte: u8, kind: u8) -> u8 {
+    frame.put_u8(byte);
+    kind
+}
+
+fn put_number(frame: &mut Vec<u8>, number: u64, kind: u8) -> u8 {
+    frame.put_u64(number);
+    kind
+}
+
+fn take_offer(body: &mut Reader) -> Result<Offer, CodecError> {
+    Ok(Offer { id: take_id(body)?, index: Index(body.u64()?), bytes: body.u64()? })
+}
+
+fn put_offer(frame: &mut Vec<u8>, Offer { id, index, bytes }: &Offer) -> u8 {
+    frame.extend_from_slice(&id.0);
+    frame.put_u64(index.0);
+    frame.put_u64(*bytes);
+    KIND_OFFER
+}
+
+fn put_place(frame: &mut Vec<u8>, place: Option<(Index, Ballot)>) -> u8 {
+    let Some((index, ballot)) = place else { return KIND_NOT_FORWARDED };
+    for number in [index.0, ballot.round, ballot.node.0] {
+        frame.put_u64(number);
+    }
+    KIND_FORWARDED
+}
+
+fn put_position(frame: &mut Vec<u8>, position: &SoFar) -> u8 {
+    let SoFar { ctx, term, non_voting, leads, last } = *position;
+    frame.put_u64(ctx);
+    frame.put_u64(term);
+    frame.put_u8(u8::from(non_voting));
+    frame.put_u8(u8::from(leads));
+    put_number(frame, last.0, KIND_POSITION_ANSWER)
+}
+
+fn take_position(body: &mut Reader) -> Result<SoFar, CodecError> {
+    let (ctx, term) = (body.u64()?, body.u64()?);
+    let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
+    Ok(SoFar { ctx, term, non_voting, leads, last: Index(body.u64()?) })
+}
+
+fn put_timeline(frame: &mut Vec<u8>, timeline: &Timeline) -> u8 {
+    timeline.encode(frame);
+    KIND_TIMELINE
+}
+
+fn put_acknowledged(frame: &mut Vec<u8>, acknowledged: &Acknowledged) -> u8 {
+    let Acknowledged { ballot, place, incarnation, is_repairable } = *acknowledged;
+    put_ballot(frame, ballot);
+    put_ballot(frame, place.ballot);
+    frame.put_u64(place.index.0);
+    frame.put_u8(u8::from(is_repairable));
+    put_number(frame, incarnation, KIND_ACKNOWLEDGED)
+}
+
+fn put_rolled_back(frame: &mut Vec<u8>, ballot: Ballot) -> u8 {
+    put_ballot(frame, ballot);
+    KIND_ROLLED_BACK
+}
+
+fn take_acknowledged(body: &mut Reader) -> Result<Acknowledged, CodecError> {
+    let ballot = take_ballot(body)?;
+    let place = Place { ballot: take_ballot(body)?, index: Index(body.u64()?) };
+    let is_repairable = body.u8()? != 0;
+    Ok(Acknowledged { ballot, place, incarnation: body.u64()?, is_repairable })
+}
+
+fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) {
+    frame.put_u64(process);
+    frame.put_varint(sent.0 / MICROSECOND);
+    if let Some((sent, held)) = echo {
+        frame.put_varint(sent.0 / MICROSECOND);
+        frame.put_varint(u64::try_from(held.as_micros()).unwrap_or(u64::MAX));
+    }
+}
+
+fn take_stamp(body: &mut Reader) -> Result<Stamp, CodecError> {
+    let time = |micros: u64| Time(micros.saturating_mul(MICROSECOND));
+    let (process, sent) = (body.u64()?, time(body.varint()?));
+    let echo = if body.left() == 0 {
+        None
+    } else {
+        Some((time(body.varint()?), Duration::from_micros(body.varint()?)))
+    };
+    Ok(Stamp { process, sent, echo })
+}
+
+fn put_call_id(frame: &mut Vec<u8>, call_id: CallId) {
+    frame.put_u64(call_id.process);
+    frame.put_u64(call_id.number);
+}
+
+fn take_call_id(body: &mut Reader) -> Result<CallId, CodecError> {
+    Ok(CallId { process: body.u64()?, number: body.u64()? })
+}
+
+fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {
+    frame.put_u64(ballot.round);
+    frame.put_u64(ballot.node.0);
+}
+
+fn take_ballot(body: &mut Reader) -> Result<Ballot, CodecError> {
+    Ok(Ballot { round: body.u64()?, node: NodeId(body.u64()?) })
+}
+
+fn take_id(body: &mut Reader) -> Result<ChunkId, CodecError> {
+    let bytes = body.take(32)?;
+    let invalid = CodecError::Invalid { what: "name of a chunk", got: bytes.len() as u64 };
+    bytes.first_chunk().map(|id| ChunkId(*id)).ok_or(invalid)
+}
+
+/// Decodes a frame. Skips unknown message kinds, which an older node may receive during an upgrade.
+pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError> {
+    if frame.len() > FRAME_BYTES_MAX {
+        return Err(CodecError::Invalid { what: "frame length", got: frame.len() as u64 });
+    }
+    let mut reader = Reader::new(frame);
+    let version = reader.u16()?;
+    if version != VERSION {
+        return Err(CodecError::Invalid { what: "frame version", got: u64::from(version) });
+    }
+    let mut envelopes = Vec::new();
+    while reader.left() > 0 {
+        let kind = reader.u8()?;
+        let length = reader.u32()? as usize;
+        let mut body = Reader::new(reader.take(length)?);
+        let (group, era) = (GroupId(body.varint()?), Era(body.varint()?));
+        let incarnation = Incarnation(body.u64()?);
+        if let Some(message) = take_message(kind, &mut body)? {
+            envelopes.push(GroupMessage { group, era, incarnation, message });
+        }
+    }
+    Ok(envelopes)
+}
+
+fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, CodecError> {
+    Ok(Some(match kind {
+        KIND_MESSAGE => PeerMessage::ProtocolMessage(ProtocolMessage::decode(body.rest())?),
+        KIND_FORWARD => {
+            let (call_id, ballot) = (take_call_id(body)?, take_ballot(body)?);
+            let body = body.rest();
+            if body.len() > ENTRY_BYTES_MAX {
+                return Err(CodecError::Invalid { what: "entry length", got: body.len() as u64 });
+            }
+            PeerMessage::Forward { call_id, ballot, body }
+        }
+        KIND_FORWARDED => PeerMessage::Forwarded {
+            call_id: take_call_id(body)?,
+            place: Some((Index(body.u64()?), take_ballot(body)?)),
+        },
+        KIND_NOT_FORWARDED => PeerMessage::Forwarded { call_id: take_call_id(body)?, place: None },
+        KIND_NOT_PROPOSED => PeerMessage::NotProposed {
+            call_id: take_call_id(body)?,
+            why: NotProposed::decode(body.u8()?)?,
+        },
+        KIND_LEADER_QUERY => take_leader_query(body)?,
+        KIND_LEADER_ANSWER => PeerMessage::LeaderAnswer {
+            call_id: take_call_id(body)?,
+            answer: Some(Box::new(Answer::take_of_leader(body)?)),
+        },
+        KIND_NO_LEADER_ANSWER => {
+            PeerMessage::LeaderAnswer { call_id: take_call_id(body)?, answer: None }
+        }
+        KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
+        KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
+        KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
+        KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
+        KIND_INCARNATION_QUERY => PeerMessage::IncarnationQuery,
+        KIND_INCARNATION_ANSWER => PeerMessage::IncarnationAnswer {
+            asked: Incarnation(body.u64()?),
+            known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
+        },
+        KIND_HEARTBEAT => {
+            let ((hears, disk), groups) = take_heartbeats(body)?;
+            PeerMessage::Heartbeat { hears, disk, groups }
+        }
+        KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
+        KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
+        KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
+        KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
+        KIND_ROLLED_BACK => PeerMessage::RolledBack { ballot: take_ballot(body)? },
+        KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
+        KIND_MEMBER_ADDRESS => {
+            PeerMessage::MemberAddress { node: NodeId(body.u64()?), urls: take_strings(body)? }
+        }
+        KIND_VERIFY_REMOVAL => PeerMessage::VerifyRemoval { nonce: body.u64()? },
+        // Older versions send no nonce.
+        KIND_REMOVAL_NOTICE if body.left() == 0 => PeerMessage::RemovalNotice { nonce: 0 },
+        KIND_REMOVAL_NOTICE => PeerMessage::RemovalNotice { nonce: body.u64()? },
+        KIND_REMOTE_REQUEST => {
+            let (call_id, process) = (take_call_id(body)?, body.u64()?);
+            PeerMessage::RemoteRequest { call_id, process, body: body.rest() }
+        }
+        KIND_REMOTE_ANSWER => {
+            PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() }
+        }
+        KIND_LOST => {
+            PeerMessage::Lost { class: Class::decode(body.u8()?).unwrap_or(Class::Urgent) }
+        }
+        _ => return Ok(None),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::heartbeat::Activity;
+    use crate::peer::heartbeat::DiskHealth;
+    use consensus::coordinator::Heartbeat;
+    use kv::command::LeaseStatus;
+    use service::request::LeaseQuery;
+
+    fn frame() -> (Vec<u8>, Vec<GroupMessage>) {
+        let envelope = |message| GroupMessage {
+            group: GroupId(300),
+            era: Era(1),
+            incarnation: Incarnation(5),
+            message,
+        };
+        let place = Some((Index(9), Ballot::new(3, NodeId(2))));
+        let call_id = CallId { process: 77, number: 4 };
+        let id = ChunkId([9; 32]);
+        let (ballot, body) = (Ballot::new(3, NodeId(2)), Bytes::from_static(b"put"));
+        let last = Place { ballot, index: Index(400) };
+        let silence = Some(Duration::from_millis(300));
+        let heartbeat =
+            Heartbeat { ballot, leads: true, candidate: true, quorum: false, silence: None, last };
+        let follows = Heartbeat { leads: false, quorum: true, silence, ..heartbeat };
+        let moods = [Activity::Awake, Activity::Idle, Activity::Quiescent];
+        let heartbeats = moods.map(|activity| (GroupId(300), activity, follows));
+        let heartbeats =
+            [&[(GroupId(0), Activity::Awake, heartbeat)], heartbeats.as_slice()].concat();
+        let full = DiskHealth { full: true, ..DiskHealth::default() };
+        let stalled = DiskHealth { stalled: true, ..DiskHealth::default() };
+        let envelopes = vec![
+            envelope(PeerMessage::Forward { call_id, ballot, body }),
+            envelope(PeerMessage::Forwarded { call_id, place }),
+            envelope(PeerMessage::Forwarded { call_id, place: None }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Busy }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NoSpace }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::NotUnderstood }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::AtRisk }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::LearnerBehind }),
+            envelope(PeerMessage::NotProposed { call_id, why: NotProposed::Fixed }),
+            envelope(PeerMessage::MemberAddress {
+                node: NodeId(4),
+                urls: vec!["http://d:2380".into()],
+            }),
+            envelope(PeerMessage::VerifyRemoval { nonce: 7 }),
+            envelope(PeerMessage::RemovalNotice { nonce: 7 }),
+            envelope(PeerMessage::Lost { class: Class::Checkpoints }),
+            envelope(PeerMessage::RemoteRequest {
+                call_id,
+                process: 8,
+                body: Bytes::from_static(b"asked"),
+            }),
+            envelope(PeerMessage::RemoteAnswer { call_id, body: Bytes::from_static(b"told") }),
+            envelope(PeerMessage::LeaderQuery {
+                call_id,
+                auth_revision: 3,
+                query: Box::new(Query::Lease(LeaseQuery { id: -7, renew: true })),
+            }),
+            envelope(PeerMessage::LeaderAnswer {
+                call_id,
+                answer: Some(Box::new(Answer::Lease {
+                    status: LeaseStatus { ttl_s: 9, remaining_ms: 8001 },
+                    keys: vec![],
+                })),
+            }),
+            envelope(PeerMessage::LeaderAnswer { call_id, answer: None }),
+            envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
+            envelope(PeerMessage::ChunkRequest { id }),
+            envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
+            envelope(PeerMessage::Gone { id }),
+            envelope(PeerMessage::IncarnationQuery),
+            envelope(PeerMessage::IncarnationAnswer {
+                asked: Incarnation(1),
+                known: Some(Incarnation(2)),
+            }),
+            envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: None }),
+            envelope(PeerMessage::Heartbeat {
+                hears: true,
+                disk: DiskHealth::default(),
+                groups: vec![],
+            }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
+            envelope(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
+            envelope(PeerMessage::Heartbeat {
+                hears: false,
+                disk: DiskHealth::default(),
+                groups: heartbeats,
+            }),
+            envelope(PeerMessage::Stamp(Stamp { process: 8, sent: Time(7000), echo: None })),
+            envelope(PeerMessage::Stamp(Stamp {
+                process: 8,
+                sent: Time(7000),
+                echo: Some((Time(5000), Duration::from_micros(9))),
+            })),
+            envelope(PeerMessage::Acknowledged(Acknowledged {
+                ballot,
+                place: last,
+                incarnation: 6,
+                is_repairable: true,
+            })),
+            envelope(PeerMessage::RolledBack { ballot }),
+            envelope(PeerMessage::Timeline(Timeline::starting_at(last))),
+            envelope(PeerMessage::PositionQuery { ctx: 7 }),
+            envelope(PeerMessage::PositionAnswer(SoFar {
+                ctx: 7,
+                term: 3,
+                non_voting: true,
+                leads: false,
+                last: Index(9),
+            })),
+        ];
+        let mut frame = begin_frame();
+        envelopes.iter().for_each(|envelope| put_envelope(&mut frame, envelope));
+        (frame, envelopes)
+    }
+
+    #[test]
+    fn a_frame_is_read_back() {
+        let (bytes, envelopes) = frame();
+        assert_eq!(decode_frame(bytes.into()), Ok(envelopes));
+    }
+
+    #[test]
+    fn a_damaged_frame_never_panics() {
+        let (whole, envelopes) = frame();
+        for cut in 0..whole.len() {
+            if let Ok(read) = decode_frame(Bytes::copy_from_slice(&whole[..cut])) {
+                assert!(envelopes.starts_with(&read), "cut at {cut}");
+            }
+        }
+        for at in 0..whole.len() {
+            let mut bytes = whole.clone();
+            bytes[at] ^= 0xff;
+            let _ = decode_frame(bytes.into());
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! Authorizes requests and watches with this node's copy of the users.
+//!
+//! An authorized request carries the revision of the users that allowed it. Its shard rejects it if a right has
+//! been revoked since ([`crate::pipeline::revocations`]). Serializable reads and watches consult no other node, so the node
+//! confirms its copy with linearizable reads, and rejects both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
+//!
+//! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
+//! requests back until one such read has completed ([`knows_users`]).
+
+use crate::event::{Action, Answer, RequestError, Response, WatchOpen};
+use crate::host::ReplicaHost;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::replica::Replica;
+use crate::replica::log::pending_changes::pending_changes;
+use crate::replica::read::pending::ReadOrigin;
+use crate::request::forwarding::encode_request;
+use crate::request::rights::{Granted, Rights};
+use crate::request::{Body, Request, StateQuery};
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
+use core::time::Duration;
+use metadata::state::change::Change;
+use metadata::users::Caller;
+use metadata::users::{Identity, Need, Users, UsersChange, UsersQuery};
+use service::request::{ALL_LEASES, Access, LeaseQuery, LeaseStatus, Query, fingerprint_keys};
+
+/// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
+const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
+
+/// A node confirms its copy of the users again when the last confirmation is this old.
+const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+
+/// The first stage of the request pipeline.
+#[derive(Debug, Default)]
+pub(crate) struct Authorizer {
+    rights: Rights,
+    /// The authentication settings that the driver has, and the revision of the users that they are from.
+    identity: Identity,
+    identity_revision: u64,
+    /// Requests that wait for a confirmation of the users, oldest first. Each is an admitted request.
+    waiting: VecDeque<WaitingRequest>,
+    /// The leases whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
+    /// few kilobytes of requests take any amount of memory.
+    lookups: BTreeMap<(KeyspaceId, i64), LeaseLookup>,
+}
+
+/// The admitted requests that depend on the keys of one lease.
+#[derive(Debug)]
+struct LeaseLookup {
+    /// They came before the read that is running.
+    current: Vec<LeaseCheck>,
+    /// They came later and need the next read: the running one may miss a key that was attached before they came.
+    next: Vec<LeaseCheck>,
+}
+
+/// A request that waits for the keys of the last lease in `granted`.
+#[derive(Debug)]
+struct LeaseCheck {
+    id: RequestId,
+    request: Box<Request>,
+    granted: Granted,
+}
+
+#[derive(Debug)]
+struct WaitingRequest {
+    id: RequestId,
+    request: Box<Request>,
+    /// The confirmation must have been requested at this time or later.
+    since: Time,
+}
+
+impl Authorizer {
+    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a lease or on a
+    /// confirmation of the users, which are then read first.
+    pub(crate) fn authorize(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        request: Box<Request>,
+    ) -> Result<Option<Box<Request>>, RequestError> {
+        let Some(since) = required_confirmation(host, now, &request) else {
+            return self.check(host, subrequests, now, id, request);
+        };
+        let bytes = size_of::<Request>() + encode_request(&request).map_or(0, |it| it.len());
+        host.requests.admit(now, id, GroupId::METADATA, bytes)?;
+        self.waiting.push_back(WaitingRequest { id, request, since });
+        request_confirmation(host, now);
+        Ok(None)
+    }
+
+    /// Authorizes a request with the local copy of the users.
+    fn check(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        id: RequestId,
+        mut request: Box<Request>,
+    ) -> Result<Option<Box<Request>>, RequestError> {
+        let users = host.users().ok_or(RequestError::NoLeader)?;
+        let auth_revision = match request.auth_revision {
+            Some(auth_revision) => auth_revision,
+            None if !users.enabled() => users.revision(),
+            None => {
+                let granted = self.rights.of_request(users, &request)?;
+                if request.is_weak()
+                    && request.target_keyspace().is_some()
+                    && !knows_rights(host, now)
+                {
+                    return Err(RequestError::RightsUnconfirmed);
+                }
+                if !granted.leases.is_empty() {
+                    let check = LeaseCheck { id, request, granted };
+                    return self.check_next_lease(host, subrequests, now, check).map(|()| None);
+                }
+                granted.revision
+            }
+        };
+        // A shard that was created after a revocation has no fence for it.
+        if auth_revision < users.fence() {
+            return Err(RequestError::RightsChanged);
+        }
+        request.auth_revision = Some(auth_revision);
+        host.requests.set_authorized(auth_revision, &request.caller);
+        Ok(Some(request))
+    }
+
+    /// Authorizes and resumes the requests whose confirmation has come. Returns whether replicas may have new work.
+    pub(crate) fn resume_confirmed(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+    ) -> bool {
+        let mut resumed = false;
+        while self.waiting.front().is_some_and(|it| confirmed(host) >= Some(it.since))
+            && let Some(WaitingRequest { id, request, .. }) = self.waiting.pop_front()
+        {
+            if !host.requests.finish(id) {
+                continue;
+            }
+            resumed = true;
+            match self.check(host, subrequests, now, id, request) {
+                Ok(Some(request)) => subrequests.resume(id, request, None),
+                Ok(None) => {}
+                Err(why) => host.requests.refuse(id, why),
+            }
+        }
+        let requested = !self.waiting.is_empty() && request_confirmation(host, now);
+        resumed || requested
+    }
+
+    /// Rejects the waiting requests whose deadline has passed. None of them has had any effect.
+    pub(crate) fn expire(&mut self, host: &mut ReplicaHost, expired: &BTreeSet<RequestId>) {
+        self.waiting.retain(|it| {
+            let is_expired = expired.contains(&it.id);
+            if is_expired {
+                host.requests.answer(it.id, 1, Response::Error(RequestError::NoLeader));
+            }
+            !is_expired
+        });
+    }
+
+    /// Continues the authorizations that waited for this read of a lease's keys.
+    pub(crate) fn on_lease_keys(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        (keyspace, lease): (KeyspaceId, i64),
+        (term, response): (u64, Response),
+    ) {
+        let Some(LeaseLookup { current, next }) = self.lookups.remove(&(keyspace, lease)) else {
+            return;
+        };
+        if !next.is_empty() {
+            self.start_lookup(subrequests, (keyspace, lease), next);
+        }
+        let Response::Service(Answer::Lease { keys, .. }) = &response else {
+            return current
+                .iter()
+                .for_each(|it| host.requests.answer(it.id, term, response.clone()));
+        };
+        // The keys are visited once for each caller, not for each request.
+        let (mut verdicts, mut fingerprint) = (BTreeMap::new(), None);
+        for mut check in current {
+            let access = check.granted.leases.pop().map_or(Access::WRITE, |(_, access)| access);
+            let Request { caller, body, lease_keys, .. } = &mut *check.request;
+            let allow = |users| self.rights.allow_keys(users, caller, keyspace, (keys, access));
+            let verdict = verdicts.entry((caller.clone(), access.read, access.write));
+            if !*verdict.or_insert_with(|| host.users().is_some_and(allow)) {
+                host.requests.answer(check.id, term, Response::Error(RequestError::Denied));
+                continue;
+            }
+            let ends_lease = matches!(body, Body::Write(command) if command.ends_lease().is_some());
+            // With several shards, no single one has all keys of the lease.
+            if ends_lease && host.keyspace(keyspace).is_none_or(|it| it.spread().count == 1) {
+                *lease_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
+            }
+            let id = check.id;
+            if host.requests.finish(id)
+                && let Err(why) = self.check_next_lease(host, subrequests, now, check)
+            {
+                host.requests.refuse(id, why);
+            }
+        }
+    }
+
+    /// Waits for the keys of the next lease that must be checked, or resumes the request as authorized if none is left.
+    fn check_next_lease(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        mut check: LeaseCheck,
+    ) -> Result<(), RequestError> {
+        let Some((lease, _)) = check.granted.leases.last().copied() else {
+            check.request.auth_revision = Some(check.granted.revision);
+            subrequests.resume(check.id, check.request, None);
+            return Ok(());
+        };
+        host.requests.admit(now, check.id, GroupId::METADATA, size_of::<Request>())?;
+        let lease = (check.request.keyspace, lease);
+        match self.lookups.get_mut(&lease) {
+            Some(running) => running.next.push(check),
+            None => self.start_lookup(subrequests, lease, Vec::from([check])),
+        }
+        Ok(())
+    }
+
+    /// Reads the keys of a lease for these requests.
+    fn start_lookup(
+        &mut self,
+        subrequests: &mut Subrequests,
+        (keyspace, lease): (KeyspaceId, i64),
+        current: Vec<LeaseCheck>,
+    ) {
+        self.lookups.insert((keyspace, lease), LeaseLookup { current, next: Vec::new() });
+        let lookup = LeaseQuery { id: lease, renew: false };
+        let query = match lease {
+            ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
+            _ => Query::Lease(lookup),
+        };
+        let read = Request::new(Caller::Node, keyspace, Body::Read(query.into()));
+        subrequests.submit(read, Continuation::LeaseKeys(keyspace, lease));
+    }
+
+    /// Checks that the caller of a watch may read its keys.
+    pub(crate) fn authorize_watch(
+        &mut self,
+        users: &Users,
+        open: &WatchOpen,
+    ) -> Result<(), RequestError> {
+        self.rights.of_watch(users, open).map(drop)
+    }
+
+    /// Passes changed authentication settings to the driver.
+    pub(crate) fn publish_identity(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        let Some(users) = host.users().filter(|it| it.revision() != self.identity_revision) else {
+            return;
+        };
+        self.identity_revision = users.revision();
+        let identity = users.identity();
+        if self.identity != identity {
+            self.identity = identity.clone();
+            out.push(Action::Identity(identity));
+        }
+    }
+}
+
+/// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
+/// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
+pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
+    let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
+    let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
+    let confirmed = replica.reads.pending.confirmed();
+    let confirmed = mutant!(HeartbeatConfirmsPermissions, confirmed, confirmed.max(heard()));
+    mutant!(
+        StalePermissionsNeverExpire,
+        confirmed.is_some_and(|at| now.since(at) <= RIGHTS_AGE_MAX),
+        true
+    )
+}
+
+/// Whether this node may conclude anything from its copy of the users. It may once it has confirmed the copy. Until
+/// then the log must be its own and intact: it registers this disk, and has no unapplied entry that enables
+/// authentication. Such a copy can only be behind, which fences and the metadata group detect.
+pub(crate) fn knows_users(host: &ReplicaHost) -> bool {
+    let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
+    let is_intact = || {
+        let mut registered = replica.machine().incarnation(host.own.me);
+        for change in pending_changes(&replica.log, replica.machine().applied()) {
+            match change {
+                Change::Users(UsersChange::Enable { .. } | UsersChange::Begin { .. }) => {
+                    return false;
+                }
+                Change::Incarnation { node, incarnation } if node == host.own.me => {
+                    registered = registered.or(Some(incarnation));
+                }
+                _ => {}
+            }
+        }
+        replica.healing.is_none() && registered == Some(host.own.owner.incarnation)
+    };
+    let knows = replica.reads.pending.confirmed().is_some() || is_intact();
+    mutant!(NoUsersAssumed, mutant!(UnconfirmedPermissionsUsed, knows, true), true)
+}
+
+/// If a request must wait for a confirmation of the users: the earliest time at which that may have been requested.
+fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Option<Time> {
+    use StateQuery::{Drained, Keyspaces, Members, Users};
+    match &request.body {
+        _ if request.auth_revision.is_some() => None,
+        // Operators need these to find out why a node has no leader. They hold no keys and no users.
+        Body::Status
+        | Body::Shards
+        | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
+        // It takes effect without a log entry, so nothing checks it again.
+        Body::MoveLeader(_)
+            if host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) =>
+        {
+            Some(now)
+        }
+        _ => (!knows_users(host)).then_some(Time::ZERO),
+    }
+}
+
+/// When the last completed confirmation was requested.
+fn confirmed(host: &ReplicaHost) -> Option<Time> {
+    host.groups.get(GroupId::METADATA)?.reads.pending.confirmed()
+}
+
+/// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
+/// moment when authentication is enabled.
+pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
+    if host.users().is_some_and(|it| !it.users.is_empty())
+        && confirmed(host).is_none_or(|at| now.since(at) >= CONFIRM_AFTER)
+    {
+        request_confirmation(host, now);
+    }
+}
+
+/// Starts a linearizable read of the metadata, unless one is running. Returns whether it did.
+fn request_confirmation(host: &mut ReplicaHost, now: Time) -> bool {
+    let is_idle = host.groups.get(GroupId::METADATA).is_some_and(|it| !it.reads.pending.any());
+    if is_idle && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA) {
+        reads.read(log, ReadOrigin::Replica, StateQuery::Members);
+    }
+    is_idle
+}

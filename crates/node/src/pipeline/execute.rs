@@ -1,0 +1,241 @@
+//! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
+
+use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
+use crate::host::ReplicaHost;
+use crate::replica::Replica;
+use crate::replica::read::pending::ReadOrigin;
+use crate::replica::write::pending::WriteOrigin;
+use crate::request::StateQuery;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::limits::ENTRY_BYTES_MAX;
+use base::{GroupId, NodeId, RequestId, Time};
+use metadata::state::change::Change;
+use service::request::{Command, Envelope, Query};
+use service::state::Summary;
+
+/// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
+pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
+
+/// Starts a write. A command that is invalid in every state, or has no space, costs no log entry.
+pub(crate) fn write(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    envelope: &Envelope,
+    mut command: Command,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let (group, numbered) = (GroupId(envelope.keyspace.0), envelope.sequence.is_some());
+    command.complete(&mut host.prng, host.factory.lease_ttl_min_s);
+    let started = host.with_replica(now, out, group, |replica, turn| {
+        if !replica.machine().service_interface().is_some_and(|it| it.takes(&command, numbered)) {
+            return Err(RequestError::NoSuchKeyspace);
+        }
+        let Replica { log, state, writes, .. } = replica;
+        let fits_quota = state.check_quota(&command);
+        log.dirty |= !fits_quota;
+        // A numbered write goes to the log in any case: a rejected command uses up its number too.
+        if !numbered
+            && let Some(error) = state.service().and_then(|it| it.refusal(&command, fits_quota))
+        {
+            return Ok(Some(Response::Service(error)));
+        }
+        let body = command.encode(envelope);
+        if body.len() > ENTRY_BYTES_MAX {
+            return Err(RequestError::TooLarge);
+        }
+        // Only the leader knows how much of its log is left.
+        let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
+        let left = left.saturating_sub(body.len() as u64);
+        if !turn.space.admits(log.me, log.members(), command.is_free(), left) {
+            return Err(RequestError::NoSpace);
+        }
+        turn.requests.admit(now, id, group, body.len() + command.copied_bytes())?;
+        if command.waits_for_sweep() {
+            writes.wait_for_sweep(id);
+        }
+        replica.write(turn, WriteOrigin::Client(id), body);
+        Ok(None)
+    });
+    started.unwrap_or(Err(RequestError::NoSuchKeyspace))
+}
+
+/// Starts a write to the metadata group.
+pub(crate) fn write_metadata(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    change: &Change,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let body = change.encode_for(host.requests.current_caller());
+    host.requests.admit(now, id, GroupId::METADATA, body.len())?;
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+        replica.write(turn, WriteOrigin::Client(id), body);
+    });
+    Ok(None)
+}
+
+/// Serves a serializable read, or starts a read that must wait.
+pub(crate) fn read(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    group: GroupId,
+    query: StateQuery,
+    consistency: Level,
+) -> ExecuteResult {
+    let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
+    let origin = match consistency {
+        Level::Linearizable => ReadOrigin::Client(id),
+        // Metadata never waits: operators need the list of members most when there is no leader.
+        Level::Serializable
+            if group == GroupId::METADATA
+                || replica.machine().is_loaded()
+                    && replica.reads.can_serve_locally(replica.machine().applied()) =>
+        {
+            return read_locally(host, replica, &query).map(Some);
+        }
+        Level::Serializable => {
+            base::sometimes!(WeakReadWaited);
+            ReadOrigin::Weak(id)
+        }
+    };
+    if matches!(query, StateQuery::Snapshot { partial: true })
+        && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
+    {
+        check_fence(host, replica)?;
+        return Ok(Some(Response::Snapshot(snapshot)));
+    }
+    host.requests.admit(now, id, group, size_of::<StateQuery>())?;
+    if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+        reads.read(log, origin, query);
+    }
+    Ok(None)
+}
+
+/// Rejects the request that is being admitted if it was authorized before the replica's fence.
+fn check_fence(host: &ReplicaHost, replica: &Replica) -> Result<(), RequestError> {
+    let is_current = host.requests.current_auth_revision() >= replica.state.fence();
+    is_current.then_some(()).ok_or(RequestError::RightsChanged)
+}
+
+fn read_locally(
+    host: &ReplicaHost,
+    replica: &Replica,
+    query: &StateQuery,
+) -> Result<Response, RequestError> {
+    check_fence(host, replica)?;
+    Ok(match replica.machine().query(query) {
+        // Until the first entry of the metadata is applied, the node knows only its initial cluster.
+        Response::Members(none) if none.is_empty() => {
+            Response::Members(host.own.bootstrap.members.clone())
+        }
+        response => response,
+    })
+}
+
+/// Starts a query that only the leader can answer.
+pub(crate) fn query_leader(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    group: GroupId,
+    query: Query,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let service = host.groups.get(group).and_then(|it| it.machine().service_interface());
+    if !service.is_some_and(|state| state.answers(&query)) {
+        return Err(RequestError::NoSuchKeyspace);
+    }
+    host.requests.admit(now, id, group, size_of::<Query>())?;
+    host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
+        reads.query_leader(turn, log, state, id, query);
+    });
+    Ok(None)
+}
+
+/// Transfers the leadership of `default`, and that of the metadata group if this node has it too.
+pub(crate) fn move_leader(
+    host: &mut ReplicaHost,
+    now: Time,
+    id: RequestId,
+    to: NodeId,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    if !host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) {
+        return Err(RequestError::NotLeader);
+    }
+    if to == host.own.me {
+        return Ok(Some(Response::Done));
+    }
+    if !host.peers.has(to) {
+        return Err(RequestError::BadTransferee);
+    }
+    host.requests.admit(now, id, GroupId::DEFAULT, size_of::<NodeId>())?;
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+        replica.transfer_leadership(turn, Some(to));
+    });
+    host.with_replica(now, out, GroupId::DEFAULT, |replica, turn| {
+        replica.transfer_leadership(turn, Some(to));
+        replica.leadership.await_transfer(turn, &replica.log, id, to);
+    });
+    Ok(None)
+}
+
+/// The status of this node and its replica of `default`.
+pub(crate) fn status(
+    host: &ReplicaHost,
+    now: Time,
+    damage: Option<&str>,
+    divergence: Option<&str>,
+) -> ExecuteResult {
+    let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
+    let (asks, request_bytes) = host.requests.pending();
+    let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
+    let status = replica.status();
+    Ok(Some(Response::Status(Box::new(Status {
+        disk_full: host.space.is_short(),
+        full_disks: blocking_full_disks(host, replica),
+        disk_wait: host.stall.wait(now),
+        lagging: host.connectivity.lagging.len(),
+        disk_stalled: host.stall.stalled(now),
+        stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
+        healing: damage.map(Box::from),
+        diverged: divergence.map(Box::from),
+        queues: Queues { asks, request_bytes, log_bytes, messages, ..status.queues },
+        ..status
+    }))))
+}
+
+/// The status of every shard on this node, `default` first.
+pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
+    let status = |(group, replica): (GroupId, &Replica)| {
+        let Status { leader, term, state, .. } = replica.status();
+        let Summary { revision, keys, bytes, alarms, .. } = state;
+        let members = replica.log.members();
+        ShardStatus {
+            group,
+            leader,
+            term,
+            revision,
+            keys,
+            bytes,
+            voters: members.voters(),
+            reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
+            non_voting: replica.log.protocol().status().non_voting,
+            read_only: !alarms.is_empty() || !blocking_full_disks(host, replica).is_empty(),
+            stalled: host.stall.of(host.own.me, members),
+            behind: replica.lagging_voters(now),
+            full: host.space.full_of(host.own.me, members),
+        }
+    };
+    Response::Shards(host.groups.range(GroupId::DEFAULT..).map(status).collect())
+}
+
+/// The members whose full disks stop the writes of a group; empty if a quorum has space.
+fn blocking_full_disks(host: &ReplicaHost, replica: &Replica) -> Vec<NodeId> {
+    let (me, members) = (host.own.me, replica.log.members());
+    if host.space.is_enough(me, members) { Vec::new() } else { host.space.full_of(me, members) }
+}

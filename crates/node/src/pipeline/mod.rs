@@ -1,0 +1,9 @@
+//! The stages that a request passes on its way to a replica: [`authorizer`], [`router`] and [`execute`]. Watches pass
+//! the [`watch_table`]. The stages reach replicas through `host`, and may use everything below it.
+
+pub(crate) mod authorizer;
+pub(crate) mod execute;
+pub(crate) mod revocations;
+pub(crate) mod router;
+pub(crate) mod subrequests;
+pub(crate) mod watch_table;

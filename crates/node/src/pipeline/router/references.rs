@@ -1,0 +1,127 @@
+//! Creates and verifies references from one shard to state in another, such as a lease ([`service::references`]).
+
+use crate::event::{RequestError, Response};
+use crate::host::ReplicaHost;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::request::{Body, Request};
+use alloc::boxed::Box;
+use base::{GroupId, RequestId, Time};
+use core::time::Duration;
+use service::references::{self, MissingReferences, ReferenceStep, References};
+use service::shards::Shards;
+
+/// How often the leader of a shard verifies its references.
+const VERIFY_EVERY: Duration = Duration::from_secs(1);
+
+/// What this node knows about references between shards.
+#[derive(Debug, Default)]
+pub(crate) struct ReferenceResolver {
+    known: References,
+    verify_at: Time,
+}
+
+impl ReferenceResolver {
+    /// The references that a shard needs before it can execute a request.
+    pub(super) fn missing(
+        &self,
+        spread: &Shards,
+        shard: (usize, GroupId),
+        request: &Request,
+    ) -> Option<MissingReferences> {
+        let Body::Write(command) = &request.body else { return None };
+        self.known.missing(spread, shard, command)
+    }
+
+    /// Continues a waiting write: the other shard has answered, or the write's shard has stored the reference.
+    pub(crate) fn on_response(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        id: RequestId,
+        request: Box<Request>,
+        mut missing: MissingReferences,
+        (term, response): (u64, Response),
+    ) {
+        let Response::Service(answer) = response else {
+            return host.requests.answer(id, term, response);
+        };
+        match missing.on_answer(&mut self.known, answer) {
+            ReferenceStep::Next => resolve_next(host, subrequests, id, request, missing),
+            ReferenceStep::Write(command) => {
+                let group = request.group();
+                let write = step_of(&request, group, Body::Write(command));
+                subrequests.submit_to(
+                    group,
+                    write,
+                    Continuation::Reference { id, request, missing },
+                );
+            }
+            ReferenceStep::Refused(answer) => {
+                host.requests.answer(id, term, Response::Service(answer))
+            }
+        }
+    }
+
+    /// Asks other shards whether the references of the shards that this node leads are still valid.
+    pub(crate) fn verify(&mut self, host: &ReplicaHost, subrequests: &mut Subrequests, now: Time) {
+        if now < self.verify_at {
+            return;
+        }
+        self.verify_at = now + VERIFY_EVERY;
+        let Some(metadata) = host.metadata() else { return };
+        // A shard does not ask again while its last question is unanswered.
+        let waiting = subrequests.verifying();
+        let shards = host.groups.range(GroupId::DEFAULT.next()..);
+        for (group, replica) in shards.filter(|(group, _)| !waiting.contains(group)) {
+            let state = replica.machine().service().filter(|_| replica.log.leads());
+            let Some((state, keyspace)) = state.zip(metadata.keyspaces().of_shard(group)) else {
+                self.known.stop_verifying(group);
+                continue;
+            };
+            for (shard, query) in self.known.verify(&keyspace.spread(), group, state) {
+                let other = keyspace.group(shard).unwrap_or(group);
+                let read = Request::of_node(other, Body::Read(query.into()));
+                subrequests.submit_to(other, read, Continuation::Verification(group));
+            }
+        }
+    }
+}
+
+/// Deletes the references of `group` that another shard has reported as invalid.
+pub(crate) fn on_verified(subrequests: &mut Subrequests, group: GroupId, response: &Response) {
+    let Response::Service(answer) = response else { return };
+    for command in references::after_verifying(answer) {
+        base::sometimes!(RemoteLeaseEnded);
+        let write = Request::of_node(group, Body::Write(command));
+        subrequests.submit_to(group, write, Continuation::Ignore);
+    }
+}
+
+/// A subrequest that a client's write needs. A shard's fence rejects it like the write itself.
+fn step_of(write: &Request, group: GroupId, body: Body) -> Request {
+    Request { auth_revision: write.auth_revision, ..Request::of_node(group, body) }
+}
+
+/// Looks up the next missing reference of an admitted write, or resumes the write if none is left.
+pub(super) fn resolve_next(
+    host: &mut ReplicaHost,
+    subrequests: &mut Subrequests,
+    id: RequestId,
+    request: Box<Request>,
+    missing: MissingReferences,
+) {
+    let group = request.group();
+    let Some((shard, query)) = missing.next() else {
+        if host.requests.finish(id) {
+            subrequests.resume(id, request, Some(group));
+        }
+        return;
+    };
+    match host.metadata().and_then(|it| it.keyspaces().of_shard(group)?.group(shard)) {
+        Some(other) => {
+            let read = step_of(&request, other, Body::Read(query.into()));
+            subrequests.submit_to(other, read, Continuation::Reference { id, request, missing });
+        }
+        None => host.requests.answer(id, 1, Response::Error(RequestError::NoSuchKeyspace)),
+    }
+}

@@ -1,0 +1,263 @@
+//! The replicated log of one group: its consensus protocol, connected to the write-ahead log and the network.
+
+pub(crate) mod pending_changes;
+pub(crate) mod retained_vote;
+
+use crate::disk::stall::STALL_ELECTIONS;
+use crate::event::{Action, Note, Response};
+use crate::peer::outgoing::Sender;
+use crate::peer::wire::PeerMessage;
+use crate::replica::log::retained_vote::RetainedVote;
+use crate::replica::turn::TurnContext;
+use alloc::vec::Vec;
+use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
+use bytes::Bytes;
+use consensus::contract::{Answer, Input, Lead, Outbox, Refusal, Setup, Write};
+use consensus::entry::{Entry, EntryKind};
+use consensus::members::Members;
+use consensus::protocol::Protocol;
+use core::time::Duration;
+use journal::record::{Record, RecordKind};
+use journal::slot::{self, Slot};
+
+/// A consensus protocol and its pending output.
+///
+/// Every step must be followed by [`ReplicatedLog::drain_outbox`] before the next one.
+#[derive(Debug)]
+pub(crate) struct ReplicatedLog {
+    pub(crate) sender: Sender,
+    pub(crate) me: NodeId,
+    pub(super) election_timeout: Duration,
+    protocol: Protocol,
+    /// The body of the entry that opens a leadership: random for each process (see [`crate::state::timeline`]).
+    pub(super) opening_body: Bytes,
+    pub(super) outbox: Outbox,
+    /// The protocol was stepped, and its output is still in `outbox`.
+    has_output: bool,
+    /// The incarnation on this replica's log records, and its newest vote.
+    pub(super) retained: RetainedVote,
+    pub(super) lead: Lead,
+    /// When `lead` last changed, by the node's clock.
+    pub(super) lead_since: Time,
+    /// The newest write.
+    written: Lsn,
+    /// The protocol knows that writes up to here are durable.
+    reported: Lsn,
+    proposals: u64,
+    /// Proposals are rejected while more bytes than this wait for the disk.
+    pending_bytes_max: usize,
+    /// When a proposal was first rejected for that reason, and what was durable then.
+    queue_full: Option<(Time, Lsn)>,
+    /// The group has work to do at the end of the turn.
+    pub(crate) dirty: bool,
+}
+
+impl ReplicatedLog {
+    pub(crate) fn new(
+        mut protocol: Protocol,
+        setup: &Setup,
+        sender: Sender,
+        retained: RetainedVote,
+        pending_bytes_max: usize,
+        now: Time,
+    ) -> Self {
+        let opening_body = Bytes::copy_from_slice(&setup.seed.to_le_bytes());
+        protocol.set_opening_body(opening_body.clone());
+        let status = protocol.status();
+        Self {
+            sender,
+            me: setup.me,
+            election_timeout: setup.timing.election,
+            protocol,
+            opening_body,
+            outbox: Outbox::default(),
+            has_output: false,
+            retained,
+            lead: Lead { ballot: status.ballot, leader: status.leader },
+            lead_since: now,
+            written: Lsn::ZERO,
+            reported: Lsn::ZERO,
+            proposals: 0,
+            pending_bytes_max,
+            queue_full: None,
+            dirty: true,
+        }
+    }
+
+    pub(super) fn step(&mut self, turn: &mut TurnContext<'_>, input: Input) {
+        base::invariant!(I74, !self.has_output, "the output of the last step is not persisted");
+        let sender =
+            if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
+        self.outbox.lsn = turn.wal.last_lsn();
+        self.protocol.step(turn.now, input, &mut self.outbox);
+        (self.has_output, self.dirty) = (true, true);
+        if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
+            turn.out.push(Action::Note(Note::Dropped { from, why }));
+        }
+    }
+
+    /// Appends an entry if this replica leads. Returns its position.
+    pub(super) fn propose(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        kind: EntryKind,
+        body: Bytes,
+    ) -> Result<(Index, Ballot), Refusal> {
+        if turn.wal.pending_bytes() > self.pending_bytes_max {
+            // The queue of a hung disk must not grow without bound.
+            base::sometimes!(DiskBehind);
+            self.queue_full.get_or_insert((turn.now, turn.wal.durable()));
+            return Err(Refusal::Busy);
+        }
+        self.submit(turn, |id| Input::Propose { id, kind, body })
+    }
+
+    /// Steps the protocol with an input that it accepts or rejects at once.
+    pub(super) fn submit(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        input: impl FnOnce(RequestId) -> Input,
+    ) -> Result<(Index, Ballot), Refusal> {
+        self.proposals += 1;
+        self.step(turn, input(RequestId(self.proposals)));
+        match self.outbox.answers.pop() {
+            Some(Answer::Accepted { index, ballot, .. }) => Ok((index, ballot)),
+            Some(Answer::Error { why, .. }) => Err(why),
+            Some(Answer::ReadAt { .. }) | None => Err(Refusal::NotLeader(None)),
+        }
+    }
+
+    pub(super) const fn has_output(&self) -> bool {
+        self.has_output
+    }
+
+    /// Passes the writes of the last step to the write-ahead log, and its messages to the network, where each
+    /// waits for the write that it depends on. `on_entry` gets the body size of each entry.
+    pub(super) fn drain_outbox(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        mut on_entry: impl FnMut(usize),
+    ) {
+        self.has_output = false;
+        let (Sender { group, era, .. }, incarnation) = (self.sender, self.retained.incarnation);
+        for write in self.outbox.writes.drain(..) {
+            match &write {
+                Write::Entry { entry, .. } | Write::Slot { entry, .. } => {
+                    on_entry(entry.body.len())
+                }
+                Write::Vote { ballot, body } => {
+                    self.retained.promise = Some((*ballot, body.clone()))
+                }
+                _ => {}
+            }
+            let (kind, body) = record_of(write);
+            self.written = turn.wal.append(Record { group, incarnation, era, kind, body });
+        }
+        let in_step = turn.wal.last_lsn() == self.outbox.lsn;
+        base::invariant!(I74, in_step, "the log and the protocol number writes differently");
+        for parcel in self.outbox.parcels.drain(..) {
+            turn.outgoing.send_when_durable(self.sender, parcel, turn.durable);
+        }
+    }
+
+    /// Steps the protocol if some of its writes may have become durable.
+    pub(super) fn on_durable(&mut self, turn: &mut TurnContext<'_>) {
+        if self.waits_for_disk() && self.reported < turn.durable {
+            self.reported = turn.durable;
+            self.step(turn, Input::Durable(turn.durable));
+        }
+    }
+
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        self.reported < self.written
+    }
+
+    /// Whether the disk's queue has been full for long, with no write completed. A burst of writes fills it too,
+    /// but a leader that handed over for a burst would only pass it on to the next leader.
+    pub(super) fn check_queue_stuck(&mut self, turn: &TurnContext<'_>) -> bool {
+        let Some((since, durable)) = self.queue_full else { return false };
+        let advanced = turn.wal.durable() > durable;
+        let late = turn.now.since(since) >= self.election_timeout * STALL_ELECTIONS;
+        self.queue_full.take_if(|_| advanced);
+        late && !advanced
+    }
+
+    /// Changes the incarnation in this replica's messages. Its log records keep theirs.
+    pub(crate) fn set_incarnation(&mut self, incarnation: Incarnation) {
+        self.sender.incarnation = incarnation;
+        self.protocol.set_incarnation(incarnation.0);
+    }
+
+    /// Sends a message to another replica of the group.
+    pub(crate) fn send(&self, turn: &mut TurnContext<'_>, to: NodeId, message: PeerMessage) {
+        turn.outgoing.send(self.sender, to, message);
+    }
+
+    /// Responds to an admitted request, in the current term.
+    #[inline]
+    pub(super) fn respond(&self, turn: &mut TurnContext<'_>, id: RequestId, response: Response) {
+        turn.requests.answer(id, self.term(), response);
+    }
+
+    pub(crate) const fn protocol(&self) -> &Protocol {
+        &self.protocol
+    }
+
+    pub(crate) const fn leader(&self) -> Option<NodeId> {
+        self.lead.leader
+    }
+
+    /// Whether this replica believes that it leads.
+    pub(crate) fn leads(&self) -> bool {
+        self.lead.leader == Some(self.me)
+    }
+
+    /// Since when this replica leads, by the node's clock.
+    pub(crate) fn leads_since(&self) -> Option<Time> {
+        self.leads().then_some(self.lead_since)
+    }
+
+    /// The term that clients see; never 0.
+    pub(crate) fn term(&self) -> u64 {
+        self.lead.ballot.round.max(1)
+    }
+
+    /// The newest configuration that is in effect.
+    pub(crate) fn members(&self) -> &Members {
+        self.protocol.roster().newest()
+    }
+
+    /// The members of the committed configuration and of all later ones.
+    pub(crate) fn participants(&self) -> Vec<NodeId> {
+        self.protocol.roster().all_since(self.protocol.status().commit)
+    }
+
+    /// How long to wait for a former leader's response, and before retrying at a leader that rejected a write.
+    pub(super) fn unknown_timeout(&self) -> Duration {
+        self.election_timeout / 4
+    }
+}
+
+fn record_of(write: Write) -> (RecordKind, Bytes) {
+    match write {
+        Write::Entry { entry, cut, chosen } => {
+            let Entry { index, ballot, kind, clock, body } = entry;
+            let (entry_kind, distance) = (kind as u8, slot::distance(index, chosen));
+            (RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }, body)
+        }
+        Write::Slot { entry, accepted, chosen } => {
+            let Entry { index, ballot, kind, clock, body } = entry;
+            let entry_kind = kind as u8;
+            Slot { index, ballot, accepted, entry_kind, clock, chosen, body }.record()
+        }
+        Write::Again { first, last, accepted, chosen } => {
+            (slot::again((first, last), accepted, chosen), Bytes::new())
+        }
+        Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
+        Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),
+        Write::Restore { place, keep } => {
+            let (index, ballot) = (place.index, place.ballot);
+            (RecordKind::Restore { index, ballot, keep }, Bytes::new())
+        }
+    }
+}

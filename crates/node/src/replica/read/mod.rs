@@ -1,0 +1,356 @@
+//! The read path of a replica: linearizable reads, serializable reads that must wait, and queries that only the
+//! leader can answer.
+
+pub(crate) mod leader_queries;
+pub(crate) mod pending;
+pub(crate) mod restart_guard;
+
+use super::log::ReplicatedLog;
+use super::state::AppliedState;
+use crate::event::{RequestError, Response};
+use crate::peer::wire::{CallId, PeerMessage};
+use crate::replica::read::leader_queries::LeaderQueries;
+use crate::replica::read::pending::{PendingRead, ReadOrigin, Reads};
+use crate::replica::read::restart_guard::RestartGuard;
+use crate::replica::turn::TurnContext;
+use crate::request::StateQuery;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use base::{Index, NodeId, RequestId, Time};
+use consensus::contract::Input;
+use core::time::Duration;
+use service::request::{Answer, Query};
+use service::volatile::LeaderAnswer;
+
+/// The reads of one group.
+#[derive(Debug)]
+pub(crate) struct ReadPath {
+    /// Reads that wait for a read index, or for the state to reach it.
+    pub(crate) pending: Reads,
+    leader_queries: LeaderQueries,
+    guard: RestartGuard,
+    /// The highest applied index at which another node answered a client of this one.
+    applied_elsewhere: Index,
+}
+
+impl ReadPath {
+    pub(super) fn new(process: u64, now: Time, election_timeout: Duration) -> Self {
+        Self {
+            pending: Reads::default(),
+            leader_queries: LeaderQueries::new(process),
+            guard: RestartGuard::new(now, election_timeout),
+            applied_elsewhere: Index::ZERO,
+        }
+    }
+
+    /// Queues a read. All reads of a turn share one read index.
+    #[inline]
+    pub(crate) fn read(&mut self, log: &mut ReplicatedLog, origin: ReadOrigin, query: StateQuery) {
+        log.dirty = true;
+        self.pending.gather(PendingRead { origin, query });
+    }
+
+    /// Whether a serializable read may be served at once. The revision that clients see at a node must not go back.
+    pub(crate) fn can_serve_locally(&self, applied: Index) -> bool {
+        !matches!(self.guard, RestartGuard::Waiting { .. }) && applied >= self.applied_elsewhere
+    }
+
+    /// Records that another node answered a client of this one at this applied index.
+    pub(crate) fn on_answered_elsewhere(&mut self, applied: Index) {
+        self.applied_elsewhere = self.applied_elsewhere.max(applied);
+    }
+
+    /// Whether the state holds everything that this node may have shown to clients before its restart.
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.guard == RestartGuard::CaughtUp
+    }
+
+    /// Retries the queries that waited for a leader, and requests a read index for the queued reads.
+    pub(super) fn flush(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+    ) {
+        for (id, query) in self.leader_queries.unpark() {
+            self.query_leader(turn, log, state, id, query);
+        }
+        // One read after each start finds out how far the log is committed.
+        if let RestartGuard::Waiting { asked, .. } | RestartGuard::TimedOut { asked } =
+            &mut self.guard
+            && !core::mem::replace(asked, true)
+        {
+            self.pending
+                .gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
+        }
+        if self.pending.any_gathered() {
+            let id = self.pending.start_batch(turn.clock);
+            log.step(turn, Input::Read { id });
+        }
+    }
+
+    /// Serves the reads whose read index has been applied.
+    pub(super) fn serve_ready(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+    ) {
+        if !state.machine.is_loaded() {
+            return;
+        }
+        for read in &self.pending.ready(state.machine.applied()) {
+            self.guard = RestartGuard::CaughtUp;
+            self.serve(turn, log, state, read);
+        }
+    }
+
+    fn serve(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+        read: &PendingRead,
+    ) {
+        if let ReadOrigin::Client(id) | ReadOrigin::Weak(id) = read.origin
+            && let Err(why) = state.authorize_read(turn.requests, id, &read.query)
+        {
+            return log.respond(turn, id, Response::Error(why));
+        }
+        match (read.origin, &read.query) {
+            // The other node retries, and rejects the query itself once it has applied the fence.
+            (ReadOrigin::Peer(from, call_id, auth_revision), _)
+                if auth_revision < state.fence() =>
+            {
+                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
+            }
+            (origin, StateQuery::Service(query)) if query.is_for_leader() => {
+                self.serve_as_leader(turn, log, state, origin, query);
+            }
+            (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => {
+                log.respond(turn, id, Response::Snapshot(state.snapshot(false)));
+            }
+            (ReadOrigin::Client(id) | ReadOrigin::Weak(id), query) => {
+                log.respond(turn, id, state.machine.query(query));
+            }
+            (ReadOrigin::Replica | ReadOrigin::Peer(..), _) => {}
+        }
+    }
+
+    /// Ends the wait of serializable reads after a restart if no leader has appeared. With a leader they go on
+    /// waiting, because the missing entries are on their way. They also do if the replica `lacks_state`.
+    pub(super) fn on_timeout(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+        lacks_state: bool,
+    ) {
+        let RestartGuard::Waiting { until, asked } = self.guard else { return };
+        if until > turn.now {
+            return;
+        }
+        self.guard = if log.leader().is_some() || lacks_state {
+            RestartGuard::Waiting { until: turn.now + log.election_timeout, asked }
+        } else {
+            RestartGuard::TimedOut { asked }
+        };
+        if self.can_serve_locally(state.machine.applied()) {
+            for read in &self.pending.take(|read| matches!(read.origin, ReadOrigin::Weak(_))) {
+                self.serve(turn, log, state, read);
+            }
+        }
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Time> {
+        self.guard.deadline()
+    }
+
+    /// Answers expired snapshot requests if there is no leader. One that accepts a partial snapshot gets the local
+    /// state, which may be all that is left, unless the replica `lacks_state`.
+    pub(super) fn expire_snapshots(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+        expired: &BTreeSet<RequestId>,
+        lacks_state: bool,
+    ) {
+        if log.leader().is_some() {
+            return;
+        }
+        let is_expired = |read: &PendingRead| match (read.origin, &read.query) {
+            (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => expired.contains(&id),
+            _ => false,
+        };
+        for read in self.pending.take(is_expired) {
+            let ReadOrigin::Client(id) = read.origin else { continue };
+            let response = match state.authorize_read(turn.requests, id, &read.query) {
+                Ok(())
+                    if read.query == (StateQuery::Snapshot { partial: true }) && !lacks_state =>
+                {
+                    Response::Snapshot(state.snapshot(true))
+                }
+                Ok(()) => Response::Error(RequestError::NoLeader),
+                Err(why) => Response::Error(why),
+            };
+            log.respond(turn, id, response);
+        }
+    }
+
+    /// Starts a client's query that only the leader can answer.
+    pub(crate) fn query_leader(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+        id: RequestId,
+        query: Query,
+    ) {
+        log.dirty = true;
+        let auth_revision = turn.requests.auth_revision(id);
+        if auth_revision < state.fence() {
+            return log.respond(turn, id, Response::Error(RequestError::RightsChanged));
+        }
+        match log.leader() {
+            Some(leader) if leader == log.me => base::mutant!(
+                RenewedWithoutQuorum,
+                self.read(log, ReadOrigin::Client(id), query.into()),
+                self.serve_as_leader(turn, log, state, ReadOrigin::Client(id), &query)
+            ),
+            Some(leader) => {
+                let call_id = self.leader_queries.send((id, auth_revision), query.clone(), leader);
+                let query = Box::new(query);
+                log.send(turn, leader, PeerMessage::LeaderQuery { call_id, auth_revision, query });
+            }
+            None => self.leader_queries.park(id, query),
+        }
+    }
+
+    /// Sends the unanswered leader queries again.
+    pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
+        for (call_id, auth_revision, query) in self.leader_queries.sent_to(peer) {
+            let query = Box::new(query);
+            log.send(turn, peer, PeerMessage::LeaderQuery { call_id, auth_revision, query });
+        }
+    }
+
+    /// Handles the query of a node that takes this replica for the leader.
+    pub(super) fn on_leader_query(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        origin: ReadOrigin,
+        query: Query,
+    ) {
+        if log.leads() {
+            self.read(log, origin, query.into());
+        } else {
+            self.postpone(turn, log, origin, &query);
+        }
+    }
+
+    /// Handles the leader's answer. `None` means that the query must be retried.
+    pub(super) fn on_leader_answer(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        call_id: CallId,
+        answer: Option<Answer>,
+    ) {
+        match (self.leader_queries.on_answer(call_id), answer) {
+            (Some((id, query)), Some(answer)) => self.complete(turn, log, id, &query, answer),
+            (Some((id, query)), None) => self.leader_queries.park(id, query),
+            (None, _) => {}
+        }
+    }
+
+    /// Answers a query for which a quorum has confirmed the leadership.
+    fn serve_as_leader(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+        origin: ReadOrigin,
+        query: &Query,
+    ) {
+        let Some(service) = state.machine.service() else { return };
+        match state.volatile.answer(service, origin, query, turn.now) {
+            LeaderAnswer::Answer(ReadOrigin::Client(id), answer) => {
+                self.complete(turn, log, id, query, answer);
+            }
+            LeaderAnswer::Answer(ReadOrigin::Peer(from, call_id, _), answer) => {
+                let answer = Some(Box::new(answer));
+                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer });
+            }
+            LeaderAnswer::Later(origin) => self.postpone(turn, log, origin, query),
+            LeaderAnswer::Waits
+            | LeaderAnswer::Answer(ReadOrigin::Weak(_) | ReadOrigin::Replica, _) => {}
+        }
+    }
+
+    /// Has a leader query retried that cannot be answered here and now.
+    pub(super) fn postpone(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        origin: ReadOrigin,
+        query: &Query,
+    ) {
+        match origin {
+            ReadOrigin::Client(id) => self.leader_queries.park(id, query.clone()),
+            ReadOrigin::Peer(from, call_id, _) => {
+                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
+            }
+            ReadOrigin::Weak(_) | ReadOrigin::Replica => {}
+        }
+    }
+
+    /// Responds with the leader's answer, after a linearizable read if the query also needs replicated state.
+    fn complete(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        id: RequestId,
+        query: &Query,
+        answer: Answer,
+    ) {
+        match query.after_leader(&answer) {
+            Some(query) => self.read(log, ReadOrigin::Client(id), query.into()),
+            None => log.respond(turn, id, Response::Service(answer)),
+        }
+    }
+
+    /// Answers the queries that waited for a command of the service itself.
+    pub(super) fn on_service_command_applied(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+        number: u64,
+    ) {
+        let Some(service) = state.machine.service() else { return };
+        for (origin, query) in state.volatile.on_committed(service, number, turn.now) {
+            self.serve_as_leader(turn, log, state, origin, &query);
+        }
+    }
+
+    pub(super) fn on_new_leader(&mut self, leader: NodeId) {
+        self.leader_queries.on_lead(leader);
+    }
+
+    /// Whether [`ReadPath::flush`] has work to do.
+    pub(super) const fn needs_flush(&self) -> bool {
+        self.pending.any_gathered() || self.leader_queries.any_parked()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !(self.pending.any() || self.leader_queries.any_parked() || self.leader_queries.any_sent())
+    }
+
+    /// Drops expired requests.
+    pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) {
+        self.pending.forget(expired);
+        self.leader_queries.forget(expired);
+    }
+}

@@ -1,0 +1,35 @@
+//! The parts of a lane that a replica borrows while it handles an event.
+
+use crate::disk::loads::Loads;
+use crate::disk::space::DiskSpace;
+use crate::disk::stall::Stall;
+use crate::event::{Action, Halt};
+use crate::peer::connectivity::Connectivity;
+use crate::peer::outgoing::Outgoing;
+use crate::request::admission::Requests;
+use alloc::vec::Vec;
+use base::{Index, Lsn, Time};
+use journal::wal::Wal;
+use metadata::state::LocalNode;
+
+/// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] for the fields.
+#[derive(Debug)]
+pub(crate) struct TurnContext<'a> {
+    /// The group's time. It stands still while the group is quiescent.
+    pub(crate) now: Time,
+    /// The node's time.
+    pub(crate) clock: Time,
+    pub(crate) durable: Lsn,
+    pub(crate) own: &'a LocalNode,
+    pub(crate) connectivity: &'a Connectivity,
+    pub(crate) reconciled: Index,
+    pub(crate) wal: &'a mut Wal,
+    pub(crate) outgoing: &'a mut Outgoing,
+    pub(crate) loads: &'a mut Loads,
+    pub(crate) space: &'a mut DiskSpace,
+    pub(crate) stall: &'a Stall,
+    pub(crate) requests: &'a mut Requests,
+    pub(crate) halt: &'a mut Option<Halt>,
+    /// The actions for the driver.
+    pub(crate) out: &'a mut Vec<Action>,
+}

@@ -1,0 +1,299 @@
+//! The write path of a replica: proposes commands or forwards them to the leader, and responds with their outcomes.
+
+pub(crate) mod numbered;
+pub(crate) mod pending;
+
+use super::log::ReplicatedLog;
+use super::log::pending_changes::reason_to_reject;
+use super::state::AppliedState;
+use crate::event::Response;
+use crate::peer::duplicates::{Delivery, Duplicates};
+use crate::peer::wire::{CallId, NotProposed, PeerMessage};
+use crate::replica::turn::TurnContext;
+use crate::replica::write::numbered::Numbered;
+use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
+use crate::state::machine::GroupMachine;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use base::{Ballot, Index, NodeId, RequestId, Time};
+use bytes::Bytes;
+use consensus::contract::Refusal;
+use consensus::entry::{Entry, EntryKind};
+
+/// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
+const HOUSEKEEPING_TIMEOUTS: u32 = 8;
+
+/// The writes of one group. Each method proposes at most one entry.
+#[derive(Debug)]
+pub(crate) struct WritePath {
+    /// This node's writes that have no outcome yet.
+    pub(super) pending: Writes,
+    /// Those that have one now.
+    pub(super) outcomes: Vec<WriteOutcome>,
+    duplicates: Duplicates,
+    numbered: Numbered,
+    /// No housekeeping command is proposed before this time.
+    housekeeping_after: Time,
+    /// Compactions whose clients wait until the memory is freed.
+    wait_for_sweep: BTreeSet<RequestId>,
+    /// Those of them that are applied, with their responses.
+    unswept: Vec<(RequestId, Response)>,
+    /// How many compacted changes one turn frees.
+    sweep_per_turn: usize,
+}
+
+impl WritePath {
+    pub(super) fn new(process: u64, sweep_per_turn: usize) -> Self {
+        Self {
+            pending: Writes::new(process),
+            outcomes: Vec::new(),
+            duplicates: Duplicates::default(),
+            numbered: Numbered::default(),
+            housekeeping_after: Time::ZERO,
+            wait_for_sweep: BTreeSet::new(),
+            unswept: Vec::new(),
+            sweep_per_turn,
+        }
+    }
+
+    /// Proposes a command, forwards it to the leader, or keeps it until there is one.
+    pub(super) fn write(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        machine: &GroupMachine,
+        owner: WriteOrigin,
+        body: Bytes,
+    ) {
+        match log.leader() {
+            Some(leader) if leader == log.me => match self.propose(turn, log, machine, &body) {
+                Ok((index, ballot)) => self.pending.place(owner, index, ballot, body),
+                Err(NotProposed::NotLeader) => self.pending.park(owner, body),
+                Err(why) => self.outcomes.push(WriteOutcome { owner, result: Err(why.into()) }),
+            },
+            Some(leader) => {
+                let (ballot, applied) = (log.lead.ballot, machine.applied());
+                let call_id = self.pending.forward(owner, (leader, ballot), body.clone(), applied);
+                log.send(turn, leader, PeerMessage::Forward { call_id, ballot, body });
+            }
+            None => self.pending.park(owner, body),
+        }
+    }
+
+    /// Proposes a command. If the log already holds a write with its number, returns the position of that one.
+    fn propose(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        machine: &GroupMachine,
+        body: &Bytes,
+    ) -> Result<(Index, Ballot), NotProposed> {
+        if let Some(place) = self.find_in_log(log, machine, body) {
+            base::sometimes!(WriteInLog);
+            return Ok(place);
+        }
+        if let Some(why) = machine.metadata().and_then(|it| reason_to_reject(turn, log, it, body)) {
+            return Err(why);
+        }
+        log.propose(turn, EntryKind::Command, body.clone()).map_err(|why| match why {
+            Refusal::NotLeader(_) | Refusal::Members(_) => NotProposed::NotLeader,
+            Refusal::Busy => NotProposed::Busy,
+        })
+    }
+
+    fn find_in_log(
+        &mut self,
+        log: &ReplicatedLog,
+        machine: &GroupMachine,
+        body: &Bytes,
+    ) -> Option<(Index, Ballot)> {
+        let number = machine.number(body)?;
+        let number_of = |entry: &Entry| match entry.kind {
+            EntryKind::Command => machine.number(&entry.body),
+            _ => None,
+        };
+        let entry = |index| log.protocol().entry(index);
+        self.numbered.find(number, log.lead.ballot, machine.applied(), entry, number_of)
+    }
+
+    /// Handles a command that another node forwards. A repeated message gets the first response again, as long as
+    /// that is remembered. The sender retries elsewhere after "not proposed", so that response must be certain.
+    pub(super) fn on_forward(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        machine: &GroupMachine,
+        (from, call_id): (NodeId, CallId),
+        ballot: Ballot,
+        body: &Bytes,
+    ) {
+        let message = match self.duplicates.take(ballot, from, call_id) {
+            Delivery::Before => return log.send(turn, from, self.duplicates.answer(from, call_id)),
+            Delivery::Perhaps => PeerMessage::Forwarded { call_id, place: None },
+            Delivery::Never => match self.propose_forwarded(turn, log, machine, ballot, body) {
+                Ok(place) => base::mutant!(
+                    ProposedReportedAsRejected,
+                    PeerMessage::Forwarded { call_id, place: Some(place) },
+                    PeerMessage::NotProposed { call_id, why: NotProposed::NotLeader }
+                ),
+                Err(why) => PeerMessage::NotProposed { call_id, why },
+            },
+        };
+        self.duplicates.note(from, call_id, &message);
+        log.send(turn, from, message);
+    }
+
+    /// Proposes a forwarded command if this replica leads under the ballot that the sender named.
+    fn propose_forwarded(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        machine: &GroupMachine,
+        ballot: Ballot,
+        body: &Bytes,
+    ) -> Result<(Index, Ballot), NotProposed> {
+        let transfers = log.protocol().status().transfer.is_some();
+        if transfers || !log.leads() || log.lead.ballot != ballot {
+            return Err(NotProposed::NotLeader);
+        }
+        let frees = machine.frees(body).ok_or(NotProposed::NotUnderstood)?;
+        let left = turn.wal.free_bytes().saturating_sub(body.len() as u64);
+        if !turn.space.admits(log.me, log.members(), frees, left) {
+            return Err(NotProposed::NoSpace);
+        }
+        self.propose(turn, log, machine, body)
+    }
+
+    /// The leader reports the log position of a forwarded command.
+    pub(super) fn on_forwarded(
+        &mut self,
+        log: &mut ReplicatedLog,
+        applied: Index,
+        (from, call_id): (NodeId, CallId),
+        place: Option<(Index, Ballot)>,
+    ) {
+        self.outcomes.extend(self.pending.on_forwarded(from, call_id, place, applied, log.lead));
+        log.dirty |= self.pending.any_parked();
+    }
+
+    /// The leader did not propose a forwarded command, so it may be retried.
+    pub(super) fn on_not_proposed(
+        &mut self,
+        now: Time,
+        log: &mut ReplicatedLog,
+        (from, call_id): (NodeId, CallId),
+        why: NotProposed,
+    ) {
+        let after = if log.leader() == Some(from) { now + log.unknown_timeout() } else { now };
+        self.outcomes.extend(self.pending.on_not_proposed(from, call_id, why, after));
+        log.dirty = true;
+    }
+
+    /// Forwards commands again under their old ids. The leader filters duplicates.
+    pub(super) fn resend(&self, turn: &mut TurnContext<'_>, log: &ReplicatedLog, peer: NodeId) {
+        for (call_id, ballot, body) in self.pending.forwarded_to(peer) {
+            log.send(turn, peer, PeerMessage::Forward { call_id, ballot, body });
+        }
+    }
+
+    pub(super) fn on_leader_change(&mut self, log: &ReplicatedLog) {
+        if log.leads() {
+            self.duplicates.lead(log.lead.ballot);
+        }
+        self.pending.on_lead();
+    }
+
+    /// Decides the writes that were sent to former leaders, once an entry of the current one is applied.
+    pub(super) fn resolve_old_writes(
+        &mut self,
+        now: Time,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+    ) {
+        // An entry of a former leader decides nothing: Multi-Paxos may still commit an older one after it.
+        let ballot = state.place.ballot;
+        if ballot == log.lead.ballot {
+            let (applied, until) = (state.machine.applied(), now + log.unknown_timeout());
+            let entry = |index| log.protocol().entry(index);
+            self.pending.on_begun(ballot, applied, entry, until, &mut self.outcomes);
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, turn: &TurnContext<'_>, log: &ReplicatedLog) {
+        let times = (turn.now, turn.now + log.unknown_timeout());
+        let is_heard = |node| turn.connectivity.hears(turn.clock, node);
+        self.pending.on_timeout(times, is_heard, &mut self.outcomes);
+    }
+
+    /// Writes the next command that the node itself needs in the log. Only one is in flight at a time.
+    pub(super) fn housekeeping(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &mut AppliedState,
+    ) {
+        if log.leader().is_none() || turn.now < self.housekeeping_after {
+            return;
+        }
+        let AppliedState { machine, volatile, .. } = state;
+        let body = machine
+            .housekeeping(turn.own, log.leads())
+            .or_else(|| volatile.housekeeping(machine.service()?, log.me, log.leads(), turn.clock));
+        if let Some(body) = body {
+            self.housekeeping_after = turn.now + log.election_timeout * HOUSEKEEPING_TIMEOUTS;
+            self.write(turn, log, machine, WriteOrigin::Housekeeping, body);
+        }
+    }
+
+    /// After a failure the next command waits: the leader would reject it too.
+    pub(super) fn on_housekeeping_done(&mut self, now: Time, log: &ReplicatedLog, applied: bool) {
+        self.housekeeping_after = if applied { now } else { now + log.unknown_timeout() };
+    }
+
+    /// Delays the response to this request until compacted history has been freed.
+    pub(crate) fn wait_for_sweep(&mut self, id: RequestId) {
+        self.wait_for_sweep.insert(id);
+    }
+
+    pub(super) fn respond(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        state: &AppliedState,
+        id: RequestId,
+        response: Response,
+    ) {
+        if self.wait_for_sweep.remove(&id) && !state.is_swept() {
+            self.unswept.push((id, response));
+        } else {
+            log.respond(turn, id, response);
+        }
+    }
+
+    /// Frees a bounded part of the compacted history.
+    pub(super) fn sweep(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        machine: &mut GroupMachine,
+    ) {
+        let Some(state) = machine.service_mut() else { return };
+        if !state.is_swept() && state.sweep(self.sweep_per_turn) {
+            base::sometimes!(SweepSliced);
+        }
+        if state.is_swept() {
+            self.unswept.drain(..).for_each(|(id, response)| log.respond(turn, id, response));
+        }
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.pending.waiting() == (0, 0, 0) && self.wait_for_sweep.is_empty()
+    }
+
+    /// Drops expired requests. Returns those that were never proposed.
+    pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
+        self.wait_for_sweep.retain(|id| !expired.contains(id));
+        self.unswept.retain(|(id, _)| !expired.contains(id));
+        self.pending.forget(expired)
+    }
+}

@@ -1,0 +1,606 @@
+//! Tracks the pending writes of one group: parked, forwarded, or placed in the log.
+//!
+//! A write is proposed again only if it certainly was not and never will be committed: the leader reports that it did
+//! not propose it, another entry is committed at its index, or the log has reached the next ballot without it. In all
+//! other cases the client gets an unknown outcome.
+
+use crate::event::{RequestError, Response};
+use crate::peer::wire::{CallId, NotProposed};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use base::time::earliest;
+use base::{Ballot, Index, NodeId, RequestId, Time, mutant, sometimes};
+use bytes::Bytes;
+use consensus::contract::Lead;
+use consensus::entry::Entry;
+
+/// The limit on results cached for forwarded writes whose log position is not known yet.
+const RECENT_MAX: usize = 8192;
+
+/// The origin of a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteOrigin {
+    /// A client.
+    Client(RequestId),
+    /// This node itself.
+    Housekeeping,
+    /// The service of the group, for its proposal with this number.
+    Service(u64),
+}
+
+/// The outcome of a write.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct WriteOutcome {
+    pub(crate) owner: WriteOrigin,
+    /// The state machine's answer, or why there is none.
+    pub(crate) result: Result<Option<Response>, RequestError>,
+}
+
+/// A write that was forwarded to the leader.
+#[derive(Debug)]
+struct Forwarded {
+    owner: WriteOrigin,
+    to: NodeId,
+    /// The target ballot.
+    ballot: Ballot,
+    /// Kept for a retry with another leader.
+    body: Bytes,
+    /// The applied index when it was sent. It can only be committed after that index.
+    since: Index,
+    /// Set when the ballot has ended and the log may hold this write. Only the former leader knows, and this is the
+    /// deadline for its response.
+    until: Option<Time>,
+}
+
+/// A write that has an index in a log.
+#[derive(Debug)]
+struct PlacedWrite {
+    owner: WriteOrigin,
+    ballot: Ballot,
+    /// Kept for a retry, in case another entry is committed at its index.
+    body: Bytes,
+}
+
+/// The pending writes of one group.
+#[derive(Debug)]
+pub(crate) struct Writes {
+    /// Never proposed: no leader is known. These can be proposed later.
+    parked: VecDeque<(WriteOrigin, Bytes)>,
+    /// Rejected by the known leader. Retried after a leader change, or at the given time.
+    rejected: VecDeque<(Time, WriteOrigin, Bytes)>,
+    /// Sent to a leader that has not reported their log position yet.
+    forwarded: BTreeMap<CallId, Forwarded>,
+    /// A lower bound on the earliest `until` in `forwarded`.
+    unknown_until: Option<Time>,
+    /// Appended writes by index. At most one entry per index is committed.
+    placed: BTreeMap<Index, Vec<PlacedWrite>>,
+    /// The results applied while writes were in `forwarded`. The leader's response may arrive after the entry itself.
+    recent: VecDeque<(Index, Ballot, Option<Response>)>,
+    /// The newest ballot of which an entry was applied while that ballot was current.
+    begun: Ballot,
+    last: CallId,
+}
+
+impl Writes {
+    /// `process` is the random id of this process.
+    pub(crate) const fn new(process: u64) -> Self {
+        Self {
+            parked: VecDeque::new(),
+            rejected: VecDeque::new(),
+            forwarded: BTreeMap::new(),
+            unknown_until: None,
+            placed: BTreeMap::new(),
+            recent: VecDeque::new(),
+            begun: Ballot::ZERO,
+            last: CallId { process, number: 0 },
+        }
+    }
+
+    /// The numbers of parked, forwarded and placed writes.
+    pub(crate) fn waiting(&self) -> (usize, usize, usize) {
+        let placed = self.placed.values().map(Vec::len).sum();
+        (self.parked.len() + self.rejected.len(), self.forwarded.len(), placed)
+    }
+
+    /// Keeps a write until a leader is known.
+    pub(crate) fn park(&mut self, owner: WriteOrigin, body: Bytes) {
+        sometimes!(RequestAwaitedLeader);
+        self.parked.push_back((owner, body));
+    }
+
+    /// Everything that waits for a leader, to be tried again.
+    pub(crate) fn unpark(&mut self) -> VecDeque<(WriteOrigin, Bytes)> {
+        core::mem::take(&mut self.parked)
+    }
+
+    /// Records a write forwarded to the leader `to` under `ballot`, and returns its call id. `since` is the local
+    /// applied index.
+    pub(crate) fn forward(
+        &mut self,
+        owner: WriteOrigin,
+        (to, ballot): (NodeId, Ballot),
+        body: Bytes,
+        since: Index,
+    ) -> CallId {
+        sometimes!(Forwarded);
+        self.last.number += 1;
+        let sent = Forwarded { owner, to, ballot, body, since, until: None };
+        self.forwarded.insert(self.last, sent);
+        self.last
+    }
+
+    /// The unanswered writes forwarded to `node`.
+    pub(crate) fn forwarded_to(&self, node: NodeId) -> Vec<(CallId, Ballot, Bytes)> {
+        let sent = self.forwarded.iter().filter(|(_, it)| it.to == node);
+        sent.map(|(call_id, it)| (*call_id, it.ballot, it.body.clone())).collect()
+    }
+
+    /// Handles the leader's report of a forwarded write's position, which may be unknown. Returns the outcome if it
+    /// is already decided. `lead` is the locally known leader.
+    pub(crate) fn on_forwarded(
+        &mut self,
+        from: NodeId,
+        call_id: CallId,
+        place: Option<(Index, Ballot)>,
+        applied: Index,
+        lead: Lead,
+    ) -> Option<WriteOutcome> {
+        let it = self.answered(from, call_id)?;
+        let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
+        let outcome = match place {
+            None if lasts || it.until.is_some() => {
+                Some(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
+            }
+            None => {
+                // The log will show the outcome once it reaches the next ballot.
+                self.forwarded.insert(call_id, it);
+                None
+            }
+            Some((index, ballot)) if index <= applied => {
+                self.recall(index, ballot, it.owner, it.body)
+            }
+            Some((index, ballot)) => {
+                self.place(it.owner, index, ballot, it.body);
+                None
+            }
+        };
+        self.forget_recent();
+        outcome
+    }
+
+    /// Handles the definite rejection of a forwarded write. A client's write that reached a non-leader is retried at
+    /// `after` or with the next leader. Otherwise returns the outcome; the node regenerates its own writes anyway.
+    pub(crate) fn on_not_proposed(
+        &mut self,
+        from: NodeId,
+        call_id: CallId,
+        why: NotProposed,
+        after: Time,
+    ) -> Option<WriteOutcome> {
+        let Forwarded { owner, body, .. } = self.answered(from, call_id)?;
+        self.forget_recent();
+        let result = match (why, owner) {
+            (NotProposed::NotLeader, WriteOrigin::Client(_)) => {
+                self.rejected.push_back((after, owner, body));
+                return None;
+            }
+            (why, _) => Err(why.into()),
+        };
+        Some(WriteOutcome { owner, result })
+    }
+
+    fn answered(&mut self, from: NodeId, call_id: CallId) -> Option<Forwarded> {
+        let waits = self.forwarded.get(&call_id).is_some_and(|it| it.to == from);
+        waits.then(|| self.forwarded.remove(&call_id)).flatten()
+    }
+
+    /// Cached results are only needed while a forwarded write has no known position.
+    fn forget_recent(&mut self) {
+        if self.forwarded.is_empty() {
+            self.recent.clear();
+        }
+    }
+
+    fn recall(
+        &mut self,
+        index: Index,
+        ballot: Ballot,
+        owner: WriteOrigin,
+        body: Bytes,
+    ) -> Option<WriteOutcome> {
+        let here = || self.recent.iter().filter(|(at, ..)| *at == index);
+        let found = here().find(|(_, by, _)| *by == ballot);
+        let result = match found {
+            Some((.., answer)) => Ok(answer.clone()),
+            None if here().next().is_some() => return self.retry_or_fail(owner, body),
+            None => Err(RequestError::OutcomeLost),
+        };
+        Some(WriteOutcome { owner, result })
+    }
+
+    /// Handles a write that will never be committed. A client's write goes to the next leader; the node regenerates
+    /// its own if it still needs them.
+    fn retry_or_fail(&mut self, owner: WriteOrigin, body: Bytes) -> Option<WriteOutcome> {
+        if let WriteOrigin::Client(_) = owner {
+            sometimes!(WriteRetried);
+            self.parked.push_back((owner, body));
+            return None;
+        }
+        Some(WriteOutcome { owner, result: Err(RequestError::LeaderChanged) })
+    }
+
+    /// Records a write's log position.
+    pub(crate) fn place(&mut self, owner: WriteOrigin, index: Index, ballot: Ballot, body: Bytes) {
+        self.placed.entry(index).or_default().push(PlacedWrite { owner, ballot, body });
+    }
+
+    /// Whether this entry may be one of these writes.
+    pub(crate) fn awaits(&self, entry: &Entry) -> bool {
+        self.placed.contains_key(&entry.index)
+            || self.forwarded.values().any(|it| it.body == entry.body)
+    }
+
+    /// Resolves the writes that waited for this index.
+    pub(crate) fn on_applied(
+        &mut self,
+        index: Index,
+        ballot: Ballot,
+        answer: Option<Response>,
+        outcomes: &mut Vec<WriteOutcome>,
+    ) {
+        if !self.forwarded.is_empty() {
+            self.recent.push_back((index, ballot, answer.clone()));
+            if self.recent.len() > RECENT_MAX {
+                self.recent.pop_front();
+            }
+        }
+        let Some(waiting) = self.placed.remove(&index) else { return };
+        for PlacedWrite { owner, ballot: by, body } in waiting {
+            let won = mutant!(WriteMatchedByIndexAlone, by == ballot, true);
+            if won {
+                outcomes.push(WriteOutcome { owner, result: Ok(answer.clone()) });
+            } else {
+                outcomes.extend(self.retry_or_fail(owner, body));
+            }
+        }
+    }
+
+    /// Resolves writes forwarded to earlier leaders, once an entry of the current `ballot` is applied.
+    ///
+    /// Everything committed under earlier ballots precedes the first entry of a later one, so the log up to `applied`
+    /// has every such write that succeeded. But entries do not name their client: an entry with the same body may be
+    /// another client's, and only the earlier leader knows.
+    pub(crate) fn on_begun<'a>(
+        &mut self,
+        ballot: Ballot,
+        applied: Index,
+        entry: impl Fn(Index) -> Option<&'a Entry>,
+        until: Time,
+        outcomes: &mut Vec<WriteOutcome>,
+    ) {
+        if ballot <= self.begun {
+            return;
+        }
+        self.begun = ballot;
+        let over = |it: &Forwarded| it.ballot < ballot && it.until.is_none();
+        let sent = self.forwarded.values().filter(|it| over(it));
+        let Some(first) = sent.map(|it| it.since).min() else { return };
+        let (mut known, mut bodies) = (applied, BTreeSet::new());
+        while known > first
+            && let Some(entry) = entry(known)
+        {
+            bodies.insert(&entry.body);
+            known = known.prev();
+        }
+        let mut never = Vec::new();
+        self.forwarded.retain(|_, it| {
+            if !over(it) {
+                return true;
+            }
+            let found = mutant!(LoggedWriteRetried, bodies.contains(&it.body), false);
+            let may_be = it.since < known || found;
+            if may_be {
+                it.until = Some(until);
+            } else {
+                never.push((it.owner, it.body.clone()));
+            }
+            may_be
+        });
+        for (owner, body) in never {
+            outcomes.extend(self.retry_or_fail(owner, body));
+        }
+        self.unknown_until = self.forwarded.values().filter_map(|it| it.until).min();
+        self.forget_recent();
+    }
+
+    /// Handles a checkpoint installed at `index`. The outcomes of writes placed up to there are lost.
+    pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
+        let behind = self.placed.split_off(&index.next());
+        for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
+            outcomes.push(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
+        }
+        self.recent.clear();
+    }
+
+    /// Retries the rejected writes after a leader change.
+    pub(crate) fn on_lead(&mut self) {
+        self.retry_rejected(|_| true);
+    }
+
+    /// Handles possible message loss to or from `peer`. Writes that the log could not resolve get an unknown outcome.
+    pub(crate) fn on_lost(&mut self, peer: NodeId, outcomes: &mut Vec<WriteOutcome>) {
+        if self.unknown_until.is_some() {
+            self.give_up(|it| it.to == peer && it.until.is_some(), outcomes);
+        }
+    }
+
+    /// Expires unresolved writes and retries rejected ones. The deadline moves to `again` while the former leader is
+    /// still heard.
+    pub(crate) fn on_timeout(
+        &mut self,
+        (now, again): (Time, Time),
+        heard: impl Fn(NodeId) -> bool,
+        outcomes: &mut Vec<WriteOutcome>,
+    ) {
+        if self.unknown_until.is_some_and(|unknown_until| unknown_until <= now) {
+            for it in self.forwarded.values_mut().filter(|it| heard(it.to)) {
+                it.until = it.until.map(|until| until.max(again));
+            }
+            self.give_up(|it| it.until.is_some_and(|until| until <= now), outcomes);
+        }
+        self.retry_rejected(|after| after <= now);
+    }
+
+    /// When [`Writes::on_timeout`] has something to do.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        earliest(self.unknown_until, self.rejected.iter().map(|(after, ..)| *after).min())
+    }
+
+    fn give_up(&mut self, gone: impl Fn(&Forwarded) -> bool, outcomes: &mut Vec<WriteOutcome>) {
+        let Self { forwarded, parked, .. } = self;
+        forwarded.retain(|_, it| {
+            let gone = gone(it);
+            if gone {
+                sometimes!(OutcomeUnknown);
+                let lost =
+                    WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
+                let again = (it.owner, it.body.clone());
+                mutant!(UnknownOutcomeRetried, outcomes.push(lost), parked.push_back(again));
+            }
+            !gone
+        });
+        self.unknown_until = self.forwarded.values().filter_map(|it| it.until).min();
+        self.forget_recent();
+    }
+
+    fn retry_rejected(&mut self, due: impl Fn(Time) -> bool) {
+        for (after, owner, body) in core::mem::take(&mut self.rejected) {
+            if due(after) {
+                sometimes!(WriteRetried);
+                self.parked.push_back((owner, body));
+            } else {
+                self.rejected.push_back((after, owner, body));
+            }
+        }
+    }
+
+    /// Drops the writes of these requests. Returns those that were never proposed.
+    pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
+        let gone =
+            |owner: &WriteOrigin| matches!(owner, WriteOrigin::Client(id) if requests.contains(id));
+        let mut never = BTreeSet::new();
+        let mut keeps = |owner: &WriteOrigin| match owner {
+            WriteOrigin::Client(id) if requests.contains(id) => !never.insert(*id),
+            _ => true,
+        };
+        self.parked.retain(|(owner, _)| keeps(owner));
+        self.rejected.retain(|(_, owner, _)| keeps(owner));
+        self.forwarded.retain(|_, it| !gone(&it.owner));
+        self.placed.retain(|_, waiting| {
+            waiting.retain(|it| !gone(&it.owner));
+            !waiting.is_empty()
+        });
+        never
+    }
+
+    /// Whether anything waits for a leader.
+    pub(crate) fn any_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEADER: NodeId = NodeId(1);
+    const BALLOT: Ballot = Ballot::new(3, LEADER);
+    const CLIENT: WriteOrigin = WriteOrigin::Client(RequestId(7));
+    /// The current time and the time of the next check.
+    const FOUR: (Time, Time) = (Time(4), Time(9));
+    const FIVE: (Time, Time) = (Time(5), Time(9));
+    const LATER: (Time, Time) = (Time(9), Time(13));
+
+    fn applied(writes: &mut Writes, index: u64, ballot: Ballot) -> Vec<WriteOutcome> {
+        let mut outcomes = Vec::new();
+        writes.on_applied(Index(index), ballot, None, &mut outcomes);
+        outcomes
+    }
+
+    const BODY: Bytes = Bytes::from_static(b"put");
+    /// The leader and its successor.
+    const LED: (NodeId, Ballot) = (LEADER, BALLOT);
+    const LEAD: Lead = Lead { ballot: BALLOT, leader: Some(LEADER) };
+    const NEXT: Ballot = Ballot::new(4, NodeId(2));
+
+    #[test]
+    fn a_place_is_won_by_the_ballot_that_is_applied_there() {
+        let mut writes = Writes::new(1);
+        writes.place(CLIENT, Index(5), BALLOT, BODY);
+        writes.place(WriteOrigin::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
+        assert_eq!(
+            applied(&mut writes, 5, BALLOT),
+            [
+                WriteOutcome { owner: CLIENT, result: Ok(None) },
+                WriteOutcome {
+                    owner: WriteOrigin::Housekeeping,
+                    result: Err(RequestError::LeaderChanged)
+                },
+            ]
+        );
+        assert_eq!(applied(&mut writes, 5, BALLOT), []);
+        assert!(!writes.any_parked());
+    }
+
+    #[test]
+    fn a_client_whose_place_went_to_another_entry_is_served_by_the_next_leader() {
+        let mut writes = Writes::new(1);
+        writes.place(CLIENT, Index(5), BALLOT, BODY);
+        assert_eq!(applied(&mut writes, 5, NEXT), []);
+        assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
+        // Likewise if the leader reports the position afterwards.
+        let id = writes.forward(CLIENT, LED, BODY, Index(5));
+        assert_eq!(applied(&mut writes, 6, NEXT), []);
+        let place = Some((Index(6), BALLOT));
+        assert_eq!(writes.on_forwarded(LEADER, id, place, Index(6), LEAD), None);
+        assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
+    }
+
+    #[test]
+    fn the_word_of_the_leader_may_come_after_the_entry() {
+        let mut writes = Writes::new(1);
+        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        assert_eq!(applied(&mut writes, 4, BALLOT), []);
+        let place = Some((Index(4), BALLOT));
+        let outcome = writes.on_forwarded(LEADER, id, place, Index(4), LEAD);
+        assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok(None) }));
+    }
+
+    /// A fully applied log with these bodies, starting after `base`.
+    fn begin(writes: &mut Writes, base: u64, bodies: &[&'static [u8]]) -> Vec<WriteOutcome> {
+        let entry = |(index, body): (u64, &&'static [u8])| Entry {
+            index: Index(index),
+            ballot: BALLOT,
+            kind: consensus::entry::EntryKind::Command,
+            clock: 0,
+            body: Bytes::from_static(body),
+        };
+        let log: Vec<Entry> = (base + 1..).zip(bodies).map(entry).collect();
+        let applied = Index(base + log.len() as u64);
+        let at = |index| log.iter().find(|entry| entry.index == index);
+        let mut outcomes = Vec::new();
+        writes.on_begun(NEXT, applied, at, Time(5), &mut outcomes);
+        outcomes
+    }
+
+    #[test]
+    fn what_the_log_lacks_when_the_next_leadership_begins_was_not_done() {
+        let mut writes = Writes::new(1);
+        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        writes.forward(WriteOrigin::Housekeeping, LED, BODY, Index(3));
+        let mut outcomes = Vec::new();
+        writes.on_lost(LEADER, &mut outcomes);
+        assert_eq!((outcomes, writes.deadline()), (Vec::new(), None), "it is not known yet");
+        let next = Lead { ballot: NEXT, leader: None };
+        assert_eq!(writes.on_forwarded(LEADER, id, None, Index(3), next), None, "nor by that");
+        // An entry applied before the write was sent belongs to another write.
+        let outcomes = begin(&mut writes, 2, &[b"put", b"else", b""]);
+        assert_eq!(
+            outcomes,
+            [WriteOutcome {
+                owner: WriteOrigin::Housekeeping,
+                result: Err(RequestError::LeaderChanged)
+            }]
+        );
+        assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
+        let late = writes.on_forwarded(LEADER, id, Some((Index(9), BALLOT)), Index(5), LEAD);
+        assert_eq!((late, writes.waiting()), (None, (0, 0, 0)));
+    }
+
+    #[test]
+    fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
+        let lost = [WriteOutcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
+        let outcomes =
+            |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
+                let mut writes = Writes::new(1);
+                let id = writes.forward(CLIENT, LED, BODY, Index(3));
+                assert_eq!(begin(&mut writes, base, bodies), []);
+                assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
+                let mut outcomes = Vec::new();
+                end(&mut writes, &mut outcomes);
+                let late = writes.on_forwarded(LEADER, id, None, Index(0), LEAD);
+                assert_eq!(late.is_none(), !outcomes.is_empty());
+                assert!(!writes.any_parked());
+                outcomes
+            };
+        let same: &[&[u8]] = &[b"put", b""];
+        assert_eq!(
+            outcomes(3, same, |writes, outcomes| writes.on_timeout(FOUR, |_| false, outcomes)),
+            []
+        );
+        assert_eq!(
+            outcomes(3, same, |writes, outcomes| writes.on_timeout(FIVE, |_| false, outcomes)),
+            lost
+        );
+        let forgotten: &[&[u8]] = &[b""];
+        let late = outcomes(4, forgotten, |writes, outcomes| {
+            writes.on_timeout(FIVE, |node| node == LEADER, outcomes);
+            writes.on_timeout(LATER, |node| node == LEADER, outcomes);
+            assert_eq!(writes.deadline(), Some(Time(13)));
+        });
+        assert_eq!(late, [], "its node is heard");
+        assert_eq!(outcomes(3, same, |writes, outcomes| writes.on_lost(NodeId(2), outcomes)), []);
+        assert_eq!(
+            outcomes(4, forgotten, |writes, outcomes| writes.on_lost(LEADER, outcomes)),
+            lost
+        );
+    }
+
+    #[test]
+    fn what_a_leader_did_not_propose_is_tried_again() {
+        let mut writes = Writes::new(1);
+        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        let why = NotProposed::NotLeader;
+        assert_eq!(writes.on_not_proposed(NodeId(3), id, why, Time(5)), None, "was not asked");
+        assert_eq!(writes.deadline(), None);
+        assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(5)), None);
+        assert_eq!((writes.deadline(), writes.any_parked()), (Some(Time(5)), false));
+        let mut outcomes = Vec::new();
+        writes.on_timeout((Time(5), Time(9)), |_| false, &mut outcomes);
+        assert_eq!((outcomes, writes.unpark()), (Vec::new(), VecDeque::from([(CLIENT, BODY)])));
+
+        let id = writes.forward(CLIENT, LED, BODY, Index(3));
+        assert_eq!(writes.on_not_proposed(LEADER, id, why, Time(9)), None);
+        writes.on_lead();
+        assert_eq!(writes.unpark(), [(CLIENT, BODY)], "the next leader is asked at once");
+    }
+
+    #[test]
+    fn a_leader_that_can_take_nothing_is_not_asked_again() {
+        let mut writes = Writes::new(1);
+        for (why, rejected) in [
+            (NotProposed::Busy, RequestError::TooManyRequests),
+            (NotProposed::NoSpace, RequestError::NoSpace),
+        ] {
+            let id = writes.forward(CLIENT, LED, BODY, Index(3));
+            let outcome = writes.on_not_proposed(LEADER, id, why, Time(5));
+            assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Err(rejected) }));
+        }
+        assert_eq!(writes.waiting(), (0, 0, 0));
+    }
+
+    #[test]
+    fn what_was_never_proposed_is_told_apart() {
+        let mut writes = Writes::new(1);
+        writes.park(CLIENT, Bytes::new());
+        writes.place(WriteOrigin::Client(RequestId(8)), Index(1), BALLOT, BODY);
+        let id = writes.forward(WriteOrigin::Client(RequestId(9)), LED, BODY, Index(3));
+        assert_eq!(writes.on_not_proposed(LEADER, id, NotProposed::NotLeader, Time(5)), None);
+        writes.forward(WriteOrigin::Client(RequestId(10)), LED, BODY, Index(3));
+        let requests: BTreeSet<RequestId> = (7..=10).map(RequestId).collect();
+        assert_eq!(writes.forget(&requests), BTreeSet::from([RequestId(7), RequestId(9)]));
+        assert!(!writes.any_parked());
+        assert_eq!(writes.deadline(), None);
+        assert_eq!(applied(&mut writes, 1, BALLOT), []);
+    }
+}

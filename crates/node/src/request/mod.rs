@@ -1,0 +1,226 @@
+//! Requests and responses: their types, the rights that they need, their admission and their encoding between nodes.
+//! This folder uses no other one of the crate.
+
+pub(crate) mod admission;
+pub(crate) mod forwarding;
+pub mod response;
+pub(crate) mod rights;
+pub mod snapshot;
+
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{GroupId, KeyspaceId, NodeId, Revision};
+use bytes::Bytes;
+use core::net::IpAddr;
+use metadata::keyspace::KeyspaceChange;
+use metadata::users::{Caller, UsersChange, UsersQuery};
+use service::request::{Command, Envelope, Filter, Level, Query};
+
+/// A request. It keeps this shape from the API to the replica, here or at another node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Request {
+    /// The caller.
+    pub caller: Caller,
+    /// The target keyspace; `default` for requests about the cluster or a node.
+    pub keyspace: KeyspaceId,
+    /// The consistency level of a read.
+    pub consistency: Level,
+    /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
+    pub sequence: Option<(u64, u64)>,
+    /// The caller's Unix time in milliseconds. Informational only.
+    pub wall_ms: u64,
+    /// The caller's address; `None` for a node. Informational only.
+    pub from: Option<IpAddr>,
+    /// The auth revision at which the request was authorized. The serving replica verifies that no permission was
+    /// revoked since.
+    pub auth_revision: Option<u64>,
+    /// For a lease revocation, identifies the keys that were attached to the lease at authorization.
+    pub lease_keys: Option<u64>,
+    /// The operation.
+    pub body: Body,
+}
+
+/// The operation of a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Body {
+    /// Change the keyspace: goes through its log.
+    Write(Command),
+    /// Read the state of the keyspace, or of the metadata group.
+    Read(StateQuery),
+    /// Change the cluster membership.
+    ChangeMembers(MemberChange),
+    /// Make, change or delete a keyspace.
+    ChangeKeyspaces(KeyspaceChange),
+    /// Change users or roles.
+    ChangeUsers(UsersChange),
+    /// Hand the leadership over to another node. Only the leader does it.
+    MoveLeader(NodeId),
+    /// Report this node's status, from local state.
+    Status,
+    /// List the shards that this node holds, from local state.
+    Shards,
+}
+
+/// What can be read from the state machine of a group.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StateQuery {
+    /// A query for the keyspace's service.
+    Service(Query),
+    /// The whole state.
+    Snapshot {
+        /// Accept the local state if no majority is reachable. The response is then marked as partial.
+        partial: bool,
+    },
+    /// The members of the cluster.
+    Members,
+    /// The keyspaces other than `default`, and where their shards are.
+    Keyspaces,
+    /// The drained members.
+    Drained,
+    /// Users and roles.
+    Users(UsersQuery),
+}
+
+impl From<Query> for StateQuery {
+    fn from(query: Query) -> Self {
+        Self::Service(query)
+    }
+}
+
+/// A requested membership change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MemberChange {
+    /// Add a node under a new id. It votes once it has started and caught up.
+    Add {
+        /// Where other nodes reach it.
+        peer_urls: Vec<String>,
+        /// It gets no vote until it is promoted.
+        learner: bool,
+    },
+    /// Give a learner a vote.
+    Promote(NodeId),
+    /// Remove a member permanently.
+    Remove(NodeId),
+    /// Change a member's peer URLs.
+    Update {
+        /// Which member.
+        node: NodeId,
+        /// Where other nodes reach it from now on.
+        peer_urls: Vec<String>,
+    },
+}
+
+/// The parameters of a new watch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WatchOpen {
+    /// The caller.
+    pub caller: Caller,
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// Which changes.
+    pub filter: Filter,
+    /// The start revision; `None` starts at the next one.
+    pub from: Option<Revision>,
+    /// Batches of events that may be sent before more credit is given.
+    pub credit: u32,
+}
+
+impl Request {
+    /// Creates a linearizable request. Requests about the cluster ignore `keyspace`.
+    #[must_use]
+    pub const fn new(caller: Caller, keyspace: KeyspaceId, body: Body) -> Self {
+        let consistency = Level::Linearizable;
+        let (sequence, wall_ms, from, lease_keys) = (None, 0, None, None);
+        // A node's own request needs no authorization, however it is routed.
+        let of_node = matches!(caller, Caller::Node);
+        let auth_revision = if of_node { Some(Envelope::OF_NODE) } else { None };
+        Self {
+            caller,
+            keyspace,
+            consistency,
+            sequence,
+            wall_ms,
+            from,
+            auth_revision,
+            lease_keys,
+            body,
+        }
+    }
+
+    /// Sets the consistency level.
+    #[must_use]
+    pub const fn with(mut self, consistency: Level) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// A node's own request to one shard.
+    pub(crate) const fn of_node(group: GroupId, body: Body) -> Self {
+        Self::new(Caller::Node, KeyspaceId(group.0), body)
+    }
+
+    /// Whether the locally applied state is fresh enough.
+    pub(crate) const fn is_weak(&self) -> bool {
+        matches!(self.consistency, Level::Serializable)
+    }
+
+    /// The target keyspace; `None` for requests about the cluster.
+    pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
+        use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
+        let of_cluster = match &self.body {
+            Body::Write(_) => false,
+            Body::Read(query) => match query {
+                Service(_) | Snapshot { .. } => false,
+                Members | Keyspaces | Drained | Users(_) => true,
+            },
+            _ => true,
+        };
+        (!of_cluster).then_some(self.keyspace)
+    }
+
+    /// The group that serves it here: a keyspace of one shard has the number of its group.
+    pub(crate) fn group(&self) -> GroupId {
+        match (self.target_keyspace(), &self.body) {
+            (Some(keyspace), _) => GroupId(keyspace.0),
+            (None, Body::Status | Body::Shards | Body::MoveLeader(_)) => GroupId::DEFAULT,
+            (None, _) => GroupId::METADATA,
+        }
+    }
+
+    /// Addresses the request to one shard. A shard's state uses its group id as its keyspace id.
+    pub(crate) fn of_shard(mut self: Box<Self>, group: GroupId) -> Box<Self> {
+        if self.target_keyspace().is_some() {
+            self.keyspace = KeyspaceId(group.0);
+        }
+        self
+    }
+
+    /// Whether the response is built in one piece and may be as large as the keyspace. A plain range of `default` is
+    /// read in pages where possible.
+    #[must_use]
+    pub fn has_large_response(&self) -> bool {
+        match &self.body {
+            Body::Write(command) => command.has_large_response(),
+            Body::Read(StateQuery::Service(query)) => {
+                query.has_large_response(self.keyspace == KeyspaceId::DEFAULT)
+            }
+            _ => false,
+        }
+    }
+
+    /// The envelope that is logged with the command.
+    pub(crate) fn envelope(&self) -> Envelope {
+        let caller = match &self.caller {
+            Caller::User { name, .. } => name.clone(),
+            Caller::Anonymous | Caller::Node => Bytes::new(),
+        };
+        let auth_revision = self.auth_revision.unwrap_or_default();
+        let (keyspace, wall_ms, sequence) = (self.keyspace, self.wall_ms, self.sequence);
+        let keys = self.lease_keys.map(|keys| Bytes::copy_from_slice(&keys.to_le_bytes()));
+        let extension = keys.unwrap_or_default();
+        let owns_client =
+            base::mutant!(SequenceNumbersShared, sequence.is_some() && !caller.is_empty(), false);
+        Envelope { keyspace, caller, auth_revision, wall_ms, sequence, owns_client, extension }
+    }
+}

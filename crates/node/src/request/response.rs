@@ -1,0 +1,196 @@
+//! Defines responses and watch events.
+
+use crate::request::snapshot::Snapshot;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, Index, NodeId, Revision, WatchKey};
+use consensus::kind::ProtocolKind;
+use core::time::Duration;
+use metadata::keyspace::{Keyspace, KeyspaceError};
+use metadata::member::{Member, MemberError};
+use metadata::state::ChangeOutcome;
+use metadata::users::{UsersAnswer, UsersError};
+use service::request::{Answer, WatchChanges};
+/// What every service has in common.
+pub use service::request::{Level, RequestError};
+use service::state::Summary;
+
+/// The response to a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Response {
+    /// The response of the keyspace's service.
+    Service(Answer),
+    /// The members, in the order of their ids.
+    Members(Vec<Member>),
+    /// A member was added.
+    Joined {
+        /// Its id.
+        node: NodeId,
+        /// All members, including the new one.
+        members: Vec<Member>,
+    },
+    /// The membership change was rejected.
+    Unchanged(MemberError),
+    /// The keyspaces other than `default`, in the order of their ids.
+    Keyspaces(Vec<Keyspace>),
+    /// The keyspace change was rejected.
+    KeyspaceUnchanged(KeyspaceError),
+    /// The shards that this node holds.
+    Shards(Vec<ShardStatus>),
+    /// The drained members, in the order of their ids.
+    Drained(Vec<NodeId>),
+    /// The result of a change or query of users and roles.
+    Users(Result<UsersAnswer, UsersError>),
+    /// The status of this node.
+    Status(Box<Status>),
+    /// A whole state.
+    Snapshot(Snapshot),
+    /// The request succeeded and has no data to return.
+    Done,
+    /// The request failed, or its outcome is unknown.
+    Error(RequestError),
+}
+
+impl From<ChangeOutcome> for Response {
+    fn from(outcome: ChangeOutcome) -> Self {
+        match outcome {
+            ChangeOutcome::Members(members) => members.map_or_else(Self::Unchanged, Self::Members),
+            ChangeOutcome::Joined { node, members } => Self::Joined { node, members },
+            ChangeOutcome::Keyspaces(all) => {
+                all.map_or_else(Self::KeyspaceUnchanged, Self::Keyspaces)
+            }
+            ChangeOutcome::Users(done) => Self::Users(done.map(|()| UsersAnswer::Done)),
+            ChangeOutcome::NoSuchKeyspace => Self::Error(RequestError::NoSuchKeyspace),
+        }
+    }
+}
+
+/// A node's own view of its status and of the keyspace `default`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// The consensus protocol.
+    pub protocol: ProtocolKind,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// The term that clients see.
+    pub term: u64,
+    /// The last index known to be committed.
+    pub commit: Index,
+    /// The last index that the state has applied.
+    pub applied: Index,
+    /// A summary of the applied state.
+    pub state: Summary,
+    /// Bytes that the state may hold; `None` is no limit.
+    pub quota: Option<u64>,
+    /// Whether it gets the log and has no vote.
+    pub learner: bool,
+    /// This node's disk is full.
+    pub disk_full: bool,
+    /// Members whose disks are full, if they are so many that writes which need space are refused.
+    pub full_disks: Vec<NodeId>,
+    /// How long the operation of the log that is under way has lasted.
+    pub disk_wait: Duration,
+    /// How many reachable followers need more than five seconds for the entries of a group that this node leads.
+    pub lagging: usize,
+    /// This node's disk latency, if the current or the last operation took several election timeouts.
+    pub disk_stalled: Option<Duration>,
+    /// Members whose disks have stalled, if they are so many that writes wait for them.
+    pub stalled_disks: Vec<NodeId>,
+    /// Describes log damage that is not repaired yet. Until it is, the node counts for no quorum.
+    pub healing: Option<Box<str>>,
+    /// Why the node has stopped serving, if a quorum has committed other entries than it has.
+    pub diverged: Option<Box<str>>,
+    /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
+    pub non_voting: bool,
+    /// The lane's queue lengths.
+    pub queues: Queues,
+}
+
+/// The status of a shard, as seen by its local replica.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShardStatus {
+    /// Its group.
+    pub group: GroupId,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// The term that clients see.
+    pub term: u64,
+    /// The revision of its state.
+    pub revision: Revision,
+    /// How many keys it has.
+    pub keys: u64,
+    /// Bytes that its state holds.
+    pub bytes: u64,
+    /// The voters.
+    pub voters: Vec<NodeId>,
+    /// The voters that this node reaches, including itself.
+    pub reached: Vec<NodeId>,
+    /// This replica has forgotten what it promised: no quorum counts it.
+    pub non_voting: bool,
+    /// Writes that need space are refused.
+    pub read_only: bool,
+    /// The voters whose disks have stalled. They are reachable but acknowledge no writes.
+    pub stalled: Vec<NodeId>,
+    /// The voters that lack entries written five seconds ago, according to the leader.
+    pub behind: Vec<NodeId>,
+    /// The voters whose disks are full.
+    pub full: Vec<NodeId>,
+}
+
+/// The lengths of a lane's queues.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Queues {
+    /// Pending requests, at most [`base::limits::REQUESTS_MAX`].
+    pub asks: usize,
+    /// Their bytes, of at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
+    pub request_bytes: usize,
+    /// Writes for which no leader is known.
+    pub writes_parked: usize,
+    /// Forwarded writes whose log position the leader has not reported yet.
+    pub writes_forwarded: usize,
+    /// Writes that are in the log but not applied yet.
+    pub writes_placed: usize,
+    /// Record bytes that are not durable yet.
+    pub log_bytes: usize,
+    /// Messages that wait for their writes.
+    pub messages: usize,
+    /// Watches that are open.
+    pub watches: usize,
+    /// Watches that have run out of credit.
+    pub watches_stalled: usize,
+    /// How often a watch has run out of credit since the lane started.
+    pub watch_stalls: u64,
+    /// Bytes of changes that watches have yet to receive, at most [`base::limits::WATCH_BACKLOG_BYTES_MAX`].
+    pub watch_backlog_bytes: u64,
+}
+
+/// A notification to a watch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum WatchEvent {
+    /// It is open; the first of all its events.
+    Opened {
+        /// The keyspace's revision at that moment.
+        revision: Revision,
+    },
+    /// Whole revisions in order, none twice, none left out. Takes one credit.
+    Changes {
+        /// The keyspace's revision at that moment.
+        revision: Revision,
+        /// The revisions that hold something for this watch.
+        changes: WatchChanges,
+    },
+    /// All events up to this revision were delivered to the listed watches.
+    Progress {
+        /// The keyspace's revision.
+        revision: Revision,
+        /// The watches named in the progress request.
+        all: Vec<WatchKey>,
+    },
+    /// The watch needs compacted history and is closed.
+    Compacted {
+        /// The oldest revision that can be watched.
+        oldest: Revision,
+    },
+    /// It was not opened.
+    Error(RequestError),
+}

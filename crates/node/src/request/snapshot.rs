@@ -1,0 +1,93 @@
+//! An immutable snapshot of a group's state, for a checkpoint or a streamed backup.
+
+use base::Revision;
+use bytes::Bytes;
+use consensus::entry::Place;
+use service::state::StateSnapshot;
+
+/// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    place: Place,
+    clock: u64,
+    partial: bool,
+    source: Source,
+}
+
+impl Snapshot {
+    /// A snapshot of `source`, which is the state at this log position and log time.
+    pub const fn new(place: Place, clock: u64, partial: bool, source: Source) -> Self {
+        Self { place, clock, partial, source }
+    }
+
+    /// The log position of the snapshot.
+    #[must_use]
+    pub const fn place(&self) -> Place {
+        self.place
+    }
+
+    /// The log time of the entry at that position.
+    #[must_use]
+    pub const fn clock(&self) -> u64 {
+        self.clock
+    }
+
+    /// Whether no majority confirmed that the snapshot is current. It has all writes up to its revision, but may lack
+    /// later acknowledged ones.
+    #[must_use]
+    pub const fn is_partial(&self) -> bool {
+        self.partial
+    }
+
+    /// The keyspace's newest revision.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        self.source.service().map_or(Revision::ZERO, StateSnapshot::revision)
+    }
+
+    /// How many keys exist.
+    #[must_use]
+    pub fn keys(&self) -> u64 {
+        self.source.service().map_or(0, StateSnapshot::keys)
+    }
+
+    /// The next chunk in canonical order, identical to that of a checkpoint at this position.
+    pub fn next_chunk(&mut self) -> Option<Bytes> {
+        self.source.next_chunk()
+    }
+}
+
+/// States at the same position of one log are equal.
+impl PartialEq for Snapshot {
+    fn eq(&self, other: &Self) -> bool {
+        self.place == other.place
+    }
+}
+
+impl Eq for Snapshot {}
+
+/// An immutable state that yields chunks.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// The single metadata chunk, until it is taken.
+    Metadata(Option<Bytes>),
+    /// A service.
+    Service(StateSnapshot),
+}
+
+impl Source {
+    fn service(&self) -> Option<&StateSnapshot> {
+        match self {
+            Self::Metadata(_) => None,
+            Self::Service(frozen) => Some(frozen),
+        }
+    }
+
+    /// The next chunk, in canonical order.
+    pub fn next_chunk(&mut self) -> Option<Bytes> {
+        match self {
+            Self::Metadata(chunk) => chunk.take(),
+            Self::Service(frozen) => frozen.next_chunk(),
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Dispatches to a group's state machine: the cluster metadata or a service.
+
+use crate::request::StateQuery;
+use crate::request::response::{RequestError, Response};
+use crate::request::rights::check_change;
+use crate::request::snapshot::Source;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, mutant};
+use bytes::Bytes;
+use consensus::entry::{Entry, EntryKind};
+use metadata::state::change::{Authority, Change};
+use metadata::state::{LocalNode, Metadata};
+use service::request::{ClientId, ServiceKind};
+use service::state::{State, Summary, UnknownCommand};
+
+/// The state machine of one group.
+#[derive(Clone, Debug)]
+pub enum GroupMachine {
+    /// Group 0.
+    Metadata(Metadata),
+    /// Every other group.
+    Service(State),
+    /// A service whose data has been freed to make room for a fetched checkpoint.
+    Unloaded(Box<Unloaded>),
+}
+
+/// What remains of a service's state until a fetched checkpoint is loaded. It answers no query and applies no entry.
+#[derive(Clone, Debug)]
+pub struct Unloaded {
+    /// An empty state of the same service, which knows the commands, queries and watches that the service takes.
+    empty: State,
+    applied: Index,
+    fence: u64,
+    hash: u64,
+    summary: Summary,
+    /// The index of the checkpoint.
+    checkpoint: Index,
+    /// The entries after the checkpoint that were committed meanwhile: the log may evict them. It is empty unless
+    /// the replica catches up without the checkpoint while that is loaded.
+    pub(crate) committed: Vec<Entry>,
+}
+
+impl Unloaded {
+    /// The index of the next entry that belongs in `committed`.
+    pub(crate) fn next_index(&self) -> Index {
+        self.committed.last().map_or(self.checkpoint, |entry| entry.index).next()
+    }
+}
+
+impl GroupMachine {
+    /// An empty state machine. Only shards of named keyspaces can have a service other than etcd.
+    pub fn new(group: GroupId, kind: ServiceKind) -> Self {
+        match group {
+            GroupId::METADATA => Self::Metadata(Metadata::default()),
+            GroupId(shard) => Self::Service(State::new(kind, KeyspaceId(shard))),
+        }
+    }
+
+    /// How far the log is applied.
+    pub const fn applied(&self) -> Index {
+        match self {
+            Self::Metadata(metadata) => metadata.applied(),
+            Self::Service(state) => state.applied(),
+            Self::Unloaded(unloaded) => unloaded.applied,
+        }
+    }
+
+    /// Gives up the state of a service until the checkpoint at `checkpoint` is loaded. Returns it, to be freed.
+    pub(crate) fn unload(&mut self, group: GroupId, checkpoint: Index) -> Option<Self> {
+        let state = self.service()?;
+        let kind = match state {
+            State::Etcd(_) => ServiceKind::Etcd,
+            State::Counter(_) => ServiceKind::Counter,
+        };
+        let unloaded = Unloaded {
+            empty: State::new(kind, KeyspaceId(group.0)),
+            applied: state.applied(),
+            fence: state.fence(),
+            hash: state.hash(),
+            summary: state.summary(),
+            checkpoint,
+            committed: Vec::new(),
+        };
+        Some(core::mem::replace(self, Self::Unloaded(Box::new(unloaded))))
+    }
+
+    /// Whether the data is in memory.
+    pub(crate) const fn is_loaded(&self) -> bool {
+        !matches!(self, Self::Unloaded(_))
+    }
+
+    /// A state that tells which commands, queries and watches the service takes. It may lack the data.
+    pub(crate) fn service_interface(&self) -> Option<&State> {
+        match self {
+            Self::Unloaded(unloaded) => Some(&unloaded.empty),
+            _ => self.service(),
+        }
+    }
+
+    /// The statistics of a service; zeros for the metadata.
+    pub(crate) fn summary(&self) -> Summary {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.summary.clone(),
+            _ => self.service().map_or_else(Summary::default, State::summary),
+        }
+    }
+
+    /// The revision of a service; zero for the metadata.
+    pub(crate) fn revision(&self) -> Revision {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.summary.revision,
+            _ => self.service().map_or(Revision::ZERO, State::revision),
+        }
+    }
+
+    /// The fence of a service; zero for the metadata.
+    pub(crate) fn fence(&self) -> u64 {
+        match self {
+            Self::Unloaded(unloaded) => unloaded.fence,
+            _ => self.service().map_or(0, State::fence),
+        }
+    }
+
+    /// Applies one committed entry. `is_awaited` says whether a client of this node may wait for its response.
+    pub fn apply(
+        &mut self,
+        entry: &Entry,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<Option<Response>, UnknownCommand> {
+        let command = entry.kind == EntryKind::Command;
+        match self {
+            Self::Metadata(metadata) => {
+                let change = command.then(|| Change::decode_authorized(&entry.body)).transpose();
+                let change = change.map_err(|_| UnknownCommand)?;
+                let allowed = match &change {
+                    Some((Authority::Caller(caller), _)) => check_change(metadata.users(), caller),
+                    Some((Authority::Revision(at), _)) if *at < metadata.users().restricted() => {
+                        Err(RequestError::RightsChanged)
+                    }
+                    Some((Authority::Revision(_), _)) | None => Ok(()),
+                };
+                if let Err(why) = mutant!(RevocationFenceIgnored, allowed, Ok(())) {
+                    metadata.apply(entry.index, None);
+                    return Ok(Some(Response::Error(why)));
+                }
+                Ok(metadata
+                    .apply(entry.index, change.map(|(_, change)| change))
+                    .map(Response::from))
+            }
+            Self::Service(state) if command => {
+                let answer = state.apply(entry.index, entry.clock, &entry.body, is_awaited)?;
+                let dropped = Response::Error(RequestError::OutcomeLost);
+                Ok(Some(answer.map_or(dropped, Response::Service)))
+            }
+            Self::Service(state) => {
+                state.skip(entry.index);
+                Ok(None)
+            }
+            Self::Unloaded(_) => {
+                base::invariant!(I80, false, "{} is applied to an unloaded state", entry.index);
+                Err(UnknownCommand)
+            }
+        }
+    }
+
+    /// Whether a command is allowed when space is short; `None` if [`GroupMachine::apply`] cannot decode it.
+    pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
+        match self {
+            Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
+            _ => self.service_interface()?.is_free(body),
+        }
+    }
+
+    /// The client and sequence number of a command, if it is numbered.
+    pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
+        self.service_interface()?.number(body)
+    }
+
+    /// Reads the current state. A query for another kind of machine gets [`RequestError::NoSuchKeyspace`].
+    pub(crate) fn query(&self, query: &StateQuery) -> Response {
+        let wrong_machine = || Response::Error(RequestError::NoSuchKeyspace);
+        match (self, query) {
+            (Self::Service(state), StateQuery::Service(query)) => {
+                state.query(query).map_or_else(wrong_machine, Response::Service)
+            }
+            (Self::Metadata(metadata), StateQuery::Members) => {
+                Response::Members(metadata.members())
+            }
+            (Self::Metadata(metadata), StateQuery::Keyspaces) => {
+                Response::Keyspaces(metadata.keyspaces().all().cloned().collect())
+            }
+            (Self::Metadata(metadata), StateQuery::Drained) => {
+                Response::Drained(metadata.keyspaces().drained().collect())
+            }
+            (Self::Metadata(metadata), StateQuery::Users(query)) => {
+                Response::Users(metadata.users().query(query))
+            }
+            _ => wrong_machine(),
+        }
+    }
+
+    /// What the group's log lacks and this node should propose.
+    pub(crate) fn housekeeping(&self, own: &LocalNode, leads: bool) -> Option<Bytes> {
+        self.metadata()?.lacks(own, leads).map(|it| it.encode())
+    }
+
+    /// Whether the metadata about this node is complete. Always true for a service.
+    pub(crate) fn knows(&self, own: &LocalNode) -> bool {
+        self.metadata().is_none_or(|it| it.has(own.me) && it.lacks(own, true).is_none())
+    }
+
+    /// The state of a service, if it is one and is loaded.
+    pub const fn service(&self) -> Option<&State> {
+        match self {
+            Self::Metadata(_) | Self::Unloaded(_) => None,
+            Self::Service(state) => Some(state),
+        }
+    }
+
+    /// Mutable access to the service state, for sweeping.
+    pub const fn service_mut(&mut self) -> Option<&mut State> {
+        match self {
+            Self::Metadata(_) | Self::Unloaded(_) => None,
+            Self::Service(state) => Some(state),
+        }
+    }
+
+    /// The metadata, if this is group 0.
+    pub const fn metadata(&self) -> Option<&Metadata> {
+        match self {
+            Self::Metadata(metadata) => Some(metadata),
+            Self::Service(_) | Self::Unloaded(_) => None,
+        }
+    }
+
+    /// Takes a cheap snapshot for a slow reader.
+    pub fn freeze(&self) -> Source {
+        match self {
+            Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
+            Self::Service(state) => Source::Service(state.freeze()),
+            Self::Unloaded(unloaded) => {
+                base::invariant!(I80, false, "a snapshot of an unloaded state");
+                Source::Service(unloaded.empty.freeze())
+            }
+        }
+    }
+
+    /// The incarnation of a node's disk, if this is the metadata and it has one.
+    pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
+        self.metadata()?.incarnation(node)
+    }
+
+    /// A hash of everything applied: equal on every replica that applied as much.
+    pub(crate) fn state_hash(&self) -> u64 {
+        match self {
+            Self::Metadata(metadata) => metadata.state_hash(),
+            Self::Service(state) => state.hash(),
+            Self::Unloaded(unloaded) => unloaded.hash,
+        }
+    }
+}

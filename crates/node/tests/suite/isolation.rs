@@ -1,0 +1,19 @@
+//! Isolates the tests that read the counters of `sometimes!`, which all threads of a process share.
+
+use std::process::Command;
+use std::{env, thread};
+
+const CHILD: &str = "TRIMARAN_TEST_CHILD";
+
+/// Runs the calling test alone in a child process and returns true. In that child it returns false.
+pub(crate) fn ran_in_own_process() -> bool {
+    if env::var_os(CHILD).is_some() {
+        return false;
+    }
+    let mut child = Command::new(env::current_exe().unwrap());
+    child.args([thread::current().name().unwrap(), "--exact"]).env(CHILD, "1");
+    let output = child.output().unwrap();
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    assert!(stdout.contains("test result: ok. 1 passed"), "{stdout}{stderr}");
+    true
+}

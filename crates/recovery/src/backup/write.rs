@@ -1,0 +1,117 @@
+//! Encodes a state snapshot as a backup stream.
+
+use super::head::{HEAD_BYTES, Head};
+use super::layout::{LISTED_BYTES, TOTALS_BYTES, padding};
+use alloc::vec;
+use alloc::vec::Vec;
+use base::checksum::content_id;
+use base::codec::Writer;
+use base::sha256::SHA256_BYTES;
+use base::{ClusterId, GroupId, KeyspaceId};
+use bytes::Bytes;
+use consensus::entry::Place;
+use journal::checkpoint::{Chunk, Contents};
+use node::request::snapshot::Snapshot;
+
+/// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between calls.
+#[derive(Debug)]
+pub struct Writing {
+    /// A second copy of the snapshot, to measure it: the receiver needs the size in advance, and encoding each chunk
+    /// twice is cheaper than keeping all of them.
+    ahead: Option<Snapshot>,
+    /// Bytes measured so far.
+    ahead_bytes: u64,
+    snapshot: Snapshot,
+    head: Head,
+    contents: Contents,
+    written: u64,
+    stage: WriteStage,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum WriteStage {
+    Head,
+    Chunks,
+    /// A chunk whose length and id have been emitted.
+    Chunk(Bytes),
+    End,
+}
+
+impl Writing {
+    /// The backup of this state of a keyspace, made in `cluster`.
+    #[must_use]
+    pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
+        let (place, clock) = (snapshot.place(), snapshot.clock());
+        let (revision, keys) = (snapshot.revision(), snapshot.keys());
+        let partial = snapshot.is_partial();
+        let head = Head { cluster, keyspace, place, clock, revision, keys, partial };
+        let ahead = Some(snapshot.clone());
+        let contents = contents(&head);
+        let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
+        Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: WriteStage::Head }
+    }
+
+    /// Measures one more chunk. After the last, returns the size of the whole file including the final SHA-256.
+    pub fn measure(&mut self) -> Option<u64> {
+        if let Some(chunk) = self.ahead.as_mut().and_then(Snapshot::next_chunk) {
+            self.ahead_bytes += (LISTED_BYTES + chunk.len()) as u64;
+            return None;
+        }
+        self.ahead = None;
+        let end = self.ahead_bytes + 4 + TOTALS_BYTES as u64;
+        Some(end + padding(end) as u64 + SHA256_BYTES as u64)
+    }
+
+    /// Returns the next part of the file, or `None` when only the final SHA-256 remains.
+    pub fn next_part(&mut self) -> Option<Bytes> {
+        let (part, stage) = match core::mem::replace(&mut self.stage, WriteStage::End) {
+            WriteStage::Head => (self.head.encode(), WriteStage::Chunks),
+            WriteStage::Chunks => match self.snapshot.next_chunk() {
+                Some(chunk) => (self.listed(&chunk), WriteStage::Chunk(chunk)),
+                None => (self.end(), WriteStage::End),
+            },
+            WriteStage::Chunk(chunk) => (chunk, WriteStage::Chunks),
+            WriteStage::End => return None,
+        };
+        self.stage = stage;
+        self.written += part.len() as u64;
+        Some(part)
+    }
+
+    fn listed(&mut self, chunk: &Bytes) -> Bytes {
+        let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
+        let listed = Chunk { id: content_id(chunk), bytes };
+        self.contents.chunks.push(listed);
+        let mut out = Vec::with_capacity(LISTED_BYTES);
+        out.put_u32(listed.bytes);
+        out.extend_from_slice(&listed.id.0);
+        out.into()
+    }
+
+    /// Encodes the totals after a zero length, which marks the end because no chunk is empty.
+    fn end(&self) -> Bytes {
+        let mut out = vec![0; 4];
+        out.put_u64(self.contents.chunks.len() as u64);
+        out.put_u64(self.contents.bytes());
+        out.extend_from_slice(&self.contents.id().0);
+        let padding = padding(self.written + out.len() as u64);
+        out.resize(out.len() + padding, 0);
+        out.into()
+    }
+}
+
+/// Describes the backup as a checkpoint, without its chunks. It omits the membership, because a restored cluster has
+/// different members.
+pub(super) const fn contents(head: &Head) -> Contents {
+    let Place { ballot, index } = head.place;
+    let group = GroupId(head.keyspace.0);
+    Contents {
+        group,
+        index,
+        ballot,
+        clock: head.clock,
+        chunks: Vec::new(),
+        protocol: 0,
+        members: Bytes::new(),
+    }
+}

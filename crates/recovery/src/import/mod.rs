@@ -1,0 +1,317 @@
+//! Imports a backup into a data directory for one member of a new cluster. `boot` opens the result like any other
+//! data directory.
+//!
+//! The directory gets a checkpoint of each group that the member replicates, and a log with two records per group:
+//! its initial vote, and that its log begins after the checkpoint. All members start with the same states, so any
+//! elected leader has them. A state keeps its log index, because it refers to indexes, but gets the initial ballot of
+//! a new cluster: old ballots are meaningless there. The metadata group starts empty, or with the keyspaces whose
+//! shards are in the backup.
+
+mod error;
+
+use crate::backup::Head;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::checksum::content_id;
+use base::limits::CHUNK_BYTES_MAX;
+use base::{ClusterId, GroupId, Incarnation, KeyspaceId, NodeId, Revision, Time};
+use bytes::Bytes;
+use consensus::entry::Place;
+use consensus::members::Members;
+use consensus::protocol::{Protocol, ProtocolKind};
+use consensus::quorum::Voters;
+pub use error::ImportError;
+use journal::checkpoint::{self, Chunk, Contents, Slot};
+use journal::disk::{Disk, DiskError};
+use journal::identity;
+use journal::record::{Owner, Record, RecordKind};
+use journal::recover::recover;
+use journal::wal::Options;
+use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use metadata::state::Metadata;
+use node::lane::boot::new_identity;
+use node::state::FIRST_ERA;
+use node::state::machine::GroupMachine;
+use node::state::restore::StateRestore;
+use service::state::State;
+
+/// The slot of a group's only checkpoint in a new data directory.
+pub(crate) const SLOT: Slot = Slot::A;
+
+/// The member and the new cluster for which a backup is imported.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ImportOptions {
+    /// Its name; one of the members'.
+    pub name: String,
+    /// Distinguishes clusters with the same members.
+    pub token: String,
+    /// The members of the new cluster, in any order.
+    pub members: Vec<MemberSpec>,
+    /// The protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The election and commit quorums.
+    pub quorums: QuorumSpec,
+    /// The size of a segment of the log, in bytes.
+    pub segment_bytes: u64,
+    /// The incarnation of the new data directory. Must differ each time.
+    pub incarnation: u64,
+    /// The only keyspace to import; `None` imports all.
+    pub keyspace: Option<String>,
+    /// Whether to import the users and roles of the backup.
+    pub users: bool,
+}
+
+/// An import in progress. The data directory must not be used before [`Importer::finish`] has written its last file.
+#[derive(Debug)]
+pub struct Importer {
+    owner: Owner,
+    name: String,
+    bootstrap: Bootstrap,
+    segment_bytes: u64,
+    /// The only keyspace to import; `None` imports all.
+    only: Option<String>,
+    /// Whether to import users.
+    users: bool,
+    /// Whether the source cluster had users.
+    had_users: bool,
+    /// The new cluster's metadata, which lists the keyspaces other than `default`.
+    metadata: Metadata,
+    /// The imported groups, including those that this member does not replicate.
+    states: BTreeSet<GroupId>,
+    /// The groups that this member replicates, each with the replica's incarnation and initial vote.
+    groups: Vec<(Contents, Incarnation, Bytes)>,
+    open: Option<PendingState>,
+}
+
+/// A state that is being written.
+#[derive(Debug)]
+struct PendingState {
+    revision: Revision,
+    contents: Contents,
+    incarnation: Incarnation,
+    promise: Bytes,
+    /// Rebuilds the state, so that invalid chunks are rejected now and not at the first start.
+    restoring: StateRestore,
+    /// Whether the first chunk was seen.
+    has_head: bool,
+}
+
+/// The result of an import.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Imported {
+    /// The new cluster.
+    pub cluster: ClusterId,
+    /// The member.
+    pub node: NodeId,
+    /// Authentication was enabled in the source cluster and is disabled in the new one.
+    pub lost_users: bool,
+}
+
+impl Importer {
+    /// Starts an import into `disk`, which must be empty.
+    pub fn begin(disk: &mut dyn Disk, options: &ImportOptions) -> Result<Self, ImportError> {
+        let bootstrap = Bootstrap::new(&options.token, options.protocol, &options.members)?
+            .with_quorums(&options.quorums)?;
+        let (node, cluster) = (bootstrap.named(&options.name)?.id, bootstrap.cluster());
+        if !disk.list()?.is_empty() {
+            return Err(ImportError::NotEmpty);
+        }
+        let incarnation = Incarnation(options.incarnation.max(1));
+        Ok(Self {
+            owner: Owner { cluster, node, incarnation },
+            name: options.name.clone(),
+            bootstrap,
+            segment_bytes: options.segment_bytes,
+            only: options.keyspace.clone(),
+            users: options.users,
+            had_users: false,
+            metadata: Metadata::default(),
+            states: BTreeSet::new(),
+            groups: Vec::new(),
+            open: None,
+        })
+    }
+
+    /// Starts the state whose backup has this header. Add its chunks, then call [`Importer::close`].
+    pub fn open(&mut self, head: Head) -> Result<(), ImportError> {
+        if self.owner.cluster == head.cluster {
+            return Err(ImportError::SameCluster(head.cluster));
+        }
+        let group = GroupId(head.keyspace.0);
+        let (incarnation, members, protocol) = match group {
+            GroupId::METADATA | GroupId::DEFAULT => {
+                (self.owner.incarnation, Bytes::new(), self.bootstrap.protocol)
+            }
+            _ => {
+                let keyspaces = self.metadata.keyspaces();
+                let (keyspace, shard) = (keyspaces.of_shard(group), keyspaces.shard(group));
+                let (keyspace, shard) =
+                    keyspace.zip(shard).ok_or(ImportError::Keyspace(head.keyspace))?;
+                let voters = Voters::majority(shard.nodes.iter().copied());
+                let members = Members::new(voters).since(shard.made.0).encode();
+                (Incarnation(shard.made.0), members, keyspace.protocol)
+            }
+        };
+        if !self.wants(group) {
+            return Ok(());
+        }
+        self.states.insert(group);
+        let (ballot, promise) = Protocol::founding(protocol);
+        let (index, clock, chunks) = (head.place.index, head.clock, Vec::new());
+        let protocol = protocol as u8;
+        let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
+        let here = self.metadata.keyspaces().shard(group);
+        if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
+            let restoring = StateRestore::new(group);
+            self.open = Some(PendingState {
+                revision: head.revision,
+                contents,
+                incarnation,
+                promise,
+                restoring,
+                has_head: false,
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether the group is selected for import.
+    fn wants(&self, group: GroupId) -> bool {
+        let name = match group {
+            GroupId::METADATA => return true,
+            GroupId::DEFAULT => Some("default"),
+            _ => self.metadata.keyspaces().of_shard(group).map(|keyspace| &keyspace.name[..]),
+        };
+        self.only.is_none() || self.only.as_deref() == name
+    }
+
+    /// Adds the next chunk of the state, in canonical order.
+    pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), ImportError> {
+        // Skip a shard that only other members replicate or that is not selected.
+        let Some(PendingState { contents, restoring, has_head, .. }) = &mut self.open else {
+            return Ok(());
+        };
+        restoring.add(chunk)?;
+        // The first chunk is written once the state is complete.
+        if contents.group == GroupId::METADATA || !core::mem::replace(has_head, true) {
+            return Ok(());
+        }
+        contents.chunks.push(write_chunk(disk, &self.owner, contents.group, chunk)?);
+        Ok(())
+    }
+
+    /// Completes the current state. The caller has verified its backup.
+    pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
+        let Some(open) = self.open.take() else { return Ok(()) };
+        let PendingState { revision, mut contents, incarnation, promise, restoring, .. } = open;
+        let mut state = match restoring.finish(contents.index)? {
+            GroupMachine::Metadata(metadata) => {
+                self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
+                return Ok(());
+            }
+            GroupMachine::Service(state) => state,
+            GroupMachine::Unloaded(_) => return Err(ImportError::Missing(contents.group)),
+        };
+        if state.revision() != revision {
+            return Err(ImportError::State("its revision is not that of the head".into()));
+        }
+        self.had_users |= state.fence() > 0;
+        state.lift_fence();
+        if let Some(head) = state.freeze().next_chunk() {
+            contents.chunks.insert(0, write_chunk(disk, &self.owner, contents.group, &head)?);
+        }
+        disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
+        self.groups.push((contents, incarnation, promise));
+        Ok(())
+    }
+
+    /// Adds an empty state for a shard that the backup lacks.
+    pub fn add_empty(&mut self, disk: &mut dyn Disk, group: GroupId) -> Result<(), ImportError> {
+        let keyspace = KeyspaceId(group.0);
+        let known = self.metadata.keyspaces().of_shard(group);
+        let mut state = State::new(known.ok_or(ImportError::Keyspace(keyspace))?.service, keyspace);
+        // A checkpoint at index zero does not count as one.
+        let place = Place { index: state.applied().next(), ..Place::default() };
+        state.skip(place.index);
+        let (cluster, revision) = (ClusterId::default(), state.revision());
+        self.open(Head { cluster, keyspace, place, clock: 0, revision, keys: 0, partial: true })?;
+        let mut frozen = state.freeze();
+        while let Some(chunk) = frozen.next_chunk() {
+            self.add(disk, &chunk)?;
+        }
+        self.close(disk)
+    }
+
+    /// Completes the data directory after the last state. The identity file is written last.
+    pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Imported, ImportError> {
+        if let Some(missing) = self.metadata.keep(&self.states) {
+            return Err(ImportError::Missing(missing));
+        }
+        self.states.remove(&GroupId::METADATA);
+        if self.states.is_empty() {
+            return Err(ImportError::Nothing(self.only.unwrap_or_default()));
+        }
+        let has_users = !self.metadata.users().is_untouched();
+        if has_users || self.metadata.keyspaces().all().next().is_some() {
+            self.write_metadata_checkpoint(disk)?;
+        }
+        let lost_users = self.had_users && !self.metadata.users().enabled();
+        let Self { owner, name, bootstrap, segment_bytes, groups, .. } = self;
+        begin_log(disk, owner, segment_bytes, &groups)?;
+        if bootstrap.members.len() > 1 {
+            identity::mark_non_voting(disk, &owner)?;
+        }
+        identity::store(disk, &new_identity(owner, &name, &bootstrap))?;
+        Ok(Imported { cluster: owner.cluster, node: owner.node, lost_users })
+    }
+
+    /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.
+    fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
+        let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
+        let (ballot, promise) = Protocol::founding(protocol);
+        let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
+        let (index, clock, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
+        let (protocol, members) = (protocol as u8, Bytes::new());
+        let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
+        disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
+        self.groups.push((contents, self.owner.incarnation, promise));
+        Ok(())
+    }
+}
+
+fn write_chunk(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    group: GroupId,
+    chunk: &Bytes,
+) -> Result<Chunk, DiskError> {
+    let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
+    base::invariant!(I38, chunk.len() <= CHUNK_BYTES_MAX, "a chunk of {bytes} bytes");
+    let id = content_id(chunk);
+    disk.sync(checkpoint::write_chunk(owner, group, SLOT, id, chunk))?;
+    Ok(Chunk { id, bytes })
+}
+
+/// Creates a log with each group's start position, replica incarnation and initial vote. Without the start position,
+/// a lost checkpoint would look like a group without entries.
+pub(crate) fn begin_log(
+    disk: &mut dyn Disk,
+    owner: Owner,
+    segment_bytes: u64,
+    groups: &[(Contents, Incarnation, Bytes)],
+) -> Result<(), ImportError> {
+    let options = Options { owner, lane: 0, segment_bytes, must_exist: false };
+    let held = groups.iter().map(|(contents, ..)| (contents.group, contents.index)).collect();
+    let mut wal = recover(disk, &options, &held)?.wal;
+    for (Contents { group, index, ballot, .. }, incarnation, promise) in groups {
+        let (group, incarnation, index, ballot) = (*group, *incarnation, *index, *ballot);
+        let record = |kind, body| Record { group, incarnation, era: FIRST_ERA, kind, body };
+        wal.append(record(RecordKind::Vote { ballot }, promise.clone()));
+        wal.append(record(RecordKind::Restore { index, ballot, keep: false }, Bytes::new()));
+    }
+    while let Some(op) = wal.next_op(Time::ZERO) {
+        wal.on_done(Time::ZERO, disk.perform(op))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,129 @@
+//! One data directory's copy of a group, and the merging of several copies.
+
+use super::report::{CopySummary, RescueError};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::{Ballot, GroupId, Index};
+use consensus::contract::Stable;
+use consensus::entry::{Entry, Place};
+use consensus::kind::ProtocolKind;
+use metadata::keyspace::ServiceKind;
+use node::disk::restore::Restored;
+use node::state::machine::GroupMachine;
+
+/// A checkpointed state and the log after it. In a rescue, uncommitted entries count too.
+#[derive(Clone, Debug)]
+pub(super) struct GroupCopy {
+    pub(super) protocol: ProtocolKind,
+    machine: GroupMachine,
+    place: Place,
+    clock: u64,
+    /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
+    /// has received nothing does not know what the group held.
+    initialized: bool,
+    /// The entries, each with the ballot under which it was last accepted.
+    entries: Vec<(Ballot, Entry)>,
+}
+
+impl GroupCopy {
+    /// `protocol` applies unless the checkpoint records another.
+    pub(super) fn new(
+        group: GroupId,
+        protocol: ProtocolKind,
+        state: Restored,
+        stable: Stable,
+    ) -> Self {
+        let protocol = state.protocol.unwrap_or(protocol);
+        let Restored { machine, place, clock, members, .. } = state;
+        let initialized = members.is_some() || group <= GroupId::DEFAULT;
+        let accepted = stable.accepted.iter().copied().map(Some).chain(core::iter::repeat(None));
+        let entry =
+            |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
+        let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
+        Self { protocol, machine, place, clock, initialized, entries }
+    }
+
+    /// An empty state, for a group of which no copy survived.
+    pub(super) fn empty(group: GroupId, service: ServiceKind, protocol: ProtocolKind) -> Self {
+        let mut machine = GroupMachine::new(group, service);
+        let index = machine.applied().next();
+        machine.service_mut().into_iter().for_each(|it| it.skip(index));
+        let place = Place { index, ..Place::default() };
+        Self { protocol, machine, place, clock: 0, initialized: false, entries: Vec::new() }
+    }
+
+    /// The last log position, ordered as in elections.
+    fn last(&self) -> Place {
+        let last = self.entries.last();
+        last.map_or(self.place, |(ballot, entry)| Place { ballot: *ballot, index: entry.index })
+    }
+
+    pub(super) const fn machine(&self) -> &GroupMachine {
+        &self.machine
+    }
+
+    pub(super) fn into_state(self) -> (GroupMachine, Index, u64) {
+        (self.machine, self.place.index, self.clock)
+    }
+
+    /// Whether nothing was ever written.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.place.index == Index::ZERO
+    }
+
+    /// Summarises the state, unless the replica never received any.
+    pub(super) fn held(&self, node: &str) -> Option<CopySummary> {
+        let state = self.machine.service().filter(|_| self.initialized || !self.is_untouched())?;
+        Some(CopySummary {
+            node: node.into(),
+            index: self.place.index,
+            term: self.place.ballot.round,
+            revision: state.revision(),
+            keys: state.summary().keys,
+        })
+    }
+
+    /// Applies the log as far as it has no gap.
+    fn apply(mut self) -> Result<Self, RescueError> {
+        for (_, entry) in core::mem::take(&mut self.entries) {
+            if entry.index != self.place.index.next() {
+                break;
+            }
+            let index = entry.index;
+            let unknown = |_| {
+                RescueError::Unreadable(format!("a newer version wrote the command at {index}"))
+            };
+            self.machine.apply(&entry, &|| false).map_err(unknown)?;
+            self.place = entry.place(self.place.ballot);
+            self.clock = self.clock.max(entry.clock);
+        }
+        Ok(self)
+    }
+}
+
+/// Returns the most up-to-date state and the node that supplied most of it. Without gaps, the election rule picks one
+/// copy. Where each index is decided separately, each entry comes from the copy that accepted it under the highest
+/// ballot.
+pub(super) fn best(
+    copies: &[(&str, &GroupCopy)],
+) -> Result<Option<(String, GroupCopy)>, RescueError> {
+    let Some((node, longest)) = copies.iter().max_by_key(|(_, copy)| copy.last()) else {
+        return Ok(None);
+    };
+    if !longest.protocol.has_gaps() {
+        return Ok(Some(((*node).into(), (*longest).clone().apply()?)));
+    }
+    let base = copies.iter().map(|(_, copy)| *copy).max_by_key(|copy| copy.place.index);
+    let mut best = base.unwrap_or(longest).clone();
+    let mut entries: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
+    for (ballot, entry) in copies.iter().flat_map(|(_, copy)| &copy.entries) {
+        let known = entries.get(&entry.index).map(|(known, _)| *known);
+        if entry.index > best.place.index && known < Some(*ballot) {
+            entries.insert(entry.index, (*ballot, entry.clone()));
+        }
+    }
+    best.entries = entries.into_values().collect();
+    Ok(Some(((*node).into(), best.apply()?)))
+}

@@ -1,0 +1,123 @@
+//! Creates the data directory of a single-node cluster from the surviving states.
+
+use super::best::BestCopies;
+use super::copy::GroupCopy;
+use super::report::{RescueError, RescueOptions, Rescued};
+use super::survivor::Survivor;
+use crate::import::{ImportError, SLOT, begin_log};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::checksum::content_id;
+use base::prng::Prng;
+use base::{Ballot, ClusterId, GroupId, Incarnation, NodeId};
+use bytes::Bytes;
+use consensus::members::Members;
+use consensus::protocol::Protocol;
+use consensus::quorum::Voters;
+use journal::checkpoint::{self, Chunk, Contents};
+use journal::disk::Disk;
+use journal::identity;
+use journal::record::Owner;
+use metadata::bootstrap::Bootstrap;
+use metadata::member::Member;
+use metadata::state::Metadata;
+use node::lane::boot::new_identity;
+use node::state::machine::GroupMachine;
+
+/// Fills the empty `disk` with the most up-to-date states of `survivors`.
+pub fn make(
+    disk: &mut dyn Disk,
+    survivors: &[Survivor],
+    options: &RescueOptions,
+) -> Result<Rescued, RescueError> {
+    if !disk.list()?.is_empty() {
+        return Err(ImportError::NotEmpty.into());
+    }
+    let best = BestCopies::of(survivors)?;
+    let mut prng = Prng::new(options.seed);
+    let mut draw = || prng.next().max(1);
+    let (cluster, node, incarnation) = (ClusterId(draw()), NodeId(draw()), Incarnation(draw()));
+    let owner = Owner { cluster, node, incarnation };
+    let me = Member {
+        id: node,
+        name: options.member.name.clone(),
+        peer_urls: options.member.peer_urls.clone(),
+        client_urls: Vec::new(),
+        learner: false,
+    };
+    let protocol = best.protocol;
+    let metadata = best.metadata()?.clone().rescued(me.clone());
+    let members = Members::new(Voters::majority([node]));
+    let mut copies = best.groups;
+    for keyspace in metadata.keyspaces().all() {
+        for shard in &keyspace.shards {
+            // Clients may also have seen revisions of a shard of which no copy survived.
+            let none = || {
+                (String::new(), GroupCopy::empty(shard.group, keyspace.service, keyspace.protocol))
+            };
+            copies.entry(shard.group).or_insert_with(none);
+        }
+    }
+    let mut groups = Vec::new();
+    for (group, (_, copy)) in copies {
+        let since = metadata.keyspaces().shard(group).and_then(|shard| shard.since(node));
+        let incarnation = since.map_or(incarnation, |since| Incarnation(since.0));
+        if group > GroupId::DEFAULT && metadata.keyspaces().shard(group).is_none() {
+            continue; // it was deleted, or is of no keyspace that is known
+        }
+        let service = metadata.keyspaces().of_shard(group).map(|keyspace| keyspace.service);
+        // A checkpoint at index zero does not count as one, so an unused group starts at the next index.
+        let copy = match copy.is_untouched() {
+            true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
+            false => copy,
+        };
+        let (ballot, promise) = Protocol::founding(copy.protocol);
+        let contents = write_chunks(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let members = match metadata.keyspaces().shard(group) {
+            Some(_) => members.clone().since(incarnation.0),
+            None => members.clone(),
+        };
+        let contents = Contents { ballot, members: members.encode(), ..contents };
+        disk.sync(checkpoint::write_manifest(&owner, SLOT, &contents))?;
+        groups.push((contents, incarnation, promise));
+    }
+    begin_log(disk, owner, options.segment_bytes, &groups)?;
+    let old = survivors.first().map(Survivor::cluster).unwrap_or_default();
+    let bootstrap = Bootstrap {
+        token: format!("what was left of cluster {old}"),
+        protocol,
+        members: Vec::from([me]),
+        voters: Voters::majority([]),
+        joined: Some(cluster),
+    };
+    let identity = new_identity(owner, &options.member.name, &bootstrap);
+    identity::store(disk, &identity).map_err(ImportError::Identity)?;
+    Ok(Rescued { cluster, node })
+}
+
+/// Writes the chunks of one group's checkpoint.
+fn write_chunks(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    (group, copy): (GroupId, GroupCopy),
+    metadata: &Metadata,
+    raise: u64,
+) -> Result<Contents, RescueError> {
+    let protocol = copy.protocol as u8;
+    let (mut machine, index, clock) = copy.into_state();
+    match &mut machine {
+        GroupMachine::Metadata(state) => *state = metadata.clone(),
+        other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
+    }
+    let mut chunks = Vec::new();
+    let mut source = machine.freeze();
+    while let Some(chunk) = source.next_chunk() {
+        let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
+        let id = content_id(&chunk);
+        chunks.push(Chunk { id, bytes });
+        disk.sync(checkpoint::write_chunk(owner, group, SLOT, id, &chunk))?;
+    }
+    let (ballot, members) = (Ballot::ZERO, Bytes::new());
+    Ok(Contents { group, index, ballot, clock, chunks, protocol, members })
+}

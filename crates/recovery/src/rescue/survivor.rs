@@ -1,0 +1,58 @@
+//! Reads the data directory of a stopped node without modifying it.
+
+use super::copy::GroupCopy;
+use super::report::RescueError;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use base::{ClusterId, GroupId};
+use consensus::kind::ProtocolKind;
+use journal::disk::Disk;
+use journal::disk_view::DiskView;
+use journal::identity;
+use node::lane::boot::{BootError, StoredGroups, read_groups};
+
+/// The contents of a surviving data directory.
+#[derive(Debug)]
+pub struct Survivor {
+    pub(super) name: String,
+    pub(super) cluster: ClusterId,
+    pub(super) protocol: ProtocolKind,
+    pub(super) copies: BTreeMap<GroupId, GroupCopy>,
+    damage: Option<String>,
+}
+
+impl Survivor {
+    /// The name of its node.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The cluster that it was in.
+    #[must_use]
+    pub const fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// The corruption in its log, if any. In that case only its checkpoints are used.
+    #[must_use]
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+}
+
+/// Reads the data directory of a stopped node without modifying it.
+pub fn look(disk: &mut dyn Disk, segment_bytes: u64) -> Result<Survivor, RescueError> {
+    let mut disk = DiskView::new(disk);
+    let known =
+        identity::load(&mut disk).map_err(RescueError::Identity)?.ok_or(RescueError::Empty)?;
+    let number = known.bootstrap.protocol;
+    let protocol = ProtocolKind::from_u8(number).ok_or(RescueError::Protocol(number))?;
+    let unreadable = |why: BootError| RescueError::Unreadable(format!("{why}"));
+    let StoredGroups { groups, damage } =
+        read_groups(&mut disk, known.owner, protocol, segment_bytes).map_err(unreadable)?;
+    let copy = |(group, (state, stable))| (group, GroupCopy::new(group, protocol, state, stable));
+    let (cluster, copies) = (known.owner.cluster, groups.into_iter().map(copy).collect());
+    Ok(Survivor { name: known.name, cluster, protocol, copies, damage })
+}

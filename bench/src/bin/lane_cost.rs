@@ -1,17 +1,12 @@
-//! What does a put cost the lanes of a cluster, apart from everything around them?
+//! Runs three lanes in one thread, so that valgrind can count what an operation costs (`bench cost lane`).
 //!
-//! `lane_cost put 10000 64`: three lanes in one thread, 10,000 puts of 256 bytes
-//! (or linearizable `get`s) at the leader, 64 at a time. Nothing here is random
-//! or timed, so that valgrind counts the same instructions and allocations every
-//! time; `bench cost` runs it so, with two counts, whose difference is
-//! free of what the start costs.
+//! `lane_cost put 10000 64` sends 10,000 puts of 256 bytes to the leader in batches of 64; `get` sends linearizable
+//! reads. `put-as-user` and `get-as-user` authenticate as a user with 100 roles of 10 permissions each.
 //!
-//! `put-as-user` and `get-as-user` are the same with authentication, by a user with 100 roles of 10 permissions each.
-//!
-//! The disk is in memory, and after the start keeps nothing: what the lanes hand
-//! over is whole, and what a kernel does with it is not theirs. Frames go from
-//! lane to lane as they would go over a socket, encoded and read again.
+//! Nothing depends on time or chance. The disk discards its writes after the start, and frames are encoded and decoded
+//! as for a socket.
 
+#![allow(clippy::disallowed_macros, reason = "a development tool may panic on a closed stdout")]
 #![expect(clippy::indexing_slicing, reason = "there are three lanes, and no others")]
 
 use base::{GroupId, KeyspaceId, RequestId, Time};
@@ -30,9 +25,9 @@ const USER: &str = "app";
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
 const KEYS: u64 = 5_000;
 const VALUE: [u8; 256] = [b'v'; 256];
-/// What the way to another lane, or to a disk and back, takes.
+/// The simulated delay of a message or a sync.
 const HOP: Duration = Duration::from_micros(100);
-/// How many asks at a time write every key before anything is counted.
+/// The batch size of the preload.
 const FILL_TOGETHER: u64 = 100;
 
 fn main() {
@@ -64,7 +59,7 @@ fn main() {
     world.counted.print(words[0], count);
 }
 
-/// What the lanes handed over.
+/// Totals of the lanes' output.
 #[derive(Default)]
 struct Counted {
     turns: u64,
@@ -75,7 +70,7 @@ struct Counted {
 }
 
 impl Counted {
-    /// One line, one name and number after the other.
+    /// Prints the totals per operation.
     fn print(&self, verb: &str, count: u64) {
         let per = |number: u64| number as f64 / count as f64;
         println!(
@@ -96,7 +91,7 @@ impl Counted {
     }
 }
 
-/// Three lanes, and what is on its way to each.
+/// Three lanes and their pending events.
 struct World {
     now: Time,
     nodes: Vec<Booted>,
@@ -121,7 +116,7 @@ impl World {
         }
     }
 
-    /// Goes on until all groups have a leader; says who leads the keyspace.
+    /// Runs until all groups have a leader, and returns the keyspace's.
     fn elect(&mut self) -> usize {
         loop {
             self.round();
@@ -132,7 +127,7 @@ impl World {
         }
     }
 
-    /// Asks one after the other, so many at a time, each time until all are answered.
+    /// Sends the requests in batches, and waits for the responses of each batch.
     fn ask_all(&mut self, at: usize, ask: fn(u64) -> Request, count: u64, together: u64) {
         let end = self.asked + count;
         while self.asked < end {
@@ -188,8 +183,7 @@ impl World {
         }
     }
 
-    /// Every lane that has something to do takes a turn; what it sends arrives in
-    /// the next round.
+    /// Gives a turn to every lane with pending events. Its messages arrive in the next round.
     fn round(&mut self) {
         self.now += HOP;
         let arrived = std::mem::take(&mut self.mail);
@@ -249,7 +243,7 @@ impl World {
     }
 }
 
-/// A server's defaults, but that checkpoints stay out of it.
+/// A server's defaults, without checkpoints.
 fn options(at: usize) -> BootOptions {
     let name = NAMES[at];
     let spec = |name: &&str| MemberSpec {
@@ -282,7 +276,7 @@ fn options(at: usize) -> BootOptions {
     }
 }
 
-/// Keys in an order that looks like none.
+/// Keys in a scattered order.
 fn key(number: u64) -> Bytes {
     format!("bench/{:010}", number.wrapping_mul(2_654_435_761) % KEYS).into()
 }

@@ -1,9 +1,10 @@
-//! What a keyspace costs: `cargo run --profile dist -p kv --example store_bench`.
+//! Measures the key-value store alone: `cargo run --profile dist -p bench --bin store`.
 //!
-//! Prints nanoseconds for each kind of operation, through encoding, decoding
-//! and the machine as an entry of the log goes, at 100,000 and at 1,000,000
-//! keys; and the resident memory that a key takes, also after freeze and restore.
-#![expect(clippy::unwrap_used, reason = "a bench that cannot go on stops")]
+//! Prints the nanoseconds per operation, including encoding and decoding, and the resident memory per key, with
+//! 100,000 and 1,000,000 keys.
+
+#![allow(clippy::disallowed_macros, reason = "a development tool may panic on a closed stdout")]
+#![expect(clippy::unwrap_used, reason = "in a benchmark a panic is the message")]
 
 use base::KeyspaceId;
 use base::prng::Prng;
@@ -18,7 +19,7 @@ use std::time::Instant;
 const VALUE_BYTES: usize = 256;
 
 fn main() {
-    // All are kept: memory that was given back and taken again would not show.
+    // Keep all machines, because reused memory would not show as growth.
     let mut machines = Vec::new();
     for keys in [100_000, 1_000_000] {
         let resident = resident_bytes();
@@ -124,7 +125,7 @@ fn measure(what: &str, times: u64, mut run: impl FnMut(u64)) {
     println!("{what:<46} {:>8} ns", start.elapsed().as_nanos() / u128::from(times));
 }
 
-/// Pages of this process that are in memory, where the system tells.
+/// The resident memory of this process, or 0 if it is unknown.
 fn resident_bytes() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").ok();
     let pages = pages.and_then(|it| it.split(' ').nth(1)?.parse::<u64>().ok());

@@ -1,356 +1,298 @@
-//! Three processes on this machine, ours or etcd's, gone when the value is.
+//! A cluster of three processes on this machine. Dropping it kills them and deletes their data.
 
-use crate::call::told;
+use super::setup::{Setup, work_dir};
+use crate::load::plan::Plan;
+use crate::load::run::measure;
+use crate::load::stats::report::Report;
 use serde_json::Value;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::{Duration, Instant};
+use xtask::{Result, shell};
 
 const NODES: usize = 3;
-/// How long a new cluster may take until it serves.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Whose servers.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Make {
-    Ours,
-    /// Ours, with the protocol of this name.
-    Speaks(&'static str),
+/// The server to measure.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum System<'a> {
+    Trimaran,
+    /// Trimaran with this protocol.
+    Protocol(&'static str),
+    /// Another build of Trimaran.
+    Baseline(&'a Path),
     Etcd,
 }
 
-impl Make {
+impl System<'_> {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Ours => "trimaran",
-            Self::Speaks(protocol) => protocol,
+            Self::Trimaran => "trimaran",
+            Self::Protocol(protocol) => protocol,
+            Self::Baseline(_) => "baseline",
             Self::Etcd => "etcd",
         }
     }
-
-    /// The words that only this one takes. Both run with their defaults, but
-    /// for history, which both keep for an hour.
-    fn words(self) -> Vec<&'static str> {
-        const HISTORY: &str = "--auto-compaction-retention=1h";
-        match self {
-            Self::Ours => vec!["server", HISTORY],
-            Self::Speaks(protocol) => vec!["server", HISTORY, "--protocol", protocol],
-            Self::Etcd => vec![HISTORY],
-        }
-    }
 }
 
-/// The processes.
 pub(crate) struct Cluster {
-    make: Make,
-    members: String,
-    nodes: Vec<Node>,
+    /// The client for status queries and administration, also of etcd.
+    trimaran: PathBuf,
+    pub(crate) dir: PathBuf,
+    pub(crate) nodes: Vec<Node>,
 }
 
-struct Node {
+pub(crate) struct Node {
+    command: Command,
     child: Child,
-    endpoint: String,
-    log: PathBuf,
-    ports: (u16, u16),
+    pub(crate) endpoint: String,
+    pub(crate) data: PathBuf,
 }
 
-impl Drop for Node {
-    /// Its data is thrown away, so there is nothing that it could still do well.
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-impl Cluster {
-    /// Starts three new members with their data below `dir`.
-    pub(crate) fn start(make: Make, program: &Path, dir: &Path) -> Result<Self, String> {
-        if dir.exists() {
-            fs::remove_dir_all(dir).map_err(|why| format!("{}: {why}", dir.display()))?;
-        }
-        fs::create_dir_all(dir).map_err(|why| format!("{}: {why}", dir.display()))?;
-        let ports = free_ports()?;
-        let pairs: Vec<(u16, u16)> = ports.chunks_exact(2).filter_map(pair).collect();
-        let members: Vec<String> = pairs
-            .iter()
-            .enumerate()
-            .map(|(at, (_, peer))| format!("{}={}", name(at), url(*peer)))
-            .collect();
-        // Those that have started end with the vector if a later one does not start.
-        let mut nodes = Vec::new();
-        for (at, (client, peer)) in pairs.into_iter().enumerate() {
-            let node = Start { make, program, dir, members: members.join(",") };
-            nodes.push(node.node(&name(at), client, peer)?);
-        }
-        Ok(Self { make, members: members.join(","), nodes })
-    }
-
-    /// Waits until each member answers a read that all must agree on.
-    pub(crate) fn wait_until_it_serves(&self, trimaran: &Path) -> Result<(), String> {
-        let until = Instant::now() + PATIENCE;
-        for node in &self.nodes {
-            while !serves(trimaran, &node.endpoint) {
-                if Instant::now() > until {
-                    let name = self.make.name();
-                    return Err(format!("{name} does not serve\n{}", self.last_words()));
-                }
-                std::thread::sleep(Duration::from_millis(100));
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn endpoints(&self) -> String {
-        let endpoints: Vec<&str> = self.nodes.iter().map(|node| node.endpoint.as_str()).collect();
-        endpoints.join(",")
-    }
-
-    pub(crate) fn pids(&self) -> String {
-        let pids: Vec<String> = self.nodes.iter().map(|node| node.child.id().to_string()).collect();
-        pids.join(",")
-    }
-
-    /// What each process takes in memory, in bytes.
-    pub(crate) fn resident(&self) -> Vec<u64> {
-        self.nodes.iter().map(|node| resident(node.child.id())).collect()
-    }
-
-    pub(crate) fn make(&self) -> Make {
-        self.make
-    }
-
-    pub(crate) fn processes(&self) -> Vec<u32> {
-        self.nodes.iter().map(|node| node.child.id()).collect()
-    }
-
-    pub(crate) fn process(&self, at: usize) -> u32 {
-        self.nodes.get(at).map(|node| node.child.id()).unwrap_or_default()
-    }
-
-    /// Where each member is asked.
-    pub(crate) fn doors(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| node.endpoint.clone()).collect()
-    }
-
-    /// How each member is, if it says so.
-    pub(crate) fn statuses(&self, trimaran: &Path) -> Vec<Option<Status>> {
-        self.nodes.iter().map(|node| Status::of(trimaran, &node.endpoint)).collect()
-    }
-
-    /// A member that does not lead.
-    pub(crate) fn follower(&self, trimaran: &Path) -> Result<usize, String> {
-        let follows = |status: &Option<Status>| status.is_some_and(|it| it.leader != it.member);
-        let found = self.statuses(trimaran).iter().position(follows);
-        found.ok_or_else(|| "no member says that it follows".to_string())
-    }
-
-    /// The member that leads.
-    pub(crate) fn leader(&self, trimaran: &Path) -> Result<usize, String> {
-        let leads = |status: &Option<Status>| status.is_some_and(|it| it.leader == it.member);
-        let found = self.statuses(trimaran).iter().position(leads);
-        found.ok_or_else(|| "no member says that it leads".to_string())
-    }
-
-    /// Waits until all members follow one leader in one term and have the same.
-    pub(crate) fn wait_until_in_step(&self, trimaran: &Path) -> Result<(), String> {
-        let until = Instant::now() + PATIENCE;
-        while !in_step(&self.statuses(trimaran)) {
-            if Instant::now() > until {
-                let name = self.make.name();
-                return Err(format!("{name} does not get in step\n{}", self.last_words()));
-            }
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        Ok(())
-    }
-
-    pub(crate) fn endpoint(&self, at: usize) -> String {
-        self.nodes.get(at).map(|node| node.endpoint.clone()).unwrap_or_default()
-    }
-
-    /// `kill -9`, waited for.
-    pub(crate) fn kill(&mut self, at: usize) {
-        if let Some(node) = self.nodes.get_mut(at) {
-            let _ = node.child.kill();
-            let _ = node.child.wait();
-        }
-    }
-
-    /// The same member starts on its data.
-    pub(crate) fn again(&mut self, at: usize, program: &Path, dir: &Path) -> Result<(), String> {
-        let Some(node) = self.nodes.get_mut(at) else { return Ok(()) };
-        let (client, peer) = node.ports;
-        let start = Start { make: self.make, program, dir, members: self.members.clone() };
-        *node = start.node(&name(at), client, peer)?;
-        Ok(())
-    }
-
-    /// What its data takes on disk.
-    pub(crate) fn files(&self, at: usize, dir: &Path) -> String {
-        let (count, bytes) = sizes(&dir.join(name(at)));
-        format!("  on disk: {count} files, {} MiB", bytes >> 20)
-    }
-
-    /// The ends of the logs, for when something went wrong.
-    pub(crate) fn last_words(&self) -> String {
-        let mut words = String::new();
-        for node in &self.nodes {
-            let log = fs::read_to_string(&node.log).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            let end = lines.get(lines.len().saturating_sub(5)..).unwrap_or_default();
-            words.push_str(&format!("{}:\n  {}\n", node.log.display(), end.join("\n  ")));
-        }
-        words
-    }
-}
-
-/// How a member is, seen from itself.
+/// A member's view of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Status {
     pub(crate) term: u64,
-    member: u64,
-    /// 0: none is known.
+    /// 0 if unknown.
     leader: u64,
-    revision: u64,
+    pub(crate) revision: u64,
 }
 
-impl Status {
-    fn of(trimaran: &Path, endpoint: &str) -> Option<Self> {
-        let words = ["endpoint", "status", "-w", "json", "--endpoints", endpoint];
-        Self::parse(&told(trimaran, &words).ok()?)
+impl Cluster {
+    /// Starts a new cluster and waits until every member serves linearizable reads.
+    pub(crate) fn start(setup: &Setup, system: System<'_>) -> Result<Self> {
+        let (trimaran, dir) = (setup.trimaran()?, work_dir()?.join(system.name()));
+        let (program, args) = match system {
+            System::Trimaran => (trimaran.clone(), vec!["server"]),
+            System::Protocol(name) => (trimaran.clone(), vec!["server", "--protocol", name]),
+            System::Baseline(program) => (program.into(), vec!["server"]),
+            System::Etcd => (setup.etcd()?, vec![]),
+        };
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir_all(&dir)?;
+        let mut cluster = Self { trimaran, dir, nodes: Vec::new() };
+        let addresses = free_addresses()?;
+        let (clients, peers) = addresses.split_at(NODES);
+        let members = (1..).zip(peers).map(|(number, peer)| format!("n{number}=http://{peer}"));
+        let members = members.collect::<Vec<_>>().join(",");
+        for (number, (client, peer)) in (1..).zip(clients.iter().zip(peers)) {
+            // Both systems run with their defaults, except that both keep an hour of history.
+            let flags = format!(
+                "--name n{number} --log-level warn --auto-compaction-retention=1h \
+                 --listen-client-urls http://{client} --advertise-client-urls http://{client} \
+                 --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
+                 --initial-cluster {members} --initial-cluster-state new"
+            );
+            let mut command = Command::new(&program);
+            command.args(&args).args(flags.split(' '));
+            let data = cluster.dir.join(format!("n{number}"));
+            cluster.nodes.push(Node::start(command, client.clone(), data)?);
+        }
+        cluster.nodes.iter().try_for_each(|node| cluster.wait_until_serving(node))?;
+        Ok(cluster)
     }
 
-    fn parse(said: &str) -> Option<Self> {
-        let said: Value = serde_json::from_str(said).ok()?;
-        let field = |path: &str| said.pointer(path).and_then(Value::as_u64);
-        Some(Self {
-            term: field("/0/Status/raftTerm")?,
-            member: field("/0/Status/header/member_id")?,
-            leader: field("/0/Status/leader").unwrap_or(0),
-            revision: field("/0/Status/header/revision")?,
+    pub(crate) fn endpoints(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| node.endpoint.clone()).collect()
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.nodes.iter().map(Node::pid).collect()
+    }
+
+    /// Runs the load generator with these arguments of `bench load`.
+    pub(crate) fn load(&self, args: &str) -> Result<Report> {
+        let mut plan = Plan::from_args(args)?;
+        (plan.endpoints, plan.pids) = (self.endpoints(), self.pids());
+        Ok(measure(&plan).map_err(|error| format!("{error}\n{}", self.log_tails()))?)
+    }
+
+    /// Runs a client command of `trimaran`.
+    pub(crate) fn client(&self, args: &str) -> Result<String> {
+        client(&self.trimaran, &self.endpoints().join(","), args)
+    }
+
+    /// A member's status, and whether it leads.
+    fn status(&self, node: &Node) -> Option<(Status, bool)> {
+        let json = client(&self.trimaran, &node.endpoint, "endpoint status -w json").ok()?;
+        let json: Value = serde_json::from_str(&json).ok()?;
+        let field = |path: &str| json.pointer(&format!("/0/Status/{path}"))?.as_u64();
+        let leader = field("leader").unwrap_or(0);
+        let status = Status { term: field("raftTerm")?, leader, revision: field("header/revision")? };
+        Some((status, field("header/member_id")? == leader))
+    }
+
+    pub(crate) fn leader(&self) -> Result<&Node> {
+        let leads = |node: &&Node| matches!(self.status(node), Some((_, true)));
+        Ok(self.nodes.iter().find(leads).ok_or("no member is the leader")?)
+    }
+
+    pub(crate) fn follower(&self) -> Result<&Node> {
+        let follows = |node: &&Node| matches!(self.status(node), Some((_, false)));
+        Ok(self.nodes.iter().find(follows).ok_or("no member is a follower")?)
+    }
+
+    /// The leader's revision.
+    pub(crate) fn revision(&self) -> Result<u64> {
+        Ok(self.status(self.leader()?).ok_or("the leader reports no status")?.0.revision)
+    }
+
+    pub(crate) fn wait_until_serving(&self, node: &Node) -> Result {
+        self.wait("serve", || client(&self.trimaran, &node.endpoint, "get ready").ok().map(drop))
+    }
+
+    /// Waits until all members have the same leader, term and revision.
+    pub(crate) fn wait_until_converged(&self) -> Result<Status> {
+        self.wait("converge", || {
+            let mut all = self.nodes.iter().map(|node| Some(self.status(node)?.0));
+            let first = all.next()??;
+            (first.leader != 0 && all.all(|status| status == Some(first))).then_some(first)
         })
     }
-}
 
-fn in_step(statuses: &[Option<Status>]) -> bool {
-    let same = |status: &Status| (status.term, status.leader, status.revision);
-    let first = statuses.first().copied().flatten();
-    first.is_some_and(|first| {
-        let alike = |it: &Option<Status>| it.is_some_and(|it| same(&it) == same(&first));
-        first.leader != 0 && statuses.iter().all(alike)
-    })
-}
-
-/// How the members are started.
-struct Start<'a> {
-    make: Make,
-    program: &'a Path,
-    dir: &'a Path,
-    members: String,
-}
-
-impl Start<'_> {
-    /// etcd's own words, which are also ours.
-    fn node(&self, name: &str, client: u16, peer: u16) -> Result<Node, String> {
-        let log = self.dir.join(format!("{name}.log"));
-        let fault = |why| format!("{}: {why}", log.display());
-        let out = File::options().create(true).append(true).open(&log).map_err(fault)?;
-        let err = out.try_clone().map_err(fault)?;
-        let mut command = Command::new(self.program);
-        for (variable, _) in std::env::vars_os() {
-            let text = variable.to_string_lossy();
-            if text.starts_with("ETCD_") || text.starts_with("TRIMARAN_") {
-                command.env_remove(&variable);
+    fn wait<T>(&self, what: &str, poll: impl Fn() -> Option<T>) -> Result<T> {
+        let start = Instant::now();
+        while start.elapsed() < TIMEOUT {
+            if let Some(value) = poll() {
+                return Ok(value);
             }
+            thread::sleep(Duration::from_millis(20));
         }
-        command
-            .args(self.make.words())
-            .args(["--name", name, "--log-level", "warn"])
-            .arg("--data-dir")
-            .arg(self.dir.join(name))
-            .args(["--listen-client-urls", &url(client), "--advertise-client-urls", &url(client)])
-            .args(["--listen-peer-urls", &url(peer), "--initial-advertise-peer-urls", &url(peer)])
-            .args(["--initial-cluster", &self.members, "--initial-cluster-state", "new"])
-            .stdin(Stdio::null())
-            .stdout(out)
-            .stderr(err);
-        let child = command.spawn().map_err(|why| format!("{}: {why}", self.program.display()))?;
-        let endpoint = format!("127.0.0.1:{client}");
-        Ok(Node { child, endpoint, log, ports: (client, peer) })
+        Err(format!("the cluster does not {what}\n{}", self.log_tails()).into())
+    }
+
+    /// Kills this process if it still runs, and starts its member again.
+    pub(crate) fn restart(&mut self, pid: u32) -> Result<usize> {
+        let found = self.nodes.iter_mut().enumerate().find(|(_, node)| node.pid() == pid);
+        let (index, node) = found.ok_or("no such member")?;
+        node.kill();
+        node.child = node.command.spawn()?;
+        Ok(index)
+    }
+
+    /// Runs `work` and samples the peak resident memory of each process meanwhile.
+    pub(crate) fn peak_memory<T>(&self, work: impl FnOnce() -> T) -> (T, Vec<u64>) {
+        let (done, pids) = (AtomicBool::new(false), self.pids());
+        thread::scope(|scope| {
+            let sampler = scope.spawn(|| {
+                let mut peaks = vec![0; pids.len()];
+                while !done.load(Ordering::Relaxed) {
+                    peaks.iter_mut().zip(&pids).for_each(|(it, pid)| *it = memory(*pid).max(*it));
+                    thread::sleep(Duration::from_millis(50));
+                }
+                peaks
+            });
+            let result = work();
+            done.store(true, Ordering::Relaxed);
+            (result, sampler.join().unwrap_or_default())
+        })
+    }
+
+    fn log_tails(&self) -> String {
+        let tail = |node: &Node| {
+            let log = fs::read_to_string(node.data.with_extension("log")).unwrap_or_default();
+            let lines = log.lines().skip(log.lines().count().saturating_sub(5));
+            format!("{}:\n  {}\n", node.endpoint, lines.collect::<Vec<_>>().join("\n  "))
+        };
+        self.nodes.iter().map(tail).collect()
     }
 }
 
-/// Files below a directory, and their bytes.
-fn sizes(dir: &Path) -> (u64, u64) {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.fold((0, 0), |(count, bytes), entry| match entry.metadata() {
-        Ok(about) if about.is_dir() => {
-            let (more, further) = sizes(&entry.path());
-            (count + more, bytes + further)
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.nodes.iter_mut().for_each(Node::kill);
+        let _ = fs::remove_dir_all(&self.dir);
+    }
+}
+
+impl Node {
+    fn start(mut command: Command, endpoint: String, data: PathBuf) -> Result<Self> {
+        for (name, _) in std::env::vars_os() {
+            if ["ETCD_", "TRIMARAN_"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
+                command.env_remove(name);
+            }
         }
-        Ok(about) => (count + 1, bytes + about.len()),
-        Err(_) => (count, bytes),
-    })
+        let log = File::create(data.with_extension("log"))?;
+        command.arg("--data-dir").arg(&data);
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
+        Ok(Self { command, child, endpoint, data })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
+    /// The value of a metric, summed over its labels.
+    pub(crate) fn metric(&self, name: &str) -> Result<f64> {
+        let mut socket = TcpStream::connect(&self.endpoint)?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        // With HTTP/1.0 the response is not chunked and ends with the connection.
+        let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", self.endpoint);
+        socket.write_all(request.as_bytes())?;
+        let mut page = String::new();
+        socket.read_to_string(&mut page)?;
+        Ok(sum_metric(&page, name))
+    }
 }
 
-/// `VmRSS` of a process: proc(5).
-fn resident(pid: u32) -> u64 {
+fn sum_metric(page: &str, name: &str) -> f64 {
+    let value = |line: &str| {
+        let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']))?;
+        rest.rsplit(' ').next()?.parse::<f64>().ok()
+    };
+    page.lines().filter_map(value).sum()
+}
+
+/// Runs a client command of `trimaran` and returns its output.
+pub(crate) fn client(trimaran: &Path, endpoints: &str, args: &str) -> Result<String> {
+    let flags = ["--endpoints", endpoints, "--command-timeout", "60s"];
+    shell::capture(Command::new(trimaran).args(args.split(' ')).args(flags))
+}
+
+/// The resident memory of a process in bytes.
+pub(crate) fn memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.trim().parse().ok());
-    kibibytes.map_or(0, |kibibytes: u64| kibibytes << 10)
+    status_field(&status, "VmRSS:") << 10
 }
 
-fn serves(trimaran: &Path, endpoint: &str) -> bool {
-    let status = Command::new(trimaran)
-        .args(["get", "ready", "--endpoints", endpoint])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    status.is_ok_and(|status| status.success())
+/// A number in a `status` file of proc(5), or 0.
+pub(crate) fn status_field(status: &str, name: &str) -> u64 {
+    let value = |line: &str| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok();
+    status.lines().find_map(value).unwrap_or(0)
 }
 
-fn name(at: usize) -> String {
-    format!("n{}", at + 1)
-}
-
-fn url(port: u16) -> String {
-    format!("http://127.0.0.1:{port}")
-}
-
-fn pair(ports: &[u16]) -> Option<(u16, u16)> {
-    Some((*ports.first()?, *ports.get(1)?))
-}
-
-/// Held until all are known, so that they differ.
-fn free_ports() -> Result<Vec<u16>, String> {
-    let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let held: Result<Vec<_>, _> = (0..2 * NODES).map(|_| listen()).collect();
-    let ports: Result<Vec<u16>, _> =
-        held.and_then(|held| held.iter().map(|one| Ok(one.local_addr()?.port())).collect());
-    ports.map_err(|why| format!("no free port: {why}"))
+/// Two addresses per node. All are bound at the same time, so that they differ.
+fn free_addresses() -> Result<Vec<String>> {
+    let listeners: Result<Vec<_>, _> =
+        (0..2 * NODES).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
+    listeners?.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Status, in_step};
+    use super::*;
 
     #[test]
-    fn members_are_in_step_when_they_say_the_same() {
-        let said = |member: u64, revision: u64| {
-            format!(
-                "[{{\"Endpoint\":\"a\",\"Status\":{{\"header\":{{\"member_id\":{member},\
-                 \"revision\":{revision}}},\"leader\":2,\"raftTerm\":5}}}}]"
-            )
-        };
-        let [one, two, late] = [(1, 9), (2, 9), (3, 8)].map(|(m, r)| Status::parse(&said(m, r)));
-        assert_eq!(one.map(|it| (it.term, it.leader == it.member)), Some((5, false)));
-        assert!(in_step(&[one, two]));
-        assert!(!in_step(&[one, two, late]) && !in_step(&[one, None]) && !in_step(&[]));
-        let nobody = one.map(|it| Status { leader: 0, ..it });
-        assert!(!in_step(&[nobody, nobody]));
+    fn a_metric_is_summed_over_its_labels() {
+        let page = "# HELP a b\na{To=\"1\"} 2\na{To=\"2\"} 3e2\na_b 7\n";
+        assert_eq!(["a", "a_b", "b"].map(|name| sum_metric(page, name)), [302.0, 7.0, 0.0]);
+    }
+
+    #[test]
+    fn a_status_field_is_found_by_its_whole_name() {
+        let status = "nonvoluntary_ctxt_switches:\t3\nvoluntary_ctxt_switches:\t12\n";
+        assert_eq!(status_field(status, "voluntary_ctxt_switches:"), 12);
+        assert!(memory(std::process::id()) > 0);
     }
 }

@@ -1,180 +1,135 @@
-//! The runs, their medians, and how ours compare.
+//! Collects the runs of a scenario and compares their medians.
 
-use crate::cluster::Make;
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use crate::load::stats::report::Report;
+use serde::Serialize;
 
-/// Which load: to whom, what, and how if not as fast as many clients can.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Load {
-    pub(crate) to: &'static str,
-    pub(crate) verb: &'static str,
-    pub(crate) how: &'static str,
+/// A figure of a run, with its name.
+pub(crate) type Metric = (&'static str, fn(&Report) -> f64);
+
+pub(crate) const THROUGHPUT: Metric = ("ops/s", |run| run.per_second);
+pub(crate) const P50: Metric = ("p50 µs", |run| run.latency_us.p50);
+pub(crate) const P99: Metric = ("p99 µs", |run| run.latency_us.p99);
+pub(crate) const CPU: Metric = ("CPU µs/op", |run| run.server_cpu_us);
+const CLIENT_CPU: Metric = ("client CPU", |run| run.client_cpu_us);
+const ERRORS: Metric = ("errors", |run| run.errors as f64);
+const METRICS: [Metric; 6] = [THROUGHPUT, P50, P99, CPU, CLIENT_CPU, ERRORS];
+
+/// A bound on a measured value.
+#[derive(Clone, Copy)]
+pub(crate) enum Target {
+    AtLeast(f64),
+    AtMost(f64),
 }
 
-impl Load {
-    pub(crate) fn name(self) -> String {
-        let Self { to, verb, how } = self;
-        let comma = if how.is_empty() { "" } else { ", " };
-        format!("{verb} to {to}{comma}{how}")
+impl Target {
+    pub(crate) fn verdict(self, value: f64) -> String {
+        let (met, target) = match self {
+            Self::AtLeast(limit) => (value >= limit, format!("at least {limit}")),
+            Self::AtMost(limit) => (value <= limit, format!("at most {limit}")),
+        };
+        let verdict = match met {
+            _ if value.is_nan() => "not measured",
+            true => "met",
+            false => "NOT MET",
+        };
+        format!("{value:.2}, target {target}: {verdict}")
     }
 }
 
-/// The columns: name, where in the JSON of `bench load`.
-const COLUMNS: &[(&str, &str)] = &[
-    ("ops/s", "/per_second"),
-    ("p50 µs", "/latency_us/p50"),
-    ("p99 µs", "/latency_us/p99"),
-    ("CPU µs/op", "/cpu_us_per_operation/servers"),
-    ("load's CPU", "/cpu_us_per_operation/client"),
-    ("errors", "/errors"),
-];
-
-/// Every run so far.
-#[derive(Default, Debug)]
-pub(crate) struct Figures {
-    runs: Vec<(Make, Load, Value)>,
+#[derive(Serialize)]
+struct Run {
+    /// What is compared, such as a program or a protocol.
+    subject: &'static str,
+    load: &'static str,
+    report: Report,
 }
 
-impl Figures {
-    /// Takes the line that a run printed.
-    pub(crate) fn add(&mut self, make: Make, load: Load, line: &str) -> Result<(), String> {
-        let run: Value = serde_json::from_str(line).map_err(|why| format!("bench load: {why}"))?;
-        let missing = COLUMNS.iter().find(|(_, path)| number(&run, path).is_none());
-        if let Some((name, _)) = missing {
-            return Err(format!("bench load says nothing of {name}: {line}"));
-        }
-        self.runs.push((make, load, run));
-        Ok(())
+#[derive(Serialize, Default)]
+pub(crate) struct Results(Vec<Run>);
+
+impl Results {
+    /// Prints and stores a run.
+    pub(crate) fn add(&mut self, subject: &'static str, load: &'static str, report: Report) {
+        let figures = METRICS.map(|(name, value)| format!("{name} {:.1}", value(&report)));
+        println!("  {subject}, {load}: {}", figures.join("  "));
+        self.0.push(Run { subject, load, report });
     }
 
-    /// The newest run in one line.
-    pub(crate) fn last_line(&self) -> String {
-        let Some((_, load, run)) = self.runs.last() else { return String::new() };
-        let columns: Vec<String> = COLUMNS
-            .iter()
-            .map(|(name, path)| format!("{name} {:.1}", number(run, path).unwrap_or(f64::NAN)))
-            .collect();
-        format!("{}: {}", load.name(), columns.join("  "))
+    fn median(&self, subject: &str, load: &str, (_, value): Metric) -> f64 {
+        let runs = self.0.iter().filter(|run| run.subject == subject && run.load == load);
+        median(runs.map(|run| value(&run.report)).collect())
     }
 
-    fn loads(&self) -> Vec<Load> {
-        let mut loads: Vec<Load> = Vec::new();
-        for (_, load, _) in &self.runs {
-            if !loads.contains(load) {
-                loads.push(*load);
+    /// The median of `subject` divided by that of `reference`.
+    pub(crate) fn ratio(&self, subject: &str, reference: &str, load: &str, metric: Metric) -> f64 {
+        self.median(subject, load, metric) / self.median(reference, load, metric)
+    }
+
+    /// Prints the medians of all subjects, and their ratios to those of `reference`.
+    pub(crate) fn print(&self, reference: &str) {
+        let subjects = distinct(self.0.iter().map(|run| run.subject));
+        let header: Vec<_> = subjects.iter().map(|name| format!("{name:>21}")).collect();
+        println!("\n{:<38}{}", "medians", header.concat());
+        for load in distinct(self.0.iter().map(|run| run.load)) {
+            for metric in METRICS {
+                print!("{load:<27}{:<11}", metric.0);
+                for subject in &subjects {
+                    let ratio = format_ratio(self.ratio(subject, reference, load, metric));
+                    print!("{:>13.1}{ratio:>8}", self.median(subject, load, metric));
+                }
+                println!();
             }
         }
-        loads
-    }
-
-    pub(crate) fn median(&self, make: Make, load: Load, path: &str) -> f64 {
-        let runs = self.runs.iter().filter(|(m, l, _)| (*m, *l) == (make, load));
-        median(runs.filter_map(|(_, _, run)| number(run, path)).collect())
-    }
-
-    /// The medians side by side.
-    pub(crate) fn table(&self) -> String {
-        let mut table = format!(
-            "{:<26} {:<11} {:>12} {:>12} {:>8}\n",
-            "median of", "", "trimaran", "etcd", "ratio"
-        );
-        for load in self.loads() {
-            for (name, path) in COLUMNS {
-                let [ours, theirs] =
-                    [Make::Ours, Make::Etcd].map(|make| self.median(make, load, path));
-                let head = load.name();
-                let none = theirs == 0.0 || theirs.is_nan();
-                let ratio = if none { "-".to_string() } else { format!("{:.2}x", ours / theirs) };
-                let theirs = if theirs.is_nan() { "-".into() } else { format!("{theirs:.1}") };
-                table.push_str(&format!(
-                    "{head:<26} {name:<11} {ours:>12.1} {theirs:>12} {ratio:>8}\n"
-                ));
-            }
-        }
-        table
-    }
-
-    /// Every run and the medians, with the command that repeats them.
-    pub(crate) fn json(&self, command: &str) -> String {
-        let runs: Vec<Value> = self
-            .runs
-            .iter()
-            .map(
-                |(make, load, run)| json!({"server": make.name(), "load": load.name(), "run": run}),
-            )
-            .collect();
-        let mut medians = BTreeMap::new();
-        for load in self.loads() {
-            for make in [Make::Ours, Make::Etcd] {
-                let columns: BTreeMap<&str, f64> = COLUMNS
-                    .iter()
-                    .map(|(_, path)| (path.trim_start_matches('/'), self.median(make, load, path)))
-                    .collect();
-                medians.insert(format!("{} {}", make.name(), load.name()), columns);
-            }
-        }
-        json!({"command": command, "medians": medians, "runs": runs}).to_string()
     }
 }
 
-pub(crate) fn number(run: &Value, path: &str) -> Option<f64> {
-    run.pointer(path)?.as_f64()
+fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut seen = std::collections::BTreeSet::new();
+    names.filter(|name| seen.insert(*name)).collect()
 }
 
-/// The one in the middle, or the mean of both that are.
+pub(crate) fn format_ratio(ratio: f64) -> String {
+    if ratio.is_finite() { format!("{ratio:.2}x") } else { "-".into() }
+}
+
+/// The items, starting with a different one in each round, because the first run finds a cooler machine.
+pub(crate) fn rotated<T>(items: &[T], round: usize) -> impl Iterator<Item = &T> {
+    items.iter().cycle().skip(round).take(items.len())
+}
+
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
-    let low = values.get(values.len().saturating_sub(1) / 2);
-    let high = values.get(values.len() / 2);
-    match (low, high) {
-        (Some(low), Some(high)) => f64::midpoint(*low, *high),
-        _ => f64::NAN,
-    }
+    let (low, high) = (values.len().saturating_sub(1) / 2, values.len() / 2);
+    values.get(low).zip(values.get(high)).map_or(f64::NAN, |(low, high)| low.midpoint(*high))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::plan::Plan;
+    use crate::load::stats::recorder::Recorder;
+    use std::time::{Duration, Instant};
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn the_median_of_an_even_count_is_the_mean_of_the_middle() {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.5);
         assert!(median(Vec::new()).is_nan());
     }
 
-    fn line(per_second: u32) -> String {
-        format!(
-            "{{\"per_second\":{per_second},\"errors\":0,\"latency_us\":{{\"p50\":1,\"p99\":2}},\
-             \"cpu_us_per_operation\":{{\"servers\":3,\"client\":4}}}}"
-        )
-    }
-
     #[test]
-    fn medians_are_compared() {
-        let mut figures = Figures::default();
-        let load = Load { to: "leader", verb: "put", how: "" };
-        for (make, rate) in [
-            (Make::Ours, 90),
-            (Make::Etcd, 10),
-            (Make::Ours, 60),
-            (Make::Etcd, 20),
-            (Make::Ours, 1),
-        ] {
-            figures.add(make, load, &line(rate)).expect("a run");
+    fn ratios_of_medians_are_judged_against_their_target() {
+        let (plan, now) = (Plan::from_args("put").unwrap(), Instant::now());
+        let mut results = Results::default();
+        for (subject, rate) in [("a", 90.0), ("b", 10.0), ("a", 60.0), ("b", 20.0), ("a", 1.0)] {
+            let zero = Duration::ZERO;
+            let mut report = Report::new(&plan, &[], &Recorder::new(now, now), zero, zero);
+            report.per_second = rate;
+            results.add(subject, "put", report);
         }
-        let table = figures.table();
-        let row = table.lines().nth(1).expect("a row");
-        let words: Vec<&str> = row.split_whitespace().collect();
-        assert_eq!(words, ["put", "to", "leader", "ops/s", "60.0", "15.0", "4.00x"]);
-        assert!(figures.json("x").contains("\"trimaran put to leader\""));
-    }
-
-    #[test]
-    fn a_run_without_figures_is_refused() {
-        let load = Load { to: "all", verb: "get", how: "" };
-        assert!(Figures::default().add(Make::Ours, load, "{}").is_err());
-        assert!(Figures::default().add(Make::Ours, load, "x").is_err());
+        let ratio = |load| results.ratio("a", "b", load, THROUGHPUT);
+        assert_eq!(Target::AtLeast(4.0).verdict(ratio("put")), "4.00, target at least 4: met");
+        assert!(Target::AtMost(3.0).verdict(ratio("put")).ends_with("NOT MET"));
+        assert!(Target::AtMost(3.0).verdict(ratio("get")).ends_with("not measured"));
     }
 }

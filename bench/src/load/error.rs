@@ -1,37 +1,33 @@
-//! How an operation may fail, as it is counted.
+//! The kinds of errors that a run counts.
 
-/// Why an operation did not do what it was asked for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Fault {
-    /// Nobody took the connection.
-    Dial,
-    /// The connection broke under it.
+pub(crate) enum CallError {
+    Connect,
     Connection,
-    /// The server gave up this one call.
+    /// The server reset the stream.
     Reset,
-    /// HTTP said so.
+    /// An HTTP status other than 200.
     Http(u16),
-    /// gRPC said so.
+    /// A gRPC status other than OK.
     Status(u16),
-    /// The answer is not the message that was asked for.
-    Answer,
-    /// A key that should be there is not.
+    BadResponse,
     NoKey,
-    /// No answer long after the end.
+    /// No response arrived before the deadline.
     Unfinished,
-    /// A watcher never heard of a write.
-    Unheard,
-    /// A watcher heard of writes out of order, or was told to go.
+    MissedEvent,
+    /// A watch delivered events out of order, or was cancelled.
     Watch,
 }
 
-impl From<h2::Error> for Fault {
+impl std::error::Error for CallError {}
+
+impl From<h2::Error> for CallError {
     fn from(error: h2::Error) -> Self {
         if error.is_reset() { Self::Reset } else { Self::Connection }
     }
 }
 
-/// The names of gRPC's codes, from 0 on.
+/// The names of gRPC's status codes.
 const CODES: [&str; 17] = [
     "ok",
     "cancelled",
@@ -52,10 +48,10 @@ const CODES: [&str; 17] = [
     "unauthenticated",
 ];
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for CallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Dial => f.write_str("cannot connect"),
+            Self::Connect => f.write_str("cannot connect"),
             Self::Connection => f.write_str("connection lost"),
             Self::Reset => f.write_str("stream reset"),
             Self::Http(status) => write!(f, "http {status}"),
@@ -63,10 +59,10 @@ impl std::fmt::Display for Fault {
                 Some(name) => f.write_str(name),
                 None => write!(f, "grpc-status {code}"),
             },
-            Self::Answer => f.write_str("not the answer"),
+            Self::BadResponse => f.write_str("invalid response"),
             Self::NoKey => f.write_str("no such key"),
             Self::Unfinished => f.write_str("unfinished"),
-            Self::Unheard => f.write_str("events not heard"),
+            Self::MissedEvent => f.write_str("missed events"),
             Self::Watch => f.write_str("watch broken"),
         }
     }
@@ -74,12 +70,12 @@ impl std::fmt::Display for Fault {
 
 #[cfg(test)]
 mod tests {
-    use super::Fault;
+    use super::CallError;
 
     #[test]
     fn codes_have_names() {
-        assert_eq!(Fault::Status(14).to_string(), "unavailable");
-        assert_eq!(Fault::Status(16).to_string(), "unauthenticated");
-        assert_eq!(Fault::Status(99).to_string(), "grpc-status 99");
+        assert_eq!(CallError::Status(14).to_string(), "unavailable");
+        assert_eq!(CallError::Status(16).to_string(), "unauthenticated");
+        assert_eq!(CallError::Status(99).to_string(), "grpc-status 99");
     }
 }

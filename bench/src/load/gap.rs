@@ -1,127 +1,107 @@
-//! `bench gap`: for how long is no write taken when a server dies or hangs?
+//! Measures how long writes are unavailable after a server is killed or frozen.
 //!
-//! Puts begin at every member all the time, whatever became of earlier ones. Then
-//! the fault is done from here, so that its time is known, and what is measured
-//! ends with the first acknowledgement of a put that began after it.
+//! A put starts at every member at a fixed interval, whatever became of earlier ones: a node may hold a write until it
+//! knows a leader. The outage lasts from the signal until a put that started after it is acknowledged.
 
-use super::args::GapArgs;
-use super::json::Object;
 use super::plan::endpoint;
-use crate::failure::Failure;
-use crate::outage::{self, LIMIT, TIMEOUT, TRY_EVERY};
 use client::wire::PutRequest;
 use client::{Client, Timeouts};
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
-use std::io::Write;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use rustix::process::{Pid, Signal, kill_process};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-use tokio::time::interval;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+use xtask::Result;
 
-/// How long puts go on before the fault.
-const BEFORE: Duration = Duration::from_secs(1);
-/// Bytes of a value.
-const VALUE: [u8; 256] = [b'v'; 256];
+const PUT_INTERVAL: Duration = Duration::from_millis(10);
+const PUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long puts run before the signal.
+const WARMUP: Duration = Duration::from_secs(1);
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
-pub(crate) fn run(args: &GapArgs) -> Result<(), Failure> {
-    let (pid, signal) = match (args.kill, args.stop) {
-        (Some(pid), None) => (pid, Signal::KILL),
-        (None, Some(pid)) => (pid, Signal::STOP),
-        _ => return Err(Failure::error("write --kill PID or --stop PID")),
-    };
-    let victim = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let victim = victim.filter(|pid| test_kill_process(*pid).is_ok());
-    let victim = victim.ok_or_else(|| Failure::error(format!("there is no process {pid}")))?;
-    let mut clients = Vec::new();
-    for text in &args.endpoints {
-        let timeouts = Timeouts { dial: TIMEOUT, command: TIMEOUT };
-        clients.push(Client::connect(&[endpoint(text)?], timeouts)?.plain());
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io("start the runtime", &error))?;
-    let gap = runtime.block_on(measure(clients, victim, signal));
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// All members of the cluster
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = endpoint,
+        required = true)]
+    endpoints: Vec<String>,
+    /// The server process to kill
+    pid: u32,
+    /// Freeze it with SIGSTOP instead; send it SIGCONT yourself
+    #[arg(long)]
+    stop: bool,
+}
+
+pub(crate) fn command(args: &Args) -> Result {
+    let signal = if args.stop { Signal::STOP } else { Signal::KILL };
+    let outage = measure(&args.endpoints, args.pid, signal)?;
+    println!("writes were unavailable for {outage:.1?}");
+    Ok(())
+}
+
+pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<Duration> {
+    let timeouts = Timeouts { dial: PUT_TIMEOUT, command: PUT_TIMEOUT };
+    let connect = |endpoint| Ok(Client::connect(&[endpoint], timeouts)?.plain());
+    let clients = endpoints.iter().map(connect).collect::<Result<Vec<_>>>()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let outage = runtime.block_on(async {
+        let mut ticks = interval(PUT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut writer = Writer { clients, ticks, puts: JoinSet::new(), next_key: 0 };
+        let start = Instant::now();
+        let mut accepted = false;
+        while writer.next_success(start, start + WARMUP).await.is_some() {
+            accepted = true;
+        }
+        if !accepted {
+            return Err("no write was accepted before the signal".into());
+        }
+        let signalled = Instant::now();
+        writer.ticks.reset_immediately();
+        send_signal(pid, signal)?;
+        let resumed = writer.next_success(signalled, signalled + OUTAGE_MAX).await;
+        Ok(resumed.ok_or(format!("no write was accepted within {OUTAGE_MAX:?}"))? - signalled)
+    });
     runtime.shutdown_background();
-    tell(gap?, args.json)
+    outage
 }
 
-async fn measure(clients: Vec<Client>, victim: Pid, signal: Signal) -> Result<Duration, Failure> {
-    let number = Arc::new(AtomicU64::new(0));
-    let tries: Vec<_> = clients
-        .into_iter()
-        .map(|client| {
-            let number = Arc::clone(&number);
-            move || put(client.clone(), number.fetch_add(1, Ordering::Relaxed))
-        })
-        .collect();
-    if keep_writing(&tries, BEFORE).await == 0 {
-        return Err(Failure::error("no write was accepted before the fault"));
-    }
-    let at = Instant::now();
-    kill_process(victim, signal)
-        .map_err(|error| Failure::io("signal the server", &error.into()))?;
-    let none = || Failure::error(format!("no write was accepted within {} s", LIMIT.as_secs()));
-    outage::first_write(&tries, at).await.ok_or_else(none)
+pub(crate) fn send_signal(pid: u32, signal: Signal) -> Result {
+    let process = Pid::from_raw(pid.try_into()?).ok_or("0 is not a process id")?;
+    Ok(kill_process(process, signal).map_err(|error| format!("cannot signal {pid}: {error}"))?)
 }
 
-/// Each put has a key of its own, so that none can be taken for another.
-async fn put(client: Client, number: u64) -> bool {
-    let request = PutRequest {
-        key: format!("gap/{number:010}").into(),
-        value: VALUE.to_vec().into(),
-        ..PutRequest::default()
-    };
-    client.put(request).await.is_ok()
+struct Writer {
+    clients: Vec<Client>,
+    ticks: Interval,
+    /// A successful put yields its start and end.
+    puts: JoinSet<Option<(Instant, Instant)>>,
+    next_key: u64,
 }
 
-fn tell(gap: Duration, json: bool) -> Result<(), Failure> {
-    let ms = gap.as_secs_f64() * 1e3;
-    let line = if json {
-        Object::default().text("bench", "gap").decimal("gap_ms", Some(ms)).end()
-    } else {
-        format!("writes were out for {ms:.1} ms")
-    };
-    writeln!(std::io::stdout(), "{line}").map_err(|error| Failure::io("print", &error))
-}
-
-/// Begins a write at each node again and again, for a while; says how many were accepted.
-async fn keep_writing<T, F>(tries: &[T], long: Duration) -> usize
-where
-    T: Fn() -> F,
-    F: Future<Output = bool> + Send + 'static,
-{
-    let until = Instant::now() + long;
-    let mut under_way = JoinSet::new();
-    let mut ticks = interval(TRY_EVERY);
-    let mut accepted = 0;
-    while Instant::now() < until {
-        ticks.tick().await;
-        for begin in tries {
-            under_way.spawn(begin());
+impl Writer {
+    /// Writes until a put that started at or after `since` succeeds, and returns when it did.
+    async fn next_success(&mut self, since: Instant, deadline: Instant) -> Option<Instant> {
+        while Instant::now() < deadline {
+            tokio::select! {
+                biased;
+                Some(put) = self.puts.join_next() => match put {
+                    Ok(Some((start, end))) if start >= since => return Some(end),
+                    _ => {}
+                },
+                _ = self.ticks.tick() => self.start_puts(),
+            }
         }
-        while let Some(ended) = under_way.try_join_next() {
-            accepted += usize::from(ended.unwrap_or(false));
-        }
+        None
     }
-    // What has no answer yet goes on: nobody waits for it, and nothing is called off.
-    under_way.detach_all();
-    accepted
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    #[tokio::test]
-    async fn what_is_accepted_is_counted() {
-        let asked = AtomicU64::new(0);
-        let deaf_at_first = || std::future::ready(asked.fetch_add(1, Ordering::Relaxed) >= 1);
-        let accepted = keep_writing(&[deaf_at_first], 5 * TRY_EVERY).await;
-        let asked = asked.load(Ordering::Relaxed);
-        assert!(asked >= 3 && accepted > 0 && (accepted as u64) < asked, "{accepted} of {asked}");
+    fn start_puts(&mut self) {
+        for client in self.clients.iter().cloned() {
+            self.next_key += 1;
+            let (key, start) = (format!("gap/{:010}", self.next_key).into(), Instant::now());
+            let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
+            let put = async move { client.put(request).await.ok().map(|_| (start, Instant::now())) };
+            self.puts.spawn(put);
+        }
     }
 }

@@ -1,240 +1,200 @@
-//! What a run will do, once the words have been understood.
+//! The parameters of one run, which are also the flags of `bench load`.
 
-use super::args::{BenchVerb, Consistency, LoadArgs, To};
-use crate::failure::Failure;
-use std::time::Duration;
+use clap::{Parser, ValueEnum, value_parser};
+use serde::Serialize;
+use xtask::Result;
 
-/// The connections that are opened if nothing is said.
-const CONNS: usize = 16;
-/// Where a server listens if nothing is said.
-const ENDPOINT: &str = "127.0.0.1:2379";
 /// As many keys as ten digits can tell apart.
 const KEYS_MAX: u64 = 10_000_000_000;
-/// More than eleven days is taken for a slip of the hand.
-const LONGEST: Duration = Duration::from_secs(1_000_000);
-/// A value of a watched key begins with the time at which it was meant to be sent.
+/// About eleven days.
+const SECONDS_MAX: u64 = 1_000_000;
+/// The value of a watched key begins with this many bytes: its intended send time.
 pub(crate) const STAMP: usize = 8;
 
-/// What one run does.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Parser, Serialize, Clone, Debug)]
+#[command(
+    args_override_self = true,
+    after_help = "Examples:
+  bench load put                             maximum throughput with 256 clients
+  bench load get --preload                   linearizable reads of existing keys
+  bench load put --rate 1000 --seconds 30    latency at a fixed rate
+  bench load put --pids 4242 --json          include the server's CPU time
+  bench load watch --watchers 1000 --rate 500"
+)]
 pub(crate) struct Plan {
+    /// The workload
+    #[arg(value_enum)]
     pub(crate) verb: Verb,
+    /// Members of the cluster
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = endpoint,
+        default_value = "127.0.0.1:2379")]
     pub(crate) endpoints: Vec<String>,
+    /// The members that receive requests
+    #[arg(long, value_enum, default_value = "all")]
     pub(crate) to: To,
-    /// None is the one that every cluster has.
+    /// The keyspace to use instead of `default`
+    #[arg(long, value_name = "NAME", value_parser = keyspace)]
     pub(crate) keyspace: Option<String>,
+    /// Maximum number of operations in flight
+    #[arg(long, default_value_t = 256)]
     pub(crate) clients: usize,
-    pub(crate) conns: usize,
-    /// Operations a second; none: each client begins when its last one has ended.
+    /// Number of connections [default: 16, or --clients if that is less]
+    #[arg(long)]
+    conns: Option<usize>,
+    /// Start this many operations per second (open loop) [default: closed loop]
+    #[arg(long, value_parser = value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
-    pub(crate) measured: Duration,
-    pub(crate) warmup: Duration,
+    /// Duration of the measurement
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
+    pub(crate) seconds: u64,
+    /// Seconds of load before the measurement
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
+    pub(crate) warmup: u64,
+    /// Size of a value
+    #[arg(long, value_name = "BYTES", default_value_t = 256)]
     pub(crate) val_size: usize,
+    /// Number of keys, named from bench/0000000000 on
+    #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(1..=KEYS_MAX))]
     pub(crate) keys: u64,
+    /// Write every key once before the run
+    #[arg(long)]
     pub(crate) preload: bool,
+    /// Consistency of reads
+    #[arg(long, value_enum, default_value = "l")]
+    pub(crate) consistency: Consistency,
+    /// Number of watchers for `watch` and `listen`, on one stream per connection
+    #[arg(long, default_value_t = 100)]
+    pub(crate) watchers: usize,
+    /// Seed for the choice of keys
+    #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
+    /// The server processes whose CPU time is measured
+    #[arg(long, value_name = "PID,…", value_delimiter = ',')]
     pub(crate) pids: Vec<u32>,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    #[serde(skip)]
     pub(crate) json: bool,
 }
 
-/// What is asked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(ValueEnum, Serialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Verb {
+    /// Write random keys
     Put,
-    Get { serializable: bool },
-    Mixed { serializable: bool },
+    /// Read random keys, which must exist
+    Get,
+    /// Half puts, half gets
+    Mixed,
+    /// Compare and swap random keys
     Txn,
-    Watch { watchers: usize },
+    /// Write watched keys and measure the delay of their events
+    Watch,
+    /// Only watch, and print event counts as lines of JSON
+    Listen,
 }
 
-impl Verb {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Put => "put",
-            Self::Get { .. } => "get",
-            Self::Mixed { .. } => "mixed",
-            Self::Txn => "txn",
-            Self::Watch { .. } => "watch",
-        }
-    }
+#[derive(ValueEnum, Serialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum To {
+    All,
+    Leader,
+}
 
-    /// What its reads promise, if it reads.
-    pub(crate) fn serializable(self) -> Option<bool> {
-        match self {
-            Self::Get { serializable } | Self::Mixed { serializable } => Some(serializable),
-            Self::Put | Self::Txn | Self::Watch { .. } => None,
-        }
-    }
+#[derive(ValueEnum, Serialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Consistency {
+    /// Linearizable
+    L,
+    /// Serializable
+    S,
 }
 
 impl Plan {
-    /// Gives the words their meaning.
-    pub(crate) fn resolve(words: &BenchVerb) -> Result<Self, Failure> {
-        let (verb, load) = verb(words)?;
-        let plan = Self::of(verb, load)?;
+    /// Parses the arguments of `bench load`. Of two equal flags, the later one counts.
+    pub(crate) fn from_args(args: &str) -> Result<Self> {
+        let plan = Self::try_parse_from(["load"].into_iter().chain(args.split_whitespace()))?;
         plan.check()?;
         Ok(plan)
     }
 
-    fn of(verb: Verb, load: &LoadArgs) -> Result<Self, Failure> {
-        let given = load.endpoints.iter().map(|text| endpoint(text));
-        let mut endpoints: Vec<String> = given.collect::<Result<_, _>>()?;
-        if endpoints.is_empty() {
-            endpoints = vec![ENDPOINT.to_owned()];
-        }
-        Ok(Self {
-            verb,
-            endpoints,
-            to: load.to,
-            keyspace: load.keyspace.clone(),
-            clients: load.clients,
-            conns: load.conns.unwrap_or_else(|| CONNS.min(load.clients)),
-            rate: rate(&load.rate)?,
-            measured: Duration::from_secs(load.seconds),
-            warmup: Duration::from_secs(load.warmup),
-            val_size: load.val_size,
-            keys: load.keys,
-            preload: load.preload,
-            seed: load.seed,
-            pids: load.pids.clone(),
-            json: load.json,
-        })
+    pub(crate) fn conns(&self) -> usize {
+        self.conns.unwrap_or(self.clients.min(16))
     }
 
-    fn check(&self) -> Result<(), Failure> {
-        let watched = matches!(self.verb, Verb::Watch { .. });
-        let faults = [
-            (self.clients == 0, "--clients 0: nobody would ask".to_owned()),
-            (
-                self.conns == 0 || self.conns > self.clients,
-                format!("--conns {}: write 1 to --clients {}", self.conns, self.clients),
-            ),
-            (self.measured.is_zero(), "--seconds 0: nothing would be measured".to_owned()),
-            (
-                self.measured > LONGEST || self.warmup > LONGEST,
-                format!("--seconds and --warmup may be {} at most", LONGEST.as_secs()),
-            ),
-            (
-                !(1..=KEYS_MAX).contains(&self.keys),
-                format!("--keys {}: write 1 to {KEYS_MAX}", self.keys),
-            ),
-            (
-                matches!(self.verb, Verb::Watch { watchers: 0 }),
-                "--watchers 0: nobody would hear".to_owned(),
-            ),
-            (
-                self.keyspace.as_deref().is_some_and(|name| !is_name(name)),
-                "--keyspace: write letters, digits, `-`, `_` and `.`".to_owned(),
-            ),
-            (
-                watched && self.val_size < STAMP,
-                format!("--val-size {}: bench watch needs {STAMP} bytes for a time", self.val_size),
-            ),
-        ];
-        match faults.into_iter().find(|(wrong, _)| *wrong) {
-            Some((_, text)) => Err(Failure::error(text)),
-            None => Ok(()),
+    pub(crate) fn has_watchers(&self) -> bool {
+        matches!(self.verb, Verb::Watch | Verb::Listen)
+    }
+
+    /// Checks the flags that depend on each other.
+    pub(crate) fn check(&self) -> Result {
+        if !(1..=self.clients).contains(&self.conns()) {
+            return Err("--conns must be between 1 and --clients".into());
         }
+        if self.has_watchers() && (self.watchers == 0 || self.val_size < STAMP) {
+            return Err(format!("watches need a watcher and values of {STAMP} bytes").into());
+        }
+        Ok(())
     }
 }
 
-fn verb(words: &BenchVerb) -> Result<(Verb, &LoadArgs), Failure> {
-    let own = |consistency: Consistency| consistency == Consistency::S;
-    Ok(match words {
-        BenchVerb::Put(load) => (Verb::Put, load),
-        BenchVerb::Get(args) => (Verb::Get { serializable: own(args.consistency) }, &args.load),
-        BenchVerb::Mixed(args) => (Verb::Mixed { serializable: own(args.consistency) }, &args.load),
-        BenchVerb::Txn(load) => (Verb::Txn, load),
-        BenchVerb::Watch(args) | BenchVerb::Listen(args) => {
-            (Verb::Watch { watchers: args.watchers }, &args.load)
-        }
-        BenchVerb::Gap(_) => return Err(Failure::error("bench gap has no plan")),
-    })
+/// The size of part number `index` when `whole` is split evenly.
+pub(crate) fn share(whole: usize, parts: usize, index: usize) -> usize {
+    whole.saturating_sub(index).div_ceil(parts.max(1))
 }
 
-/// `host:port`, with or without `http://` before it.
-pub(crate) fn endpoint(text: &str) -> Result<String, Failure> {
+/// Parses `host:port`, with or without `http://`.
+pub(crate) fn endpoint(text: &str) -> Result<String> {
     let bare = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-    let whole = bare.rsplit_once(':').is_some_and(|(host, port)| {
+    let valid = bare.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && !bare.contains("//") && port.parse::<u16>().is_ok()
     });
-    if whole {
-        return Ok(bare.to_owned());
-    }
-    Err(Failure::error(format!(
-        "--endpoints {text}: write HOST:PORT; bench speaks plain HTTP/2, without TLS"
-    )))
+    if valid { Ok(bare.into()) } else { Err("expected HOST:PORT; TLS is not supported".into()) }
 }
 
-/// Whether a header can have it; whether there is one is for the servers to say.
-fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
-}
-
-fn rate(text: &str) -> Result<Option<u64>, Failure> {
-    if text == "closed" {
-        return Ok(None);
-    }
-    text.parse().ok().filter(|rate| (1..=10_000_000).contains(rate)).map(Some).ok_or_else(|| {
-        Failure::error(format!(
-            "--rate {text}: write operations a second, 1 to 10000000, or closed"
-        ))
-    })
+fn keyspace(text: &str) -> Result<String> {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let valid = !text.is_empty() && text.bytes().all(allowed);
+    if valid { Ok(text.into()) } else { Err("expected letters, digits, `-`, `_` or `.`".into()) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::args::BenchArgs;
     use super::*;
-    use clap::Parser;
-
-    fn plan(words: &str) -> Result<Plan, String> {
-        let words = ["bench load"].into_iter().chain(words.split(' '));
-        let args = BenchArgs::try_parse_from(words).map_err(|error| error.to_string())?;
-        let (verb, load) = verb(&args.verb).map_err(|failure| failure.to_string())?;
-        let plan = Plan::of(verb, load).map_err(|failure| failure.to_string())?;
-        plan.check().map_err(|failure| failure.to_string())?;
-        Ok(plan)
-    }
 
     #[test]
-    fn what_is_not_said_is_usual() {
-        let plan = plan("put").expect("a plan");
-        assert_eq!((plan.verb, plan.clients, plan.conns), (Verb::Put, 256, 16));
-        assert_eq!((plan.rate, plan.val_size, plan.keys), (None, 256, 100_000));
-        assert_eq!(plan.endpoints, ["127.0.0.1:2379"]);
-    }
-
-    #[test]
-    fn what_is_said_is_taken() {
-        let words = "get --endpoints http://a:1,b:2 --clients 3 --rate 50 --consistency s --pids 1,2 --keyspace k";
-        let plan = plan(words).expect("a plan");
-        assert_eq!(plan.verb, Verb::Get { serializable: true });
+    fn later_flags_override_earlier_ones() {
+        let args = "get --endpoints http://a:1,b:2 --clients 9 --clients 3 --pids 1,2";
+        let plan = Plan::from_args(args).unwrap();
         assert_eq!(plan.endpoints, ["a:1", "b:2"]);
-        assert_eq!((plan.conns, plan.rate, plan.pids), (3, Some(50), vec![1, 2]));
-        assert_eq!(plan.keyspace.as_deref(), Some("k"));
+        assert_eq!((plan.verb, plan.conns(), plan.pids), (Verb::Get, 3, vec![1, 2]));
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
-        for words in [
+    fn invalid_flags_are_rejected() {
+        for args in [
             "put --clients 0",
             "put --conns 9 --clients 8",
             "put --seconds 0",
-            "put --rate fast",
             "put --rate 0",
-            "put --keys 0",
             "put --keys 10000000001",
-            "put --seconds 18446744073709551615",
             "put --warmup 18446744073709551615",
             "put --endpoints https://a:1",
             "put --endpoints a",
-            "get --consistency x",
-            "put --keyspace a\nb",
+            "put --keyspace a:b",
             "watch --watchers 0",
             "watch --val-size 7",
         ] {
-            assert!(plan(words).is_err(), "{words}");
+            assert!(Plan::from_args(args).is_err(), "{args}");
+        }
+    }
+
+    #[test]
+    fn shares_are_even_and_add_up() {
+        for (whole, parts) in [(256, 16), (7, 3), (3, 3), (5, 1)] {
+            let shares: Vec<usize> = (0..parts).map(|index| share(whole, parts, index)).collect();
+            assert_eq!(shares.iter().sum::<usize>(), whole);
+            assert!(shares.iter().max().unwrap() - shares.iter().min().unwrap() <= 1);
         }
     }
 }

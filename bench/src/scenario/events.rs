@@ -2,19 +2,20 @@
 //!
 //! Each workload runs on a fresh cluster of three nodes, with the writer and the watches at the leader.
 
-use crate::Outcome;
-use crate::cluster::{Cluster, Make};
-use crate::load::cpu;
-use crate::load::watch::{Ear, prefix};
-use crate::options::Options;
-use crate::peers::{Place, prepare};
+use crate::harness::cluster::{Cluster, System};
+use crate::harness::results::{median, rotated};
+use crate::harness::setup::Setup;
+use crate::load::run::block_on;
+use crate::load::stats::cpu;
+use crate::load::watchers::stream::{WatchStream, prefix};
 use client::wire::{PutRequest, WatchCreateRequest};
 use client::{Client, Timeouts};
-use std::fmt::Debug;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, sleep_until, timeout};
+use xtask::Result;
 
 const KEYS: usize = 100_000;
 const PUTS_PER_SECOND: u64 = 100;
@@ -28,66 +29,71 @@ const HISTORY_WATCHES: usize = 200;
 /// The watches are spread over this many connections, with one stream each.
 const STREAMS: usize = 16;
 /// A run fails if no confirmation or event comes for this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Named figures in milliseconds; lower is better.
 type Figures = Vec<(&'static str, f64)>;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Run only this workload
+    #[arg(value_enum)]
+    only: Option<Workload>,
+    /// Number of runs of each system
+    #[arg(long, default_value_t = 5)]
+    pairs: usize,
+    /// Duration of the workload `keys`
+    #[arg(long, default_value_t = 6)]
+    seconds: u64,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq)]
 enum Workload {
     Keys,
     Prefixes,
     History,
 }
 
-pub(crate) fn run(words: &[&str]) -> Outcome {
-    let (only, words) = match words {
-        ["keys", rest @ ..] => (Some(Workload::Keys), rest),
-        ["prefixes", rest @ ..] => (Some(Workload::Prefixes), rest),
-        ["history", rest @ ..] => (Some(Workload::History), rest),
-        _ => (None, words),
-    };
-    let options = Options::parse(words)?;
-    let place = prepare(&options)?;
-    let workloads = [
-        (Workload::Keys, "100,000 watches on different keys, 100 puts per second"),
-        (Workload::Prefixes, "10,000 watched prefixes, one put at a time"),
-        (Workload::History, "200 watches of one key each that start 50,000 revisions back"),
-    ];
-    for (workload, name) in workloads.into_iter().filter(|it| only.is_none_or(|only| only == it.0))
-    {
-        println!("{name}");
-        let mut runs = [Vec::new(), Vec::new()];
-        for pair in 0..options.pairs {
-            // The servers take turns in going first.
-            for at in [pair % 2, 1 - pair % 2] {
-                let make = [Make::Ours, Make::Etcd][at];
-                let figures = measure(&place, make, workload, options.seconds)?;
-                println!("  {} of {}, {}: {figures:.2?}", pair + 1, options.pairs, make.name());
-                runs[at].push(figures);
+const WORKLOADS: [(Workload, &str); 3] = [
+    (Workload::Keys, "100,000 watches on different keys, 100 puts per second"),
+    (Workload::Prefixes, "10,000 watched prefixes, one put at a time"),
+    (Workload::History, "200 watches of one key each that start 50,000 revisions back"),
+];
+
+pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
+    for (workload, title) in WORKLOADS {
+        if args.only.is_some_and(|only| only != workload) {
+            continue;
+        }
+        println!("{title}");
+        let mut runs: BTreeMap<&str, (Vec<f64>, Vec<f64>)> = BTreeMap::new();
+        for round in 0..args.pairs {
+            for &system in rotated(&[System::Trimaran, System::Etcd], round) {
+                let figures = measure(&Cluster::start(setup, system)?, workload, args.seconds)?;
+                println!("  {} of {}, {}: {figures:.2?}", round + 1, args.pairs, system.name());
+                for (name, value) in figures {
+                    let (ours, etcd) = runs.entry(name).or_default();
+                    let values = if system == System::Etcd { etcd } else { ours };
+ values.push(value);
+                }
             }
         }
-        for (at, (figure, _)) in runs[0][0].iter().enumerate() {
-            let [ours, etcd] = runs.each_ref().map(|runs| {
-                percentile(&mut runs.iter().map(|run| run[at].1).collect::<Vec<_>>(), 50)
-            });
-            println!("  median {figure}: {ours:.2} ms, etcd {etcd:.2} ms: {:.2}x", ours / etcd);
+        for (name, (ours, etcd)) in runs {
+            let (ours, etcd) = (median(ours), median(etcd));
+            println!("  median {name}: {ours:.2} ms, etcd {etcd:.2} ms: {:.2}x", ours / etcd);
         }
     }
     Ok(())
 }
 
-fn measure(place: &Place, make: Make, workload: Workload, seconds: u64) -> Result<Figures, String> {
-    let cluster = Cluster::start(make, place.program(make), &place.dir.join("run"))?;
-    cluster.wait_until_it_serves(&place.trimaran)?;
-    let endpoint = cluster.endpoint(cluster.leader(&place.trimaran)?);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    LocalSet::new().block_on(&runtime.map_err(text)?, async {
-        let client = Client::connect(&[&endpoint], Timeouts::default()).map_err(text)?.plain();
+fn measure(cluster: &Cluster, workload: Workload, seconds: u64) -> Result<Figures> {
+    let endpoint = &cluster.leader()?.endpoint;
+    block_on(async {
+        let client = Client::connect(&[endpoint], Timeouts::default())?.plain();
         match workload {
-            Workload::Keys => keys(&client, &endpoint, &cluster.processes(), seconds).await,
-            Workload::Prefixes => prefixes(&client, &endpoint).await,
-            Workload::History => history(&client, &endpoint).await,
+            Workload::Keys => keys(&client, endpoint, &cluster.pids(), seconds).await,
+            Workload::Prefixes => prefixes(&client, endpoint).await,
+            Workload::History => history(&client, endpoint).await,
         }
     })
 }
@@ -98,12 +104,12 @@ async fn keys(
     endpoint: &str,
     pids: &[u32],
     seconds: u64,
-) -> Result<Figures, String> {
+) -> Result<Figures> {
     let watches =
         (0..KEYS).map(|at| WatchCreateRequest { key: key(at).into(), ..Default::default() });
     let mut events = Events::open(endpoint, watches.collect()).await?;
     events.confirmed(client).await?;
-    let (count, before) = (seconds * PUTS_PER_SECOND, cpu::used(pids).map_err(text)?);
+    let (count, before) = (seconds * PUTS_PER_SECOND, cpu::used(pids)?);
     let (begun, mut puts) = (tokio::time::Instant::now(), JoinSet::new());
     for at in 0..count {
         sleep_until(begun + Duration::from_millis(at * 1000 / PUTS_PER_SECOND)).await;
@@ -112,9 +118,9 @@ async fn keys(
             async move { Ok((put(&client, key(spread(at as usize, KEYS))).await?, sent)) },
         );
     }
-    let mut sent = puts.join_all().await.into_iter().collect::<Result<Vec<_>, String>>()?;
+    let mut sent = puts.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     let mut received = events.take(sent.len()).await?;
-    let cpu = cpu::used(pids).map_err(text)? - before;
+    let cpu = cpu::used(pids)? - before;
     sent.sort_unstable();
     received.sort_unstable();
     if !sent.iter().map(|it| it.0).eq(received.iter().map(|it| it.0)) {
@@ -126,7 +132,7 @@ async fn keys(
     Ok(figures)
 }
 
-async fn prefixes(client: &Client, endpoint: &str) -> Result<Figures, String> {
+async fn prefixes(client: &Client, endpoint: &str) -> Result<Figures> {
     let watches = (0..PREFIXES).map(|at| prefix(format!("{}/", key(at)).as_bytes()));
     let mut events = Events::open(endpoint, watches.collect()).await?;
     events.confirmed(client).await?;
@@ -142,7 +148,7 @@ async fn prefixes(client: &Client, endpoint: &str) -> Result<Figures, String> {
     Ok(latencies(times))
 }
 
-async fn history(client: &Client, endpoint: &str) -> Result<Figures, String> {
+async fn history(client: &Client, endpoint: &str) -> Result<Figures> {
     const WRITERS: usize = 100;
     let start_revision = put(client, "start".into()).await? + 1;
     let mut writers = JoinSet::new();
@@ -155,7 +161,7 @@ async fn history(client: &Client, endpoint: &str) -> Result<Figures, String> {
             Ok(())
         });
     }
-    writers.join_all().await.into_iter().collect::<Outcome>()?;
+    writers.join_all().await.into_iter().collect::<Result>()?;
     sleep(Duration::from_secs(1)).await;
     let watch =
         |at| WatchCreateRequest { key: key(at).into(), start_revision, ..Default::default() };
@@ -165,7 +171,7 @@ async fn history(client: &Client, endpoint: &str) -> Result<Figures, String> {
     Ok(vec![("time until the last event", millis(begun.elapsed()))])
 }
 
-/// What comes on all watch streams.
+/// The responses of all watch streams.
 struct Events {
     watches: usize,
     created: mpsc::UnboundedReceiver<()>,
@@ -174,11 +180,11 @@ struct Events {
 }
 
 impl Events {
-    async fn open(endpoint: &str, watches: Vec<WatchCreateRequest>) -> Result<Self, String> {
+    async fn open(endpoint: &str, watches: Vec<WatchCreateRequest>) -> Result<Self> {
         let (on_created, created) = mpsc::unbounded_channel();
         let (on_event, received) = mpsc::unbounded_channel();
         for share in watches.chunks(watches.len().div_ceil(STREAMS)) {
-            let mut stream = Ear::create(endpoint, None, share.to_vec()).await.map_err(text)?;
+            let mut stream = WatchStream::create(endpoint, None, share.to_vec()).await?;
             let (on_created, on_event) = (on_created.clone(), on_event.clone());
             spawn_local(async move {
                 while let Some(response) = stream.next().await.ok().filter(|it| !it.canceled) {
@@ -196,31 +202,31 @@ impl Events {
     }
 
     /// Waits until all watches are confirmed, the writer is connected and the servers have settled.
-    async fn confirmed(&mut self, client: &Client) -> Outcome {
+    async fn confirmed(&mut self, client: &Client) -> Result {
         take(&mut self.created, self.watches).await?;
         put(client, "start".into()).await?;
         sleep(Duration::from_secs(2)).await;
         Ok(())
     }
 
-    async fn take(&mut self, count: usize) -> Result<Vec<(i64, Instant)>, String> {
+    async fn take(&mut self, count: usize) -> Result<Vec<(i64, Instant)>> {
         take(&mut self.received, count).await
     }
 }
 
-async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<Vec<T>, String> {
+async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<Vec<T>> {
     let mut all = Vec::new();
     while all.len() < count {
-        let next = timeout(PATIENCE, from.recv()).await.ok().flatten();
+        let next = timeout(TIMEOUT, from.recv()).await.ok().flatten();
         all.push(next.ok_or_else(|| format!("only {} of {count} responses came", all.len()))?);
     }
     Ok(all)
 }
 
 /// Writes 256 bytes and returns the revision.
-async fn put(client: &Client, key: String) -> Result<i64, String> {
+async fn put(client: &Client, key: String) -> Result<i64> {
     let put = PutRequest { key: key.into(), value: vec![b'v'; 256].into(), ..Default::default() };
-    Ok(client.put(put).await.map_err(text)?.header.unwrap_or_default().revision)
+    Ok(client.put(put).await?.header.unwrap_or_default().revision)
 }
 
 fn key(number: usize) -> String {
@@ -243,8 +249,4 @@ fn percentile(values: &mut [f64], percent: usize) -> f64 {
 
 fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
-}
-
-fn text(error: impl Debug) -> String {
-    format!("{error:?}")
 }

@@ -1,158 +1,105 @@
-//! A node is lost for good, with a gibibyte on it: how soon do others hold what it held, and what do
-//! callers feel of that?
+//! Measures how long it takes to restore the replicas of a lost node that held a gibibyte, and the effect on latency.
 
-use crate::call::{signal, told};
-use crate::options::Options;
-use crate::peers::{Place, bench, prepare};
-use crate::{Outcome, shell};
+use crate::harness::cluster::client;
+use crate::harness::results::Target;
+use crate::harness::setup::{LoadFlags, Setup, work_dir};
+use crate::load::gap::send_signal;
+use crate::load::plan::Plan;
+use crate::load::run::measure;
+use rustix::process::Signal;
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
+use xtask::{Result, shell};
 
-const HELP: &str = "\
-Usage: bench replace [--keys N] [--seconds N] [--trimaran PROGRAM]
-
-  --keys N     keys of 1 KiB in 12 shards, each shard on three of four nodes (1400000)
-  --seconds N  duration of each load phase (40)
-";
-
-/// How long the cluster waits for a node that is away.
+/// How long the cluster waits before it replaces a node.
 const GRACE: Duration = Duration::from_secs(10);
-/// What is demanded: replicas are whole so soon after that, and callers wait so much longer at most.
-const WHOLE: Duration = Duration::from_secs(60);
-const SLOWER: f64 = 2.0;
-/// How much of the greatest load goes on all the time.
-const SHARE: f64 = 0.3;
-/// When to stop looking.
-const LIMIT: Duration = Duration::from_secs(600);
+/// The load during the measurement, as a share of the maximum throughput.
+const LOAD_SHARE: f64 = 0.3;
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A dev cluster, gone when the value is.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    load: LoadFlags,
+}
+
+/// A `trimaran dev` cluster, which is deleted on drop.
 struct Dev {
     trimaran: PathBuf,
     dir: PathBuf,
 }
 
+impl Dev {
+    fn run(&self, args: &str) -> Result<String> {
+        let mut command = Command::new(&self.trimaran);
+        shell::capture(command.args(["dev", "--dir"]).arg(&self.dir).args(args.split(' ')))
+    }
+}
+
 impl Drop for Dev {
     fn drop(&mut self) {
-        let _ = self.told(&["stop"]);
-        let _ = self.told(&["rm"]);
+        let _ = self.run("stop");
+        let _ = self.run("rm");
     }
 }
 
-/// A node as `dev ps` shows it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Node {
-    name: String,
-    pid: u32,
-    endpoint: String,
+/// The name, process id and endpoint in a line of `dev ps`.
+fn parse_node(line: &str) -> Option<(&str, u32, &str)> {
+    let mut columns = line.split_whitespace();
+    Some((columns.next()?, columns.nth(1)?.parse().ok()?, columns.next()?))
 }
 
-impl Dev {
-    fn told(&self, words: &[&str]) -> Result<String, String> {
-        let (program, dir) = (self.trimaran.display().to_string(), self.dir.display().to_string());
-        shell::output(&[&[program.as_str(), "dev", "--dir", &dir], words].concat())
-    }
-}
-
-fn node(line: &str) -> Option<Node> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let &[name, _state, pid, endpoint, ..] = words.as_slice() else { return None };
-    Some(Node { name: name.into(), pid: pid.parse().ok()?, endpoint: endpoint.into() })
-}
-
-pub(crate) fn run(words: &[&str]) -> Outcome {
-    let usual = ["--keys", "1400000", "--seconds", "40", "--val-size", "1024"];
-    let options = Options::parse(&[&usual[..], words].concat()).map_err(|_| HELP.to_string())?;
-    let place = prepare(&options)?;
-    let dev = Dev { trimaran: place.trimaran.clone(), dir: place.dir.join("replace") };
-    let grace = format!("replace-after={}s", GRACE.as_secs());
-    let with = ["--with", &grace, "--with", "quota-backend-bytes=8589934592"];
-    dev.told(&[&["-d", "--ports", "auto", "-n", "4"], &with[..]].concat())?;
-    let nodes: Vec<Node> = dev.told(&["ps"])?.lines().filter_map(node).collect();
-    let (Some(victim), others) = (nodes.last(), nodes.get(..3).unwrap_or_default()) else {
-        return Err("there is no node".to_string());
-    };
-    let endpoints: Vec<&str> = others.iter().map(|node| node.endpoint.as_str()).collect();
-    let endpoints = endpoints.join(",");
-    let create = ["keyspace", "create", "data", "--shards", "12", "--replicas", "3"];
-    told(&place.trimaran, &[&create[..], &["--endpoints", &endpoints]].concat())?;
-    let load = Load { options: &options, endpoints: &endpoints };
-    let most = load.put(&["--preload", "--seconds", "5"])?.0;
-    let rate = (most * SHARE).max(1.0).round();
-    println!("most: {most:.0} puts a second; {rate:.0} from now on");
-    let before = load.put(&["--rate", &rate.to_string()])?.1;
-    println!("before: p99 {before:.0} µs; now {} is killed", victim.name);
-    signal(victim.pid, "KILL")?;
+pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
+    let dev = Dev { trimaran: setup.trimaran()?, dir: work_dir()?.join("replace") };
+    let flags = format!("--with replace-after={GRACE:?} --with quota-backend-bytes=8589934592");
+    dev.run(&format!("-d --ports auto -n 4 {flags}"))?;
+    let listing = dev.run("ps")?;
+    let mut nodes: Vec<_> = listing.lines().filter_map(parse_node).collect();
+    let (victim, pid, _) = nodes.pop().ok_or("`dev ps` lists no node")?;
+    let endpoints = nodes.iter().map(|node| node.2).collect::<Vec<_>>().join(",");
+    client(&dev.trimaran, &endpoints, "keyspace create data --shards 12 --replicas 3")?;
+    let load = args.load.over("put --keyspace data --keys 1400000 --val-size 1024 --seconds 40");
+    let puts = |more: &str| measure(&Plan::from_args(&format!("{load} --endpoints {endpoints} {more}"))?);
+    let maximum = puts("--preload --seconds 5")?.per_second;
+    let rate = format!("--rate {:.0}", (maximum * LOAD_SHARE).max(1.0));
+    let before = puts(&rate)?;
+    print!("maximum: {maximum:.0} puts/s\nbefore {victim} is killed:\n{before}");
+    send_signal(pid, Signal::KILL)?;
     let killed = Instant::now();
-    thread::sleep(GRACE.saturating_sub(Duration::from_secs(1)));
-    let (during, whole) = thread::scope(|scope| {
-        let during = scope.spawn(|| load.put(&["--rate", &rate.to_string()]));
-        let whole = wait_until_whole(&place, &endpoints, &victim.name, killed);
-        (during.join(), whole)
+    thread::sleep(GRACE - Duration::from_secs(1));
+    let (restored, during) = thread::scope(|scope| {
+        let during = scope.spawn(|| puts(&rate));
+        (wait_until_restored(&dev.trimaran, &endpoints, victim), during.join())
     });
-    let during = during.map_err(|_| "the load broke down".to_string())??.1;
-    let whole = whole?.saturating_sub(GRACE);
-    let verdict = |met: bool| if met { "met" } else { "NOT MET" };
-    println!(
-        "whole {:.1} s after the grace period, at most {}: {}",
-        whole.as_secs_f64(),
-        WHOLE.as_secs(),
-        verdict(whole <= WHOLE)
-    );
-    println!(
-        "p99 {before:.0} µs before, {during:.0} meanwhile: {:.2}x, at most {SLOWER}: {}",
-        during / before,
-        verdict(during <= SLOWER * before)
-    );
+    let during = during.map_err(|_| "the load generator panicked")??;
+    print!("during the replacement:\n{during}");
+    let seconds = restored?.duration_since(killed + GRACE).as_secs_f64();
+    println!("seconds after the grace period: {}", Target::AtMost(60.0).verdict(seconds));
+    let ratio = during.latency_us.p99 / before.latency_us.p99;
+    println!("p99, during / before: {}", Target::AtMost(2.0).verdict(ratio));
     Ok(())
 }
 
-/// Puts to the nodes that stay.
-struct Load<'a> {
-    options: &'a Options,
-    endpoints: &'a str,
-}
-
-impl Load<'_> {
-    /// How many a second, and the 99th percentile of their times in microseconds.
-    fn put(&self, more: &[&str]) -> Result<(f64, f64), String> {
-        let own = ["put", "--json", "--keyspace", "data", "--endpoints", self.endpoints];
-        let words = own.iter().chain(more).map(ToString::to_string);
-        let line = bench(words.chain(self.options.load(more)).collect())?;
-        let said: Value = serde_json::from_str(&line).map_err(|why| why.to_string())?;
-        let number = |path: &str| said.pointer(path).and_then(Value::as_f64).unwrap_or(f64::NAN);
-        let errors = number("/errors");
-        if errors > 0.0 {
-            println!("  {errors} puts were not answered");
-        }
-        Ok((number("/per_second"), number("/latency_us/p99")))
-    }
-}
-
-/// How long it takes from `since` on until no shard is at the victim or on its way.
-fn wait_until_whole(
-    place: &Place,
-    endpoints: &str,
-    victim: &str,
-    since: Instant,
-) -> Result<Duration, String> {
-    let words = ["shard", "ls", "-w", "json", "--endpoints", endpoints];
-    while since.elapsed() < LIMIT {
+/// Returns the time at which no shard is on the victim or moving.
+fn wait_until_restored(trimaran: &Path, endpoints: &str, victim: &str) -> Result<Instant> {
+    let start = Instant::now();
+    while start.elapsed() < TIMEOUT {
         thread::sleep(Duration::from_millis(250));
-        let table = told(&place.trimaran, &words)?;
-        if is_whole(&table, victim)? {
-            return Ok(since.elapsed());
+        if is_restored(&client(trimaran, endpoints, "shard ls -w json")?, victim)? {
+            return Ok(Instant::now());
         }
     }
-    Err(format!("replicas are not whole after {} s", LIMIT.as_secs()))
+    Err(format!("the replicas are not restored after {TIMEOUT:?}").into())
 }
 
-fn is_whole(table: &str, victim: &str) -> Result<bool, String> {
-    let rows: Vec<Value> = serde_json::from_str(table).map_err(|why| why.to_string())?;
-    let nodes = |row: &Value| row["nodes"].as_str().unwrap_or("(moving)").to_string();
-    let fit = |nodes: String| !nodes.split(' ').any(|word| word == victim || word == "(moving)");
-    Ok(!rows.is_empty() && rows.iter().map(nodes).all(fit))
+fn is_restored(json: &str, victim: &str) -> Result<bool> {
+    let shards: Vec<Value> = serde_json::from_str(json)?;
+    let settled = |nodes: &str| !nodes.split(' ').any(|word| word == victim || word == "(moving)");
+    let restored = |shard: &Value| shard.get("nodes").and_then(Value::as_str).is_some_and(settled);
+    Ok(!shards.is_empty() && shards.iter().all(restored))
 }
 
 #[cfg(test)]
@@ -160,17 +107,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_read_from_its_line() {
-        let wanted = Node { name: "n4".into(), pid: 42, endpoint: "127.0.0.1:5".into() };
-        assert_eq!(node("n4  running  42  127.0.0.1:5  127.0.0.1:6  leads"), Some(wanted));
-        assert_eq!(node("NAME STATE PID CLIENT PEER"), None);
+    fn a_node_is_parsed_from_its_line() {
+        assert_eq!(parse_node("n4  running  42  a:5  a:6  yes"), Some(("n4", 42, "a:5")));
+        assert_eq!(parse_node("NAME STATE PID CLIENT PEER"), None);
     }
 
     #[test]
-    fn shards_are_whole_when_nobody_misses_the_victim() {
-        let whole = |nodes: &str| is_whole(&format!("[{{\"nodes\":\"{nodes}\"}}]"), "n4");
-        assert_eq!(whole("n1 n2 n3"), Ok(true));
-        assert_eq!((whole("n1 n2 n4"), whole("n1 n2 n3 (moving)")), (Ok(false), Ok(false)));
-        assert_eq!(is_whole("[]", "n4"), Ok(false));
+    fn shards_are_restored_when_none_is_on_the_victim_or_moving() {
+        let restored = |nodes| is_restored(&format!(r#"[{{"nodes":"{nodes}"}}]"#), "n4").unwrap();
+        assert_eq!(["n1 n2 n3", "n1 n2 n4", "n1 n2 n3 (moving)"].map(restored), [true, false, false]);
+        assert!(!is_restored("[]", "n4").unwrap());
     }
 }

@@ -1,20 +1,17 @@
-//! A request that was encoded once and is patched for every call.
-//!
-//! Encoding is what the load would otherwise spend much of its time on; and a
-//! load that costs much measures itself.
+//! A request that is encoded once and patched for every call, because encoding would dominate the generator's CPU time.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
-/// Every key is this and ten digits.
+/// Every key is this prefix and ten digits.
 pub(crate) const PREFIX: &[u8] = b"bench/";
 const DIGITS: usize = 10;
-/// gRPC puts this before a message: not compressed, and its length.
+/// The size of gRPC's message header: a compression flag and the length.
 pub(crate) const FRAME: usize = 5;
-/// How much is taken from the allocator at once.
+/// The size of one allocation for requests.
 const CHUNK: usize = 64 * 1024;
 
-/// A framed message with places for a key and a time.
+/// A framed message with the offsets of its key and timestamp.
 #[derive(Clone, Debug)]
 pub(crate) struct Template {
     bytes: Vec<u8>,
@@ -23,7 +20,7 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    /// Takes the places from the message: that of key 0, and of the stamp if one is named.
+    /// The message must contain key 0 and, if one is given, the placeholder `stamp`.
     pub(crate) fn new(message: &impl Message, stamp: Option<&[u8]>) -> Option<Self> {
         let bytes = framed(message).to_vec();
         let find = |part: &[u8]| bytes.windows(part.len()).position(|window| window == part);
@@ -35,7 +32,6 @@ impl Template {
         Some(Self { bytes, key_at, stamp_at })
     }
 
-    /// The message for this key and time.
     pub(crate) fn fill(&self, space: &mut BytesMut, key: u64, stamp: u64) -> Bytes {
         if space.capacity() < self.bytes.len() {
             space.reserve(CHUNK.max(self.bytes.len()));
@@ -52,7 +48,7 @@ impl Template {
     }
 }
 
-/// The message with gRPC's five bytes before it.
+/// The message with its gRPC header.
 pub(crate) fn framed(message: &impl Message) -> Bytes {
     let body = message.encode_to_vec();
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
@@ -63,7 +59,6 @@ pub(crate) fn framed(message: &impl Message) -> Bytes {
     bytes.into()
 }
 
-/// Key number `number`.
 pub(crate) fn key(number: u64) -> Vec<u8> {
     let mut key = PREFIX.to_vec();
     key.resize(PREFIX.len() + DIGITS, b'0');

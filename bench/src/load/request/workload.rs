@@ -1,12 +1,12 @@
-//! What is asked next, and whether the answer is one.
+//! Generates the operations of a worker and checks their responses.
 
-use super::answer::{has_field, unframed};
-use super::fault::Fault;
-use super::plan::{Plan, STAMP, Verb};
-use super::random::Random;
-use super::tally::{Kind, Success};
+use super::response::{has_field, unframed};
+use crate::load::error::CallError;
+use crate::load::plan::{Consistency, Plan, STAMP, Verb};
+use base::prng::Prng;
+use crate::load::stats::recorder::{Kind, Success};
 use super::template::{Template, framed, key};
-use super::wire::request::Method;
+use crate::load::wire::request::Method;
 use bytes::{Bytes, BytesMut};
 use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
 use client::wire::request_op::Request;
@@ -20,17 +20,16 @@ use std::time::Instant;
 
 /// `kvs` of a RangeResponse.
 const KVS: u32 = 2;
-/// Where the time goes in a template; a value has it only there.
+/// The placeholder for the timestamp in a template.
 const NO_TIME: [u8; STAMP] = [0xfe; STAMP];
 
-/// The revision at which each key was last seen, shared by all lanes.
-pub(crate) type Known = Rc<RefCell<HashMap<u64, i64>>>;
+/// The last known revision of each key, shared by all workers.
+pub(crate) type Revisions = Rc<RefCell<HashMap<u64, i64>>>;
 
-/// Which operations are made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mix {
-    /// Each key once: this lane's share.
-    Fill {
+    /// Writes this worker's share of the keys once.
+    Preload {
         next: u64,
         step: u64,
     },
@@ -40,22 +39,20 @@ enum Mix {
     Txn,
 }
 
-/// Makes the operations of one lane.
 #[derive(Debug)]
 pub(crate) struct Workload {
     mix: Mix,
     keys: u64,
-    random: Random,
+    random: Prng,
     space: BytesMut,
     put: Template,
     get: Template,
     value: Bytes,
-    known: Known,
-    /// Stamps are nanoseconds since then.
+    known: Revisions,
+    /// Timestamps count nanoseconds from here.
     origin: Instant,
 }
 
-/// The next operation.
 #[derive(Debug)]
 pub(crate) struct Operation {
     pub(crate) kind: Kind,
@@ -63,7 +60,6 @@ pub(crate) struct Operation {
     pub(crate) body: Bytes,
 }
 
-/// The method of a kind of operation.
 pub(crate) fn method(kind: Kind) -> Method {
     match kind {
         Kind::Put | Kind::Event => Method::Put,
@@ -73,32 +69,31 @@ pub(crate) fn method(kind: Kind) -> Method {
 }
 
 impl Workload {
-    /// The operations of this lane during the run.
-    pub(crate) fn new(plan: &Plan, lane: u64, known: Known, origin: Instant) -> Option<Self> {
+    pub(crate) fn new(plan: &Plan, worker: u64, known: Revisions, origin: Instant) -> Option<Self> {
         let mix = match plan.verb {
-            Verb::Put | Verb::Watch { .. } => Mix::Put,
-            Verb::Get { .. } => Mix::Get,
-            Verb::Mixed { .. } => Mix::Half,
+            Verb::Put | Verb::Watch | Verb::Listen => Mix::Put,
+            Verb::Get => Mix::Get,
+            Verb::Mixed => Mix::Half,
             Verb::Txn => Mix::Txn,
         };
-        Self::of(plan, mix, lane, known, origin)
+        Self::of(plan, mix, worker, known, origin)
     }
 
-    /// This lane's share of writing every key once, and how many that are.
-    pub(crate) fn fill(plan: &Plan, lane: u64, lanes: u64) -> Option<(Self, u64)> {
-        let share = plan.keys.saturating_sub(lane).div_ceil(lanes.max(1));
-        let mix = Mix::Fill { next: lane, step: lanes };
-        Some((Self::of(plan, mix, lane, Known::default(), Instant::now())?, share))
+    /// This worker's share of the preload, and its number of keys.
+    pub(crate) fn preload(plan: &Plan, worker: u64, workers: u64) -> Option<(Self, u64)> {
+        let share = plan.keys.saturating_sub(worker).div_ceil(workers.max(1));
+        let mix = Mix::Preload { next: worker, step: workers };
+        Some((Self::of(plan, mix, worker, Revisions::default(), Instant::now())?, share))
     }
 
-    fn of(plan: &Plan, mix: Mix, lane: u64, known: Known, origin: Instant) -> Option<Self> {
-        let stamped = matches!(plan.verb, Verb::Watch { .. }).then_some(NO_TIME.as_slice());
+    fn of(plan: &Plan, mix: Mix, worker: u64, known: Revisions, origin: Instant) -> Option<Self> {
+        let stamped = plan.has_watchers().then_some(NO_TIME.as_slice());
         let value = value(plan.val_size, stamped.is_some());
-        let (put, get) = (put(0, &value), range(0, plan.verb.serializable() == Some(true)));
+        let (put, get) = (put(0, &value), range(0, plan.consistency == Consistency::S));
         Some(Self {
             mix,
             keys: plan.keys,
-            random: Random::new(plan.seed, lane),
+            random: Prng::new(plan.seed.wrapping_add(worker << 32)),
             space: BytesMut::new(),
             put: Template::new(&put, stamped)?,
             get: Template::new(&get, None)?,
@@ -108,7 +103,6 @@ impl Workload {
         })
     }
 
-    /// Draws the next operation.
     pub(crate) fn next(&mut self, due: Instant) -> Operation {
         let (kind, key) = self.draw();
         let body = match kind {
@@ -123,7 +117,7 @@ impl Workload {
     }
 
     fn draw(&mut self) -> (Kind, u64) {
-        if let Mix::Fill { next, step } = &mut self.mix {
+        if let Mix::Preload { next, step } = &mut self.mix {
             let key = *next;
             *next = next.saturating_add(*step);
             return (Kind::Put, key);
@@ -132,12 +126,12 @@ impl Workload {
             Mix::Half if self.random.below(2) == 0 => Kind::Get,
             Mix::Get => Kind::Get,
             Mix::Txn => Kind::Txn,
-            Mix::Half | Mix::Put | Mix::Fill { .. } => Kind::Put,
+            Mix::Half | Mix::Put | Mix::Preload { .. } => Kind::Put,
         };
         (kind, self.random.below(self.keys))
     }
 
-    /// Put if the key is as it was last seen; otherwise look at it.
+    /// Writes the key if it has its last known revision, and otherwise reads it.
     fn txn(&self, number: u64) -> TxnRequest {
         let seen = self.known.borrow().get(&number).copied().unwrap_or_default();
         let compare = Compare {
@@ -155,34 +149,34 @@ impl Workload {
         }
     }
 
-    /// Looks at an answer, and learns from that of a transaction.
-    pub(crate) fn judge(&self, kind: Kind, key: u64, body: &[u8]) -> Result<Success, Fault> {
+    /// Checks a response. That of a transaction also updates the key's known revision.
+    pub(crate) fn check_response(&self, kind: Kind, key: u64, body: &[u8]) -> Result<Success, CallError> {
         let message = unframed(body)?;
         match kind {
             Kind::Put | Kind::Event => Ok(Success::Done),
             Kind::Get if has_field(message, KVS)? => Ok(Success::Done),
-            Kind::Get => Err(Fault::NoKey),
+            Kind::Get => Err(CallError::NoKey),
             Kind::Txn => self.learn(key, message),
         }
     }
 
-    fn learn(&self, key: u64, message: &[u8]) -> Result<Success, Fault> {
-        let answer = TxnResponse::decode(message).map_err(|_| Fault::Answer)?;
-        let (revision, success) = if answer.succeeded {
-            (answer.header.map(|header| header.revision), Success::Done)
+    fn learn(&self, key: u64, message: &[u8]) -> Result<Success, CallError> {
+        let response = TxnResponse::decode(message).map_err(|_| CallError::BadResponse)?;
+        let (revision, success) = if response.succeeded {
+            (response.header.map(|header| header.revision), Success::Done)
         } else {
-            (looked_at(&answer), Success::Conflict)
+            (read_revision(&response), Success::Conflict)
         };
         let mut known = self.known.borrow_mut();
         let known = known.entry(key).or_default();
-        *known = revision.ok_or(Fault::Answer)?.max(*known);
+        *known = revision.ok_or(CallError::BadResponse)?.max(*known);
         Ok(success)
     }
 }
 
-/// The revision of the key, as the other branch read it.
-fn looked_at(answer: &TxnResponse) -> Option<i64> {
-    match answer.responses.first()?.response.as_ref()? {
+/// The key's revision as read by the failure branch.
+fn read_revision(response: &TxnResponse) -> Option<i64> {
+    match response.responses.first()?.response.as_ref()? {
         Response::ResponseRange(range) => {
             Some(range.kvs.first().map_or(0, |pair| pair.mod_revision))
         }
@@ -198,11 +192,11 @@ fn range(number: u64, serializable: bool) -> RangeRequest {
     RangeRequest { key: key(number).into(), serializable, ..RangeRequest::default() }
 }
 
-/// A value of this size: messages that do not compress well, after the place of a time.
+/// Random letters, which compress badly, optionally behind the timestamp's placeholder.
 fn value(size: usize, stamped: bool) -> Bytes {
-    let mut random = Random::new(size as u64, 0);
-    let message = |_| b'a' + u8::try_from(random.below(26)).unwrap_or_default();
-    let mut value: Vec<u8> = (0..size).map(message).collect();
+    let mut random = Prng::new(size as u64);
+    let letter = |_| b'a' + u8::try_from(random.below(26)).unwrap_or_default();
+    let mut value: Vec<u8> = (0..size).map(letter).collect();
     if let Some(place) = value.get_mut(..STAMP).filter(|_| stamped) {
         place.copy_from_slice(&NO_TIME);
     }

@@ -1,18 +1,18 @@
-//! What a process has used, as the kernel counts it.
+//! Reads the CPU time of processes.
 
-use crate::failure::Failure;
 use std::time::Duration;
+use xtask::Result;
 
-/// User and system time of all these processes since they began.
-pub(crate) fn used(pids: &[u32]) -> Result<Duration, Failure> {
+/// The total user and system time of these processes.
+pub(crate) fn used(pids: &[u32]) -> Result<Duration> {
     let ticks = rustix::param::clock_ticks_per_second();
     let mut sum = Duration::ZERO;
     for pid in pids {
         let path = format!("/proc/{pid}/stat");
         let stat = std::fs::read(&path)
-            .map_err(|error| Failure::io(&format!("read the CPU of process {pid}"), &error))?;
+            .map_err(|error| format!("{path}: {error}"))?;
         sum += parse(&String::from_utf8_lossy(&stat), ticks)
-            .ok_or_else(|| Failure::error(format!("{path} is not as proc(5) says")))?;
+            .ok_or_else(|| format!("{path}: unknown format"))?;
     }
     Ok(sum)
 }
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_stat_is_refused() {
+    fn malformed_input_is_rejected() {
         for stat in ["", "1 (a) S 1 2 3", "1 a S 1", &STAT.replace("150 75", "x y")] {
             assert_eq!(parse(stat, 100), None, "{stat:?}");
         }

@@ -1,227 +1,97 @@
-//! What a run came to, for people and for programs.
+//! The result of a run, as text and as JSON.
 
-use super::fault::Fault;
-use super::json::Object;
-use super::machine::Machine;
-use super::plan::{Plan, Verb};
-use super::tally::{Kind, Summary, Tally};
+use super::recorder::{Kind, Latency, Recorder};
+use crate::load::plan::{Plan, Verb};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::read_to_string;
 use std::time::Duration;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
-/// CPU, user and system, used in the window.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Cpu {
-    /// None if it is not known which processes they are.
-    pub(crate) servers: Option<Duration>,
-    pub(crate) client: Duration,
-}
-
-/// A run in numbers.
-#[derive(Debug)]
+#[derive(Serialize, Clone, Debug)]
 pub(crate) struct Report {
-    plan: Plan,
-    targets: Vec<String>,
-    all: Summary,
-    by_kind: Vec<(Kind, Summary)>,
-    events: Summary,
+    load: Plan,
+    /// The members that received requests.
+    endpoints: Vec<String>,
+    /// Successful operations.
+    pub(crate) operations: u64,
+    pub(crate) per_second: f64,
+    pub(crate) errors: u64,
+    errors_by_kind: BTreeMap<String, u64>,
+    /// Transactions whose comparison failed.
     conflicts: u64,
-    errors: BTreeMap<Fault, u64>,
-    cpu: Cpu,
-    machine: Machine,
+    pub(crate) latency_us: Latency,
+    latency_us_by_kind: BTreeMap<Kind, Latency>,
+    /// User and system time per operation; NaN without `--pids`.
+    pub(crate) server_cpu_us: f64,
+    pub(crate) client_cpu_us: f64,
+    machine: String,
+    date: String,
 }
 
 impl Report {
+    /// `servers` and `client` are the CPU time used during the measurement.
     pub(crate) fn new(
-        plan: Plan,
-        targets: Vec<String>,
-        tally: &Tally,
-        cpu: Cpu,
-        machine: Machine,
+        plan: &Plan,
+        endpoints: &[String],
+        recorder: &Recorder,
+        servers: Duration,
+        client: Duration,
     ) -> Self {
+        let (latency_us, errors) = (recorder.all(), recorder.errors());
+        let operations = latency_us.count;
+        let per_operation = |cpu: Duration| cpu.as_secs_f64() * 1e6 / operations as f64;
         Self {
-            plan,
-            targets,
-            all: tally.all(),
-            by_kind: tally.by_kind(),
-            events: tally.events(),
-            conflicts: tally.conflicts(),
-            errors: tally.errors().clone(),
-            cpu,
-            machine,
+            load: plan.clone(),
+            endpoints: endpoints.to_vec(),
+            operations,
+            per_second: operations as f64 / plan.seconds as f64,
+            errors: errors.values().sum(),
+            errors_by_kind: errors.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
+            conflicts: recorder.conflicts(),
+            latency_us,
+            latency_us_by_kind: recorder.by_kind(),
+            server_cpu_us: if plan.pids.is_empty() { f64::NAN } else { per_operation(servers) },
+            client_cpu_us: per_operation(client),
+            machine: machine().unwrap_or_else(|| "unknown".into()),
+            date: OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default(),
         }
-    }
-
-    /// How many operations ended well.
-    pub(crate) fn operations(&self) -> u64 {
-        self.all.count
-    }
-
-    fn error_count(&self) -> u64 {
-        self.errors.values().sum()
-    }
-
-    fn per_second(&self) -> f64 {
-        self.all.count as f64 / self.plan.measured.as_secs_f64()
-    }
-
-    fn per_operation_us(&self, used: Duration) -> Option<f64> {
-        (self.all.count > 0).then(|| used.as_secs_f64() * 1e6 / self.all.count as f64)
-    }
-
-    /// One line of JSON.
-    pub(crate) fn json(&self) -> String {
-        let mut by_kind = Object::default();
-        for (kind, summary) in &self.by_kind {
-            by_kind = by_kind.raw(kind.name(), latency(summary));
-        }
-        let mut errors = Object::default();
-        for (fault, count) in &self.errors {
-            errors = errors.raw(&fault.to_string(), *count);
-        }
-        let object = Object::default()
-            .text("bench", self.plan.verb.name())
-            .texts("endpoints", &self.targets)
-            .raw("load", self.load())
-            .raw("operations", self.all.count)
-            .raw("errors", self.error_count())
-            .raw("errors_by_kind", errors.end())
-            .raw("conflicts", self.conflicts)
-            .decimal("per_second", Some(self.per_second()))
-            .raw("latency_us", latency(&self.all))
-            .raw("latency_us_by_kind", by_kind.end());
-        let object = match self.plan.verb {
-            Verb::Watch { .. } => object.raw("event_latency_us", latency(&self.events)),
-            _ => object,
-        };
-        object.raw("cpu_us_per_operation", self.cpu()).raw("machine", self.machine()).end()
-    }
-
-    fn load(&self) -> String {
-        let plan = &self.plan;
-        let object = Object::default()
-            .raw("clients", plan.clients)
-            .raw("conns", plan.conns)
-            .raw("rate", plan.rate.map_or_else(|| "null".to_owned(), |rate| rate.to_string()))
-            .raw("seconds", plan.measured.as_secs())
-            .raw("warmup", plan.warmup.as_secs())
-            .raw("val_size", plan.val_size)
-            .raw("keys", plan.keys)
-            .raw("seed", plan.seed);
-        let object = match &plan.keyspace {
-            Some(name) => object.text("keyspace", name),
-            None => object,
-        };
-        let object = match plan.verb {
-            Verb::Watch { watchers } => object.raw("watchers", watchers),
-            _ => object,
-        };
-        match plan.verb.serializable() {
-            Some(own) => object.text("consistency", if own { "s" } else { "l" }).end(),
-            None => object.end(),
-        }
-    }
-
-    fn cpu(&self) -> String {
-        let servers = self.cpu.servers.and_then(|used| self.per_operation_us(used));
-        let client = self.per_operation_us(self.cpu.client);
-        Object::default().decimal("servers", servers).decimal("client", client).end()
-    }
-
-    fn machine(&self) -> String {
-        let Machine { cpu, cores, kernel, date } = &self.machine;
-        Object::default()
-            .text("cpu", cpu)
-            .raw("cores", cores)
-            .text("kernel", kernel)
-            .text("date", date)
-            .end()
     }
 }
 
-fn latency(summary: &Summary) -> String {
-    let us = |nanos: u64| Some(nanos as f64 / 1e3);
-    Object::default()
-        .raw("count", summary.count)
-        .decimal("mean", Some(summary.mean / 1e3))
-        .decimal("p50", us(summary.p50))
-        .decimal("p90", us(summary.p90))
-        .decimal("p99", us(summary.p99))
-        .decimal("p99_9", us(summary.p999))
-        .decimal("max", us(summary.max))
-        .end()
+fn machine() -> Option<String> {
+    let cpuinfo = read_to_string("/proc/cpuinfo").ok()?;
+    let (_, model) = cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;
+    let cores = std::thread::available_parallelism().ok()?;
+    let kernel = read_to_string("/proc/sys/kernel/osrelease").ok()?;
+    Some(format!("{}, {cores} cores, Linux {}", model.trim(), kernel.trim()))
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plan = &self.plan;
-        let pace = plan.rate.map_or_else(|| "closed loop".to_owned(), |rate| format!("{rate}/s"));
-        writeln!(
-            f,
-            "{}: {} clients on {} connections to {}, {pace}, {} s",
-            plan.verb.name(),
-            plan.clients,
-            plan.conns,
-            self.targets.join(" "),
-            plan.measured.as_secs()
-        )?;
-        row(f, "throughput", format_args!("{:.0}/s", self.per_second()))?;
-        row(f, "latency", Times(&self.all))?;
-        for (kind, summary) in self.by_kind.iter().filter(|_| self.by_kind.len() > 1) {
-            row(f, kind.name(), Times(summary))?;
+        let Plan { verb, clients, rate, seconds, .. } = &self.load;
+        let pace = rate.map_or_else(|| "closed loop".into(), |rate| format!("{rate}/s"));
+        let (conns, to) = (self.load.conns(), self.endpoints.join(" "));
+        writeln!(f, "{verb:?}: {clients} clients, {conns} connections to {to}, {pace}, {seconds} s")?;
+        let mut row = |name: &str, value: &dyn fmt::Display| writeln!(f, "  {name:<12} {value}");
+        row("throughput", &format!("{:.0}/s", self.per_second))?;
+        for (kind, latency) in &self.latency_us_by_kind {
+            let name = format!("{kind:?}").to_lowercase();
+            row(&name, &format!("{} times  {latency}", latency.count))?;
         }
-        if let Verb::Watch { watchers } = plan.verb {
-            let rate = self.events.count as f64 / plan.measured.as_secs_f64();
-            row(f, "events", format_args!("{rate:.0}/s to {watchers} watchers"))?;
-            row(f, "heard after", Times(&self.events))?;
+        if *verb == Verb::Txn {
+            row("conflicts", &self.conflicts)?;
         }
-        if plan.verb == Verb::Txn {
-            row(f, "conflicts", self.conflicts)?;
+        row("errors", &self.errors)?;
+        for (kind, count) in &self.errors_by_kind {
+            row("", &format!("{count} {kind}"))?;
         }
-        row(f, "errors", Errors(&self.errors))?;
-        self.fmt_cpu(f)?;
-        let Machine { cpu, cores, kernel, date } = &self.machine;
-        row(f, "machine", format_args!("{cpu}, {cores} cores, Linux {kernel}, {date}"))
-    }
-}
-
-impl Report {
-    fn fmt_cpu(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = |used: Option<f64>| {
-            used.map_or_else(|| "unknown".to_owned(), |us| format!("{us:.1} µs"))
-        };
-        let servers = match self.cpu.servers {
-            None => "unknown (name their processes with --pids)".to_owned(),
-            Some(used) => text(self.per_operation_us(used)),
-        };
-        let client = text(self.per_operation_us(self.cpu.client));
-        row(f, "cpu per op", format_args!("servers {servers}, this load {client}"))
-    }
-}
-
-fn row(f: &mut fmt::Formatter<'_>, name: &str, value: impl fmt::Display) -> fmt::Result {
-    writeln!(f, "  {name:<12} {value}")
-}
-
-struct Times<'a>(&'a Summary);
-
-impl fmt::Display for Times<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { p50, p90, p99, p999, max, .. } = *self.0;
-        let ms = [p50, p90, p99, p999, max].map(|nanos| nanos as f64 / 1e6);
-        let [p50, p90, p99, p999, max] = ms;
-        write!(f, "p50 {p50:.3}  p90 {p90:.3}  p99 {p99:.3}  p99.9 {p999:.3}  max {max:.3} ms")
-    }
-}
-
-struct Errors<'a>(&'a BTreeMap<Fault, u64>);
-
-impl fmt::Display for Errors<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0.values().sum::<u64>())?;
-        for (at, (fault, count)) in self.0.iter().enumerate() {
-            write!(f, "{} {fault} {count}", if at == 0 { ":" } else { "," })?;
+        if !self.server_cpu_us.is_nan() {
+            row("server CPU", &format!("{:.1} µs per operation", self.server_cpu_us))?;
         }
-        Ok(())
+        row("client CPU", &format!("{:.1} µs per operation", self.client_cpu_us))?;
+        row("machine", &format!("{}, {}", self.machine, self.date))
     }
 }

@@ -1,6 +1,6 @@
-//! A connection for streams: HTTP/2 by `h2`, without TLS.
+//! A plaintext HTTP/2 connection for streaming calls.
 
-use super::fault::Fault;
+use crate::load::error::CallError;
 use bytes::Bytes;
 use client::KEYSPACE;
 use h2::SendStream;
@@ -10,52 +10,47 @@ use http::{HeaderMap, Method, Request, Uri, Version};
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// Neither side should ever wait for room: answers are small and taken at once.
+/// Large enough that flow control never blocks.
 const STREAM_WINDOW: u32 = 8 << 20;
 const CONNECTION_WINDOW: u32 = 64 << 20;
-/// How long a server may take to accept a connection.
-const DIAL: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reads and writes the socket, and must be polled for anything to happen.
-pub(crate) type Pump = Connection<TcpStream, Bytes>;
+/// Performs the connection's I/O; it must be polled.
+pub(crate) type Driver = Connection<TcpStream, Bytes>;
 
-/// The method that is called.
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Begins calls on one connection.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) sender: SendRequest<Bytes>,
     headers: HeaderMap,
 }
 
-/// A method at one endpoint, parsed once.
-pub(crate) fn route(endpoint: &str, method: &str) -> Result<Uri, Fault> {
-    format!("http://{endpoint}{method}").parse().map_err(|_| Fault::Dial)
+pub(crate) fn route(endpoint: &str, method: &str) -> Result<Uri, CallError> {
+    format!("http://{endpoint}{method}").parse().map_err(|_| CallError::Connect)
 }
 
-/// Connects.
-pub(crate) async fn dial(endpoint: &str, keyspace: Option<&str>) -> Result<(Link, Pump), Fault> {
+pub(crate) async fn dial(endpoint: &str, keyspace: Option<&str>) -> Result<(Link, Driver), CallError> {
     let connect = async {
-        let stream = TcpStream::connect(endpoint).await.map_err(|_| Fault::Dial)?;
-        stream.set_nodelay(true).map_err(|_| Fault::Dial)?;
+        let stream = TcpStream::connect(endpoint).await.map_err(|_| CallError::Connect)?;
+        stream.set_nodelay(true).map_err(|_| CallError::Connect)?;
         let mut builder = Builder::new();
         builder
             .initial_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .enable_push(false);
-        let (sender, pump) = builder.handshake(stream).await?;
-        Ok((Link { sender, headers: headers(keyspace)? }, pump))
+        let (sender, driver) = builder.handshake(stream).await?;
+        Ok((Link { sender, headers: headers(keyspace)? }, driver))
     };
-    tokio::time::timeout(DIAL, connect).await.unwrap_or(Err(Fault::Dial))
+    tokio::time::timeout(DIAL_TIMEOUT, connect).await.unwrap_or(Err(CallError::Connect))
 }
 
 impl Link {
-    /// Begins a call whose request goes on.
+    /// Starts a streaming call.
     pub(crate) fn open(
         &mut self,
         route: &Uri,
-    ) -> Result<(h2::client::ResponseFuture, SendStream<Bytes>), Fault> {
+    ) -> Result<(h2::client::ResponseFuture, SendStream<Bytes>), CallError> {
         Ok(self.sender.send_request(self.head(route), false)?)
     }
 
@@ -69,13 +64,13 @@ impl Link {
     }
 }
 
-fn headers(keyspace: Option<&str>) -> Result<HeaderMap, Fault> {
+fn headers(keyspace: Option<&str>) -> Result<HeaderMap, CallError> {
     let mut headers = HeaderMap::from_iter([
         (TE, HeaderValue::from_static("trailers")),
         (CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
     ]);
     if let Some(name) = keyspace {
-        let name = HeaderValue::from_str(name).map_err(|_| Fault::Dial)?;
+        let name = HeaderValue::from_str(name).map_err(|_| CallError::Connect)?;
         headers.insert(HeaderName::from_static(KEYSPACE), name);
     }
     Ok(headers)

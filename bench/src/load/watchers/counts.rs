@@ -1,64 +1,60 @@
-//! What watchers have heard: counted and not decoded, so that hearing costs little.
+//! Counts watch events without decoding them fully.
 
-use super::fault::Fault;
+use crate::load::error::CallError;
 use bytes::Bytes;
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::collections::BTreeMap;
 
-/// What the watchers of one stream have heard.
 #[derive(Default, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct EventCounts {
     pub(crate) responses: u64,
     pub(crate) events: u64,
     pub(crate) bytes: u64,
-    /// Events that came out of order, or behind a revision that never came: right
-    /// only if everything that is written is watched.
+    /// Events whose revision does not follow the previous one. Meaningful only if all writes are watched.
     pub(crate) gaps: u64,
-    /// The revision that each watcher heard of last.
+    /// The last revision of each watcher.
     pub(crate) last: BTreeMap<i64, i64>,
 }
 
-impl Heard {
-    /// Takes a response as it came.
-    pub(crate) fn hear(&mut self, message: &Bytes) -> Result<(), Fault> {
-        let mut glance = Glance::default();
-        response(message, &mut glance).map_err(|_| Fault::Answer)?;
+impl EventCounts {
+    pub(crate) fn add(&mut self, message: &Bytes) -> Result<(), CallError> {
+        let mut summary = ResponseSummary::default();
+        response(message, &mut summary).map_err(|_| CallError::BadResponse)?;
         self.responses += 1;
         self.bytes += message.len() as u64;
-        let last = self.last.entry(glance.id).or_default();
-        for revision in glance.revisions {
+        let last = self.last.entry(summary.id).or_default();
+        for revision in summary.revisions {
             self.events += 1;
-            // The events of one revision stand together.
+            // A revision may have several events.
             self.gaps += u64::from(revision != *last && revision != *last + 1);
             *last = revision;
         }
-        if glance.canceled { Err(Fault::Watch) } else { Ok(()) }
+        if summary.canceled { Err(CallError::Watch) } else { Ok(()) }
     }
 }
 
-/// What is looked at of a response.
 #[derive(Default, Debug)]
-struct Glance {
+struct ResponseSummary {
     id: i64,
     canceled: bool,
     revisions: Vec<i64>,
 }
 
-/// A `WatchResponse`.
-fn response(message: &[u8], glance: &mut Glance) -> Result<(), DecodeError> {
+/// Scans a `WatchResponse`.
+fn response(message: &[u8], summary: &mut ResponseSummary) -> Result<(), DecodeError> {
     fields(message, |field, value| {
         match (field, value) {
-            (2, Value::Number(id)) => glance.id = id.cast_signed(),
-            (4, Value::Number(canceled)) => glance.canceled = canceled != 0,
-            (11, Value::Bytes(event)) => glance.revisions.extend(revision(event)?),
+            (2, Value::Number(id)) => summary.id = id.cast_signed(),
+            (4, Value::Number(canceled)) => summary.canceled = canceled != 0,
+            (11, Value::Bytes(event)) => summary.revisions.extend(revision(event)?),
             _ => {}
         }
         Ok(())
     })
 }
 
-/// The revision that made an `Event`.
+/// The `mod_revision` of an `Event`.
 fn revision(event: &[u8]) -> Result<Option<i64>, DecodeError> {
     let mut revision = None;
     fields(event, |field, value| match (field, value) {
@@ -73,7 +69,6 @@ fn revision(event: &[u8]) -> Result<Option<i64>, DecodeError> {
     Ok(revision)
 }
 
-/// A field's value, as far as it matters here.
 enum Value<'a> {
     Number(u64),
     Bytes(&'a [u8]),
@@ -81,20 +76,20 @@ enum Value<'a> {
 
 fn fields<'a>(
     mut rest: &'a [u8],
-    mut look: impl FnMut(u32, Value<'a>) -> Result<(), DecodeError>,
+    mut visit: impl FnMut(u32, Value<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     while !rest.is_empty() {
         let (field, kind) = decode_key(&mut rest)?;
         match kind {
-            WireType::Varint => look(field, Value::Number(decode_varint(&mut rest)?))?,
+            WireType::Varint => visit(field, Value::Number(decode_varint(&mut rest)?))?,
             WireType::LengthDelimited => {
                 let length = usize::try_from(decode_varint(&mut rest)?).unwrap_or(usize::MAX);
                 match rest.split_at_checked(length) {
                     Some((value, behind)) => {
                         rest = behind;
-                        look(field, Value::Bytes(value))?;
+                        visit(field, Value::Bytes(value))?;
                     }
-                    // No varint either: that is the error to have.
+                    // The field is truncated. Decoding nothing yields a `DecodeError`.
                     None => drop(decode_varint(&mut &[][..])?),
                 }
             }
@@ -123,16 +118,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_heard_is_counted_and_gaps_are_seen() {
-        let mut heard = Heard { last: BTreeMap::from([(0, 4), (300, 4)]), ..Heard::default() };
+    fn events_and_gaps_are_counted() {
+        let mut counts = EventCounts { last: BTreeMap::from([(0, 4), (300, 4)]), ..EventCounts::default() };
         for (id, revisions) in [(0, &[5, 5, 6][..]), (300, &[5]), (300, &[6, 8]), (0, &[6])] {
-            assert_eq!(heard.hear(&response(id, revisions)), Ok(()));
+            assert_eq!(counts.add(&response(id, revisions)), Ok(()));
         }
-        assert_eq!((heard.responses, heard.events, heard.gaps), (4, 7, 1));
-        assert_eq!(heard.last, BTreeMap::from([(0, 6), (300, 8)]));
+        assert_eq!((counts.responses, counts.events, counts.gaps), (4, 7, 1));
+        assert_eq!(counts.last, BTreeMap::from([(0, 6), (300, 8)]));
         let end = WatchResponse { canceled: true, ..WatchResponse::default() };
-        assert_eq!(heard.hear(&end.encode_to_vec().into()), Err(Fault::Watch));
+        assert_eq!(counts.add(&end.encode_to_vec().into()), Err(CallError::Watch));
         let cut = response(0, &[7]);
-        assert_eq!(heard.hear(&cut.slice(..cut.len() - 1)), Err(Fault::Answer));
+        assert_eq!(counts.add(&cut.slice(..cut.len() - 1)), Err(CallError::BadResponse));
     }
 }

@@ -1,11 +1,11 @@
-//! Many watchers of one prefix, on a few streams, as etcd's own client has them.
+//! A watch stream that carries many watchers, as in etcd's client.
 
-use super::fault::Fault;
-use super::heard::Heard;
-use super::link::{Link, WATCH, dial, route};
-use super::plan::STAMP;
-use super::tally::{Kind, Success, Tally};
-use super::template::{FRAME, PREFIX, framed};
+use crate::load::error::CallError;
+use super::counts::EventCounts;
+use super::connection::{Link, WATCH, dial, route};
+use crate::load::plan::{Plan, STAMP, share};
+use crate::load::stats::recorder::{Kind, Success, Recorder};
+use crate::load::request::template::{FRAME, PREFIX, framed};
 use bytes::{Buf, Bytes, BytesMut};
 use client::wire::watch_request::RequestUnion;
 use client::wire::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -15,35 +15,47 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+use xtask::Result;
 
-/// One stream with its share of the watchers.
-pub(crate) struct Ear {
+pub(crate) struct WatchStream {
     stream: RecvStream,
     buffer: BytesMut,
-    /// The revision that each watcher heard of last.
-    heard: BTreeMap<i64, i64>,
-    /// The stream lives as long as its other half and its connection.
-    _ask: SendStream<Bytes>,
+    /// The last revision of each watcher.
+    revisions: BTreeMap<i64, i64>,
+    /// Dropping these would close the stream.
+    _requests: SendStream<Bytes>,
     _link: Link,
 }
 
-impl Ear {
-    /// Makes so many watchers and waits until the server has confirmed them all.
-    pub(crate) async fn open(
+/// Opens the watchers of a plan, if it has any, on one stream per connection.
+pub(crate) async fn open_all(plan: &Plan, endpoints: &[String]) -> Result<Vec<WatchStream>> {
+    let count = if plan.has_watchers() { plan.conns().min(plan.watchers) } else { 0 };
+    let mut streams = Vec::new();
+    for (index, endpoint) in endpoints.iter().cycle().take(count).enumerate() {
+        let watchers = share(plan.watchers, count, index);
+        let stream = WatchStream::open(endpoint, plan.keyspace.as_deref(), watchers).await;
+        streams.push(stream.map_err(|error| format!("{endpoint}: cannot watch: {error}"))?);
+    }
+    Ok(streams)
+}
+
+impl WatchStream {
+    /// Creates the watchers and waits for their confirmations.
+    async fn open(
         endpoint: &str,
         keyspace: Option<&str>,
         watchers: usize,
-    ) -> Result<Self, Fault> {
-        let mut ear = Self::create(endpoint, keyspace, vec![prefix(PREFIX); watchers]).await?;
-        while ear.heard.len() < watchers {
-            let answer = ear.next().await?;
-            if answer.canceled || !answer.created {
-                return Err(Fault::Watch);
+    ) -> Result<Self, CallError> {
+        let mut stream = Self::create(endpoint, keyspace, vec![prefix(PREFIX); watchers]).await?;
+        while stream.revisions.len() < watchers {
+            let response = stream.next().await?;
+            if response.canceled || !response.created {
+                return Err(CallError::Watch);
             }
-            let revision = answer.header.map_or(0, |header| header.revision);
-            let _ = ear.heard.insert(answer.watch_id, revision);
+            let revision = response.header.map_or(0, |header| header.revision);
+            let _ = stream.revisions.insert(response.watch_id, revision);
         }
-        Ok(ear)
+        Ok(stream)
     }
 
     /// Opens a stream and requests these watches on it, without waiting for their confirmation.
@@ -51,31 +63,31 @@ impl Ear {
         endpoint: &str,
         keyspace: Option<&str>,
         watches: Vec<WatchCreateRequest>,
-    ) -> Result<Self, Fault> {
-        let (mut link, pump) = dial(endpoint, keyspace).await?;
-        // It ends with the connection, and the calls on it learn why.
-        tokio::task::spawn_local(async move { drop(pump.await) });
+    ) -> Result<Self, CallError> {
+        let (mut link, driver) = dial(endpoint, keyspace).await?;
+        // The streams report the connection's error.
+        tokio::task::spawn_local(async move { drop(driver.await) });
         std::future::poll_fn(|cx| link.sender.poll_ready(cx)).await?;
-        let (response, mut ask) = link.open(&route(endpoint, WATCH)?)?;
+        let (response, mut requests) = link.open(&route(endpoint, WATCH)?)?;
         for create in watches {
             let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-            ask.send_data(framed(&request), false)?;
+            requests.send_data(framed(&request), false)?;
         }
         let stream = response.await?.into_body();
-        let (buffer, heard) = (BytesMut::new(), BTreeMap::new());
-        Ok(Self { stream, buffer, heard, _ask: ask, _link: link })
+        let (buffer, revisions) = (BytesMut::new(), BTreeMap::new());
+        Ok(Self { stream, buffer, revisions, _requests: requests, _link: link })
     }
 
-    /// The watchers, and the revision that each heard of last.
+    /// The id and last revision of each watcher.
     pub(crate) fn watchers(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
-        self.heard.iter().map(|(id, revision)| (*id, *revision))
+        self.revisions.iter().map(|(id, revision)| (*id, *revision))
     }
 
-    /// Only counts, as cheaply as can be, until the stream ends.
-    pub(crate) async fn count(mut self, heard: Rc<RefCell<Heard>>) {
+    /// Counts events until the stream ends.
+    pub(crate) async fn count(mut self, counts: Rc<RefCell<EventCounts>>) {
         loop {
             while let Some(message) = take(&mut self.buffer) {
-                if heard.borrow_mut().hear(&message).is_err() {
+                if counts.borrow_mut().add(&message).is_err() {
                     return;
                 }
             }
@@ -88,46 +100,45 @@ impl Ear {
         }
     }
 
-    /// Counts what is heard, until the stream ends.
-    pub(crate) async fn listen(mut self, tally: Rc<RefCell<Tally>>, origin: Instant) {
+    /// Records the latency of events until the stream ends.
+    pub(crate) async fn record(mut self, recorder: Rc<RefCell<Recorder>>, origin: Instant) {
         loop {
-            let Ok(answer) = self.next().await else {
-                tally.borrow_mut().failed(Fault::Watch, Instant::now());
+            let Ok(response) = self.next().await else {
+                recorder.borrow_mut().failed(CallError::Watch, Instant::now());
                 return;
             };
-            self.hear(&answer, &tally, origin);
+            self.record_events(&response, &recorder, origin);
         }
     }
 
-    fn hear(&mut self, answer: &WatchResponse, tally: &RefCell<Tally>, origin: Instant) {
-        let (now, mut tally) = (Instant::now(), tally.borrow_mut());
-        if answer.canceled {
-            tally.failed(Fault::Watch, now);
+    fn record_events(&mut self, response: &WatchResponse, recorder: &RefCell<Recorder>, origin: Instant) {
+        let (now, mut recorder) = (Instant::now(), recorder.borrow_mut());
+        if response.canceled {
+            recorder.failed(CallError::Watch, now);
         }
-        let last = self.heard.entry(answer.watch_id).or_default();
-        for pair in answer.events.iter().filter_map(|event| event.kv.as_ref()) {
+        let last = self.revisions.entry(response.watch_id).or_default();
+        for pair in response.events.iter().filter_map(|event| event.kv.as_ref()) {
             let Some(due) = stamped(&pair.value, origin) else { continue };
             let in_order = pair.mod_revision >= *last;
-            let how = if in_order { Ok(Success::Done) } else { Err(Fault::Watch) };
+            let result = if in_order { Ok(Success::Done) } else { Err(CallError::Watch) };
             *last = pair.mod_revision;
-            tally.ended(Kind::Event, due, now, how);
+            recorder.ended(Kind::Event, due, now, result);
         }
     }
 
-    /// The next message, which need not end where a DATA frame ends.
-    pub(crate) async fn next(&mut self) -> Result<WatchResponse, Fault> {
+    pub(crate) async fn next(&mut self) -> Result<WatchResponse, CallError> {
         loop {
             if let Some(message) = take(&mut self.buffer) {
-                return WatchResponse::decode(message).map_err(|_| Fault::Answer);
+                return WatchResponse::decode(message).map_err(|_| CallError::BadResponse);
             }
-            let piece = self.stream.data().await.ok_or(Fault::Watch)??;
+            let piece = self.stream.data().await.ok_or(CallError::Watch)??;
             self.stream.flow_control().release_capacity(piece.len())?;
             self.buffer.extend_from_slice(&piece);
         }
     }
 }
 
-/// A whole message, if it has come.
+/// Removes the first message from the buffer if it is complete.
 fn take(buffer: &mut BytesMut) -> Option<Bytes> {
     let length = buffer.get(1..FRAME)?.try_into().ok().map(u32::from_be_bytes)?;
     let length = usize::try_from(length).ok()?;
@@ -138,7 +149,7 @@ fn take(buffer: &mut BytesMut) -> Option<Bytes> {
     Some(buffer.split_to(length).freeze())
 }
 
-/// When the value was meant to be sent.
+/// The intended send time of a value.
 fn stamped(value: &Bytes, origin: Instant) -> Option<Instant> {
     let nanos = value.get(..STAMP)?.try_into().ok().map(u64::from_be_bytes)?;
     origin.checked_add(Duration::from_nanos(nanos))

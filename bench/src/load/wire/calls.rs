@@ -1,63 +1,58 @@
-//! The calls under way, found by the number of their stream.
+//! The calls in flight, by stream id.
 
-use super::super::tally::Kind;
+use crate::load::stats::recorder::Kind;
 use super::frame::HIGHEST;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// What is asked, for when the answer comes.
+/// What the worker needs to know when the response arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct CallInfo {
     pub(crate) kind: Kind,
     pub(crate) key: u64,
-    /// Its latency counts from this time.
+    /// The intended start, from which latency is measured.
     pub(crate) due: Instant,
 }
 
-/// A call.
 #[derive(Debug)]
 pub(crate) struct Call {
-    pub(crate) asked: Asked,
+    pub(crate) info: CallInfo,
     pub(crate) stage: Stage,
-    /// What has come of the answer. Its room is used again by later calls.
+    /// The response so far. Later calls reuse the buffer.
     pub(crate) body: Vec<u8>,
-    /// What has not been sent of the request.
+    /// The unsent part of the request.
     pub(crate) rest: Bytes,
-    /// The whole request is on its way.
     pub(crate) sent: bool,
-    /// So much more of it the server takes; less than nothing if it changed its mind.
+    /// The stream's send window, which SETTINGS can make negative.
     pub(crate) window: i64,
 }
 
-/// What comes next.
+/// The part of the response that is expected next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
     Head,
     Body,
 }
 
-/// What a stream number stands for.
+/// The state of a stream (RFC 9113, section 5.1).
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
     Open(&'a mut Call),
-    /// It was one, or it was given up.
-    Over,
-    /// No call had it yet.
-    Unheard,
+    Closed,
+    Idle,
 }
 
-/// A place in the ring whose call is over.
+/// The ring entry of a closed stream.
 const NONE: u32 = u32::MAX;
 
-/// Our streams have odd numbers in order, so a ring finds them: it begins with the
-/// oldest call that is open. Calls live in a slab beside it.
+/// Our stream ids are consecutive odd numbers, so a ring that starts at the oldest open call maps them to a slab.
 #[derive(Debug)]
 pub(crate) struct Calls {
     slab: Vec<Call>,
     free: Vec<u32>,
     ring: VecDeque<u32>,
-    /// The stream of the ring's first place.
+    /// The stream id of the ring's first entry.
     first: u32,
 }
 
@@ -66,24 +61,23 @@ impl Calls {
         Self { slab: Vec::new(), free: Vec::new(), ring: VecDeque::new(), first: 1 }
     }
 
-    /// How many are open.
     pub(crate) fn len(&self) -> usize {
         self.slab.len() - self.free.len()
     }
 
-    /// The next stream's number, unless they are used up.
+    /// The next stream id, unless the ids are exhausted.
     pub(crate) fn next(&self) -> Option<u32> {
         let used = u32::try_from(self.ring.len()).ok()?.checked_mul(2)?;
         self.first.checked_add(used).filter(|next| *next <= HIGHEST)
     }
 
     /// Opens a call on the next stream.
-    pub(crate) fn open(&mut self, asked: Asked, rest: Bytes, window: i64) -> &mut Call {
+    pub(crate) fn open(&mut self, info: CallInfo, rest: Bytes, window: i64) -> &mut Call {
         let at = match self.free.pop() {
             Some(at) => at as usize,
             None => {
                 self.slab.push(Call {
-                    asked,
+                    info,
                     stage: Stage::Head,
                     body: Vec::new(),
                     rest: Bytes::new(),
@@ -95,7 +89,7 @@ impl Calls {
         };
         self.ring.push_back(u32::try_from(at).unwrap_or(NONE));
         let call = self.slab.get_mut(at).expect("a place that is free or was just made");
-        (call.asked, call.stage, call.sent) = (asked, Stage::Head, false);
+        (call.info, call.stage, call.sent) = (info, Stage::Head, false);
         (call.rest, call.window) = (rest, window);
         call.body.clear();
         call
@@ -106,22 +100,22 @@ impl Calls {
     }
 
     pub(crate) fn find(&mut self, stream: u32) -> Found<'_> {
-        // Even numbers are the server's own streams, of which it may open none.
+        // Even ids belong to the server, which may not open streams.
         if stream.is_multiple_of(2) {
-            return Found::Unheard;
+            return Found::Idle;
         }
-        let Some(place) = self.place(stream) else { return Found::Over };
+        let Some(place) = self.place(stream) else { return Found::Closed };
         match self.ring.get(place) {
-            None => Found::Unheard,
-            Some(&NONE) => Found::Over,
+            None => Found::Idle,
+            Some(&NONE) => Found::Closed,
             Some(&at) => match self.slab.get_mut(at as usize) {
                 Some(call) => Found::Open(call),
-                None => Found::Over,
+                None => Found::Closed,
             },
         }
     }
 
-    /// Closes a call and shows it a last time.
+    /// Closes a call and returns it.
     pub(crate) fn close(&mut self, stream: u32) -> Option<&mut Call> {
         let place = self.place(stream)?;
         let entry = self.ring.get_mut(place).filter(|entry| **entry != NONE)?;
@@ -142,9 +136,8 @@ impl Calls {
         self.ring.iter().zip(numbers).filter(|(at, _)| **at != NONE).map(|(_, stream)| stream)
     }
 
-    /// The server takes so much more, or less, of each.
+    /// Adjusts the send window of every stream.
     pub(crate) fn widen(&mut self, by: i64) {
-        // Those that are over have a window too, which nobody looks at.
         self.slab.iter_mut().for_each(|call| call.window = call.window.saturating_add(by));
     }
 }
@@ -154,34 +147,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_end() {
-        let asked = Asked { kind: Kind::Put, key: 0, due: Instant::now() };
+    fn stream_ids_run_out() {
+        let info = CallInfo { kind: Kind::Put, key: 0, due: Instant::now() };
         let mut calls = Calls::new();
         calls.first = HIGHEST - 2;
-        let _ = calls.open(asked, Bytes::new(), 0);
+        let _ = calls.open(info, Bytes::new(), 0);
         assert_eq!(calls.next(), Some(HIGHEST));
-        let _ = calls.open(asked, Bytes::new(), 0);
+        let _ = calls.open(info, Bytes::new(), 0);
         assert_eq!(calls.next(), None);
         assert_eq!(calls.streams().collect::<Vec<u32>>(), [HIGHEST - 2, HIGHEST]);
         for stream in [HIGHEST, HIGHEST - 2] {
             assert!(matches!(calls.find(stream), Found::Open(_)));
             assert!(calls.close(stream).is_some() && calls.close(stream).is_none());
-            assert!(matches!(calls.find(stream), Found::Over));
+            assert!(matches!(calls.find(stream), Found::Closed));
         }
         assert_eq!((calls.len(), calls.next()), (0, None));
     }
 
     #[test]
     fn an_old_call_holds_up_no_other() {
-        let asked = Asked { kind: Kind::Put, key: 0, due: Instant::now() };
+        let info = CallInfo { kind: Kind::Put, key: 0, due: Instant::now() };
         let mut calls = Calls::new();
-        let _ = calls.open(asked, Bytes::new(), 0);
+        let _ = calls.open(info, Bytes::new(), 0);
         for stream in (3..4001).step_by(2) {
             assert_eq!(calls.next(), Some(stream));
-            let _ = calls.open(asked, Bytes::new(), 0);
+            let _ = calls.open(info, Bytes::new(), 0);
             assert!(calls.close(stream).is_some());
         }
-        // Places are used again; only the numbers are remembered.
+        // The slab is reused; only the ring grows.
         assert_eq!((calls.len(), calls.slab.len(), calls.ring.len()), (1, 2, 2000));
         assert!(calls.close(1).is_some());
         assert_eq!((calls.len(), calls.ring.len(), calls.first), (0, 0, 4001));

@@ -1,12 +1,10 @@
-//! What came in, cut into frames.
+//! Splits the received bytes into frames.
 
-use super::super::fault::Fault;
+use crate::load::error::CallError;
 use super::frame::{HEAD, Head, LENGTH_MAX};
 
-/// Two or three of the longest frames, or some hundred answers.
-const ROOM: usize = 64 << 10;
+const CAPACITY: usize = 64 << 10;
 
-/// A buffer that is filled at its end and taken from its beginning.
 #[derive(Debug)]
 pub(crate) struct Input {
     bytes: Vec<u8>,
@@ -16,10 +14,10 @@ pub(crate) struct Input {
 
 impl Input {
     pub(crate) fn new() -> Self {
-        Self { bytes: vec![0; ROOM], from: 0, to: 0 }
+        Self { bytes: vec![0; CAPACITY], from: 0, to: 0 }
     }
 
-    /// Where to put what comes. There is always room, as every whole frame has been taken.
+    /// Free space for the next read. All complete frames must have been taken.
     pub(crate) fn spare(&mut self) -> &mut [u8] {
         if self.from == self.to {
             (self.from, self.to) = (0, 0);
@@ -30,17 +28,17 @@ impl Input {
         self.bytes.get_mut(self.to..).unwrap_or_default()
     }
 
-    /// So many bytes have been put there.
-    pub(crate) fn came(&mut self, count: usize) {
+    /// Marks `count` bytes of the free space as filled.
+    pub(crate) fn advance(&mut self, count: usize) {
         self.to = (self.to + count).min(self.bytes.len());
     }
 
-    /// The next frame, if it is whole.
-    pub(crate) fn next(&mut self) -> Result<Option<(Head, &[u8])>, Fault> {
+    /// The next frame, if it is complete.
+    pub(crate) fn next(&mut self) -> Result<Option<(Head, &[u8])>, CallError> {
         let bytes = self.bytes.get(self.from..self.to).unwrap_or_default();
         let Some(head) = Head::read(bytes) else { return Ok(None) };
         if head.length > LENGTH_MAX {
-            return Err(Fault::Connection);
+            return Err(CallError::Connection);
         }
         let Some(payload) = bytes.get(HEAD..HEAD + head.length) else { return Ok(None) };
         self.from += HEAD + head.length;

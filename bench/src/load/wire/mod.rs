@@ -1,21 +1,12 @@
-//! HTTP/2 for calls that send one message and get one, as cheap as it can be:
-//! header blocks that were made before, all that begins in one poll in one write,
-//! nothing allocated for a call. `docs/decisions/0017-load-wire.md` says why.
+//! A minimal HTTP/2 client for unary gRPC calls (`docs/decisions/0017-load-wire.md`). It may use `stats`.
 //!
-//! | file | job |
-//! |---|---|
-//! | `frame` | the nine bytes before everything |
-//! | `settings` | what each side tells the other about itself |
-//! | `request` | header blocks of requests |
-//! | `meaning` | header blocks of answers |
-//! | `calls` | which call a frame belongs to |
-//! | `outbox`, `input` | bytes to write, bytes that came |
-//! | `session` | the protocol, without a socket |
+//! Header blocks are encoded once, all calls that start in one poll share one write, and a call allocates nothing.
+//! `session` is the protocol without I/O; this file adds the socket.
 
 pub(crate) mod calls;
 mod frame;
 mod input;
-mod meaning;
+mod response;
 mod outbox;
 pub(crate) mod request;
 mod session;
@@ -23,9 +14,9 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
-use super::fault::Fault;
+use crate::load::error::CallError;
 use bytes::Bytes;
-use calls::Asked;
+use calls::CallInfo;
 use input::Input;
 use request::{AUTHORITY_MAX, Method};
 use session::Session;
@@ -35,12 +26,11 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// How long a server may take to accept a connection and to greet.
-const DIAL: Duration = Duration::from_secs(5);
-/// After so many reads others get their turn.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of reads before the task yields.
 const READS: usize = 16;
 
-/// A connection. It must be polled for anything to happen.
+/// A connection, which makes progress only while it is polled.
 #[derive(Debug)]
 pub(crate) struct Connection {
     socket: TcpStream,
@@ -49,80 +39,75 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects, and hears the server's settings.
-    pub(crate) async fn dial(endpoint: &str) -> Result<Self, Fault> {
-        Self::dial_in(endpoint, None).await
-    }
-
-    /// The same; calls are about this keyspace.
-    pub(crate) async fn dial_in(endpoint: &str, keyspace: Option<&str>) -> Result<Self, Fault> {
+    /// Connects and waits for the server's settings.
+    pub(crate) async fn dial(endpoint: &str, keyspace: Option<&str>) -> Result<Self, CallError> {
         if endpoint.len() > AUTHORITY_MAX {
-            return Err(Fault::Dial);
+            return Err(CallError::Connect);
         }
         let connect = async {
-            let socket = TcpStream::connect(endpoint).await.map_err(|_| Fault::Dial)?;
-            socket.set_nodelay(true).map_err(|_| Fault::Dial)?;
+            let socket = TcpStream::connect(endpoint).await.map_err(|_| CallError::Connect)?;
+            socket.set_nodelay(true).map_err(|_| CallError::Connect)?;
             let session = Session::new(endpoint, keyspace);
             let mut connection = Self { socket, input: Input::new(), session };
-            std::future::poll_fn(|cx| connection.poll_greeted(cx)).await?;
+            std::future::poll_fn(|cx| connection.poll_settings(cx)).await?;
             Ok(connection)
         };
-        tokio::time::timeout(DIAL, connect).await.unwrap_or(Err(Fault::Dial))
+        tokio::time::timeout(DIAL_TIMEOUT, connect).await.unwrap_or(Err(CallError::Connect))
     }
 
-    fn poll_greeted(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Fault>> {
+    fn poll_settings(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CallError>> {
         self.send(cx)?;
         self.receive(cx, |_, _, _| {})?;
-        if !self.session.greeted {
+        if !self.session.has_settings {
             return Poll::Pending;
         }
         Poll::Ready(Ok(()))
     }
 
-    /// The calls under way.
+    /// The number of calls in flight.
     pub(crate) fn calls(&self) -> usize {
         self.session.calls()
     }
 
-    /// Another call may begin now.
+    /// Whether another call may start.
     pub(crate) fn ready(&self) -> bool {
         self.session.ready()
     }
 
-    /// Nothing more can come of it: the server wants to be left.
-    pub(crate) fn spent(&self) -> bool {
-        self.session.spent()
+    /// Whether the connection has no calls and cannot start any.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.session.is_exhausted()
     }
 
     /// Begins a call. The connection must be ready, and polled to send it.
-    pub(crate) fn begin(&mut self, method: Method, body: Bytes, asked: Asked) {
-        self.session.begin(method, body, asked);
+    pub(crate) fn begin(&mut self, method: Method, body: Bytes, info: CallInfo) {
+        self.session.begin(method, body, info);
     }
 
-    /// The calls under way will not be answered.
-    pub(crate) fn abandon(&mut self, ends: impl FnMut(Asked)) {
+    /// Ends all calls in flight without a response.
+    pub(crate) fn abandon(&mut self, ends: impl FnMut(CallInfo)) {
         self.session.abandon(ends);
     }
 
-    /// Reads what has come, and tells of each call that ended, and when that was seen.
+    /// Reads from the socket and reports each call that ends, with the time of the read.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
-        mut ends: impl FnMut(Instant, Asked, Result<&[u8], Fault>),
-    ) -> Result<(), Fault> {
+        mut ends: impl FnMut(Instant, CallInfo, Result<&[u8], CallError>),
+    ) -> Result<(), CallError> {
         for _ in 0..READS {
             let mut space = ReadBuf::new(self.input.spare());
             match Pin::new(&mut self.socket).poll_read(cx, &mut space) {
                 Poll::Pending => return Ok(()),
-                Poll::Ready(read) => read.map_err(|_| Fault::Connection)?,
+                Poll::Ready(read) => read.map_err(|_| CallError::Connection)?,
             }
             let count = space.filled().len();
             if count == 0 {
-                return Err(Fault::Connection);
+                return Err(CallError::Connection);
             }
-            self.input.came(count);
+            self.input.advance(count);
             let now = Instant::now();
-            let mut ends = |asked: Asked, how: Result<&[u8], Fault>| ends(now, asked, how);
+            let mut ends = |info: CallInfo, result: Result<&[u8], CallError>| ends(now, info, result);
             while let Some((head, payload)) = self.input.next()? {
                 self.session.take(head, payload, &mut ends)?;
             }
@@ -131,8 +116,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Writes what is to be sent, in as few writes as possible.
-    pub(crate) fn send(&mut self, cx: &mut Context<'_>) -> Result<(), Fault> {
+    /// Writes the pending frames.
+    pub(crate) fn send(&mut self, cx: &mut Context<'_>) -> Result<(), CallError> {
         loop {
             self.session.resume();
             let outbox = &mut self.session.outbox;
@@ -142,31 +127,31 @@ impl Connection {
             match Pin::new(&mut self.socket).poll_write(cx, outbox.pending()) {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Ok(count)) if count > 0 => outbox.wrote(count),
-                Poll::Ready(_) => return Err(Fault::Connection),
+                Poll::Ready(_) => return Err(CallError::Connection),
             }
         }
     }
 }
 
-/// One call on a connection of its own.
-pub(crate) async fn ask(
+/// Makes one call on a new connection.
+pub(crate) async fn call_once(
     endpoint: &str,
     method: Method,
     body: Bytes,
-    asked: Asked,
-) -> Result<Vec<u8>, Fault> {
-    let mut connection = Connection::dial(endpoint).await?;
+    info: CallInfo,
+) -> Result<Vec<u8>, CallError> {
+    let mut connection = Connection::dial(endpoint, None).await?;
     if !connection.ready() {
-        return Err(Fault::Connection);
+        return Err(CallError::Connection);
     }
-    connection.begin(method, body, asked);
+    connection.begin(method, body, info);
     std::future::poll_fn(|cx| {
-        let mut answer = None;
-        let heard = connection.receive(cx, |_, _, how| answer = Some(how.map(<[u8]>::to_vec)));
-        if let Some(answer) = answer {
-            return Poll::Ready(answer);
+        let mut response = None;
+        let received = connection.receive(cx, |_, _, result| response = Some(result.map(<[u8]>::to_vec)));
+        if let Some(response) = response {
+            return Poll::Ready(response);
         }
-        heard?;
+        received?;
         connection.send(cx)?;
         Poll::Pending
     })

@@ -1,33 +1,31 @@
-//! What goes out: the frames of all that began in one poll, in one buffer, and
-//! requests that the server's windows have no room for yet.
+//! The send buffer and the connection's flow control.
 
 use super::calls::{Call, Calls, Found};
 use super::frame::{END_STREAM, HIGHEST, Kind, put_head};
 use std::collections::VecDeque;
 
-/// With so much unwritten, no more of the requests is put into the buffer.
+/// Above this many unwritten bytes, request bodies wait.
 const FULL: usize = 256 << 10;
-/// With so much unwritten, the server asks for answers and takes none.
-const FLOODED: usize = 4 << 20;
+/// Only a server that sends pings or settings without reading can fill the buffer this far.
+const BUFFER_MAX: usize = 4 << 20;
 
-/// The bytes to write, and the connection's window.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     pub(crate) bytes: Vec<u8>,
     written: usize,
-    /// So much more DATA the server takes on the whole connection.
+    /// The connection's send window.
     window: i64,
-    /// The longest frame that the server takes.
+    /// The maximum frame size.
     pub(crate) frame: usize,
     /// Streams whose requests are not all in the buffer.
     waiting: VecDeque<u32>,
 }
 
-/// Why no more of a request was put into the buffer.
+/// Why a request body stopped being buffered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stopped {
     Done,
-    /// By the window of its own stream: others may go on.
+    /// Its own window is exhausted; other streams may continue.
     Stream,
     All,
 }
@@ -38,7 +36,6 @@ impl Outbox {
         Self { bytes, written: 0, window: window.into(), frame, waiting }
     }
 
-    /// What is to be written.
     pub(crate) fn pending(&self) -> &[u8] {
         self.bytes.get(self.written..).unwrap_or_default()
     }
@@ -54,24 +51,24 @@ impl Outbox {
         }
     }
 
-    pub(crate) fn flooded(&self) -> bool {
-        self.bytes.len() > FLOODED
+    pub(crate) fn is_overfull(&self) -> bool {
+        self.bytes.len() > BUFFER_MAX
     }
 
-    /// The server takes more on the whole connection; false if that cannot be.
+    /// Enlarges the connection's window. Returns false on overflow.
     pub(crate) fn widen(&mut self, by: u32) -> bool {
         self.window += i64::from(by);
         self.window <= i64::from(HIGHEST)
     }
 
-    /// Sends a call's request, as much of it as may go now. Its head has been sent.
+    /// Buffers as much of a request body as flow control allows.
     pub(crate) fn send(&mut self, stream: u32, call: &mut Call) {
         if !self.waiting.is_empty() || self.put(stream, call) != Stopped::Done {
             self.waiting.push_back(stream);
         }
     }
 
-    /// Sends what waited and may go now.
+    /// Continues the bodies that were blocked.
     pub(crate) fn resume(&mut self, calls: &mut Calls) {
         for _ in 0..self.waiting.len() {
             let Some(stream) = self.waiting.pop_front() else { return };
@@ -103,7 +100,6 @@ impl Outbox {
             let flags = if call.sent { END_STREAM } else { 0 };
             put_head(&mut self.bytes, Kind::Data, flags, stream, length);
             self.bytes.extend_from_slice(&piece);
-            // No frame is longer than 16,384 bytes.
             let length = i64::try_from(length).unwrap_or(i64::MAX);
             self.window -= length;
             call.window -= length;

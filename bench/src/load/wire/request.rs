@@ -1,10 +1,7 @@
-//! The header blocks of requests, made once: four fields that never change on a
-//! connection are spelled out in its first call and are one byte each from then on
-//! (HPACK, RFC 7541).
+//! Encodes request headers (HPACK, RFC 7541). After their first use on a connection, the fields take one byte each.
 
 use client::KEYSPACE;
 
-/// What can be called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Method {
     Put,
@@ -32,13 +29,12 @@ const POST_HTTP: [u8; 2] = [0x83, 0x86];
 const AUTHORITY: usize = 1;
 const PATH: usize = 4;
 const CONTENT_TYPE: usize = 31;
-/// The newest entry of the server's table; what came before it follows.
+/// The index of the newest entry in the dynamic table.
 const NEWEST: usize = 62;
-/// A dynamic table update to no table at all.
+/// A dynamic table size update to 0.
 const NO_TABLE: u8 = 0x20;
-/// All our entries fit in so large a table, 32 bytes for each counted in.
+/// A table of this size holds all our entries.
 const TABLE: u32 = 4096;
-/// No name of a host is longer.
 pub(crate) const AUTHORITY_MAX: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,21 +46,19 @@ enum Field {
     Keyspace,
 }
 
-/// Makes the header blocks of one connection's requests.
 #[derive(Debug)]
 pub(crate) struct Requests {
     authority: String,
-    /// The keyspace that calls name, if they name one.
     keyspace: Option<String>,
-    /// What the server's table holds of ours, oldest first.
+    /// Our entries in the server's dynamic table, oldest first.
     table: Vec<Field>,
     /// Whether the server keeps a table.
-    keeps: bool,
-    /// It must be told that we use its table no longer.
-    untold: bool,
-    /// Blocks that can be sent as they are; empty where there is none.
+    has_table: bool,
+    /// The next block must set the table size to 0.
+    reset_pending: bool,
+    /// The reusable block of each method, or empty.
     ready: [Vec<u8>; METHODS],
-    /// A block that is sent once.
+    /// A block that changes the table, and so cannot be reused.
     once: Vec<u8>,
 }
 
@@ -74,23 +68,23 @@ impl Requests {
             authority: authority.to_owned(),
             keyspace: keyspace.map(str::to_owned),
             table: Vec::new(),
-            keeps: true,
-            untold: false,
+            has_table: true,
+            reset_pending: false,
             ready: Default::default(),
             once: Vec::new(),
         }
     }
 
-    /// The server keeps so large a table. One that was ever too small is not used again.
+    /// Applies the server's table size. Once it has been too small, the table stays unused.
     pub(crate) fn fit(&mut self, table: u32) {
-        if table < TABLE && self.keeps {
-            (self.keeps, self.untold) = (false, true);
+        if table < TABLE && self.has_table {
+            (self.has_table, self.reset_pending) = (false, true);
             self.table.clear();
             self.ready.iter_mut().for_each(Vec::clear);
         }
     }
 
-    /// The next request's block. It must be sent, and before any other.
+    /// The header block of the next request. Blocks must be sent in the order of these calls.
     pub(crate) fn block(&mut self, method: Method) -> &[u8] {
         let at = method as usize;
         if self.ready.get(at).is_none_or(Vec::is_empty) {
@@ -105,8 +99,8 @@ impl Requests {
     fn make(&mut self, method: Method) {
         let known = self.table.len();
         self.once.clear();
-        let told = std::mem::take(&mut self.untold);
-        self.once.extend(told.then_some(NO_TABLE));
+        let reset = std::mem::take(&mut self.reset_pending);
+        self.once.extend(reset.then_some(NO_TABLE));
         self.once.extend(POST_HTTP);
         for field in [Field::Path(method), Field::Authority, Field::Te, Field::ContentType] {
             self.put(field);
@@ -115,9 +109,9 @@ impl Requests {
             self.put(Field::Keyspace);
         }
         if self.table.len() != known {
-            // Each entry has another index now.
+            // A new entry shifts all indexes.
             self.ready.iter_mut().for_each(Vec::clear);
-        } else if !told && let Some(ready) = self.ready.get_mut(method as usize) {
+        } else if !reset && let Some(ready) = self.ready.get_mut(method as usize) {
             ready.clone_from(&self.once);
         }
     }
@@ -127,20 +121,20 @@ impl Requests {
             put_integer(&mut self.once, 0x80, 7, NEWEST + self.table.len() - 1 - at);
             return;
         }
-        let (name, spelled, value) = match field {
+        let (name, literal_name, value) = match field {
             Field::Path(method) => (PATH, "", method.path()),
             Field::Authority => (AUTHORITY, "", self.authority.as_str()),
             Field::Te => (0, "te", "trailers"),
             Field::ContentType => (CONTENT_TYPE, "", "application/grpc"),
             Field::Keyspace => (0, KEYSPACE, self.keyspace.as_deref().unwrap_or_default()),
         };
-        let (first, prefix) = if self.keeps { (0x40, 6) } else { (0, 4) };
+        let (first, prefix) = if self.has_table { (0x40, 6) } else { (0, 4) };
         put_integer(&mut self.once, first, prefix, name);
         if name == 0 {
-            put_text(&mut self.once, spelled);
+            put_text(&mut self.once, literal_name);
         }
         put_text(&mut self.once, value);
-        if self.keeps {
+        if self.has_table {
             self.table.push(field);
         }
     }

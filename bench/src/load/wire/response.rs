@@ -1,72 +1,68 @@
-//! What a header block of an answer means. Nearly all are one of two, byte for
-//! byte: those are compared, and only what differs is decoded.
+//! Decodes response headers. Almost every block equals the last successful one, which is cached.
 
-use super::super::fault::Fault;
+use crate::load::error::CallError;
 use loona_hpack::Decoder;
 
-/// The fields that matter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Meaning {
-    /// `:status`, which the beginning of an answer has.
+pub(crate) struct ResponseHeaders {
+    /// `:status`.
     pub(crate) http: Option<u16>,
-    /// `grpc-status`; 0 is a success.
-    pub(crate) grpc: Option<Result<u16, Fault>>,
+    /// `grpc-status`.
+    pub(crate) grpc: Option<Result<u16, CallError>>,
 }
 
-/// A good beginning, and a good end.
-const BEGINS: Meaning = Meaning { http: Some(200), grpc: None };
-const ENDS: Meaning = Meaning { http: None, grpc: Some(Ok(0)) };
+const OK_HEADERS: ResponseHeaders = ResponseHeaders { http: Some(200), grpc: None };
+const OK_TRAILERS: ResponseHeaders = ResponseHeaders { http: None, grpc: Some(Ok(0)) };
 
-/// Reads header blocks. They must not depend on each other: the server was told
-/// to keep no table.
+/// The cache works because the server may not use a dynamic table, so blocks are independent.
 #[derive(Debug, Default)]
-pub(crate) struct Meanings {
-    /// The newest block that meant [`BEGINS`], and that meant [`ENDS`].
+pub(crate) struct HeaderCache {
+    /// The last blocks that decoded to `OK_HEADERS` and `OK_TRAILERS`.
     begins: Vec<u8>,
     ends: Vec<u8>,
 }
 
-impl Meanings {
-    pub(crate) fn read(&mut self, block: &[u8]) -> Result<Meaning, Fault> {
+impl HeaderCache {
+    pub(crate) fn read(&mut self, block: &[u8]) -> Result<ResponseHeaders, CallError> {
         if block == self.ends {
-            return Ok(ENDS);
+            return Ok(OK_TRAILERS);
         }
         if block == self.begins {
-            return Ok(BEGINS);
+            return Ok(OK_HEADERS);
         }
-        let meaning = decode(block)?;
-        let known = match meaning {
-            BEGINS => &mut self.begins,
-            ENDS => &mut self.ends,
-            _ => return Ok(meaning),
+        let headers = decode(block)?;
+        let known = match headers {
+            OK_HEADERS => &mut self.begins,
+            OK_TRAILERS => &mut self.ends,
+            _ => return Ok(headers),
         };
         known.clear();
         known.extend_from_slice(block);
-        Ok(meaning)
+        Ok(headers)
     }
 }
 
-impl Meaning {
-    /// A call without a status, or with one that is not 0, is no success.
-    pub(crate) fn status(&self) -> Result<(), Fault> {
-        match self.grpc.unwrap_or(Err(Fault::Answer))? {
+impl ResponseHeaders {
+    /// A missing status is an error too.
+    pub(crate) fn status(&self) -> Result<(), CallError> {
+        match self.grpc.unwrap_or(Err(CallError::BadResponse))? {
             0 => Ok(()),
-            code => Err(Fault::Status(code)),
+            code => Err(CallError::Status(code)),
         }
     }
 }
 
-fn decode(block: &[u8]) -> Result<Meaning, Fault> {
+fn decode(block: &[u8]) -> Result<ResponseHeaders, CallError> {
     let mut decoder = Decoder::new();
     decoder.set_max_table_size(0);
     decoder.set_max_allowed_table_size(0);
-    let mut meaning = Meaning::default();
+    let mut headers = ResponseHeaders::default();
     let read = decoder.decode_with_cb(block, |name, value| match name.as_ref() {
-        b":status" => meaning.http = Some(number(&value).unwrap_or_default()),
-        b"grpc-status" => meaning.grpc = Some(number(&value).ok_or(Fault::Answer)),
+        b":status" => headers.http = Some(number(&value).unwrap_or_default()),
+        b"grpc-status" => headers.grpc = Some(number(&value).ok_or(CallError::BadResponse)),
         _ => {}
     });
-    read.map(|()| meaning).map_err(|_| Fault::Connection)
+    read.map(|()| headers).map_err(|_| CallError::Connection)
 }
 
 fn number(text: &[u8]) -> Option<u16> {

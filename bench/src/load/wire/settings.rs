@@ -1,13 +1,12 @@
-//! What each side tells the other about itself (RFC 9113, section 6.5).
+//! HTTP/2 settings (RFC 9113, section 6.5).
 
-use super::super::fault::Fault;
+use crate::load::error::CallError;
 use super::frame::{HIGHEST, Kind, LENGTH_MAX, put_head, put_number};
 
-/// What begins every connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// What is open of a connection's window before anybody says more.
+/// The default flow control window.
 const WINDOW: u32 = 65_535;
-/// The table for header blocks that a server has, if it does not say.
+/// The default size of the dynamic table.
 const TABLE: u32 = 4096;
 
 const HEADER_TABLE_SIZE: u16 = 1;
@@ -16,16 +15,12 @@ const MAX_CONCURRENT_STREAMS: u16 = 3;
 const INITIAL_WINDOW_SIZE: u16 = 4;
 const MAX_FRAME_SIZE: u16 = 5;
 
-/// What the server has said.
+/// The server's limits: header table size, concurrent streams, initial window and frame size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Settings {
-    /// So much of a header block's fields it remembers.
     pub(crate) table: u32,
-    /// So many calls may be under way.
     pub(crate) calls: u32,
-    /// So much may be sent of a new call.
     pub(crate) window: u32,
-    /// So long a frame may be.
     pub(crate) frame: usize,
 }
 
@@ -36,11 +31,11 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Takes a SETTINGS frame.
-    pub(crate) fn take(&mut self, payload: &[u8]) -> Result<(), Fault> {
+    /// Applies a SETTINGS frame.
+    pub(crate) fn take(&mut self, payload: &[u8]) -> Result<(), CallError> {
         let (settings, rest) = payload.as_chunks::<6>();
         if !rest.is_empty() {
-            return Err(Fault::Connection);
+            return Err(CallError::Connection);
         }
         for [i0, i1, a, b, c, d] in settings {
             let value = u32::from_be_bytes([*a, *b, *c, *d]);
@@ -52,7 +47,7 @@ impl Settings {
                     // Longer frames than the shortest maximum gain nothing.
                     self.frame = LENGTH_MAX;
                 }
-                INITIAL_WINDOW_SIZE | MAX_FRAME_SIZE => return Err(Fault::Connection),
+                INITIAL_WINDOW_SIZE | MAX_FRAME_SIZE => return Err(CallError::Connection),
                 _ => {}
             }
         }
@@ -60,10 +55,9 @@ impl Settings {
     }
 }
 
-/// What we say first: neither pushes nor a table for the header blocks of answers,
-/// and windows in which nobody ever waits. Without a table equal answers are
-/// equal bytes, and no block needs another to be understood.
-pub(crate) fn greet(out: &mut Vec<u8>, stream_window: u32, connection_window: u32) {
+/// Writes the connection preface. Our settings disable push and the dynamic table, so that equal headers are equal
+/// bytes.
+pub(crate) fn put_preface(out: &mut Vec<u8>, stream_window: u32, connection_window: u32) {
     let ours = [(HEADER_TABLE_SIZE, 0), (ENABLE_PUSH, 0), (INITIAL_WINDOW_SIZE, stream_window)];
     out.extend_from_slice(PREFACE);
     put_head(out, Kind::Settings, 0, 0, 6 * ours.len());

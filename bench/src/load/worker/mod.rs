@@ -1,103 +1,102 @@
-//! One connection and its share of the load, as one task: it polls the socket
-//! and all its calls itself, so that a burst of answers wakes it once.
+//! A worker drives one connection and all its calls in one task, so a burst of responses wakes it once.
+//!
+//! It may use `request`, `stats` and `wire`.
 
-use super::fault::Fault;
-use super::pace::{Next, Pace};
-use super::tally::Tally;
-use super::timer::Timer;
-use super::wire::Connection;
-use super::wire::calls::Asked;
-use super::workload::{Workload, method};
+pub(crate) mod pace;
+pub(crate) mod timer;
+
+use crate::load::error::CallError;
+use pace::{Next, Pace};
+use crate::load::stats::recorder::Recorder;
+use timer::Timer;
+use crate::load::wire::Connection;
+use crate::load::wire::calls::CallInfo;
+use crate::load::request::workload::{Workload, method};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 /// How long to wait before a broken connection is dialled again.
-const REDIAL: Duration = Duration::from_millis(20);
+const REDIAL_DELAY: Duration = Duration::from_millis(20);
 
-/// A connection's share.
 #[derive(Debug)]
-pub(crate) struct Lane {
+pub(crate) struct Worker {
     pub(crate) endpoint: String,
     pub(crate) keyspace: Option<String>,
     pub(crate) workload: Workload,
     pub(crate) pace: Pace,
-    /// So many calls are under way at once, at most.
+    /// The maximum number of calls in flight.
     pub(crate) slots: usize,
     pub(crate) timer: Timer,
-    pub(crate) tally: Rc<RefCell<Tally>>,
-    /// Where its calls are under way, while it has one.
+    pub(crate) recorder: Rc<RefCell<Recorder>>,
     pub(crate) connection: Option<Connection>,
 }
 
-/// Why a connection is left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Left {
+enum Exit {
     Over,
     Broken,
 }
 
-impl Lane {
-    /// Works until all that was due has ended, or the patience has.
-    pub(crate) async fn run(mut self, patience: Instant) {
-        if tokio::time::timeout_at(patience.into(), self.work()).await.is_err() {
+impl Worker {
+    /// Runs until all due operations have ended, or until the deadline.
+    pub(crate) async fn run(mut self, deadline: Instant) {
+        if tokio::time::timeout_at(deadline.into(), self.work()).await.is_err() {
             self.give_up();
         }
     }
 
     async fn work(&mut self) {
         loop {
-            match Connection::dial_in(&self.endpoint, self.keyspace.as_deref()).await {
+            match Connection::dial(&self.endpoint, self.keyspace.as_deref()).await {
                 Ok(connection) => {
                     self.connection = Some(connection);
-                    if std::future::poll_fn(|cx| self.poll(cx)).await == Left::Over {
+                    if std::future::poll_fn(|cx| self.poll(cx)).await == Exit::Over {
                         return;
                     }
                 }
-                Err(fault) => self.tally.borrow_mut().failed(fault, Instant::now()),
+                Err(error) => self.recorder.borrow_mut().failed(error, Instant::now()),
             }
-            self.abandon(Fault::Connection);
-            tokio::time::sleep(REDIAL).await;
+            self.abandon(CallError::Connection);
+            tokio::time::sleep(REDIAL_DELAY).await;
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Left> {
-        // What was answered makes room for what is begun.
-        let heard = self.collect(cx);
-        let over = heard.is_ok() && self.begin(cx);
-        let Some(connection) = &mut self.connection else { return Poll::Ready(Left::Broken) };
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exit> {
+        // Responses first, because they free slots.
+        let received = self.collect(cx);
+        let over = received.is_ok() && self.begin(cx);
+        let Some(connection) = &mut self.connection else { return Poll::Ready(Exit::Broken) };
         if over && connection.calls() == 0 {
-            return Poll::Ready(Left::Over);
+            return Poll::Ready(Exit::Over);
         }
-        // What was begun now goes out in as few writes as possible.
-        if heard.and_then(|()| connection.send(cx)).is_err() || connection.spent() {
-            return Poll::Ready(Left::Broken);
+        if received.and_then(|()| connection.send(cx)).is_err() || connection.is_exhausted() {
+            return Poll::Ready(Exit::Broken);
         }
         Poll::Pending
     }
 
-    /// Counts the calls that have ended.
-    fn collect(&mut self, cx: &mut Context<'_>) -> Result<(), Fault> {
-        let connection = self.connection.as_mut().ok_or(Fault::Connection)?;
-        let (workload, mut tally) = (&self.workload, self.tally.borrow_mut());
-        connection.receive(cx, |now, asked, answer| {
-            let how = answer.and_then(|body| workload.judge(asked.kind, asked.key, body));
-            tally.ended(asked.kind, asked.due, now, how);
+    fn collect(&mut self, cx: &mut Context<'_>) -> Result<(), CallError> {
+        let connection = self.connection.as_mut().ok_or(CallError::Connection)?;
+        let (workload, mut recorder) = (&self.workload, self.recorder.borrow_mut());
+        connection.receive(cx, |now, info, response| {
+            let result = response.and_then(|body| workload.check_response(info.kind, info.key, body));
+            recorder.ended(info.kind, info.due, now, result);
         })
     }
 
-    /// Begins what is due, as far as there are free slots; true if nothing is left to begin.
+    /// Starts the due operations while slots are free. Returns true if none will ever be due again.
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(connection) = &mut self.connection else { return false };
         let mut now = Instant::now();
-        // Not ready: the server limits the calls of a connection, or will have no more.
+        // The server may limit the streams of a connection.
         while connection.calls() < self.slots && connection.ready() {
             match self.pace.take(now) {
                 Next::Begin(due) => {
                     let next = self.workload.next(due);
-                    let asked = Asked { kind: next.kind, key: next.key, due };
-                    connection.begin(method(next.kind), next.body, asked);
+                    let info = CallInfo { kind: next.kind, key: next.key, due };
+                    connection.begin(method(next.kind), next.body, info);
                 }
                 Next::Wait(at) => match self.timer.poll_until(at, cx) {
                     Poll::Ready(_) => now = Instant::now(),
@@ -109,20 +108,19 @@ impl Lane {
         false
     }
 
-    /// The calls under way will not be answered.
-    fn abandon(&mut self, fault: Fault) {
-        let mut tally = self.tally.borrow_mut();
+    fn abandon(&mut self, error: CallError) {
+        let mut recorder = self.recorder.borrow_mut();
         if let Some(mut connection) = self.connection.take() {
-            connection.abandon(|asked| tally.failed(fault, asked.due));
+            connection.abandon(|info| recorder.failed(error, info.due));
         }
     }
 
-    /// What is not done by now counts as not done, begun or not.
+    /// Counts all remaining operations as errors, whether or not they have started.
     fn give_up(&mut self) {
-        self.abandon(Fault::Unfinished);
+        self.abandon(CallError::Unfinished);
         let now = Instant::now();
         while let Next::Begin(due) = self.pace.take(now) {
-            self.tally.borrow_mut().failed(Fault::Unfinished, due);
+            self.recorder.borrow_mut().failed(CallError::Unfinished, due);
         }
     }
 }

@@ -1,41 +1,35 @@
-//! When the next operation begins.
+//! Decides when operations start.
 //!
-//! With a rate, every operation has an intended start that does not move when
-//! the server is slow, and its latency counts from there: a pause of a second
-//! is then seen by all that should have begun in it, not only by the few that
-//! were under way ("coordinated omission" is the name of the mistake).
+//! At a fixed rate, latency counts from an operation's intended start, which does not move when the server is slow.
+//! This avoids coordinated omission.
 
 use std::time::{Duration, Instant};
 
-/// The starts of one connection's operations.
 #[derive(Debug)]
 pub(crate) enum Pace {
-    /// As soon as a client is free, until the end.
+    /// Closed loop: whenever a slot is free, until the end.
     Closed { end: Instant },
-    /// As soon as a client is free, so many more.
+    /// Closed loop, for a number of operations.
     Count { left: u64 },
-    /// On time, until the end.
+    /// Open loop: on schedule, until the end.
     Open { schedule: Schedule, end: Instant },
 }
 
-/// Operation `next` of this lane is the `next * lanes + lane`-th of them all.
+/// A worker's operation `next` is number `next * workers + worker` of the whole run.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     pub(crate) start: Instant,
     pub(crate) rate: u64,
-    pub(crate) lane: u64,
-    pub(crate) lanes: u64,
+    pub(crate) worker: u64,
+    pub(crate) workers: u64,
     pub(crate) next: u64,
 }
 
-/// What to do now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
-    /// Begin one; its latency counts from this time.
+    /// Start an operation with this intended start time.
     Begin(Instant),
-    /// Nothing before this time.
     Wait(Instant),
-    /// Nothing any more.
     Over,
 }
 
@@ -68,7 +62,7 @@ impl Schedule {
     }
 
     fn due(&self) -> Instant {
-        let number = u128::from(self.next) * u128::from(self.lanes) + u128::from(self.lane);
+        let number = u128::from(self.next) * u128::from(self.workers) + u128::from(self.worker);
         let nanos = number * 1_000_000_000 / u128::from(self.rate.max(1));
         self.start + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX / 2))
     }
@@ -78,12 +72,11 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    fn open(start: Instant, lane: u64, lanes: u64, seconds: u64) -> Pace {
-        let schedule = Schedule { start, rate: 100, lane, lanes, next: 0 };
+    fn open(start: Instant, worker: u64, workers: u64, seconds: u64) -> Pace {
+        let schedule = Schedule { start, rate: 100, worker, workers, next: 0 };
         Pace::Open { schedule, end: start + Duration::from_secs(seconds) }
     }
 
-    /// Everything that is due by then.
     fn due(pace: &mut Pace, now: Instant) -> Vec<Instant> {
         let next = || match pace.take(now) {
             Next::Begin(at) => Some(at),
@@ -99,16 +92,16 @@ mod tests {
         let ms = |ms| start + Duration::from_millis(ms);
         assert_eq!(due(&mut pace, start), [ms(0)]);
         assert_eq!(pace.take(ms(3)), Next::Wait(ms(10)));
-        // Nobody looked for 45 ms: four were due meanwhile, each at its own time.
+        // After a pause of 45 ms four are due, each with its own start time.
         assert_eq!(due(&mut pace, ms(45)), [ms(10), ms(20), ms(30), ms(40)]);
     }
 
     #[test]
-    fn lanes_share_the_rate_evenly() {
+    fn workers_share_the_rate_evenly() {
         let start = Instant::now();
         let end = start + Duration::from_secs(2);
         let mut all: Vec<Instant> =
-            (0..3).flat_map(|lane| due(&mut open(start, lane, 3, 2), end)).collect();
+            (0..3).flat_map(|worker| due(&mut open(start, worker, 3, 2), end)).collect();
         all.sort_unstable();
         let wanted: Vec<Instant> =
             (0..200).map(|number| start + Duration::from_millis(10 * number)).collect();
@@ -116,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_due_before_the_end_is_still_begun_after_it() {
+    fn overdue_operations_start_after_the_end() {
         let start = Instant::now();
         let mut pace = open(start, 0, 1, 1);
         let late = start + Duration::from_secs(5);

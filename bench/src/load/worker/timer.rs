@@ -1,5 +1,4 @@
-//! A timer that is on time: the runtime's own counts whole milliseconds, and
-//! an operation that begins half of one late would be half of one slow.
+//! A precise timer. Tokio's has a resolution of 1 ms, which would add to the measured latency.
 
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
@@ -11,7 +10,6 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 use tokio::io::unix::AsyncFd;
 
-/// One alarm.
 #[derive(Debug)]
 pub(crate) struct Timer {
     fd: AsyncFd<OwnedFd>,
@@ -26,7 +24,7 @@ impl Timer {
         Ok(Self { fd: AsyncFd::new(fd)?, set_for: None })
     }
 
-    /// Ready once it is `at`; until then the task is woken by it.
+    /// Ready at `at`.
     pub(crate) fn poll_until(&mut self, at: Instant, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.set_for != Some(at) {
             self.set(at.saturating_duration_since(Instant::now()))?;
@@ -47,7 +45,7 @@ impl Timer {
     }
 
     fn set(&self, after: Duration) -> io::Result<()> {
-        // Zero would stop it.
+        // Zero would disarm the timer.
         let after = after.max(Duration::from_nanos(1));
         let once = Itimerspec {
             it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
@@ -66,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_never_early_and_works_again() {
+    fn the_timer_is_never_early_and_can_be_reused() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
             let mut timer = Timer::new().expect("a timer");

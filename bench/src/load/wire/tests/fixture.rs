@@ -1,8 +1,8 @@
-//! A session, and a server that is whatever frames a test writes.
+//! A session whose server is played by the test.
 
-use super::super::super::fault::Fault;
-use super::super::super::tally;
-use super::super::calls::Asked;
+use crate::load::error::CallError;
+use crate::load::stats::recorder;
+use super::super::calls::CallInfo;
 use super::super::frame::{ACK, END_HEADERS, END_STREAM, Head, Kind, put_head, put_number};
 use super::super::input::Input;
 use super::super::request::Method;
@@ -14,53 +14,52 @@ use std::time::Instant;
 pub(super) const BEGIN: &[u8] = &[0x88];
 pub(super) const END: &[u8] = b"\x00\x0bgrpc-status\x010";
 
-/// One side is real.
-pub(super) struct Stage {
+pub(super) struct Fixture {
     pub(super) session: Session,
     input: Input,
-    /// Each call's key and how it ended, in order.
-    pub(super) ended: Vec<(u64, Result<Vec<u8>, Fault>)>,
+    /// The key and result of each call, in order of completion.
+    pub(super) ended: Vec<(u64, Result<Vec<u8>, CallError>)>,
     began: u64,
 }
 
-impl Stage {
-    /// After the greeting, with these settings of the server.
+impl Fixture {
+    /// A session that has received these settings.
     pub(super) fn new(settings: &[(u16, u32)]) -> Self {
         let (session, input) = (Session::new("localhost:2379", None), Input::new());
-        let mut stage = Self { session, input, ended: Vec::new(), began: 0 };
-        assert_eq!(stage.hear(&self::settings(settings)), Ok(()));
-        let said = stage.said();
-        assert!(said.iter().any(|(head, _)| head.kind == Kind::Settings && head.has(ACK)));
-        stage
+        let mut fixture = Self { session, input, ended: Vec::new(), began: 0 };
+        assert_eq!(fixture.receive(&self::settings(settings)), Ok(()));
+        let sent_frames = fixture.sent_frames();
+        assert!(sent_frames.iter().any(|(head, _)| head.kind == Kind::Settings && head.has(ACK)));
+        fixture
     }
 
-    /// Begins a call, whose key is its number from 0 on.
+    /// Starts a put. The keys count up from 0.
     pub(super) fn begin(&mut self, body: &[u8]) {
         self.call(Method::Put, body);
     }
 
     pub(super) fn call(&mut self, method: Method, body: &[u8]) {
         assert!(self.session.ready());
-        let asked = Asked { kind: tally::Kind::Put, key: self.began, due: Instant::now() };
+        let info = CallInfo { kind: recorder::Kind::Put, key: self.began, due: Instant::now() };
         self.began += 1;
-        self.session.begin(method, Bytes::copy_from_slice(body), asked);
+        self.session.begin(method, Bytes::copy_from_slice(body), info);
     }
 
-    pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.hear_in_pieces(bytes, bytes.len().max(1))
+    pub(super) fn receive(&mut self, bytes: &[u8]) -> Result<(), CallError> {
+        self.receive_in_pieces(bytes, bytes.len().max(1))
     }
 
-    pub(super) fn hear_in_pieces(&mut self, bytes: &[u8], length: usize) -> Result<(), Fault> {
+    pub(super) fn receive_in_pieces(&mut self, bytes: &[u8], length: usize) -> Result<(), CallError> {
         let Self { session, input, ended, .. } = self;
-        let mut ends = |asked: Asked, how: Result<&[u8], Fault>| {
-            ended.push((asked.key, how.map(<[u8]>::to_vec)));
+        let mut ends = |info: CallInfo, result: Result<&[u8], CallError>| {
+            ended.push((info.key, result.map(<[u8]>::to_vec)));
         };
         for mut piece in bytes.chunks(length) {
             while !piece.is_empty() {
                 let space = input.spare();
                 let count = piece.len().min(space.len());
                 space[..count].copy_from_slice(&piece[..count]);
-                input.came(count);
+                input.advance(count);
                 piece = &piece[count..];
                 while let Some((head, payload)) = input.next()? {
                     session.take(head, payload, &mut ends)?;
@@ -71,8 +70,8 @@ impl Stage {
         Ok(())
     }
 
-    /// The frames that were sent since this was asked last.
-    pub(super) fn said(&mut self) -> Vec<(Head, Vec<u8>)> {
+    /// Takes the frames that the session has sent.
+    pub(super) fn sent_frames(&mut self) -> Vec<(Head, Vec<u8>)> {
         let outbox = &mut self.session.outbox;
         let bytes = outbox.pending().to_vec();
         outbox.wrote(bytes.len());
@@ -87,10 +86,10 @@ impl Stage {
         frames
     }
 
-    /// The pieces of requests that were sent: stream, length, and whether it was the last.
+    /// Takes the DATA frames that were sent: stream, length and END_STREAM.
     pub(super) fn sent(&mut self) -> Vec<(u32, usize, bool)> {
-        let said = self.said().into_iter().filter(|(head, _)| head.kind == Kind::Data);
-        said.map(|(head, _)| (head.stream, head.length, head.has(END_STREAM))).collect()
+        let sent_frames = self.sent_frames().into_iter().filter(|(head, _)| head.kind == Kind::Data);
+        sent_frames.map(|(head, _)| (head.stream, head.length, head.has(END_STREAM))).collect()
     }
 }
 
@@ -126,7 +125,7 @@ pub(super) fn ends(stream: u32, block: &[u8]) -> Vec<u8> {
     frame(Kind::Headers, END_HEADERS | END_STREAM, stream, block)
 }
 
-/// A whole answer, as most servers give it.
-pub(super) fn answer(stream: u32, body: &[u8]) -> Vec<u8> {
+/// A complete, successful response.
+pub(super) fn response(stream: u32, body: &[u8]) -> Vec<u8> {
     [begins(stream), data(stream, body), ends(stream, END)].concat()
 }

@@ -1,12 +1,12 @@
-//! Whatever a server sends: the session says what is broken and never panics.
+//! The session never panics, whatever the server sends.
 
-use super::super::super::random::Random;
+use base::prng::Prng;
 use super::super::frame::Kind;
-use super::stage::{Stage, answer, frame, settings, window};
+use super::fixture::{Fixture, response, frame, settings, window};
 
-/// Frames of a server that behaves, more or less.
-fn frames(random: &mut Random) -> Vec<u8> {
-    let stream = |random: &mut Random| u32::try_from(random.below(12)).unwrap();
+/// Mostly valid frames.
+fn frames(random: &mut Prng) -> Vec<u8> {
+    let stream = |random: &mut Prng| u32::try_from(random.below(12)).unwrap();
     let mut all = Vec::new();
     for _ in 0..random.below(12) {
         let (at, by) = (stream(random), u32::try_from(random.below(1 << 31)).unwrap());
@@ -16,7 +16,7 @@ fn frames(random: &mut Random) -> Vec<u8> {
             0 => settings(&[(random.below(7) as u16, by)]),
             1 => window(at, by >> random.below(32)),
             2 => frame(Kind::GoAway, 0, 0, &[&at.to_be_bytes()[..], &noise].concat()),
-            3 | 4 => answer(at | 1, &noise),
+            3 | 4 => response(at | 1, &noise),
             5 => frame(Kind::Headers, 4 | flags, at | 1, &noise),
             6 => frame(Kind::Data, flags, at | 1, &noise),
             _ => [&[0, 0, noise.len() as u8, kind, flags, 0, 0, 0, at as u8][..], &noise].concat(),
@@ -26,14 +26,14 @@ fn frames(random: &mut Random) -> Vec<u8> {
 }
 
 #[test]
-fn whatever_comes_is_taken_or_refused() {
+fn random_frames_never_cause_a_panic() {
     let (mut taken, mut refused, mut answered) = (0, 0, 0);
     for seed in 0..3000 {
-        let mut random = Random::new(seed, 0);
-        let mut stage = Stage::new(&[(4, u32::try_from(random.below(20)).unwrap())]);
-        (0..4).for_each(|_| stage.begin(b"a request"));
+        let mut random = Prng::new(seed);
+        let mut fixture = Fixture::new(&[(4, u32::try_from(random.below(20)).unwrap())]);
+        (0..4).for_each(|_| fixture.begin(b"a request"));
         let mut bytes = frames(&mut random);
-        // A few flips in every other one.
+        // Flip a few bits in some of the cases.
         for _ in 0..random.below(6).saturating_sub(3) {
             let at = random.below(bytes.len().max(1) as u64) as usize;
             if let Some(byte) = bytes.get_mut(at) {
@@ -41,12 +41,12 @@ fn whatever_comes_is_taken_or_refused() {
             }
         }
         let length = 1 + random.below(64) as usize;
-        match stage.hear_in_pieces(&bytes, length) {
+        match fixture.receive_in_pieces(&bytes, length) {
             Ok(()) => taken += 1,
             Err(_) => refused += 1,
         }
-        answered += stage.ended.iter().filter(|(_, how)| how.is_ok()).count();
-        assert!(stage.ended.len() + stage.session.calls() == 4);
+        answered += fixture.ended.iter().filter(|(_, result)| result.is_ok()).count();
+        assert!(fixture.ended.len() + fixture.session.calls() == 4);
     }
     assert!(taken > 100 && refused > 100 && answered > 100, "{taken} {refused} {answered}");
 }

@@ -1,4 +1,4 @@
-//! Header blocks of requests, as a server reads them.
+//! Request headers, decoded as a server would.
 
 use super::super::request::{Method, Requests};
 use loona_hpack::Decoder;
@@ -14,7 +14,7 @@ fn path(method: Method) -> &'static str {
     }
 }
 
-/// Has the server read the next block, and says how long that was.
+/// Decodes the next block and returns its length.
 fn read(requests: &mut Requests, server: &mut Decoder<'_>, method: Method) -> usize {
     let block = requests.block(method);
     let fields = server.decode(block).expect("a block that can be read");
@@ -32,7 +32,7 @@ fn read(requests: &mut Requests, server: &mut Decoder<'_>, method: Method) -> us
 }
 
 #[test]
-fn fields_are_spelled_out_once() {
+fn fields_are_sent_as_literals_once() {
     let (mut requests, mut server) = (Requests::new("localhost:2379", None), Decoder::new());
     for round in 0..3 {
         for method in [ALL, [Method::Txn, Method::Put, Method::Status, Method::Range]].concat() {
@@ -48,7 +48,7 @@ fn a_keyspace_is_named_last() {
     let mut server = Decoder::new();
     for length in [true, false] {
         let block = requests.block(Method::Put);
-        assert_eq!(block.len() > 60, length, "spelled out once");
+        assert_eq!(block.len() > 60, length, "literal_name out once");
         let fields = server.decode(block).expect("a block that can be read");
         let last = fields.last().map(|(name, value)| (name.as_slice(), value.as_slice()));
         assert_eq!(last, Some((&b"trimaran-keyspace"[..], &b"orders"[..])));
@@ -56,7 +56,7 @@ fn a_keyspace_is_named_last() {
 }
 
 #[test]
-fn a_server_without_a_table_gets_everything_spelled_out() {
+fn a_server_without_a_table_gets_only_literals() {
     for known in [0, 3] {
         let (mut requests, mut server) = (Requests::new("localhost:2379", None), Decoder::new());
         for method in ALL.into_iter().take(known) {
@@ -64,14 +64,14 @@ fn a_server_without_a_table_gets_everything_spelled_out() {
         }
         requests.fit(0);
         server.set_max_allowed_table_size(0);
-        // The first block says that the table is used no longer.
+        // The first block sets the table size to 0.
         assert_eq!(requests.block(Method::Put).first(), Some(&0x20));
         assert_ne!(requests.block(Method::Put).first(), Some(&0x20));
         server.set_max_table_size(0);
         for method in [ALL, ALL].concat() {
             assert!(read(&mut requests, &mut server, method) > 60);
         }
-        // Once is enough, even if the server has a table again.
+        // The table stays unused even if the server offers it again.
         requests.fit(4096);
         assert!(read(&mut requests, &mut server, Method::Put) > 60);
     }

@@ -1,9 +1,9 @@
-//! The protocol against servers that are made of frames, and against `h2`.
+//! Tests of the HTTP/2 client against scripted frames and against a server made with `h2`.
 
 mod calls;
-mod faults;
+mod errors;
+mod fixture;
 mod fuzz;
-mod heads;
+mod headers;
 mod real;
-mod stage;
 mod windows;

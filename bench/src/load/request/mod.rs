@@ -1,0 +1,5 @@
+//! Generates requests and checks their responses. It may use `stats` and `wire`.
+
+pub(crate) mod response;
+pub(crate) mod template;
+pub(crate) mod workload;

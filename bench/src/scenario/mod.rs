@@ -1,0 +1,12 @@
+//! One module for each command of `bench`. It may use `harness` and `load`.
+
+pub(crate) mod cost;
+pub(crate) mod events;
+pub(crate) mod failover;
+pub(crate) mod links;
+pub(crate) mod peers;
+pub(crate) mod protocols;
+pub(crate) mod replace;
+pub(crate) mod restart;
+pub(crate) mod shards;
+pub(crate) mod watch;

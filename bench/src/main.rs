@@ -1,7 +1,5 @@
 //! Benchmarks of Trimaran and etcd. See `bench/README.md`.
 
-#![allow(clippy::disallowed_macros, reason = "a development tool may panic on a closed stdout")]
-
 mod harness;
 mod load;
 mod scenario;

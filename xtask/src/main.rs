@@ -1,110 +1,72 @@
-//! Dispatches the development tasks of this workspace, such as `verify` (checks) and `fix` (automatic fixes).
+//! The development tasks of this repository: `cargo xtask help` lists them.
 
-mod advisories;
-mod built;
-mod docs;
-mod etcd;
-mod explore;
-mod fix;
-mod interop;
-mod killed;
-mod licences;
-mod metadata;
+mod check;
 mod mutants;
-mod partitions;
-mod protocols;
-mod shell;
 mod soak;
-mod spdx;
-mod swarm;
+mod test_binaries;
 mod tidy;
-mod traces;
-mod verify;
 
 use std::process::ExitCode;
+use xtask::{Result, shell};
 
 const HELP: &str = "\
 Development tasks for this repository.
 
 Usage: cargo xtask <COMMAND>
 
-  verify [--except] [STEP]...
-                       read-only checks: format, tidy, licences, advisories, clippy, bench,
-                       cores, tests; stops at the first failure and prints how to reproduce it
-  fix                  applies formatting and automatic lint fixes, and updates transcripts
-  tidy                 repository rules: crate dependencies, import cycles, sizes, banned
-                       calls, invariants, banned words
-  protos               generates the Rust code for the .proto files (crates/proto/generated)
-  licences             checks the licences of everything that is linked or built
-  advisories [--update DIR]
-                       checks dependencies for known vulnerabilities, offline; `--update`
-                       first imports advisories from a clone of the RustSec database
-  docs [FILE]...       runs the `console` blocks of README.md, docs/guides, and
-                       simulator.md, protocols.md and placement.md in docs
+Before a commit:
+  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, tests
+  fix                    Apply formatting and automatic lint fixes, and update the transcripts
+  tidy                   Check the repository's rules: imports, layout, invariants, links
+  protos                 Generate the Rust code for the .proto files
+
+Further checks:
+  docs [FILE]...         Run the `console` blocks of the documentation and compare their output
+  protocols [CRATE]...   Run the tests of node, server and cli under Multi-Paxos and Zab
+  traces                 Check that a seed gives the same run in debug and release builds
+  interop                Run etcdctl and other third-party clients against Trimaran (needs PyPI)
   mutants [--write] [NAME]...
-                       checks that the simulator, the explorer or the crates' tests detect
-                       every deliberate bug, or the named ones; `--write` records which
-                       runs detected them, so that the next check starts there
-  protocols [CRATE]... runs the tests of node, server and cli under Multi-Paxos and Zab
-  traces               checks that a seed gives the same run in debug and release builds
-  explore [WORLD]...   model-checks the production code with three replicas; prints what was
-                       covered and what was not. `paxos` selects all start states (worlds)
-                       of a protocol, `paxos/parted` selects one
-  partitions [--seeds A..B]
-                       simulates partial partitions: whether and how fast the cluster settles
-  interop              runs third-party clients against our servers: etcdctl, compared with
-                       our commands, and the crate etcd-client; needs PyPI the first time
-  soak --minutes N       runs a mixed load on real processes and kills them; fails if memory,
-                         files, threads, metrics, disk use or latency grow
-  soak WHAT [--times N]  other long runs: `failover`, `stop` and `torture` on real processes,
-                         `sim` with many seeds
-  swarm --minutes M      runs many simulator seeds, or `--seeds A..B`; prints one table
-  help                 this page
+                         Check that the tests detect every deliberate bug, or the named ones;
+                         --write records the seeds that did, so that the next check starts there
+
+Long runs:
+  explore [WORLD]...     Model-check three replicas, for example `paxos` or `paxos/parted`
+  swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
+  partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
+  soak <TEST>            Run a test of real processes for a long time; see `soak --help`
 
 Examples:
-  cargo xtask verify              what reviewers and CI run
-  cargo xtask verify tidy clippy  only these steps
-  cargo xtask fix                 then read the diff, then commit
-  cargo xtask docs README.md      only this file's commands
+  cargo xtask verify tidy clippy
+  cargo xtask docs README.md
+  cargo xtask swarm --minutes 10 --protocol zab
 ";
-
-/// The result of a task. Details of an error are in the text or have already been printed.
-type Outcome = Result<(), String>;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    match run(&words) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(fault) => {
-            eprintln!("{fault}");
-            ExitCode::FAILURE
-        }
-    }
+    xtask::exit_code(run(&args.iter().map(String::as_str).collect::<Vec<_>>()))
 }
 
-fn run(words: &[&str]) -> Outcome {
-    match words {
+fn run(args: &[&str]) -> Result {
+    match args {
         [] | ["help" | "--help" | "-h"] => {
             print!("{HELP}");
             Ok(())
         }
-        ["verify", steps @ ..] => verify::run(steps),
-        ["fix"] => fix::run(),
+        ["verify", steps @ ..] => check::verify::run(steps),
+        ["fix"] => check::verify::fix(),
         ["tidy"] => tidy::run(),
         ["protos"] => tidy::protos::generate(),
-        ["advisories"] => advisories::run(),
-        ["advisories", "--update", database] => advisories::update(database),
-        ["licences"] => licences::run(),
-        ["docs", files @ ..] => docs::run(files),
-        ["mutants", names @ ..] => mutants::run(names),
-        ["traces"] => traces::run(),
-        ["protocols", crates @ ..] => protocols::run(crates),
-        ["explore", worlds @ ..] => explore::run(worlds),
-        ["partitions", words @ ..] => partitions::run(words),
-        ["interop"] => interop::run(),
-        ["soak", words @ ..] => soak::run(words),
-        ["swarm", words @ ..] => swarm::run(words),
-        other => Err(format!("xtask does not know `{}`\n\n{HELP}", other.join(" "))),
+        ["docs", files @ ..] => check::docs::run(files),
+        ["protocols", crates @ ..] => check::protocols::run(crates),
+        ["traces"] => check::traces::run(),
+        ["interop"] => check::interop::run(),
+        ["mutants", args @ ..] => mutants::run(args),
+        ["explore", worlds @ ..] => {
+            shell::execute(shell::command("cargo run --release --quiet -p explore --").args(worlds))
+        }
+        ["swarm", args @ ..] => soak::swarm(args),
+        ["partitions", args @ ..] => soak::partitions(args),
+        ["soak", args @ ..] => soak::run(args),
+        _ => Err(format!("unknown command `{}`\n\n{HELP}", args.join(" ")).into()),
     }
 }

@@ -1,74 +1,64 @@
-//! Runs external programs and locates the repository root.
+//! Runs external programs at the root of the repository.
 
-use crate::Outcome;
+use crate::Result;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The root of the repository: the folder above this crate.
-pub(crate) fn root() -> PathBuf {
+/// The root of the repository.
+pub fn root() -> &'static Path {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    crate_dir.parent().unwrap_or(crate_dir).to_path_buf()
+    crate_dir.parent().unwrap_or(crate_dir)
 }
 
-/// A program with its arguments and the environment it needs, shown the way a
-/// person would type it.
-#[derive(Clone, Copy)]
-pub(crate) struct Program<'a> {
-    /// Variables set for it.
-    pub(crate) env: &'a [(&'a str, &'a str)],
-    /// The program and its arguments.
-    pub(crate) words: &'a [&'a str],
+/// Reads a file of the repository.
+pub fn read(path: &str) -> Result<String> {
+    Ok(std::fs::read_to_string(root().join(path)).map_err(|error| format!("{path}: {error}"))?)
 }
 
-impl Program<'_> {
-    /// The line that repeats it.
-    pub(crate) fn line(self) -> String {
-        let env = self.env.iter().map(|(name, value)| format!("{name}={value}"));
-        env.chain(self.words.iter().map(ToString::to_string)).collect::<Vec<_>>().join(" ")
-    }
-
-    /// Runs it at the root with its output passed through.
-    pub(crate) fn run(self) -> Outcome {
-        let (name, args) = self.words.split_first().ok_or("no program named")?;
-        let mut command = Command::new(name);
-        command.args(args).envs(self.env.iter().copied()).current_dir(root());
-        let status = command.status().map_err(|why| format!("{name} does not start: {why}"))?;
-        if status.success() {
-            Ok(())
-        } else {
-            Err(format!("`{}` ended with {status}", self.line()))
-        }
-    }
+/// Cargo's description of the workspace's own packages.
+pub fn metadata() -> Result<Value> {
+    Ok(serde_json::from_str(&output("cargo metadata --format-version 1 --no-deps")?)?)
 }
 
-/// What a program prints, if it ends well.
-pub(crate) fn output(words: &[&str]) -> Result<String, String> {
-    let (name, args) = words.split_first().ok_or("no program named")?;
-    let done = Command::new(name)
-        .args(args)
-        .current_dir(root())
-        .output()
-        .map_err(|why| format!("{name} does not start: {why}"))?;
-    if !done.status.success() {
-        let stderr = String::from_utf8_lossy(&done.stderr);
-        return Err(format!("`{}` ended with {}:\n{stderr}", words.join(" "), done.status));
-    }
-    String::from_utf8(done.stdout).map_err(|_| format!("`{}` prints no text", words.join(" ")))
+/// The folder in which cargo builds.
+pub fn target() -> Result<PathBuf> {
+    let target = metadata()?.get("target_directory").and_then(Value::as_str).map(PathBuf::from);
+    Ok(target.ok_or("cargo names no target directory")?)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::Program;
+/// A command that runs at the root. The line is split at white space, without quoting.
+pub fn command(line: &str) -> Command {
+    let mut words = line.split_whitespace();
+    let mut command = Command::new(words.next().unwrap_or_default());
+    command.args(words).current_dir(root());
+    command
+}
 
-    #[test]
-    fn a_program_is_shown_as_typed() {
-        let program = Program { env: &[("A", "1")], words: &["cargo", "test"] };
-        assert_eq!(program.line(), "A=1 cargo test");
-    }
+/// Prints a command line and runs it with these environment variables.
+pub fn run(env: &[(&str, &str)], line: &str) -> Result {
+    let variables: Vec<_> = env.iter().map(|(name, value)| format!("{name}={value} ")).collect();
+    println!("$ {}{line}", variables.concat());
+    execute(command(line).envs(env.iter().copied()))
+}
 
-    #[test]
-    fn a_failing_program_says_its_line() {
-        let program = Program { env: &[], words: &["false"] };
-        assert!(program.run().unwrap_err().starts_with("`false` ended with"));
+/// Runs a command with its output passed through, and fails if it does.
+pub fn execute(command: &mut Command) -> Result {
+    let status = command.status().map_err(|error| format!("{command:?}: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("{command:?}: {status}").into()) }
+}
+
+/// Runs a command line and returns its standard output.
+pub fn output(line: &str) -> Result<String> {
+    capture(&mut command(line))
+}
+
+/// Runs a command and returns its standard output. If it fails, the error has its standard error.
+pub fn capture(command: &mut Command) -> Result<String> {
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("{command:?}: {}\n{stderr}", output.status).into());
     }
+    Ok(String::from_utf8(output.stdout)?)
 }

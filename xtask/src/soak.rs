@@ -1,12 +1,12 @@
-//! Runs the soak tests: long versions of tests that `cargo test` runs briefly.
+//! Long runs of the simulator, and of tests that `cargo test` runs briefly.
 
-use crate::Outcome;
-use crate::protocols::PROTOCOL;
-use crate::shell::Program;
+use crate::test_binaries::PROTOCOL;
+use std::collections::BTreeMap;
+use xtask::{Result, shell};
 
-const HELP: &str = "\
+const SOAK_HELP: &str = "\
 Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
-       cargo xtask soak <WHAT> [--times N] [--protocol raft|paxos|zab]
+       cargo xtask soak <TEST> [--times N] [--protocol raft|paxos|zab]
 
   --minutes  a mixed load on three real processes, two of which are killed in turn. Fails
              if the third one's memory, threads, open files, metric series or disk use keep
@@ -29,85 +29,96 @@ Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
              long each shard is unavailable (30)
   stutter    N minutes in which every process is repeatedly frozen for 80 ms. No shard may
              change its leader or move (10)
-  sim        N simulator seeds beyond those of the tests (10000)
 ";
 
-/// Runs one of the long runs.
-pub(crate) fn run(words: &[&str]) -> Outcome {
-    let (what, flags) = match words {
-        ["--minutes", ..] => ("minutes", words),
-        [what, flags @ ..] => (*what, flags),
-        [] => return Err(HELP.into()),
-    };
-    let (mut times, mut protocol) = (None, "raft");
-    for pair in flags.chunks(2) {
-        match pair {
-            ["--times", count] => times = Some(*count),
-            ["--minutes", count] if what == "minutes" => times = Some(*count),
-            ["--protocol", name @ ("raft" | "paxos" | "zab")] => protocol = name,
-            _ => return Err(HELP.into()),
-        }
-    }
-    let times = times.map(|it| it.parse::<u64>().map_err(|_| format!("--times {it}?\n\n{HELP}")));
-    let times = times.transpose()?;
-    let processes = |variable, test: &[&str], most: u64| {
-        let times = times.unwrap_or(most).to_string();
-        let words = ["cargo", "test", "--release", "-p", "cli", "--test"].iter().chain(test);
-        let words: Vec<&str> = words.copied().chain(["--", "--nocapture"]).collect();
-        Program { env: &[(variable, &times), (PROTOCOL, protocol)], words: &words }.run()
-    };
-    match what {
-        "minutes" => processes("TRIMARAN_SOAK_MINUTES", &["soak"], 1),
-        "failover" => processes("TRIMARAN_SOAK_TIMES", &["failover"], 20),
-        "stop" => processes("TRIMARAN_SOAK_STOP", &["torture", "frozen_leader"], 20),
-        "chaos" => processes("TRIMARAN_SOAK_CHAOS", &["chaos"], 60),
-        "outage" => processes("TRIMARAN_SOAK_OUTAGE", &["outage", "every_shard"], 30),
-        "stutter" => processes("TRIMARAN_SOAK_STUTTER", &["outage", "stutters"], 10),
-        "torture" => processes("TRIMARAN_SOAK_TORTURE", &["torture", "promised"], 200),
-        "sim" => sim(times.unwrap_or(10_000), protocol),
-        other => Err(format!("soak does not know `{other}`\n\n{HELP}")),
-    }
+const SWARM_HELP: &str = "\
+Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--results FILE]
+                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan]
+                         [--network tcp|lossy]
+
+  --minutes  runs the simulator for this long, starting at seed 1000000 (--from), two seeds
+             at a time (--jobs). Ends with one table: checked requests, faults by kind, the
+             expected totals for this number of seeds, coverage marks, rates, and the
+             command that replays each failed seed
+  --seeds    the same for these seeds. With 100000 or more, it also fails if a total is too low
+  --results  appends a line to a file: commit, seeds, operations, faults, trace, result
+";
+
+const PARTITIONS_HELP: &str = "\
+Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
+
+  Simulates each partial and one-way partition with 3 and 5 nodes. Within four election
+  timeouts of the cut, there must be a stable leader and an acknowledged write. Prints a
+  table. The default is seeds 0..1000 under Raft.
+";
+
+/// Name, the variable that sets its length, the default length, and the test program with a filter.
+const TESTS: &[(&str, &str, &str, &str)] = &[
+    ("--minutes", "TRIMARAN_SOAK_MINUTES", "1", "soak"),
+    ("failover", "TRIMARAN_SOAK_TIMES", "20", "failover"),
+    ("stop", "TRIMARAN_SOAK_STOP", "20", "torture frozen_leader"),
+    ("torture", "TRIMARAN_SOAK_TORTURE", "200", "torture promised"),
+    ("chaos", "TRIMARAN_SOAK_CHAOS", "60", "chaos"),
+    ("outage", "TRIMARAN_SOAK_OUTAGE", "30", "outage every_shard"),
+    ("stutter", "TRIMARAN_SOAK_STUTTER", "10", "outage stutters"),
+];
+
+pub(crate) fn run(args: &[&str]) -> Result {
+    let (name, rest) = args.split_first().ok_or(SOAK_HELP)?;
+    let (_, variable, default, test) = TESTS.iter().find(|it| it.0 == *name).ok_or(SOAK_HELP)?;
+    let (length, args) = if *name == "--minutes" { (*name, args) } else { ("--times", rest) };
+    let flags = parse(args, length).ok_or(SOAK_HELP)?;
+    let length = flags.get(length).unwrap_or(default);
+    length.parse::<u64>().map_err(|_| SOAK_HELP)?;
+    let env = [(*variable, *length), (PROTOCOL, flags.get("--protocol").unwrap_or(&"raft"))];
+    shell::run(&env, &format!("cargo test --release -p cli --test {test} -- --nocapture"))
 }
 
-fn sim(seeds: u64, protocol: &str) -> Outcome {
-    let seeds = seeds.to_string();
-    let first = "1000000"; // far from the seeds that every `cargo test` runs
-    Program {
-        env: &[],
-        words: &[
-            "cargo",
-            "run",
-            "--release",
-            "-p",
-            "cli",
-            "--",
-            "sim",
-            "run",
-            "--seed",
-            first,
-            "--seeds",
-            &seeds,
-            "--protocol",
-            protocol,
-        ],
-    }
-    .run()
+pub(crate) fn swarm(args: &[&str]) -> Result {
+    let known = "--minutes --seeds --jobs --from --results --theme --network";
+    parse(args, known).filter(|flags| !flags.is_empty()).ok_or(SWARM_HELP)?;
+    let commit =
+        shell::output("git rev-parse --short=12 HEAD").unwrap_or_else(|_| "unknown".into());
+    let mut sim = shell::command("cargo run --profile=dist --quiet -p sim --");
+    shell::execute(sim.args(args).args(["--commit", commit.trim()]))
+}
+
+pub(crate) fn partitions(args: &[&str]) -> Result {
+    let flags = parse(args, "--seeds").ok_or(PARTITIONS_HELP)?;
+    let seeds = flags.get("--seeds").unwrap_or(&"0..1000");
+    seeds.split_once("..").ok_or(PARTITIONS_HELP)?;
+    let protocol = flags.get("--protocol").unwrap_or(&"raft");
+    let env = [("TRIMARAN_SEEDS", *seeds), ("TRIMARAN_PROTOCOL", *protocol)];
+    shell::run(&env, "cargo test -p sim --test partitions -- --nocapture")
+}
+
+/// Parses flags with one value each: `--protocol` and those in `known`.
+fn parse<'a>(args: &[&'a str], known: &str) -> Option<BTreeMap<&'a str, &'a str>> {
+    let flag = |pair: &[&'a str]| match *pair {
+        [flag @ "--protocol", name @ ("raft" | "paxos" | "zab")] => Some((flag, name)),
+        [flag, value] if known.split(' ').any(|it| it == flag) => Some((flag, value)),
+        _ => None,
+    };
+    args.chunks(2).map(flag).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::run;
+    use super::*;
 
     #[test]
-    fn what_is_not_known_is_explained() {
-        for words in [
-            &[][..],
-            &["dance"][..],
-            &["torture", "--protocol", "pigeons"][..],
-            &["sim", "--times", "many"][..],
-            &["--minutes"][..],
+    fn invalid_arguments_print_the_usage() {
+        for result in [
+            run(&[]),
+            run(&["dance"]),
+            run(&["--minutes"]),
+            run(&["torture", "--protocol", "pigeons"]),
+            run(&["chaos", "--times", "many"]),
+            swarm(&[]),
+            swarm(&["--dance", "1"]),
+            partitions(&["--seeds", "many"]),
         ] {
-            assert!(run(words).is_err_and(|why| why.contains("Usage: cargo xtask soak")));
+            assert!(result.unwrap_err().to_string().starts_with("Usage: cargo xtask"));
         }
     }
 }

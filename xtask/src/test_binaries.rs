@@ -1,46 +1,38 @@
-//! Finds the test binaries that cargo has built, to run them directly.
+//! Builds test binaries, to run them without cargo.
 
-use crate::shell::{output, root};
-use std::process::Command;
+use serde_json::Value;
+use std::path::PathBuf;
+use xtask::{Result, shell};
 
-/// Runs a `cargo test --no-run` command with JSON output. Returns (source file, binary) pairs.
-pub(crate) fn programs(words: &str) -> Result<Vec<(String, String)>, String> {
-    let json = output(&words.split_whitespace().collect::<Vec<_>>())?;
-    Ok(json.lines().filter_map(built).collect())
+/// The environment variable that selects the protocol of test clusters.
+pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
+
+/// Builds what a `cargo test` command line would run. Returns each binary's root source file and path.
+pub(crate) fn build(line: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let messages = format!("{line} --no-run --message-format json-render-diagnostics");
+    Ok(shell::output(&messages)?.lines().filter_map(test_binary).collect())
 }
 
-/// Sets the working directory to the crate's folder, as cargo does for tests.
-pub(crate) fn in_crate_dir(mut command: Command, folder: &str) -> Command {
-    command.current_dir(root().join(folder));
-    command
-}
-
-/// The source file and binary in one JSON message of cargo, if it is a test. Cargo also builds the programs that the
-/// tests run.
-fn built(line: &str) -> Option<(String, String)> {
-    let (_, profile) = line.split_once("\"profile\":{")?;
-    profile.split('}').next()?.contains("\"test\":true").then_some(())?;
-    let word = |name: &str| {
-        let (_, rest) = line.split_once(&format!("\"{name}\":\""))?;
-        rest.split('"').next().map(ToString::to_string)
-    };
-    Some((word("src_path")?, word("executable")?))
+fn test_binary(line: &str) -> Option<(PathBuf, PathBuf)> {
+    let message: Value = serde_json::from_str(line).ok()?;
+    let path = |pointer| message.pointer(pointer)?.as_str().map(PathBuf::from);
+    // Cargo also builds the programs that the tests run.
+    let is_test = message.pointer("/profile/test")?.as_bool()?;
+    path("/target/src_path").zip(path("/executable")).filter(|_| is_test)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::json;
 
     #[test]
-    fn a_program_is_known_by_its_source() {
-        let line = |test: bool, executable: &str| {
-            format!(
-                r#"{{"target":{{"src_path":"/a/tests/zab.rs","test":true}},"profile":{{"debuginfo":1,"test":{test}}},"executable":{executable}}}"#
-            )
+    fn only_test_executables_are_found() {
+        let found = |test: bool, executable: Option<&str>| {
+            let (target, profile) = (json!({"src_path": "zab.rs"}), json!({"test": test}));
+            let message = json!({"target": target, "profile": profile, "executable": executable});
+            super::test_binary(&message.to_string())
         };
-        let found = built(&line(true, r#""/a/zab-12""#));
-        assert_eq!(found, Some(("/a/tests/zab.rs".into(), "/a/zab-12".into())));
-        assert_eq!(built(&line(true, "null")), None, "a library");
-        assert_eq!(built(&line(false, r#""/a/trimaran""#)), None, "what a test runs");
+        assert_eq!(found(true, Some("zab-12")), Some(("zab.rs".into(), "zab-12".into())));
+        assert_eq!((found(true, None), found(false, Some("trimaran"))), (None, None));
     }
 }

@@ -6,7 +6,6 @@
 //! Nothing depends on time or chance. The disk discards its writes after the start, and frames are encoded and decoded
 //! as for a socket.
 
-#![allow(clippy::disallowed_macros, reason = "a development tool may panic on a closed stdout")]
 #![expect(clippy::indexing_slicing, reason = "there are three lanes, and no others")]
 
 use base::{GroupId, KeyspaceId, RequestId, Time};

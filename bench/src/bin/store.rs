@@ -3,7 +3,6 @@
 //! Prints the nanoseconds per operation, including encoding and decoding, and the resident memory per key, with
 //! 100,000 and 1,000,000 keys.
 
-#![allow(clippy::disallowed_macros, reason = "a development tool may panic on a closed stdout")]
 #![expect(clippy::unwrap_used, reason = "in a benchmark a panic is the message")]
 
 use base::KeyspaceId;

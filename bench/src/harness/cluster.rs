@@ -123,7 +123,8 @@ impl Cluster {
         let json: Value = serde_json::from_str(&json).ok()?;
         let field = |path: &str| json.pointer(&format!("/0/Status/{path}"))?.as_u64();
         let leader = field("leader").unwrap_or(0);
-        let status = Status { term: field("raftTerm")?, leader, revision: field("header/revision")? };
+        let status =
+            Status { term: field("raftTerm")?, leader, revision: field("header/revision")? };
         Some((status, field("header/member_id")? == leader))
     }
 

@@ -100,7 +100,8 @@ impl Writer {
             self.next_key += 1;
             let (key, start) = (format!("gap/{:010}", self.next_key).into(), Instant::now());
             let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
-            let put = async move { client.put(request).await.ok().map(|_| (start, Instant::now())) };
+            let put =
+                async move { client.put(request).await.ok().map(|_| (start, Instant::now())) };
             self.puts.spawn(put);
         }
     }

@@ -74,7 +74,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
                 for (name, value) in figures {
                     let (ours, etcd) = runs.entry(name).or_default();
                     let values = if system == System::Etcd { etcd } else { ours };
- values.push(value);
+                    values.push(value);
                 }
             }
         }
@@ -99,12 +99,7 @@ fn measure(cluster: &Cluster, workload: Workload, seconds: u64) -> Result<Figure
 }
 
 /// An open loop: a put starts on time whether or not the last event has come.
-async fn keys(
-    client: &Client,
-    endpoint: &str,
-    pids: &[u32],
-    seconds: u64,
-) -> Result<Figures> {
+async fn keys(client: &Client, endpoint: &str, pids: &[u32], seconds: u64) -> Result<Figures> {
     let watches =
         (0..KEYS).map(|at| WatchCreateRequest { key: key(at).into(), ..Default::default() });
     let mut events = Events::open(endpoint, watches.collect()).await?;

@@ -62,7 +62,8 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let endpoints = nodes.iter().map(|node| node.2).collect::<Vec<_>>().join(",");
     client(&dev.trimaran, &endpoints, "keyspace create data --shards 12 --replicas 3")?;
     let load = args.load.over("put --keyspace data --keys 1400000 --val-size 1024 --seconds 40");
-    let puts = |more: &str| measure(&Plan::from_args(&format!("{load} --endpoints {endpoints} {more}"))?);
+    let puts =
+        |more: &str| measure(&Plan::from_args(&format!("{load} --endpoints {endpoints} {more}"))?);
     let maximum = puts("--preload --seconds 5")?.per_second;
     let rate = format!("--rate {:.0}", (maximum * LOAD_SHARE).max(1.0));
     let before = puts(&rate)?;
@@ -115,7 +116,10 @@ mod tests {
     #[test]
     fn shards_are_restored_when_none_is_on_the_victim_or_moving() {
         let restored = |nodes| is_restored(&format!(r#"[{{"nodes":"{nodes}"}}]"#), "n4").unwrap();
-        assert_eq!(["n1 n2 n3", "n1 n2 n4", "n1 n2 n3 (moving)"].map(restored), [true, false, false]);
+        assert_eq!(
+            ["n1 n2 n3", "n1 n2 n4", "n1 n2 n3 (moving)"].map(restored),
+            [true, false, false]
+        );
         assert!(!is_restored("[]", "n4").unwrap());
     }
 }

@@ -35,7 +35,8 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         let (start, node) = (Instant::now(), cluster.nodes.get(index).ok_or("no such member")?);
         cluster.wait_until_serving(node)?;
         println!("  first linearizable get {:.2?} after a follower's start", start.elapsed());
-        let usage = shell::capture(Command::new("du").args(["-sm", "--apparent-size"]).arg(&node.data))?;
+        let usage =
+            shell::capture(Command::new("du").args(["-sm", "--apparent-size"]).arg(&node.data))?;
         println!("  its files: {} MiB", usage.split('\t').next().unwrap_or_default());
     }
     Ok(())

@@ -110,7 +110,9 @@ impl Watchers {
         let mut child = nice.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         let stdout = BufReader::new(child.stdout.take().ok_or("no pipe")?);
         let (sender, lines) = mpsc::channel();
-        thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
+        thread::spawn(move || {
+            stdout.lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
+        });
         let watchers = Self { child, lines };
         watchers.totals()?;
         Ok(watchers)

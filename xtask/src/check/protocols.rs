@@ -1,41 +1,23 @@
-//! Reruns the tests of the protocol-dependent crates under Multi-Paxos and Zab.
+//! Reruns the tests of the protocol-dependent crates under Multi-Paxos and Zab. `cargo test` uses Raft.
 
-use crate::Outcome;
-use crate::built::{in_crate_dir, programs};
+use crate::test_binaries::{self, PROTOCOL};
 use std::process::Command;
+use xtask::{Result, shell};
 
-/// The environment variable that selects the protocol of test clusters.
-pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
+const CRATES: &[&str] = &["node", "server", "cli"];
 
-/// `cargo test` uses Raft.
-const OTHERS: [&str; 2] = ["paxos", "zab"];
-
-const CRATES: [&str; 3] = ["node", "server", "cli"];
-
-/// Reuses the build of `cargo test --workspace`. A single crate would select other library features and need a full
-/// rebuild.
-const BUILD: &str = "cargo test --locked --workspace --tests --no-run \
-     --message-format json-render-diagnostics";
-
-pub(crate) fn run(words: &[&str]) -> Outcome {
-    if let Some(crate_name) = words.iter().find(|word| !CRATES.contains(word)) {
-        return Err(format!("`{crate_name}` speaks no protocol; there are {}", CRATES.join(", ")));
+pub(crate) fn run(crates: &[&str]) -> Result {
+    if let Some(name) = crates.iter().find(|name| !CRATES.contains(name)) {
+        return Err(format!("unknown crate `{name}`; choose from {}", CRATES.join(", ")).into());
     }
-    let crates = if words.is_empty() { &CRATES[..] } else { words };
-    let programs = programs(BUILD)?;
-    for protocol in OTHERS {
-        println!("protocols: {protocol}");
-        for crate_name in crates {
-            let folder = format!("crates/{crate_name}");
-            let is_in_crate = |source: &str| source.contains(&format!("/{folder}/"));
-            for (source, program) in programs.iter().filter(|(source, _)| is_in_crate(source)) {
-                println!("     Running {source} under {protocol}");
-                let mut command = in_crate_dir(Command::new(program), &folder);
-                let status = command.env(PROTOCOL, protocol).status();
-                let status = status.map_err(|why| format!("{source} does not start: {why}"))?;
-                if !status.success() {
-                    return Err(format!("{source} under {protocol} ended with {status}"));
-                }
+    // A single crate would select other features of the libraries, and rebuild them.
+    let binaries = test_binaries::build("cargo test --locked --workspace --tests")?;
+    for protocol in ["paxos", "zab"] {
+        for name in if crates.is_empty() { CRATES } else { crates } {
+            let folder = shell::root().join("crates").join(name);
+            for (source, binary) in binaries.iter().filter(|it| it.0.starts_with(&folder)) {
+                println!("     Running {} under {protocol}", source.display());
+                shell::execute(Command::new(binary).current_dir(&folder).env(PROTOCOL, protocol))?;
             }
         }
     }

@@ -1,14 +1,15 @@
 //! Builds and runs the test binaries that contain the mutants.
 
-use crate::Outcome;
-use crate::built::{in_crate_dir, programs};
+use crate::test_binaries;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
+use xtask::{Result, shell};
 
 /// The only build with mutants. Its separate target folder keeps its binaries from being mistaken for the real
 /// program.
-const BUILD: &str = "env CARGO_TARGET_DIR=target/mutants cargo test --no-run --release \
-     --features base/mutants --message-format json-render-diagnostics";
+const BUILD: &str =
+    "env CARGO_TARGET_DIR=target/mutants cargo test --release --features base/mutants";
 
 /// The crates whose integration tests kill mutants.
 const CRATES: &str = "-p sim -p explore -p consensus -p journal -p kv -p node";
@@ -19,12 +20,12 @@ pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
 /// Resource limits per test, because a mutant may loop or leak: KiB of address space and seconds of CPU time.
 const BOUNDS: &str = "ulimit -v 6000000; ulimit -t 1800; exec \"$0\" \"$@\"";
 
-/// The programs that were built, each with the file that it was made of.
-pub(super) struct TestBinaries(Vec<(String, String)>);
+/// The root source file and path of each binary.
+pub(super) struct TestBinaries(Vec<(PathBuf, PathBuf)>);
 
 impl TestBinaries {
-    /// Builds these files, and others that are called the same.
-    pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self, String> {
+    /// Builds the test binaries that contain these files.
+    pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self> {
         let (unit, integration): (Vec<_>, Vec<_>) = files.partition(|file| file.contains("/src/"));
         let tests: BTreeSet<_> =
             integration.iter().map(|file| format!("--test {}", name(file))).collect();
@@ -36,28 +37,25 @@ impl TestBinaries {
         let mut built = Vec::new();
         for line in lines {
             println!("mutants: {line}");
-            built.extend(programs(&line)?);
+            built.extend(test_binaries::build(&line)?);
         }
         Ok(Self(built))
     }
 
     /// A command that runs the tests of this file as `cargo test` does, with resource limits.
-    pub(super) fn command(&self, file: &str) -> Result<Command, String> {
+    pub(super) fn command(&self, file: &str) -> Result<Command> {
         let (root, filter) = root_and_filter(file);
         let program = self.0.iter().find(|(source, _)| source.ends_with(&root));
         let (_, program) = program.ok_or_else(|| format!("{file} was not built"))?;
         let mut command = Command::new("sh");
-        command.args(["-c", BOUNDS, program]).args(filter);
-        command.env_remove(NAMED);
-        Ok(in_crate_dir(command, folder(file)))
+        command.args(["-c", BOUNDS]).arg(program).args(filter);
+        command.env_remove(NAMED).current_dir(shell::root().join(folder(file)));
+        Ok(command)
     }
 
     /// Runs a test with its output passed through.
-    pub(super) fn passes(&self, file: &str, env: Option<(&str, &str)>) -> Outcome {
-        let mut command = self.command(file)?;
-        let status = command.arg("--nocapture").envs(env).status();
-        let status = status.map_err(|why| format!("{file} does not start: {why}"))?;
-        if status.success() { Ok(()) } else { Err(format!("{file} ended with {status}")) }
+    pub(super) fn passes(&self, file: &str, env: Option<(&str, &str)>) -> Result {
+        shell::execute(self.command(file)?.arg("--nocapture").envs(env))
     }
 }
 
@@ -66,7 +64,7 @@ fn folder(file: &str) -> &str {
     file.split_once("/tests/").or_else(|| file.split_once("/src/")).map_or("", |(folder, _)| folder)
 }
 
-/// What cargo calls the test in this file.
+/// The name of the test target that contains this file.
 fn name(file: &str) -> &str {
     let (_, name) = file.split_once("/tests/").unwrap_or(("", file));
     name.split(['/', '.']).next().unwrap_or(name)
@@ -78,7 +76,7 @@ fn root_and_filter(file: &str) -> (String, Option<String>) {
         let (above, module) = file.split_once(folder)?;
         Some((
             format!("{above}{folder}{root}"),
-            Some(module.replace(".rs", "/").replace('/', "::")),
+            Some(module.replace("/mod.rs", ".rs").replace(".rs", "/").replace('/', "::")),
         ))
     };
     let module = within("/suite/", "main.rs").or_else(|| within("/src/", "lib.rs"));
@@ -90,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_is_called_like_its_file_or_folder() {
+    fn a_target_is_named_after_its_file_or_folder() {
         assert_eq!(name("crates/consensus/tests/random.rs"), "random");
         assert_eq!(name("crates/kv/tests/rules/main.rs"), "rules");
     }

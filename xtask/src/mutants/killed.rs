@@ -1,35 +1,33 @@
 //! Records which test killed each mutant (a deliberate bug), and prints the summary.
 
-use crate::Outcome;
-use crate::shell::root;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
+use xtask::Result;
+use xtask::shell::{read, root};
 
 /// The tests append a line per killed mutant: its name, a tab, the killer.
 const FILE: &str = "target/mutants/killed.txt";
 
 /// The prefix of a killer that is a simulator run.
-const WORLD: &str = "seed ";
+const SEED_PREFIX: &str = "seed ";
 
 /// The simulator run that last killed each mutant.
-const WORLDS: &str = "crates/sim/mutants.txt";
+const SEEDS: &str = "crates/sim/mutants.txt";
 
 /// The file that declares all mutants.
 const SOURCE: &str = "crates/base/src/mutant.rs";
 
 /// Clears the record.
-pub(crate) fn begin() -> Outcome {
-    let file = root().join(FILE);
-    let made = file.parent().map_or(Ok(()), fs::create_dir_all);
-    made.and_then(|()| fs::write(&file, "")).map_err(|why| format!("{FILE}: {why}"))
+pub(crate) fn begin() -> Result {
+    fs::create_dir_all(root().join("target/mutants"))?;
+    Ok(fs::write(root().join(FILE), "")?)
 }
 
 /// Records a killed mutant.
-pub(crate) fn add(name: &str, by: &str) -> Outcome {
-    let opened = fs::OpenOptions::new().append(true).open(root().join(FILE));
-    let written = opened.and_then(|mut file| writeln!(file, "{name}\t{by}"));
-    written.map_err(|why| format!("{FILE}: {why}"))
+pub(crate) fn add(name: &str, by: &str) -> Result {
+    let mut file = fs::OpenOptions::new().append(true).open(root().join(FILE))?;
+    Ok(file.write_all(format!("{name}\t{by}\n").as_bytes())?)
 }
 
 /// The mutants and the record of their kills.
@@ -38,33 +36,29 @@ pub(crate) struct Killed {
     source: String,
     /// The contents of `FILE`.
     kills: String,
-    /// The contents of `WORLDS`.
-    worlds: String,
+    /// The contents of `SEEDS`.
+    seeds: String,
 }
 
 impl Killed {
-    /// What was written down so far.
-    pub(crate) fn read() -> Result<Self, String> {
-        let read = |name: &str| {
-            fs::read_to_string(root().join(name)).map_err(|why| format!("{name}: {why}"))
-        };
-        Ok(Self { source: read(SOURCE)?, kills: read(FILE)?, worlds: read(WORLDS)? })
+    pub(crate) fn read() -> Result<Self> {
+        Ok(Self { source: read(SOURCE)?, kills: read(FILE)?, seeds: read(SEEDS)? })
     }
 
-    /// Refuses a name that no bug has.
-    pub(crate) fn know(&self, names: &[&str]) -> Outcome {
+    /// Rejects unknown names.
+    pub(crate) fn check_names(&self, names: &[&str]) -> Result {
         let all = mutants(&self.source);
         match names.iter().find(|name| !all.contains(name)) {
-            Some(name) => Err(format!("no deliberate bug is called `{name}`; {SOURCE} has them")),
+            Some(name) => Err(format!("unknown mutant `{name}`; see {SOURCE}").into()),
             None => Ok(()),
         }
     }
 
     /// The mutants to run in the simulator, among `names` or all: those that it has killed before, and those still
     /// alive.
-    pub(crate) fn for_worlds(&self, names: &[&str]) -> Vec<&str> {
+    pub(crate) fn for_simulator(&self, names: &[&str]) -> Vec<&str> {
         let is_dead = |name: &str| self.kills.lines().any(|line| is_of(line, name));
-        let dies = |name: &str| self.worlds.lines().any(|line| is_of(line, name));
+        let dies = |name: &str| self.seeds.lines().any(|line| is_of(line, name));
         let mut all = mutants(&self.source);
         all.retain(|name| names.is_empty() || names.contains(name));
         all.retain(|name| dies(name) || !is_dead(name));
@@ -72,25 +66,25 @@ impl Killed {
     }
 
     /// Saves the killing runs, where the next search begins.
-    pub(crate) fn write_worlds(&self) -> Outcome {
-        fs::write(root().join(WORLDS), self.new_worlds()).map_err(|why| format!("{WORLDS}: {why}"))
+    pub(crate) fn write_seeds(&self) -> Result {
+        Ok(fs::write(root().join(SEEDS), self.new_seeds())?)
     }
 
-    fn new_worlds(&self) -> String {
-        let head =
-            self.worlds.lines().filter(|line| line.starts_with('#')).map(ToString::to_string);
+    fn new_seeds(&self) -> String {
+        let head = self.seeds.lines().filter(|line| line.starts_with('#')).map(ToString::to_string);
         let all = mutants(&self.source).into_iter().filter_map(|name| {
             let now = self.kills.lines().filter(|line| is_of(line, name));
-            let now =
-                now.filter_map(|line| line.split_once('\t')?.1.strip_prefix(WORLD)).next_back();
-            let before = self.worlds.lines().find(|line| is_of(line, name));
-            now.map(|world| format!("{name} {world}")).or(before.map(ToString::to_string))
+            let now = now
+                .filter_map(|line| line.split_once('\t')?.1.strip_prefix(SEED_PREFIX))
+                .next_back();
+            let before = self.seeds.lines().find(|line| is_of(line, name));
+            now.map(|run| format!("{name} {run}")).or(before.map(ToString::to_string))
         });
         head.chain(all).map(|line| line + "\n").collect()
     }
 
     /// Prints the killers of the named mutants, or of all. Fails if one survived.
-    pub(crate) fn sum(&self, names: &[&str]) -> Outcome {
+    pub(crate) fn report(&self, names: &[&str]) -> Result {
         let all = if names.is_empty() { mutants(&self.source) } else { names.to_vec() };
         let table = table(&all, &self.kills);
         println!("{}", table.text);
@@ -98,7 +92,7 @@ impl Killed {
         if table.survived.is_empty() {
             Ok(())
         } else {
-            Err(format!("survived: {}", table.survived.join(", ")))
+            Err(format!("survived: {}", table.survived.join(", ")).into())
         }
     }
 }
@@ -140,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_named_nowhere_survived() {
+    fn a_mutant_without_a_killer_survived() {
         let source =
             "macro\nmutants! {\n    /// A doc, with words.\n    One,\n    /// Two.\n    Two,\n}\n";
         let all = mutants(source);
@@ -151,30 +145,34 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_no_bug_has_is_refused() {
+    fn an_unknown_name_is_rejected() {
         let source = "\nmutants! {\n    One,\n    Two,\n}\n".into();
-        let killed = Killed { source, kills: String::new(), worlds: String::new() };
-        assert_eq!(killed.know(&["Two", "One"]), Ok(()));
-        assert!(killed.know(&["One", "Three"]).is_err_and(|why| why.contains("`Three`")));
+        let killed = Killed { source, kills: String::new(), seeds: String::new() };
+        assert!(killed.check_names(&["Two", "One"]).is_ok());
+        assert!(
+            killed
+                .check_names(&["One", "Three"])
+                .is_err_and(|error| error.to_string().contains("`Three`"))
+        );
     }
 
     #[test]
-    fn the_hunt_begins_where_each_died_last() {
+    fn the_search_starts_at_the_last_killing_seed() {
         let source = "\nmutants! {\n    One,\n    Two,\n    Three,\n}\n".into();
         let kills = "One\tthe world one-read\nTwo\tseed raft/mixed/7: linear\n".into();
-        let worlds = "# Head.\nOne raft/mixed/1: live\nTwo zab/mixed/2: live\n".into();
-        let killed = Killed { source, kills, worlds };
+        let seeds = "# Head.\nOne raft/mixed/1: live\nTwo zab/mixed/2: live\n".into();
+        let killed = Killed { source, kills, seeds };
         let all = "# Head.\nOne raft/mixed/1: live\nTwo raft/mixed/7: linear\n";
-        assert_eq!(killed.new_worlds(), all);
-        assert_eq!(killed.for_worlds(&[]), ["One", "Two", "Three"]);
-        let killed = Killed { worlds: String::new(), ..killed };
-        assert_eq!(killed.for_worlds(&[]), ["Three"], "the others are dead, and not by worlds");
-        assert_eq!(killed.for_worlds(&["One"]), [""; 0]);
+        assert_eq!(killed.new_seeds(), all);
+        assert_eq!(killed.for_simulator(&[]), ["One", "Two", "Three"]);
+        let killed = Killed { seeds: String::new(), ..killed };
+        assert_eq!(killed.for_simulator(&[]), ["Three"], "other tests killed the rest");
+        assert_eq!(killed.for_simulator(&["One"]), [""; 0]);
     }
 
     #[test]
     fn the_list_can_be_read() {
-        let source = fs::read_to_string(root().join(SOURCE)).expect("the list");
+        let source = read(SOURCE).expect("the list");
         let all = mutants(&source);
         assert!(all.contains(&"AckBeforeSync") && all.len() > 30, "{all:?}");
     }

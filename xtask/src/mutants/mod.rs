@@ -1,85 +1,86 @@
-//! Mutation testing: verifies that the tests detect each deliberate bug (mutant).
+//! Mutation testing: verifies that the tests detect each deliberate bug (mutant). It may use `test_binaries`.
 
-mod built;
+mod binaries;
+mod killed;
 mod targeted;
 
-use crate::Outcome;
-use crate::killed::{self, Killed};
-use built::{NAMED, TestBinaries};
+use binaries::{NAMED, TestBinaries};
+use killed::Killed;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use targeted::TargetedMutant;
+use xtask::Result;
 
 /// The simulator test, with one run for each mutant that it detects.
-const WORLDS: &str = "crates/sim/tests/mutants.rs";
+const SIMULATOR: &str = "crates/sim/tests/mutants.rs";
 
 /// The model checker test, which reports how each protocol mutant is detected.
-const STATES: &str = "crates/explore/tests/mutants.rs";
+const EXPLORER: &str = "crates/explore/tests/mutants.rs";
 
 /// Every mutant, or every named one, must be killed by a simulator seed, the model checker or a test of its own
 /// crate. `--write` updates the table of the killing simulator runs.
-pub(crate) fn run(words: &[&str]) -> Outcome {
-    let names: Vec<&str> = words.iter().copied().filter(|word| *word != "--write").collect();
+pub(crate) fn run(args: &[&str]) -> Result {
+    let names: Vec<&str> = args.iter().copied().filter(|word| *word != "--write").collect();
     killed::begin()?;
-    Killed::read()?.know(&names)?;
+    Killed::read()?.check_names(&names)?;
     let targeted =
         targeted::MUTANTS.iter().filter(|mutant| names.is_empty() || names.contains(&mutant.name));
     let tests = TestBinaries::build(
-        [WORLDS, STATES].into_iter().chain(targeted.clone().map(|mutant| mutant.test)),
+        [SIMULATOR, EXPLORER].into_iter().chain(targeted.clone().map(|mutant| mutant.test)),
     )?;
-    let hunted = hunt(&tests, &names, targeted);
+    let result = run_tests(&tests, &names, targeted);
     let killed = Killed::read()?;
-    if words.contains(&"--write") {
-        killed.write_worlds()?;
+    if args.contains(&"--write") {
+        killed.write_seeds()?;
     }
-    killed.sum(&names)?;
-    hunted
+    killed.report(&names)?;
+    result
 }
 
-fn hunt(
+fn run_tests(
     tests: &TestBinaries,
     names: &[&str],
     targeted: impl Iterator<Item = &'static TargetedMutant> + Send,
-) -> Outcome {
-    let jobs = [MutantJob::States].into_iter().chain(targeted.map(MutantJob::Targeted));
+) -> Result {
+    let jobs = [MutantJob::Explorer].into_iter().chain(targeted.map(MutantJob::Targeted));
     let elsewhere = run_parallel(jobs, |job| match job {
-        MutantJob::States => {
+        MutantJob::Explorer => {
             let named = names.join(",");
             let env = Some((NAMED, named.as_str())).filter(|_| !names.is_empty());
-            tests.passes(STATES, env)
+            tests.passes(EXPLORER, env)
         }
         MutantJob::Targeted(mutant) => mutant.catch(tests),
     });
     // The simulator gets the mutants that it is known to kill, and all survivors.
     let killed = Killed::read()?;
-    let wanted = killed.for_worlds(names).join(",");
-    let worlds =
-        if wanted.is_empty() { Ok(()) } else { tests.passes(WORLDS, Some((NAMED, &wanted))) };
-    elsewhere.and(worlds)
+    let wanted = killed.for_simulator(names).join(",");
+    let simulated =
+        if wanted.is_empty() { Ok(()) } else { tests.passes(SIMULATOR, Some((NAMED, &wanted))) };
+    elsewhere.and(simulated)
 }
 
 enum MutantJob {
-    States,
+    Explorer,
     Targeted(&'static TargetedMutant),
 }
 
 /// Runs all jobs on one thread per processor and collects their errors.
 fn run_parallel<T: Send>(
     jobs: impl Iterator<Item = T> + Send,
-    does: impl Fn(T) -> Outcome + Sync,
-) -> Outcome {
-    let (jobs, wrong) = (Mutex::new(jobs), Mutex::new(Vec::new()));
+    run: impl Fn(T) -> Result + Sync,
+) -> Result {
+    let (jobs, errors) = (Mutex::new(jobs), Mutex::new(Vec::new()));
     let work = || {
         let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
         while let Some(job) = next() {
-            let why = does(job).err();
-            wrong.lock().unwrap_or_else(PoisonError::into_inner).extend(why);
+            let error = run(job).err().map(|error| error.to_string());
+            errors.lock().unwrap_or_else(PoisonError::into_inner).extend(error);
         }
     };
     let count = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| (0..count).for_each(|_| drop(scope.spawn(work))));
-    let wrong = wrong.into_inner().unwrap_or_else(PoisonError::into_inner);
-    if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n")) }
+    let errors = errors.into_inner().unwrap_or_else(PoisonError::into_inner);
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("\n").into()) }
 }
 
 #[cfg(test)]
@@ -87,10 +88,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_jobs_are_done_whatever_is_wrong_with_some() {
-        let odd = |job: u32| if job % 2 == 1 { Err(job.to_string()) } else { Ok(()) };
-        let wrong = run_parallel(0..5, odd).unwrap_err();
-        assert!(wrong == "1\n3" || wrong == "3\n1", "{wrong}");
-        assert_eq!(run_parallel([0, 2].into_iter(), odd), Ok(()));
+    fn all_jobs_run_although_some_fail() {
+        let odd = |job: u32| if job % 2 == 1 { Err(job.to_string().into()) } else { Ok(()) };
+        let errors = run_parallel(0..5, odd).unwrap_err().to_string();
+        assert!(errors == "1\n3" || errors == "3\n1", "{errors}");
+        assert!(run_parallel([0, 2].into_iter(), odd).is_ok());
     }
 }

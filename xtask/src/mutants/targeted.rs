@@ -3,9 +3,9 @@
 //! The simulator's seeds miss some of them, which need a crash between two adjacent operations on an unusual log, or
 //! corruption at every position. The simulator finds the others too, but more slowly.
 
-use super::built::{NAMED, TestBinaries};
-use crate::Outcome;
-use crate::killed;
+use super::binaries::{NAMED, TestBinaries};
+use super::killed;
+use xtask::Result;
 
 /// A mutant and the test that must kill it.
 pub(super) struct TargetedMutant {
@@ -158,13 +158,13 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
 
 impl TargetedMutant {
     /// Runs the test with the mutant enabled. The test must fail.
-    pub(super) fn catch(&self, tests: &TestBinaries) -> Outcome {
+    pub(super) fn catch(&self, tests: &TestBinaries) -> Result {
         let Self { name, test, protocol } = self;
         let mut command = tests.command(test)?;
         command.env(NAMED, name).env("TRIMARAN_PROTOCOL", protocol);
-        let done = command.output().map_err(|why| format!("{test} does not start: {why}"))?;
+        let done = command.output()?;
         if done.status.success() {
-            return Err(format!("{name} survived {test}"));
+            return Err(format!("{name} survived {test}").into());
         }
         let output = String::from_utf8_lossy(&done.stderr) + String::from_utf8_lossy(&done.stdout);
         let why = last_panic(&output);
@@ -176,7 +176,7 @@ impl TargetedMutant {
 /// The message of the last panic, truncated.
 fn last_panic(output: &str) -> String {
     let message = output.rsplit("panicked at ").next().and_then(|it| it.lines().nth(1));
-    message.unwrap_or("no word").chars().take(70).collect()
+    message.unwrap_or("no message").chars().take(70).collect()
 }
 
 #[cfg(test)]
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_panic_says_why() {
+    fn the_last_panic_is_the_reason() {
         let output = "thread 'x' panicked at a.rs:1:1:\nfirst\nthread 'x' panicked at b.rs:1:1:\n\
                     zab fails with seed 7\nnote: more";
         assert_eq!(last_panic(output), "zab fails with seed 7");

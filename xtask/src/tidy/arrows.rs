@@ -1,8 +1,8 @@
 //! Enforces the dependency rules between crates. A crate is justified only if it makes some import impossible.
 
+use super::metadata::{DependencyKind, Package};
 use super::tree::{RepoTree, SourceFile};
-use super::{Diagnostic, paths};
-use crate::metadata::{CargoMetadata, DependencyKind, Package};
+use super::{Diagnostic, tokens};
 
 /// The allowed dependencies of each crate. All others are rejected.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -67,17 +67,12 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
     ("api", "kv", &["command"], "an API's quirk reaches the log only as a command"),
     ("client", "cluster", &["partition"], "a caller finds the shard of a key, it plans nothing"),
-    (
-        "server",
-        "journal",
-        &["disk"],
-        "the real world performs disk operations, it does not read logs",
-    ),
+    ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
         "sim",
         "journal",
         &["disk", "memory"],
-        "the imagined disk performs operations, it does not read logs",
+        "the simulated disk performs operations, it does not read logs",
     ),
 ];
 
@@ -109,33 +104,31 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("explore", &["bytes"]),
 ];
 
-/// Looks at the dependency tables of the manifests.
-pub(super) fn manifests(metadata: &CargoMetadata) -> Vec<Diagnostic> {
-    metadata.packages.iter().filter(|package| package.member).flat_map(manifest).collect()
-}
-
-fn manifest(package: &Package) -> Vec<Diagnostic> {
+/// Checks the dependency tables of a manifest.
+pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
     let from = package.name.as_str();
     let path = format!("{}/Cargo.toml", home(from));
-    let fault = |message| Diagnostic::fault(&path, 1, "arrows", message);
+    let error = |message| Diagnostic::error(&path, 1, "arrows", message);
+    if from == "bench" {
+        return Vec::new(); // It may measure any crate, and no crate may import it.
+    }
     let Some(allowed) = row(DEPENDENCIES, from) else {
         let message = "a new crate needs its allowed imports in xtask/src/tidy/arrows.rs and a page in docs/decisions";
-        return vec![fault(format!("`{from}`: {message}"))];
+        return vec![error(format!("`{from}`: {message}"))];
     };
     let refused = package.dependencies.iter().filter_map(|dependency| {
         let to = dependency.name.as_str();
         if dependency.ours {
             let excused = dependency.kind == DependencyKind::Dev
                 && TEST_DEPENDENCIES.iter().any(|(f, t, _)| (*f, *t) == (from, to));
-            let message =
-                || format!("`{from}` may not import `{to}`: the arrows are in ARCHITECTURE.md");
+            let message = || format!("`{from}` may not import `{to}`: see ARCHITECTURE.md");
             return (!allowed.contains(&to) && !excused).then(message);
         }
         let message =
-            || format!("`{from}` may not link `{to}`: a crate like this has few outside crates");
+            || format!("`{from}` may not link `{to}`: its external crates are restricted");
         (!may_link(from, to, dependency.kind)).then(message)
     });
-    refused.map(fault).collect()
+    refused.map(error).collect()
 }
 
 fn may_link(from: &str, to: &str, kind: DependencyKind) -> bool {
@@ -147,7 +140,7 @@ fn may_link(from: &str, to: &str, kind: DependencyKind) -> bool {
     }
 }
 
-/// Looks at the paths that the sources name.
+/// Checks the paths in the sources.
 pub(super) fn imports(tree: &RepoTree) -> Vec<Diagnostic> {
     let sources = tree.sources();
     sources.flat_map(|source| [narrow(&source), sideways(&source)].concat()).collect()
@@ -156,7 +149,7 @@ pub(super) fn imports(tree: &RepoTree) -> Vec<Diagnostic> {
 fn narrow(source: &SourceFile<'_>) -> Vec<Diagnostic> {
     let rows: Vec<_> = NARROW.iter().filter(|(from, ..)| *from == source.crate_name).collect();
     let mut found = Vec::new();
-    for named in paths::named(&source.file.code) {
+    for named in source.file.code.paths() {
         let Some((crate_name, inside)) = named.parts.split_first() else { continue };
         let inside = inside.join("::");
         let row = rows.iter().find(|(_, to, ..)| to == crate_name);
@@ -168,7 +161,7 @@ fn narrow(source: &SourceFile<'_>) -> Vec<Diagnostic> {
                 "`{from}` names `{to}::{inside}`, but may name only {}: {why}",
                 all.join(", ")
             );
-            found.push(Diagnostic::fault(&source.file.path, named.line, "arrows", message));
+            found.push(Diagnostic::error(&source.file.path, named.line, "arrows", message));
         }
     }
     found
@@ -184,11 +177,11 @@ fn sideways(source: &SourceFile<'_>) -> Vec<Diagnostic> {
         *crate_name == source.crate_name && folders.contains(&home)
     });
     let Some((_, folders, why)) = row else { return Vec::new() };
-    let names = paths::named(&source.file.code).into_iter().filter_map(|named| {
-        let full = paths::resolve(&source.module, &named.parts)?;
-        let to = full.first().filter(|to| **to != home && folders.contains(&to.as_str()))?;
-        let message = format!("`{home}` looks into `{to}`: {why}");
-        Some(Diagnostic::fault(&source.file.path, named.line, "arrows", message))
+    let names = source.file.code.paths().into_iter().filter_map(|named| {
+        let full = tokens::resolve(&source.module, &named.parts)?;
+        let to = full.first().filter(|to| **to != home && folders.contains(to))?;
+        let message = format!("`{home}` imports `{to}`: {why}");
+        Some(Diagnostic::error(&source.file.path, named.line, "arrows", message))
     });
     names.collect()
 }
@@ -204,23 +197,16 @@ fn home(crate_name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
-    use super::{CargoMetadata, DependencyKind, Package, imports, manifests};
-    use crate::metadata::Dependency;
+    use super::{DependencyKind, Package, imports, manifest};
+    use crate::tidy::metadata::Dependency;
 
     fn refused(from: &str, to: &str, kind: DependencyKind, ours: bool) -> bool {
-        let dependency = Dependency { name: to.into(), kind, ours, ..Dependency::default() };
-        let package = Package {
-            name: from.into(),
-            member: true,
-            dependencies: vec![dependency],
-            ..Package::default()
-        };
-        !manifests(&CargoMetadata { packages: vec![package], ..CargoMetadata::default() })
-            .is_empty()
+        let dependencies = vec![Dependency { name: to.into(), kind, ours }];
+        !manifest(&Package { name: from.into(), dependencies, enables: Vec::new() }).is_empty()
     }
 
     #[test]
-    fn arrows_point_down() {
+    fn crates_import_only_what_their_row_allows() {
         assert!(!refused("node", "consensus", DependencyKind::Normal, true));
         assert!(refused("consensus", "journal", DependencyKind::Normal, true));
         assert!(refused("consensus", "journal", DependencyKind::Dev, true));
@@ -230,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn pure_rooms_link_little() {
+    fn pure_crates_link_few_external_crates() {
         assert!(refused("kv", "imbl", DependencyKind::Normal, false));
         assert!(refused("kv", "tokio", DependencyKind::Normal, false));
         assert!(!refused("kv", "proptest", DependencyKind::Dev, false));
@@ -239,31 +225,34 @@ mod tests {
         assert!(!refused("server", "tokio", DependencyKind::Normal, false));
     }
 
-    fn says(path: &str, text: &str) -> Vec<String> {
+    fn messages(path: &str, text: &str) -> Vec<String> {
         imports(&tree(&[(path, text)])).into_iter().map(|found| found.message).collect()
     }
 
     #[test]
-    fn a_narrow_arrow_leads_to_its_part_only() {
+    fn a_restricted_dependency_allows_only_its_modules() {
         let api = "crates/api/src/etcd/kv/mod.rs";
-        assert_eq!(says(api, "use kv::command::{Command, Reply};").len(), 0);
-        assert_eq!(says(api, "use kv::{command::Command, watch::Event};").len(), 1);
-        assert_eq!(says(api, "fn a(b: kv::commander::B) {}").len(), 1);
+        assert_eq!(messages(api, "use kv::command::{Command, Reply};").len(), 0);
+        assert_eq!(messages(api, "use kv::{command::Command, watch::Event};").len(), 1);
+        assert_eq!(messages(api, "fn a(b: kv::commander::B) {}").len(), 1);
         assert_eq!(
-            says("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(),
+            messages("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(),
             0
         );
-        assert_eq!(says("crates/client/src/retry/call.rs", "use cluster::plan;").len(), 1);
-        assert_eq!(says("crates/server/src/os/disk.rs", "use journal::wal::Wal;").len(), 1);
+        assert_eq!(messages("crates/client/src/retry/call.rs", "use cluster::plan;").len(), 1);
+        assert_eq!(messages("crates/server/src/os/disk.rs", "use journal::wal::Wal;").len(), 1);
     }
 
     #[test]
-    fn neighbours_do_not_look_at_each_other() {
+    fn sibling_modules_do_not_import_each_other() {
         let raft = "crates/consensus/src/raft/elect.rs";
-        assert_eq!(says(raft, "use crate::quorum::Quorum; use super::message::Vote;").len(), 0);
-        assert_eq!(says(raft, "use crate::paxos::message::Prepare;").len(), 1);
-        assert_eq!(says(raft, "fn a() { super::super::zab::b() }").len(), 1);
-        assert_eq!(says("crates/consensus/src/protocol.rs", "use crate::paxos::Paxos;").len(), 0);
-        assert_eq!(says("crates/api/src/etcd/kv/mod.rs", "use crate::consul::A;").len(), 1);
+        assert_eq!(messages(raft, "use crate::quorum::Quorum; use super::message::Vote;").len(), 0);
+        assert_eq!(messages(raft, "use crate::paxos::message::Prepare;").len(), 1);
+        assert_eq!(messages(raft, "fn a() { super::super::zab::b() }").len(), 1);
+        assert_eq!(
+            messages("crates/consensus/src/protocol.rs", "use crate::paxos::Paxos;").len(),
+            0
+        );
+        assert_eq!(messages("crates/api/src/etcd/kv/mod.rs", "use crate::consul::A;").len(), 1);
     }
 }

@@ -1,71 +1,79 @@
-//! Rejects import cycles between the files of a crate.
+//! Rejects import cycles between the files of a crate, and between its top-level modules.
 //!
-//! An import is a `use` path, or a path in the code that begins with `crate`, `self` or `super`. `mod` lines,
-//! inherent impls and tests do not count.
+//! An import is a `use` path, or a path in the code that begins with `crate`, `self`, `super` or an imported module.
+//! `mod` lines, inherent impls and tests do not count.
 
+use super::Diagnostic;
+use super::tokens::resolve;
 use super::tree::{RepoTree, SourceFile};
-use super::{Diagnostic, paths};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// From a file to the files it imports, each with the line that says so.
-type ImportGraph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, usize>>;
+/// From a file or module to those that it imports, each with the file and line of one such import.
+type ImportGraph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, (&'a str, usize)>>;
 
-/// Reports at most one cycle per crate; fixing it reveals the next.
+/// Reports at most one cycle per crate and level; fixing it reveals the next.
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut crates: BTreeMap<&str, Vec<SourceFile<'_>>> = BTreeMap::new();
     for source in tree.sources() {
         crates.entry(source.crate_name).or_default().push(source);
     }
-    crates.values().filter_map(|sources| first_cycle(&imports(sources))).collect()
+    let mut found = Vec::new();
+    for sources in crates.values() {
+        let (mut files, mut folders) = (ImportGraph::new(), ImportGraph::new());
+        for from in sources {
+            for (to, line) in imports(from, sources) {
+                let place = (from.file.path.as_str(), line);
+                files.entry(place.0).or_default().entry(&to.file.path).or_insert(place);
+                if let (Some(from), Some(to)) = (from.module.first(), to.module.first())
+                    && from != to
+                {
+                    folders.entry(from).or_default().entry(to).or_insert(place);
+                }
+            }
+        }
+        found.extend(first_cycle(&files, "files").or_else(|| first_cycle(&folders, "folders")));
+    }
+    found
 }
 
-fn imports<'a>(sources: &[SourceFile<'a>]) -> ImportGraph<'a> {
-    let files: BTreeMap<String, &'a str> = sources
-        .iter()
-        .filter(|source| !source.file.path.ends_with("/main.rs"))
-        .map(|source| (source.module.join("::"), source.file.path.as_str()))
-        .collect();
-    let mut imports = ImportGraph::new();
-    for source in sources {
-        let from = source.file.path.as_str();
-        for named in paths::named(&source.file.code) {
-            let Some(full) = target(source, &named, &files) else { continue };
-            let Some(to) = owner(&full, &files).filter(|to| *to != from) else { continue };
-            imports.entry(from).or_default().entry(to).or_insert(named.line);
+/// The other files of the crate that a file imports, with the lines that do.
+fn imports<'a>(
+    from: &'a SourceFile<'a>,
+    all: &'a [SourceFile<'a>],
+) -> Vec<(&'a SourceFile<'a>, usize)> {
+    let modules = || all.iter().filter(|source| !source.file.path.ends_with("/src/main.rs"));
+    let mut imported: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut found = Vec::new();
+    for path in from.file.code.paths() {
+        let Some((first, rest)) = path.parts.split_first() else { continue };
+        let child = [&from.module, &[*first][..]].concat();
+        let is_child = path.in_use && modules().any(|source| source.module == child);
+        let base = if is_child { Some(&child) } else { imported.get(first) };
+        let full = resolve(&from.module, &path.parts).or(base.map(|base| [base, rest].concat()));
+        let Some(full) = full else { continue };
+        let owners = modules().filter(|source| full.starts_with(&source.module));
+        let owner = owners.max_by_key(|source| source.module.len());
+        found.extend(owner.filter(|to| to.file.path != from.file.path).map(|to| (to, path.line)));
+        if let Some(name) = full.last().filter(|_| path.in_use) {
+            imported.insert(name, full.clone());
         }
     }
-    imports
+    found
 }
 
-/// Where a path leads from the crate's root, if it stays inside.
-fn target(
-    source: &SourceFile<'_>,
-    named: &paths::PathRef,
-    files: &BTreeMap<String, &str>,
-) -> Option<Vec<String>> {
-    if let Some(full) = paths::resolve(&source.module, &named.parts) {
-        return Some(full);
-    }
-    // `use child::Name` in the file that declares `mod child`.
-    let module = source.module.iter().map(ToString::to_string);
-    let full: Vec<String> = module.chain(named.parts.iter().cloned()).collect();
-    let child = full.get(..=source.module.len())?.join("::");
-    (named.used && files.contains_key(&child)).then_some(full)
-}
-
-/// The file that holds what the path names: that of its longest known module.
-fn owner<'a>(full: &[String], files: &BTreeMap<String, &'a str>) -> Option<&'a str> {
-    (0..=full.len()).rev().find_map(|end| files.get(&full.get(..end)?.join("::")).copied())
-}
-
-fn first_cycle(imports: &ImportGraph<'_>) -> Option<Diagnostic> {
+fn first_cycle(imports: &ImportGraph<'_>, level: &str) -> Option<Diagnostic> {
     let mut done = BTreeSet::new();
-    for start in imports.keys() {
-        if let Some(cycle) = cycle(imports, start, &mut Vec::new(), &mut done) {
-            return Some(describe(imports, &cycle));
-        }
-    }
-    None
+    let nodes =
+        imports.keys().find_map(|start| cycle(imports, start, &mut Vec::new(), &mut done))?;
+    let edges = nodes.iter().zip(nodes.iter().cycle().skip(1));
+    let edges: Vec<_> =
+        edges.filter_map(|(from, to)| imports.get(from)?.get_key_value(to)).collect();
+    let steps: Vec<_> =
+        edges.iter().map(|(to, (path, line))| format!("{path}:{line} → {to}")).collect();
+    let message =
+        format!("a cycle of {level}: {}; move what they share below both", steps.join(", "));
+    let (_, (path, line)) = edges.first()?;
+    Some(Diagnostic::warning(path, *line, "cycles", message))
 }
 
 /// Depth-first search from `here`. A file that is already on the stack closes a cycle.
@@ -90,27 +98,12 @@ fn cycle<'a>(
     found
 }
 
-fn describe(imports: &ImportGraph<'_>, cycle: &[&str]) -> Diagnostic {
-    let line = |from: &str, to: &str| imports.get(from).and_then(|all| all.get(to)).copied();
-    let next = cycle.iter().cycle().skip(1);
-    let steps: Vec<String> = cycle
-        .iter()
-        .zip(next)
-        .map(|(from, to)| format!("{from}:{} → {to}", line(from, to).unwrap_or(1)))
-        .collect();
-    let first = cycle.first().copied().unwrap_or_default();
-    let at = cycle.get(1).or(cycle.first()).and_then(|to| line(first, to)).unwrap_or(1);
-    let message =
-        format!("a circle of files: {}; move what they share below both", steps.join(", "));
-    Diagnostic::fault(first, at, "circles", message)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::tree::tree;
     use super::check;
 
-    fn says(files: &[(&str, &str)]) -> Vec<String> {
+    fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         let owned: Vec<(String, &str)> =
             files.iter().map(|(name, text)| (format!("crates/kv/src/{name}"), *text)).collect();
         let files: Vec<(&str, &str)> = owned.iter().map(|(p, t)| (p.as_str(), *t)).collect();
@@ -118,8 +111,8 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_printed() {
-        let found = says(&[
+    fn a_cycle_is_printed() {
+        let found = cycles(&[
             ("a.rs", "use crate::b::B;"),
             ("b.rs", "\nfn x() { super::c::y() }"),
             ("c/mod.rs", "use crate::{a::A, d};"),
@@ -133,21 +126,33 @@ mod tests {
     }
 
     #[test]
-    fn a_child_that_looks_at_its_parent_closes_one_if_the_parent_uses_it() {
+    fn a_parent_and_its_child_may_not_import_each_other() {
         let child = ("raft/elect.rs", "use super::Raft;");
-        assert_eq!(says(&[("raft/mod.rs", "mod elect; use elect::Vote;"), child]).len(), 1);
-        assert_eq!(says(&[("raft/mod.rs", "mod elect; fn a() { elect::b() }"), child]).len(), 0);
+        assert_eq!(cycles(&[("raft/mod.rs", "mod elect; use elect::Vote;"), child]).len(), 1);
+        assert_eq!(cycles(&[("raft/mod.rs", "mod elect; fn a() { elect::b() }"), child]).len(), 0);
     }
 
     #[test]
-    fn what_only_tests_import_is_no_arrow() {
+    fn imports_of_tests_do_not_count() {
         let tests = "#[cfg(test)]\nmod tests { use crate::a::A; use super::*; }";
-        assert_eq!(says(&[("a.rs", "use crate::b::B;"), ("b.rs", tests)]).len(), 0);
+        assert_eq!(cycles(&[("a.rs", "use crate::b::B;"), ("b.rs", tests)]).len(), 0);
     }
 
     #[test]
-    fn a_ladder_is_no_circle() {
+    fn a_path_through_an_imported_module_is_followed() {
+        let a = ("x/a.rs", "use crate::x; fn f() { x::b::g() }");
+        assert_eq!(cycles(&[("x/mod.rs", ""), a, ("x/b.rs", "use super::a::f;")]).len(), 1);
+    }
+
+    #[test]
+    fn folders_may_form_a_cycle_although_their_files_do_not() {
+        let (a, c) = (("x/a.rs", "use crate::y::d::D;"), ("y/c.rs", "use crate::x::b::B;"));
+        assert!(cycles(&[a, ("x/b.rs", ""), c, ("y/d.rs", "")])[0].contains("of folders"));
+    }
+
+    #[test]
+    fn a_chain_is_no_cycle() {
         let files = [("lib.rs", "pub use a::A;"), ("a.rs", "use crate::b::B;"), ("b.rs", "")];
-        assert_eq!(says(&files).len(), 0);
+        assert_eq!(cycles(&files).len(), 0);
     }
 }

@@ -9,7 +9,7 @@ const CATALOG: &str = "docs/reference/invariants.md";
 /// One row of the catalog: `| I7 | what holds | files that check it | its test |`.
 struct Row {
     line: usize,
-    /// The files that check it; one of them at least says the name.
+    /// The files that check it; at least one contains its name.
     checkers: Vec<String>,
     /// The files of its tests.
     testers: Vec<String>,
@@ -22,38 +22,37 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let uses = uses(tree);
     let Some(catalog) = tree.file(CATALOG) else {
         let message = format!("{CATALOG} is missing, but the code names invariants");
-        return uses.values().take(1).map(|(path, line)| fault(path, *line, &message)).collect();
+        return uses.values().take(1).map(|(path, line)| error(path, *line, &message)).collect();
     };
     let rows = rows(&catalog.text);
     let unwritten = uses.iter().filter(|(name, _)| !rows.contains_key(*name));
     let mut found: Vec<Diagnostic> = unwritten
         .map(|(name, (path, line))| {
-            fault(
+            error(
                 path,
                 *line,
                 &format!("{name} has no row in {CATALOG}: write down what it promises"),
             )
         })
         .collect();
-    found.extend(rows.iter().flat_map(|(name, row)| unkept(tree, name, row)));
+    found.extend(rows.iter().flat_map(|(name, row)| stale_references(tree, name, row)));
     found
 }
 
-fn fault(path: &str, line: usize, message: &str) -> Diagnostic {
-    Diagnostic::fault(path, line, "invariants", message.to_string())
+fn error(path: &str, line: usize, message: &str) -> Diagnostic {
+    Diagnostic::error(path, line, "invariants", message.to_string())
 }
 
 /// Where each invariant is first named in the sources.
 fn uses(tree: &RepoTree) -> BTreeMap<String, (&str, usize)> {
     let mut uses = BTreeMap::new();
     for source in tree.sources().filter(|source| source.crate_name != "xtask") {
-        let code = source.file.code.as_str();
-        for (at, call) in code.match_indices("invariant!(") {
-            let rest = code.get(at + call.len()..).unwrap_or_default();
-            let before = code.get(..at).unwrap_or_default();
-            if let Some(name) = name(rest.trim_start()) {
-                let line = before.matches('\n').count() + 1;
-                uses.entry(name).or_insert((source.file.path.as_str(), line));
+        for call in source.file.code.tokens.windows(4) {
+            if let [invariant, bang, _, argument] = call
+                && (invariant.text.as_str(), bang.text.as_str()) == ("invariant", "!")
+                && let Some(name) = name(&argument.text)
+            {
+                uses.entry(name).or_insert((source.file.path.as_str(), invariant.line));
             }
         }
     }
@@ -99,7 +98,7 @@ fn functions(column: &str) -> Vec<String> {
 }
 
 /// The references of a row that do not match the code.
-fn unkept(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
+fn stale_references(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
     let all = row.checkers.iter().chain(&row.testers);
     let missing = all.filter(|path| tree.file(path).is_none());
     let mut messages: Vec<String> =
@@ -120,7 +119,7 @@ fn unkept(tree: &RepoTree, name: &str, row: &Row) -> Vec<Diagnostic> {
             messages.push(format!("{name} names the test `{test}`, which is not in its file"));
         }
     }
-    messages.iter().map(|message| fault(CATALOG, row.line, message)).collect()
+    messages.iter().map(|message| error(CATALOG, row.line, message)).collect()
 }
 
 fn has_name(text: &str, name: &str) -> bool {
@@ -149,21 +148,21 @@ mod tests {
     }
 
     #[test]
-    fn book_and_code_agree() {
+    fn a_matching_catalog_passes() {
         assert_eq!(messages(&code("I7"), ROW), Vec::<String>::new());
         let quoted = ROW.replacen("crates/kv/src/a.rs", "`crates/kv/src/a.rs` (`step`)", 1);
         assert_eq!(messages(&code("I7"), &quoted), Vec::<String>::new());
     }
 
     #[test]
-    fn an_unwritten_invariant_is_told() {
+    fn an_invariant_without_a_row_is_reported() {
         let found = messages(&format!("\ninvariant!(I8, a);{}", code("I7")), ROW);
         assert_eq!(found.len(), 1);
         assert!(found[0].starts_with("crates/kv/src/a.rs:2: invariants: I8 has no row"));
     }
 
     #[test]
-    fn an_unkept_row_is_told() {
+    fn a_stale_row_is_reported() {
         let both = format!("{ROW}{}", ROW.replace("I7", "I70"));
         assert!(messages(&code("I70"), &both)[0].contains("I7 is in none of the files"));
         let gone = ROW.replace("kv/src/a.rs |", "kv/src/gone.rs |");
@@ -175,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_book_is_told_once() {
+    fn a_missing_catalog_is_reported_once() {
         let code = "invariant!(I1, a);invariant!(I2, a);";
         assert_eq!(check(&tree(&[("crates/kv/src/a.rs", code)])).len(), 1);
     }

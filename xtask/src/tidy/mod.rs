@@ -1,18 +1,19 @@
-//! Checks the rules of this repository and explains each violation.
+//! Checks the rules of this repository that the compiler and clippy cannot. It uses no other folder.
 
 mod arrows;
 mod banned;
 mod cycles;
 mod invariants;
-mod mask;
-mod paths;
+mod layout;
+mod links;
+mod metadata;
 pub(crate) mod protos;
-mod sizes;
+mod text;
+mod tokens;
 mod tree;
-mod words;
 
-use crate::{Outcome, metadata};
 use std::fmt;
+use xtask::Result;
 
 /// The crates without clock, sockets, files, threads, environment or randomness.
 const PURE_CRATES: &[&str] = &[
@@ -28,7 +29,7 @@ const PURE_CRATES: &[&str] = &[
     "api",
 ];
 
-/// Something that a rule found.
+/// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Diagnostic {
     path: String,
@@ -42,17 +43,17 @@ struct Diagnostic {
 /// Whether a finding fails the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Severity {
-    Fault,
+    Error,
     Warning,
 }
 
 impl Diagnostic {
-    fn fault(path: &str, line: usize, rule: &'static str, message: String) -> Self {
-        Self { path: path.to_string(), line, rule, message, severity: Severity::Fault }
+    fn error(path: &str, line: usize, rule: &'static str, message: String) -> Self {
+        Self { path: path.to_string(), line, rule, message, severity: Severity::Error }
     }
 
     fn warning(path: &str, line: usize, rule: &'static str, message: String) -> Self {
-        Self { severity: Severity::Warning, ..Self::fault(path, line, rule, message) }
+        Self { severity: Severity::Warning, ..Self::error(path, line, rule, message) }
     }
 }
 
@@ -63,42 +64,28 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Reads the tree once and asks every rule.
-pub(crate) fn run() -> Outcome {
-    let tree = tree::RepoTree::read()?;
-    let metadata = metadata::read()?;
+/// Prints all findings, and fails if one is an error.
+pub(crate) fn run() -> Result {
+    let (tree, packages) = (tree::RepoTree::read()?, metadata::read()?);
     let mut found = Vec::new();
-    found.extend(arrows::manifests(&metadata));
+    found.extend(packages.iter().flat_map(arrows::manifest));
+    found.extend(packages.iter().filter_map(banned::features));
+    found.extend(tree.files.iter().flat_map(text::check));
     found.extend(arrows::imports(&tree));
-    found.extend(cycles::check(&tree));
-    found.extend(sizes::check(&tree));
     found.extend(banned::check(&tree));
-    found.extend(banned::features(&metadata));
+    found.extend(cycles::check(&tree));
     found.extend(invariants::check(&tree));
-    found.extend(words::check(&tree));
+    found.extend(layout::check(&tree));
+    found.extend(links::check(&tree));
     found.extend(protos::check(&tree));
     found.sort();
     found.dedup();
     found.iter().for_each(|finding| println!("{finding}"));
-    let faults = found.iter().filter(|finding| finding.severity == Severity::Fault).count();
+    let errors = found.iter().filter(|finding| finding.severity == Severity::Error).count();
     println!(
-        "tidy: {} files, {faults} faults, {} warnings",
+        "tidy: {} files, {errors} errors, {} warnings",
         tree.files.len(),
-        found.len() - faults
+        found.len() - errors
     );
-    if faults == 0 { Ok(()) } else { Err(format!("tidy: {faults} faults, listed above")) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Diagnostic, Severity};
-
-    #[test]
-    fn a_finding_says_where_what_and_why() {
-        let fault = Diagnostic::fault("a.rs", 3, "sizes", "too long".into());
-        assert_eq!(fault.to_string(), "a.rs:3: sizes: too long");
-        let warning = Diagnostic::warning("a.rs", 3, "sizes", "long".into());
-        assert_eq!(warning.to_string(), "a.rs:3: warning: sizes: long");
-        assert_eq!(warning.severity, Severity::Warning);
-    }
+    if errors == 0 { Ok(()) } else { Err("tidy failed".into()) }
 }

@@ -5,31 +5,24 @@
 
 use super::Diagnostic;
 use super::tree::{RepoFile, RepoTree};
-use crate::Outcome;
-use crate::shell::{Program, root};
 use std::fs;
+use xtask::{Result, shell};
 
-/// What the generator reads, itself, and what it writes.
+/// The generator's input, source and output.
 const PATHS: [&str; 3] =
     ["crates/proto/proto/", "xtask/src/bin/protos.rs", "crates/proto/generated/"];
 const CHECKSUM: &str = "crates/proto/generated/checksum.txt";
 
-const GENERATOR: Program = Program {
-    env: &[],
-    words: &["cargo", "run", "--quiet", "-p", "xtask", "--features", "protos", "--bin", "protos"],
-};
-
-/// Generates the code anew.
-pub(crate) fn generate() -> Outcome {
-    GENERATOR.run()?;
-    let checksum = checksum(&RepoTree::read()?);
-    fs::write(root().join(CHECKSUM), checksum).map_err(|why| format!("{CHECKSUM}: {why}"))
+/// Generates the code and records its checksum.
+pub(crate) fn generate() -> Result {
+    shell::run(&[], "cargo run --quiet -p xtask --features protos --bin protos")?;
+    Ok(fs::write(shell::root().join(CHECKSUM), checksum(&RepoTree::read()?))?)
 }
 
 pub(super) fn check(tree: &RepoTree) -> Option<Diagnostic> {
     let written = tree.file(CHECKSUM).map(|file| file.text.as_str()).unwrap_or_default();
     let message = "not what the .proto files generate now; run `cargo xtask protos`".to_string();
-    (written != checksum(tree)).then(|| Diagnostic::fault(CHECKSUM, 1, "protos", message))
+    (written != checksum(tree)).then(|| Diagnostic::error(CHECKSUM, 1, "protos", message))
 }
 
 /// FNV-1a of the paths and texts, which the tree has in order.
@@ -51,7 +44,7 @@ mod tests {
     use super::{CHECKSUM, check, checksum};
 
     #[test]
-    fn a_change_on_either_side_is_told() {
+    fn a_change_of_input_or_output_is_reported() {
         let (proto, code) =
             ("crates/proto/proto/etcd/kv.proto", "crates/proto/generated/client/kv.rs");
         let known = checksum(&tree(&[(code, "b"), (proto, "a"), ("README.md", "x")]));

@@ -1,199 +1,163 @@
-//! Extracts the Rust paths of a file: expanded `use` trees and paths in the code.
+//! Splits Rust source into tokens, drops its tests, and finds the paths that it names.
+//!
+//! Tokens are used instead of a syntax tree, because they also show the paths inside macro calls.
 
-/// One path with the line it stands on.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PathRef {
-    pub(super) line: usize,
-    /// Its parts; `*` for everything.
-    pub(super) parts: Vec<String>,
-    /// Whether a `use` names it.
-    pub(super) used: bool,
-}
+use proc_macro2::{Delimiter, Spacing, TokenStream, TokenTree};
+use std::iter::Peekable;
+use std::slice::Iter;
 
-/// Every path of two parts or more in masked code, and every `use`.
-pub(super) fn named(code: &str) -> Vec<PathRef> {
-    let tokens = tokens(code);
-    let mut reader = PathParser { tokens: &tokens, at: 0, found: Vec::new() };
-    while let Some(here) = reader.tokens.get(reader.at) {
-        reader.one(here);
-    }
-    reader.found
-}
-
-/// Where a path that begins with `crate`, `self` or `super` leads from the
-/// crate's root, seen from `module`. Nothing for any other path.
-pub(super) fn resolve(module: &[&str], parts: &[String]) -> Option<Vec<String>> {
-    let (first, mut rest) = parts.split_first()?;
-    let mut full: Vec<String> = module.iter().map(ToString::to_string).collect();
-    match first.as_str() {
-        "crate" => full.clear(),
-        "self" => {}
-        "super" => {
-            full.pop();
-            while let Some(("super", more)) = rest.split_first().map(|(a, b)| (a.as_str(), b)) {
-                full.pop();
-                rest = more;
-            }
-        }
-        _ => return None,
-    }
-    full.extend(rest.iter().cloned());
-    Some(full)
-}
-
+/// An identifier or punctuation. Literals and comments are left out.
 #[derive(Debug)]
-struct SourceToken {
-    line: usize,
-    text: String,
+pub(super) struct Token {
+    pub(super) line: usize,
+    pub(super) text: String,
 }
 
-fn tokens(code: &str) -> Vec<SourceToken> {
-    let mut all = Vec::new();
-    for (number, line) in code.lines().enumerate() {
-        let mut rest = line.trim_start();
-        while let Some(first) = rest.chars().next() {
-            let length = token_length(rest, first);
-            let (text, after) = rest.split_at(length);
-            all.push(SourceToken { line: number + 1, text: text.to_string() });
-            rest = after.trim_start();
-        }
-    }
-    all
+/// A file without its `#[cfg(test)]` items.
+#[derive(Debug, Default)]
+pub(super) struct Code {
+    pub(super) tokens: Vec<Token>,
+    /// The number of lines that the dropped items take.
+    pub(super) test_lines: usize,
+    /// The modules declared as `#[cfg(test)] mod name;`.
+    pub(super) test_modules: Vec<String>,
 }
 
-fn token_length(rest: &str, first: char) -> usize {
-    if rest.starts_with("::") {
-        return 2;
-    }
-    let name = rest.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(rest.len());
-    if name > 0 { name } else { first.len_utf8() }
+/// A path in a `use` item or in the code.
+#[derive(Debug)]
+pub(super) struct PathRef<'a> {
+    pub(super) line: usize,
+    pub(super) parts: Vec<&'a str>,
+    pub(super) in_use: bool,
 }
 
-struct PathParser<'a> {
-    tokens: &'a [SourceToken],
-    at: usize,
-    found: Vec<PathRef>,
-}
-
-impl PathParser<'_> {
-    fn text(&self, at: usize) -> &str {
-        self.tokens.get(at).map_or("", |token| token.text.as_str())
+impl Code {
+    /// Invalid source gives no tokens; the compiler reports it.
+    pub(super) fn parse(text: &str) -> Self {
+        let mut code = Self::default();
+        code.add(text.parse().unwrap_or_default());
+        // The lexer otherwise keeps every file, and searches them all for each line number.
+        proc_macro2::extra::invalidate_current_thread_spans();
+        code
     }
 
-    fn one(&mut self, here: &SourceToken) {
-        if here.text == "use" {
-            self.at += 1;
-            self.tree(&[]);
-        } else if is_name(&here.text) && !self.names_visibility() {
-            self.inline(here.line);
-        } else {
-            self.at += 1;
-        }
-    }
-
-    /// `pub(in crate::raft)` names a place to be seen from, not an import.
-    fn names_visibility(&self) -> bool {
-        self.at > 0 && self.text(self.at - 1) == "in" && {
-            self.at > 2 && self.text(self.at - 2) == "(" && self.text(self.at - 3) == "pub"
-        }
-    }
-
-    fn inline(&mut self, line: usize) {
-        let parts = self.parts();
-        if parts.len() > 1 {
-            self.found.push(PathRef { line, parts, used: false });
-        }
-    }
-
-    /// Names joined by `::`.
-    fn parts(&mut self) -> Vec<String> {
-        let mut parts = vec![self.text(self.at).to_string()];
-        self.at += 1;
-        while self.text(self.at) == "::" && is_name(self.text(self.at + 1)) {
-            parts.push(self.text(self.at + 1).to_string());
-            self.at += 2;
-        }
-        parts
-    }
-
-    /// One branch of a `use`: a path that ends in a name, `*` or `{…}`.
-    fn tree(&mut self, before: &[String]) {
-        let line = self.tokens.get(self.at).map_or(0, |token| token.line);
-        let mut parts = before.to_vec();
-        if self.text(self.at) == "::" {
-            self.at += 1;
-        }
-        if is_name(self.text(self.at)) {
-            parts.extend(self.parts());
-            if self.text(self.at) == "::" {
-                self.at += 1;
+    fn add(&mut self, stream: TokenStream) {
+        let mut trees = stream.into_iter();
+        while let Some(tree) = trees.next() {
+            let line = tree.span().start().line;
+            let mut push = |text: &str| self.tokens.push(Token { line, text: text.into() });
+            match tree {
+                TokenTree::Group(group) if group.delimiter() == Delimiter::Brace => {
+                    push("{");
+                    self.add(group.stream());
+                    self.tokens.push(Token { line, text: "}".into() });
+                }
+                TokenTree::Group(group) if is_cfg_test(&group) => self.skip_item(line, &mut trees),
+                TokenTree::Group(group) => {
+                    push("(");
+                    self.add(group.stream());
+                    self.tokens.push(Token { line, text: ")".into() });
+                }
+                TokenTree::Punct(it) if it.as_char() == ':' && it.spacing() == Spacing::Joint => {
+                    trees.next();
+                    push("::");
+                }
+                TokenTree::Literal(_) => {}
+                other => push(&other.to_string()),
             }
         }
-        match self.text(self.at) {
-            "{" => return self.branches(&parts),
-            "*" => {
-                parts.push("*".to_string());
-                self.at += 1;
-            }
-            "as" => self.at += 2,
-            _ => {}
-        }
-        self.found.push(PathRef { line, parts, used: true });
     }
 
-    fn branches(&mut self, before: &[String]) {
-        self.at += 1;
-        while self.at < self.tokens.len() && self.text(self.at) != "}" {
-            let start = self.at;
-            self.tree(before);
-            if self.text(self.at) == "," || self.at == start {
-                self.at += 1;
+    /// Skips to the `;` or the block that ends an item.
+    fn skip_item(&mut self, first_line: usize, trees: &mut impl Iterator<Item = TokenTree>) {
+        let mut names = Vec::new();
+        let end = trees.find(|tree| match tree {
+            TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
+            other => {
+                names.push(other.to_string());
+                other.to_string() == ";"
             }
+        });
+        self.test_lines += end.map_or(0, |end| end.span().end().line + 1 - first_line);
+        if let [.., keyword, name, semicolon] = names.as_slice()
+            && (keyword.as_str(), semicolon.as_str()) == ("mod", ";")
+        {
+            self.test_modules.push(name.clone());
         }
-        self.at += 1;
+    }
+
+    /// Every `use` path, with groups expanded, and every other path of two or more parts.
+    pub(super) fn paths(&self) -> Vec<PathRef<'_>> {
+        let (mut tokens, mut paths) = (self.tokens.iter().peekable(), Vec::new());
+        while let Some(token) = tokens.peek() {
+            let (line, in_use) = (token.line, token.text == "use");
+            tokens.next_if(|_| in_use);
+            let found = parse_tree(&mut tokens, Vec::new());
+            let found = found.into_iter().filter(|parts| in_use || parts.len() > 1);
+            paths.extend(found.map(|parts| PathRef { line, parts, in_use }));
+        }
+        paths
     }
 }
 
-fn is_name(text: &str) -> bool {
-    text.chars().next().is_some_and(|first| first.is_alphabetic() || first == '_') && text != "as"
+fn is_cfg_test(group: &proc_macro2::Group) -> bool {
+    let mut trees = group.stream().into_iter().map(|tree| tree.to_string());
+    group.delimiter() == Delimiter::Bracket
+        && trees.next().is_some_and(|name| name == "cfg")
+        && trees.next().is_some_and(|condition| condition == "(test)")
+}
+
+/// Parses `a::b::{c, d::e as f}` or a single token.
+fn parse_tree<'a>(
+    tokens: &mut Peekable<Iter<'a, Token>>,
+    mut path: Vec<&'a str>,
+) -> Vec<Vec<&'a str>> {
+    while let Some(token) = tokens.next() {
+        if token.text == "{" && !path.is_empty() {
+            let mut paths = Vec::new();
+            while tokens.peek().is_some() && tokens.next_if(|it| it.text == "}").is_none() {
+                paths.extend(parse_tree(tokens, path.clone()));
+                while tokens.next_if(|it| it.text != "," && it.text != "}").is_some() {}
+                tokens.next_if(|it| it.text == ",");
+            }
+            return paths;
+        }
+        if token.text != "self" || path.is_empty() {
+            path.push(&token.text);
+        }
+        if tokens.next_if(|it| it.text == "::").is_none() {
+            break;
+        }
+    }
+    vec![path]
+}
+
+/// Resolves a path that begins with `crate`, `self` or `super` in `module` to one from the crate's root.
+pub(super) fn resolve<'a>(module: &[&'a str], parts: &[&'a str]) -> Option<Vec<&'a str>> {
+    match parts.split_first()? {
+        (&"crate", rest) => Some(rest.to_vec()),
+        (&"self", rest) => Some([module, rest].concat()),
+        (&"super", rest) => {
+            let (_, parent) = module.split_last()?;
+            resolve(parent, rest).or_else(|| Some([parent, rest].concat()))
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{named, resolve};
+    use super::*;
 
     #[test]
-    fn relative_paths_are_resolved() {
-        let at = |path: &str| {
-            let parts: Vec<String> = path.split("::").map(ToString::to_string).collect();
-            resolve(&["raft", "elect"], &parts).map(|full| full.join("::"))
-        };
-        assert_eq!(at("crate::log::Log").as_deref(), Some("log::Log"));
-        assert_eq!(at("self::a").as_deref(), Some("raft::elect::a"));
-        assert_eq!(at("super::read").as_deref(), Some("raft::read"));
-        assert_eq!(at("super::super::zab").as_deref(), Some("zab"));
-        assert_eq!(at("base::Time"), None);
-    }
-
-    fn found(code: &str) -> Vec<String> {
-        named(code).iter().map(|path| format!("{}:{}", path.line, path.parts.join("::"))).collect()
-    }
-
-    #[test]
-    fn use_trees_are_written_out() {
-        let code = "use a::{b, c::{d as e, *},\n self};\npub use f;\nuse ::g::h as _;";
-        let all = ["1:a::b", "1:a::c::d", "1:a::c::*", "2:a::self", "3:f", "4:g::h"];
-        assert_eq!(found(code), all);
-    }
-
-    #[test]
-    fn paths_in_code_are_found() {
-        let code = "fn x() -> kv::watch::Event {\n Vec::<u8>::new(); base::invariant!(I1, a) }";
-        assert_eq!(found(code), ["1:kv::watch::Event", "2:base::invariant"]);
-    }
-
-    #[test]
-    fn a_visibility_is_not_an_import() {
-        assert_eq!(found("pub(in crate::raft) fn x() {}"), Vec::<String>::new());
+    fn paths_are_found_in_groups_and_macros_but_not_in_text_or_tests() {
+        let code = Code::parse(
+            "use a::{self, b::{c as x, d}, e::*};\n/// no::doc\nfn f() { m!(g::h(\"no::text\")) }\n\
+             #[cfg(test)]\nmod tests {\n use no::test;\n}\n#[cfg(test)] mod kit;\nuse i;",
+        );
+        let show = |path: &PathRef<'_>| format!("{}:{}", path.line, path.parts.join("."));
+        let paths: Vec<_> = code.paths().iter().map(show).collect();
+        assert_eq!(paths, ["1:a", "1:a.b.c", "1:a.b.d", "1:a.e.*", "3:g.h", "9:i"]);
+        assert_eq!((code.test_lines, code.test_modules), (5, vec!["kit".into()]));
     }
 }

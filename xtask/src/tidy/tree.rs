@@ -1,137 +1,119 @@
 //! Reads the tracked and the new, non-ignored files once for all rules.
 
-use super::mask;
-use crate::shell;
-use std::collections::BTreeSet;
+use super::tokens::Code;
+use std::collections::BTreeMap;
+use xtask::{Result, shell};
 
-/// The text files of the repository.
-#[derive(Debug, Default)]
+/// The files of the repository, sorted by path.
 pub(super) struct RepoTree {
     pub(super) files: Vec<RepoFile>,
-    /// What every file takes, text or not, in bytes.
-    pub(super) sizes: Vec<(String, u64)>,
+    /// The path prefixes of the modules that only tests compile.
+    test_modules: Vec<String>,
 }
 
-/// One text file.
-#[derive(Debug)]
 pub(super) struct RepoFile {
-    /// Its path from the root, with `/`.
+    /// Relative to the root.
     pub(super) path: String,
-    /// All of it.
+    /// Invalid UTF-8 is replaced.
     pub(super) text: String,
-    /// For Rust: the text without comments, strings and tests.
-    pub(super) code: String,
-    /// Whether all of it is a test.
-    pub(super) test: bool,
+    /// Empty unless the file is Rust in a `src` folder.
+    pub(super) code: Code,
+}
+
+/// A file that is compiled into a program or library.
+pub(super) struct SourceFile<'a> {
+    pub(super) file: &'a RepoFile,
+    pub(super) crate_name: &'a str,
+    /// Its module's path; empty for the crate's root.
+    pub(super) module: Vec<&'a str>,
 }
 
 impl RepoTree {
-    /// Reads every file that is tracked, or new and not ignored.
-    pub(super) fn read() -> Result<Self, String> {
-        let list = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"];
-        let listed = shell::output(&list)?;
-        let root = shell::root();
-        let paths: BTreeSet<&str> = listed.split('\0').filter(|path| !path.is_empty()).collect();
-        // Skip binary and deleted files.
-        let read =
-            |path: &str| Some((path.to_string(), std::fs::read_to_string(root.join(path)).ok()?));
-        let weigh = |path: &&str| Some((path.to_string(), root.join(path).metadata().ok()?.len()));
-        let sizes = paths.iter().filter_map(weigh).collect();
-        Ok(Self { sizes, ..Self::new(paths.into_iter().filter_map(read).collect()) })
-    }
-
-    /// A tree of these paths and texts.
-    pub(super) fn new(texts: Vec<(String, String)>) -> Self {
-        let declared: BTreeSet<String> = texts.iter().flat_map(|(p, t)| test_files(p, t)).collect();
-        let file = |(path, text): (String, String)| RepoFile {
-            code: if path.ends_with(".rs") {
-                mask::without_tests(&mask::code(&text))
-            } else {
-                String::new()
-            },
-            test: in_tests_folder(&path) || declared.contains(&path),
-            path,
-            text,
+    pub(super) fn read() -> Result<Self> {
+        let paths = shell::output("git ls-files -z --cached --others --exclude-standard")?;
+        // A deleted file is listed until its deletion is staged.
+        let read = |path| {
+            let bytes = std::fs::read(shell::root().join(path)).ok()?;
+            Some((path, String::from_utf8_lossy(&bytes).into_owned()))
         };
-        Self { files: texts.into_iter().map(file).collect(), sizes: Vec::new() }
+        Ok(Self::new(paths.split('\0').filter_map(read).collect()))
     }
 
-    /// The sources that are compiled into a program or library.
+    fn new(texts: BTreeMap<&str, String>) -> Self {
+        let mut tree = Self { files: Vec::new(), test_modules: Vec::new() };
+        for (path, text) in texts {
+            let stem = path.strip_suffix(".rs").filter(|_| path.contains("/src/"));
+            let code = stem.map(|_| Code::parse(&text)).unwrap_or_default();
+            let folder = module_folder(stem.unwrap_or_default());
+            let prefixes = |name| [format!("{folder}/{name}.rs"), format!("{folder}/{name}/")];
+            tree.test_modules.extend(code.test_modules.iter().flat_map(prefixes));
+            tree.files.push(RepoFile { path: path.into(), text, code });
+        }
+        tree
+    }
+
     pub(super) fn sources(&self) -> impl Iterator<Item = SourceFile<'_>> {
-        self.files.iter().filter(|file| !file.test).filter_map(SourceFile::of)
+        self.files.iter().filter_map(|file| {
+            let (home, inside) =
+                module_folder(file.path.strip_suffix(".rs")?).split_once("/src")?;
+            let module = inside.split('/').skip(1).collect();
+            let is_test = self.test_modules.iter().any(|prefix| file.path.starts_with(prefix));
+            (!is_test).then_some(SourceFile { file, crate_name: home.rsplit('/').next()?, module })
+        })
     }
 
-    /// The file at this path.
     pub(super) fn file(&self, path: &str) -> Option<&RepoFile> {
         self.files.iter().find(|file| file.path == path)
     }
 }
 
-/// A file under some crate's `src/`.
-#[derive(Clone, Debug)]
-pub(super) struct SourceFile<'a> {
-    pub(super) file: &'a RepoFile,
-    /// The crate it belongs to.
-    pub(super) crate_name: &'a str,
-    /// Where its module stands in the crate; the root is empty.
-    pub(super) module: Vec<&'a str>,
-}
+impl RepoFile {
+    /// The lines with their numbers.
+    pub(super) fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
+        (1..).zip(self.text.lines())
+    }
 
-impl<'a> SourceFile<'a> {
-    fn of(file: &'a RepoFile) -> Option<Self> {
-        let (home, inside) = file.path.split_once("/src/")?;
-        let crate_name = home.rsplit('/').next()?;
-        let stem = inside.strip_suffix(".rs")?;
-        let mut module: Vec<&str> = stem.split('/').collect();
-        if matches!(module.last(), Some(&"mod")) || matches!(stem, "lib" | "main") {
-            module.pop();
+    /// The path from the root that a path relative to this file leads to.
+    pub(super) fn resolve(&self, relative: &str) -> String {
+        let mut parts: Vec<&str> = self.path.split('/').collect();
+        for part in [".."].into_iter().chain(relative.split('/')) {
+            match part {
+                ".." => drop(parts.pop()),
+                "." | "" => {}
+                name => parts.push(name),
+            }
         }
-        Some(Self { file, crate_name, module })
+        parts.join("/")
     }
 }
 
-/// Integration tests, and modules whose name says that they are tests.
-fn in_tests_folder(path: &str) -> bool {
-    path.split('/').any(|part| matches!(part, "tests" | "tests.rs" | "benches"))
-}
-
-/// Where the files of this file's test modules may stand.
-fn test_files(path: &str, text: &str) -> Vec<String> {
-    let Some(stem) = path.strip_suffix(".rs") else { return Vec::new() };
-    let folder = match stem.rsplit_once('/') {
-        Some((folder, "mod" | "lib" | "main")) => folder,
+/// The folder of a module's children, from its file's path without `.rs`.
+fn module_folder(stem: &str) -> &str {
+    match stem.rsplit_once('/') {
+        Some((folder, "mod")) => folder,
+        Some((folder, "lib" | "main")) if folder.ends_with("/src") => folder,
         _ => stem,
-    };
-    let names = mask::test_modules(&mask::code(text));
-    names.iter().map(|name| format!("{folder}/{name}.rs")).collect()
+    }
 }
 
-/// A tree for tests of rules.
+/// A tree for the tests of rules.
 #[cfg(test)]
 pub(super) fn tree(texts: &[(&str, &str)]) -> RepoTree {
-    RepoTree::new(texts.iter().map(|(path, text)| (path.to_string(), text.to_string())).collect())
+    RepoTree::new(texts.iter().map(|(path, text)| (*path, text.to_string())).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::tree;
-
     #[test]
-    fn sources_know_their_room_and_module() {
-        let tree = tree(&[
-            ("crates/kv/src/lib.rs", "#[cfg(test)]\nmod odd;"),
-            ("crates/kv/src/odd.rs", ""),
-            ("crates/kv/src/tests/x.rs", ""),
-            ("crates/kv/tests/y.rs", ""),
-            ("crates/consensus/src/raft/mod.rs", ""),
-            ("crates/consensus/src/raft/elect.rs", ""),
-            ("README.md", ""),
+    fn sources_have_a_crate_and_a_module_and_exclude_tests() {
+        let tree = super::tree(&[
+            ("crates/a/src/lib.rs", "#[cfg(test)]\nmod kit;"),
+            ("crates/a/src/kit/x.rs", ""),
+            ("crates/a/tests/y.rs", ""),
+            ("crates/b/src/raft/elect.rs", ""),
+            ("crates/b/src/raft/mod.rs", ""),
         ]);
-        let found: Vec<_> =
-            tree.sources().map(|source| (source.crate_name, source.module)).collect();
-        assert_eq!(
-            found,
-            [("kv", vec![]), ("consensus", vec!["raft"]), ("consensus", vec!["raft", "elect"]),]
-        );
+        let found: Vec<_> = tree.sources().map(|it| (it.crate_name, it.module)).collect();
+        assert_eq!(found, [("a", vec![]), ("b", vec!["raft", "elect"]), ("b", vec!["raft"])]);
     }
 }

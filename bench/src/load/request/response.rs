@@ -1,7 +1,7 @@
 //! Checks responses without decoding them.
 
-use crate::load::error::CallError;
 use super::template::FRAME;
+use crate::load::error::CallError;
 use bytes::Buf;
 
 /// The message of a unary response, which must be exactly one gRPC frame.
@@ -16,11 +16,13 @@ pub(crate) fn unframed(body: &[u8]) -> Result<&[u8], CallError> {
 pub(crate) fn has_field(mut rest: &[u8], wanted: u32) -> Result<bool, CallError> {
     use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
     while rest.has_remaining() {
-        let (field, kind): (u32, WireType) = decode_key(&mut rest).map_err(|_| CallError::BadResponse)?;
+        let (field, kind): (u32, WireType) =
+            decode_key(&mut rest).map_err(|_| CallError::BadResponse)?;
         if field == wanted {
             return Ok(true);
         }
-        skip_field(kind, field, &mut rest, DecodeContext::default()).map_err(|_| CallError::BadResponse)?;
+        skip_field(kind, field, &mut rest, DecodeContext::default())
+            .map_err(|_| CallError::BadResponse)?;
     }
     Ok(false)
 }

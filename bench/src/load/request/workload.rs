@@ -1,12 +1,12 @@
 //! Generates the operations of a worker and checks their responses.
 
 use super::response::{has_field, unframed};
+use super::template::{Template, framed, key};
 use crate::load::error::CallError;
 use crate::load::plan::{Consistency, Plan, STAMP, Verb};
-use base::prng::Prng;
 use crate::load::stats::recorder::{Kind, Success};
-use super::template::{Template, framed, key};
 use crate::load::wire::request::Method;
+use base::prng::Prng;
 use bytes::{Bytes, BytesMut};
 use client::wire::compare::{CompareResult, CompareTarget, TargetUnion};
 use client::wire::request_op::Request;
@@ -150,7 +150,12 @@ impl Workload {
     }
 
     /// Checks a response. That of a transaction also updates the key's known revision.
-    pub(crate) fn check_response(&self, kind: Kind, key: u64, body: &[u8]) -> Result<Success, CallError> {
+    pub(crate) fn check_response(
+        &self,
+        kind: Kind,
+        key: u64,
+        body: &[u8],
+    ) -> Result<Success, CallError> {
         let message = unframed(body)?;
         match kind {
             Kind::Put | Kind::Event => Ok(Success::Done),

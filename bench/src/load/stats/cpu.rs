@@ -9,8 +9,7 @@ pub(crate) fn used(pids: &[u32]) -> Result<Duration> {
     let mut sum = Duration::ZERO;
     for pid in pids {
         let path = format!("/proc/{pid}/stat");
-        let stat = std::fs::read(&path)
-            .map_err(|error| format!("{path}: {error}"))?;
+        let stat = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
         sum += parse(&String::from_utf8_lossy(&stat), ticks)
             .ok_or_else(|| format!("{path}: unknown format"))?;
     }

@@ -222,7 +222,10 @@ mod tests {
         let mut recorder = Recorder::new(start, start + Duration::from_secs(1));
         recorder.ended(Kind::Event, start, start, Ok(Success::Done));
         recorder.ended(Kind::Txn, start, start, Ok(Success::Conflict));
-        assert_eq!((recorder.all().count, recorder.count(Kind::Event), recorder.total()), (1, 1, 1));
+        assert_eq!(
+            (recorder.all().count, recorder.count(Kind::Event), recorder.total()),
+            (1, 1, 1)
+        );
         assert_eq!((recorder.conflicts(), recorder.by_kind().len()), (1, 2));
     }
 }

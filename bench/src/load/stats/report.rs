@@ -63,7 +63,8 @@ impl Report {
 
 fn machine() -> Option<String> {
     let cpuinfo = read_to_string("/proc/cpuinfo").ok()?;
-    let (_, model) = cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;
+    let (_, model) =
+        cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;
     let cores = std::thread::available_parallelism().ok()?;
     let kernel = read_to_string("/proc/sys/kernel/osrelease").ok()?;
     Some(format!("{}, {cores} cores, Linux {}", model.trim(), kernel.trim()))
@@ -74,7 +75,10 @@ impl fmt::Display for Report {
         let Plan { verb, clients, rate, seconds, .. } = &self.load;
         let pace = rate.map_or_else(|| "closed loop".into(), |rate| format!("{rate}/s"));
         let (conns, to) = (self.load.conns(), self.endpoints.join(" "));
-        writeln!(f, "{verb:?}: {clients} clients, {conns} connections to {to}, {pace}, {seconds} s")?;
+        writeln!(
+            f,
+            "{verb:?}: {clients} clients, {conns} connections to {to}, {pace}, {seconds} s"
+        )?;
         let mut row = |name: &str, value: &dyn fmt::Display| writeln!(f, "  {name:<12} {value}");
         row("throughput", &format!("{:.0}/s", self.per_second))?;
         for (kind, latency) in &self.latency_us_by_kind {

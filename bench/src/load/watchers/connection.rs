@@ -30,7 +30,10 @@ pub(crate) fn route(endpoint: &str, method: &str) -> Result<Uri, CallError> {
     format!("http://{endpoint}{method}").parse().map_err(|_| CallError::Connect)
 }
 
-pub(crate) async fn dial(endpoint: &str, keyspace: Option<&str>) -> Result<(Link, Driver), CallError> {
+pub(crate) async fn dial(
+    endpoint: &str,
+    keyspace: Option<&str>,
+) -> Result<(Link, Driver), CallError> {
     let connect = async {
         let stream = TcpStream::connect(endpoint).await.map_err(|_| CallError::Connect)?;
         stream.set_nodelay(true).map_err(|_| CallError::Connect)?;

@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn events_and_gaps_are_counted() {
-        let mut counts = EventCounts { last: BTreeMap::from([(0, 4), (300, 4)]), ..EventCounts::default() };
+        let mut counts =
+            EventCounts { last: BTreeMap::from([(0, 4), (300, 4)]), ..EventCounts::default() };
         for (id, revisions) in [(0, &[5, 5, 6][..]), (300, &[5]), (300, &[6, 8]), (0, &[6])] {
             assert_eq!(counts.add(&response(id, revisions)), Ok(()));
         }

@@ -1,11 +1,11 @@
 //! A watch stream that carries many watchers, as in etcd's client.
 
-use crate::load::error::CallError;
-use super::counts::EventCounts;
 use super::connection::{Link, WATCH, dial, route};
+use super::counts::EventCounts;
+use crate::load::error::CallError;
 use crate::load::plan::{Plan, STAMP, share};
-use crate::load::stats::recorder::{Kind, Success, Recorder};
 use crate::load::request::template::{FRAME, PREFIX, framed};
+use crate::load::stats::recorder::{Kind, Recorder, Success};
 use bytes::{Buf, Bytes, BytesMut};
 use client::wire::watch_request::RequestUnion;
 use client::wire::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -111,7 +111,12 @@ impl WatchStream {
         }
     }
 
-    fn record_events(&mut self, response: &WatchResponse, recorder: &RefCell<Recorder>, origin: Instant) {
+    fn record_events(
+        &mut self,
+        response: &WatchResponse,
+        recorder: &RefCell<Recorder>,
+        origin: Instant,
+    ) {
         let (now, mut recorder) = (Instant::now(), recorder.borrow_mut());
         if response.canceled {
             recorder.failed(CallError::Watch, now);

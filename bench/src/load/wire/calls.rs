@@ -1,7 +1,7 @@
 //! The calls in flight, by stream id.
 
-use crate::load::stats::recorder::Kind;
 use super::frame::HIGHEST;
+use crate::load::stats::recorder::Kind;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Instant;

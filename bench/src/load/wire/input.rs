@@ -1,7 +1,7 @@
 //! Splits the received bytes into frames.
 
-use crate::load::error::CallError;
 use super::frame::{HEAD, Head, LENGTH_MAX};
+use crate::load::error::CallError;
 
 const CAPACITY: usize = 64 << 10;
 

@@ -6,9 +6,9 @@
 pub(crate) mod calls;
 mod frame;
 mod input;
-mod response;
 mod outbox;
 pub(crate) mod request;
+mod response;
 mod session;
 mod settings;
 #[cfg(test)]
@@ -107,7 +107,8 @@ impl Connection {
             }
             self.input.advance(count);
             let now = Instant::now();
-            let mut ends = |info: CallInfo, result: Result<&[u8], CallError>| ends(now, info, result);
+            let mut ends =
+                |info: CallInfo, result: Result<&[u8], CallError>| ends(now, info, result);
             while let Some((head, payload)) = self.input.next()? {
                 self.session.take(head, payload, &mut ends)?;
             }
@@ -147,7 +148,8 @@ pub(crate) async fn call_once(
     connection.begin(method, body, info);
     std::future::poll_fn(|cx| {
         let mut response = None;
-        let received = connection.receive(cx, |_, _, result| response = Some(result.map(<[u8]>::to_vec)));
+        let received =
+            connection.receive(cx, |_, _, result| response = Some(result.map(<[u8]>::to_vec)));
         if let Some(response) = response {
             return Poll::Ready(response);
         }

@@ -3,15 +3,15 @@
 //! The server is untrusted: all input is bounded. A protocol violation is a `CallError::Connection`, after which the
 //! session must be dropped.
 
-use crate::load::error::CallError;
 use super::calls::{CallInfo, Calls, Found, Stage};
 use super::frame::{
     ACK, CANCEL, END_HEADERS, END_STREAM, HIGHEST, Head, Kind, number, put_head, put_number,
 };
-use super::response::{ResponseHeaders, HeaderCache};
 use super::outbox::Outbox;
 use super::request::{Method, Requests};
+use super::response::{HeaderCache, ResponseHeaders};
 use super::settings::{Settings, put_preface};
+use crate::load::error::CallError;
 use bytes::Bytes;
 
 /// The maximum size of a response, and the receive window of a stream.
@@ -134,7 +134,12 @@ impl Session {
         }
     }
 
-    fn on_data(&mut self, head: Head, payload: &[u8], ends: &mut impl OnEnd) -> Result<(), CallError> {
+    fn on_data(
+        &mut self,
+        head: Head,
+        payload: &[u8],
+        ends: &mut impl OnEnd,
+    ) -> Result<(), CallError> {
         let content = head.content(payload)?;
         self.top_up(payload.len());
         let call = match self.calls.find(head.stream) {
@@ -209,7 +214,9 @@ impl Session {
         };
         let headers = self.header_cache.read(block)?;
         let result = match call.stage {
-            Stage::Body => headers.status().and(if last { Ok(()) } else { Err(CallError::BadResponse) }),
+            Stage::Body => {
+                headers.status().and(if last { Ok(()) } else { Err(CallError::BadResponse) })
+            }
             Stage::Head => match begins(&headers, last) {
                 FirstHeaders::Later => return Ok(()),
                 FirstHeaders::Body => {
@@ -224,7 +231,13 @@ impl Session {
     }
 
     /// Ends a call, and cancels its stream unless both sides have finished (`last` for the server).
-    fn end(&mut self, stream: u32, last: bool, result: Result<(), CallError>, ends: &mut impl OnEnd) {
+    fn end(
+        &mut self,
+        stream: u32,
+        last: bool,
+        result: Result<(), CallError>,
+        ends: &mut impl OnEnd,
+    ) {
         let Some(call) = self.calls.close(stream) else { return };
         if !last || !call.sent {
             put_number(&mut self.outbox.bytes, Kind::Reset, stream, CANCEL);
@@ -232,7 +245,12 @@ impl Session {
         ends(call.info, result.map(|()| call.body.as_slice()));
     }
 
-    fn on_reset(&mut self, head: Head, payload: &[u8], ends: &mut impl OnEnd) -> Result<(), CallError> {
+    fn on_reset(
+        &mut self,
+        head: Head,
+        payload: &[u8],
+        ends: &mut impl OnEnd,
+    ) -> Result<(), CallError> {
         let _code = number(payload)?;
         if let Found::Idle = self.calls.find(head.stream) {
             return Err(CallError::Connection);
@@ -317,7 +335,9 @@ fn begins(headers: &ResponseHeaders, last: bool) -> FirstHeaders {
         (Some(100..=199), _) if !last => FirstHeaders::Later,
         (Some(200), None) if !last => FirstHeaders::Body,
         // A trailers-only response.
-        (Some(200), Some(_)) => FirstHeaders::Failed(headers.status().err().unwrap_or(CallError::BadResponse)),
+        (Some(200), Some(_)) => {
+            FirstHeaders::Failed(headers.status().err().unwrap_or(CallError::BadResponse))
+        }
         (Some(100..=200) | None, _) => FirstHeaders::Failed(CallError::BadResponse),
         (Some(status), _) => FirstHeaders::Failed(CallError::Http(status)),
     }

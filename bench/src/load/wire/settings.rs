@@ -1,7 +1,7 @@
 //! HTTP/2 settings (RFC 9113, section 6.5).
 
-use crate::load::error::CallError;
 use super::frame::{HIGHEST, Kind, LENGTH_MAX, put_head, put_number};
+use crate::load::error::CallError;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The default flow control window.

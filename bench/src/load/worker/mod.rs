@@ -6,16 +6,16 @@ pub(crate) mod pace;
 pub(crate) mod timer;
 
 use crate::load::error::CallError;
-use pace::{Next, Pace};
+use crate::load::request::workload::{Workload, method};
 use crate::load::stats::recorder::Recorder;
-use timer::Timer;
 use crate::load::wire::Connection;
 use crate::load::wire::calls::CallInfo;
-use crate::load::request::workload::{Workload, method};
+use pace::{Next, Pace};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
+use timer::Timer;
 
 /// How long to wait before a broken connection is dialled again.
 const REDIAL_DELAY: Duration = Duration::from_millis(20);
@@ -81,7 +81,8 @@ impl Worker {
         let connection = self.connection.as_mut().ok_or(CallError::Connection)?;
         let (workload, mut recorder) = (&self.workload, self.recorder.borrow_mut());
         connection.receive(cx, |now, info, response| {
-            let result = response.and_then(|body| workload.check_response(info.kind, info.key, body));
+            let result =
+                response.and_then(|body| workload.check_response(info.kind, info.key, body));
             recorder.ended(info.kind, info.due, now, result);
         })
     }

@@ -73,6 +73,9 @@ mod tests {
 ------ ----------- ----------- --------- --------- ----------------
 100.00    0.150000           7       400        10 total
 ";
-        assert_eq!(super::parse(summary, 100.0), [("epoll_wait".into(), 3.0), ("futex".into(), 1.0)]);
+        assert_eq!(
+            super::parse(summary, 100.0),
+            [("epoll_wait".into(), 3.0), ("futex".into(), 1.0)]
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Responses in every valid form.
 
-use crate::load::error::CallError;
 use super::super::frame::{ACK, CANCEL, END_HEADERS, END_STREAM, Kind, number};
-use super::fixture::{BEGIN, END, Fixture, response, begins, data, ends, frame};
+use super::fixture::{BEGIN, END, Fixture, begins, data, ends, frame, response};
+use crate::load::error::CallError;
 
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
@@ -98,7 +98,9 @@ fn accepted_calls_complete_after_goaway() {
     // The first GOAWAY is only a warning, as in grpc-go.
     let soon = [&0x7fff_ffffu32.to_be_bytes()[..], &[0; 4]].concat();
     assert_eq!(fixture.receive(&frame(Kind::GoAway, 0, 0, &soon)), Ok(()));
-    assert!(fixture.ended.is_empty() && !fixture.session.ready() && !fixture.session.is_exhausted());
+    assert!(
+        fixture.ended.is_empty() && !fixture.session.ready() && !fixture.session.is_exhausted()
+    );
     let last = [&3u32.to_be_bytes()[..], &[0; 4], b"bye"].concat();
     let all = [response(1, b"a"), frame(Kind::GoAway, 0, 0, &last)].concat();
     assert_eq!(fixture.receive(&all), Ok(()));

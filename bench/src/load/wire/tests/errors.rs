@@ -1,8 +1,8 @@
 //! Protocol violations close the connection.
 
-use crate::load::error::CallError;
 use super::super::frame::{END_HEADERS, END_STREAM, Kind};
-use super::fixture::{END, Fixture, response, begins, data, ends, frame, settings, window};
+use super::fixture::{END, Fixture, begins, data, ends, frame, response, settings, window};
+use crate::load::error::CallError;
 
 #[test]
 fn invalid_frames_close_the_connection() {

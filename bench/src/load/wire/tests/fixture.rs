@@ -1,12 +1,12 @@
 //! A session whose server is played by the test.
 
-use crate::load::error::CallError;
-use crate::load::stats::recorder;
 use super::super::calls::CallInfo;
 use super::super::frame::{ACK, END_HEADERS, END_STREAM, Head, Kind, put_head, put_number};
 use super::super::input::Input;
 use super::super::request::Method;
 use super::super::session::Session;
+use crate::load::error::CallError;
+use crate::load::stats::recorder;
 use bytes::Bytes;
 use std::time::Instant;
 
@@ -49,7 +49,11 @@ impl Fixture {
         self.receive_in_pieces(bytes, bytes.len().max(1))
     }
 
-    pub(super) fn receive_in_pieces(&mut self, bytes: &[u8], length: usize) -> Result<(), CallError> {
+    pub(super) fn receive_in_pieces(
+        &mut self,
+        bytes: &[u8],
+        length: usize,
+    ) -> Result<(), CallError> {
         let Self { session, input, ended, .. } = self;
         let mut ends = |info: CallInfo, result: Result<&[u8], CallError>| {
             ended.push((info.key, result.map(<[u8]>::to_vec)));
@@ -88,7 +92,8 @@ impl Fixture {
 
     /// Takes the DATA frames that were sent: stream, length and END_STREAM.
     pub(super) fn sent(&mut self) -> Vec<(u32, usize, bool)> {
-        let sent_frames = self.sent_frames().into_iter().filter(|(head, _)| head.kind == Kind::Data);
+        let sent_frames =
+            self.sent_frames().into_iter().filter(|(head, _)| head.kind == Kind::Data);
         sent_frames.map(|(head, _)| (head.stream, head.length, head.has(END_STREAM))).collect()
     }
 }

@@ -1,8 +1,8 @@
 //! The session never panics, whatever the server sends.
 
-use base::prng::Prng;
 use super::super::frame::Kind;
-use super::fixture::{Fixture, response, frame, settings, window};
+use super::fixture::{Fixture, frame, response, settings, window};
+use base::prng::Prng;
 
 /// Mostly valid frames.
 fn frames(random: &mut Prng) -> Vec<u8> {

@@ -1,10 +1,10 @@
 //! Tests against a server made with `h2`, over a socket.
 
-use crate::load::error::CallError;
-use crate::load::stats::recorder::Kind;
 use super::super::calls::CallInfo;
 use super::super::request::Method;
 use super::super::{Connection, call_once};
+use crate::load::error::CallError;
+use crate::load::stats::recorder::Kind;
 use bytes::{Bytes, BytesMut};
 use h2::server::{Builder, SendResponse};
 use http::{HeaderMap, HeaderValue, Request, Response};

@@ -1,7 +1,7 @@
 //! Flow control.
 
 use super::super::frame::Kind;
-use super::fixture::{Fixture, response, begins, data, ends, settings, window};
+use super::fixture::{Fixture, begins, data, ends, response, settings, window};
 
 const CALLS: u16 = 3;
 const WINDOW: u16 = 4;
@@ -55,7 +55,9 @@ fn a_request_that_is_answered_before_it_is_sent_is_cut_short() {
     fixture.begin(b"1234567");
     assert_eq!(fixture.receive(&response(1, b"a")), Ok(()));
     assert_eq!(fixture.ended, [(0, Ok(b"a".to_vec()))]);
-    assert!(fixture.sent_frames().iter().any(|(head, _)| head.kind == Kind::Reset && head.stream == 1));
+    assert!(
+        fixture.sent_frames().iter().any(|(head, _)| head.kind == Kind::Reset && head.stream == 1)
+    );
     assert_eq!(fixture.receive(&window(1, 9)), Ok(()));
     assert_eq!(fixture.sent(), []);
 }

@@ -1,0 +1,7 @@
+//! The checks that build or run something. It may use `tidy` and `test_binaries`.
+
+pub(crate) mod docs;
+pub(crate) mod interop;
+pub(crate) mod protocols;
+pub(crate) mod traces;
+pub(crate) mod verify;

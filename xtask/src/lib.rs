@@ -1,0 +1,16 @@
+//! What the development tools `xtask` and `bench` share: running programs, and installing etcd.
+
+pub mod etcd;
+pub mod shell;
+
+use std::process::ExitCode;
+
+/// The result of a task. Its error is only ever printed.
+pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+
+/// Prints the error, if there is one.
+pub fn exit_code(result: Result) -> ExitCode {
+    let Err(error) = result else { return ExitCode::SUCCESS };
+    eprintln!("{error}");
+    ExitCode::FAILURE
+}

@@ -1,0 +1,84 @@
+//! Checks that the links in the documentation, and the files and modules that it names, exist.
+
+use super::Diagnostic;
+use super::tree::{RepoFile, RepoTree};
+
+/// A word that begins with one of these is a path from the root.
+const ROOTS: &[&str] = &["crates/", "docs/", "xtask/", "bench/src/", "interop/"];
+
+pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for file in tree.files.iter().filter(|file| file.path.ends_with(".md")) {
+        for (number, line) in file.lines() {
+            let links = line.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+            let broken =
+                links.filter(|link| !link.contains("://") && !link_exists(tree, file, link));
+            let words = line.split(|c: char| c.is_whitespace() || "`[](),;".contains(c));
+            let paths = words.filter(|word| ROOTS.iter().any(|root| word.starts_with(root)));
+            let paths =
+                paths.filter(|path| !path.contains(['*', '<', '{', '…']) && !exists(tree, path));
+            let modules =
+                line.split('`').skip(1).step_by(2).filter(|it| module_is_missing(tree, it));
+            for target in broken.chain(paths).chain(modules) {
+                let message = format!("`{target}` does not exist");
+                found.push(Diagnostic::warning(&file.path, number, "links", message));
+            }
+        }
+    }
+    found
+}
+
+/// Whether there is a file, folder or module at this path. Punctuation or a line number may follow it.
+fn exists(tree: &RepoTree, path: &str) -> bool {
+    let path = path.split([':', '#', '\'']).next().unwrap_or(path).trim_end_matches(['.', '/']);
+    let mut rests = tree.files.iter().filter_map(|file| file.path.strip_prefix(path));
+    rests.any(|rest| matches!(rest, "" | ".rs") || rest.starts_with('/'))
+}
+
+/// A name like `node/request` stands for `crates/node/src/request`, or for `crates/node/request`.
+fn module_is_missing(tree: &RepoTree, name: &str) -> bool {
+    let Some((krate, rest)) = name.split_once('/') else { return false };
+    let places = [format!("crates/{krate}/src/{rest}"), format!("crates/{name}")];
+    !name.contains([' ', '*', '{'])
+        && !krate.is_empty()
+        && tree.file(&format!("crates/{krate}/Cargo.toml")).is_some()
+        && !places.iter().any(|path| exists(tree, path))
+}
+
+fn link_exists(tree: &RepoTree, from: &RepoFile, link: &str) -> bool {
+    let (path, fragment) = link.split_once('#').unwrap_or((link, ""));
+    let path = if path.is_empty() { from.path.clone() } else { from.resolve(path) };
+    if fragment.is_empty() {
+        return exists(tree, &path);
+    }
+    let lines = tree.file(&path).into_iter().flat_map(|file| file.text.lines());
+    lines.filter(|line| line.starts_with('#')).any(|heading| anchor(heading) == fragment)
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor(heading: &str) -> String {
+    let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    title.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tree::tree;
+
+    #[test]
+    fn links_paths_and_modules_must_exist() {
+        for (text, count) in [
+            ("[a](../README.md#a-full-disk), [b](https://example.com), [c](../crates/)", 0),
+            ("[a](README.md), [b](../README.md#other), [c](#none)", 3),
+            (
+                "`crates/kv/src/a.rs`, crates/kv/src/a.rs:3, `kv/a` and `raft/one-crash` in docs/.",
+                0,
+            ),
+            ("`crates/kv/src/b.rs` and `kv/b`", 2),
+        ] {
+            let sources = [("crates/kv/Cargo.toml", ""), ("crates/kv/src/a.rs", "")];
+            let pages = [("README.md", "## A `full` disk"), ("docs/page.md", text)];
+            assert_eq!(super::check(&tree(&[sources, pages].concat())).len(), count, "{text}");
+        }
+    }
+}

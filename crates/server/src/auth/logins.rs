@@ -4,6 +4,7 @@
 //! therefore limited, and repeated failures delay the next attempt.
 
 use crate::config::bounds::PASSWORD_BYTES_MAX;
+use crate::transport::network::Network;
 use api::etcd::error::{Code, Status};
 use base::limits::USER_NAME_BYTES_MAX;
 use bytes::Bytes;
@@ -37,8 +38,8 @@ pub(crate) struct Logins {
     running: Arc<Semaphore>,
     waiting: Semaphore,
     /// Each address runs one check at a time, so that it cannot starve the others.
-    queues: Mutex<HashMap<IpAddr, AddressQueue>>,
-    failures: Mutex<HashMap<(String, IpAddr), Failures>>,
+    queues: Mutex<HashMap<Network, AddressQueue>>,
+    failures: Mutex<HashMap<(String, Network), Failures>>,
 }
 
 /// The pending logins from one address.
@@ -51,7 +52,7 @@ struct AddressQueue {
 /// One login's position in an [`AddressQueue`].
 struct QueueSlot<'a> {
     logins: &'a Logins,
-    from: IpAddr,
+    from: Network,
     turn: Arc<Semaphore>,
     _waits: SemaphorePermit<'a>,
 }
@@ -91,6 +92,7 @@ impl Logins {
         if name.len() > USER_NAME_BYTES_MAX || password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::AUTH_FAILED);
         }
+        let from = Network::from(from);
         let who = (name.to_owned(), from);
         let slot = self.enqueue(from)?;
         let end = Instant::now() + WAIT_MAX;
@@ -122,11 +124,11 @@ impl Logins {
     }
 
     /// The earliest time of the next attempt for this user and address.
-    fn pause(&self, who: &(String, IpAddr)) -> Instant {
+    fn pause(&self, who: &(String, Network)) -> Instant {
         self.failures().get(who).map_or_else(Instant::now, |failures| failures.until)
     }
 
-    fn fail(&self, who: (String, IpAddr)) {
+    fn fail(&self, who: (String, Network)) {
         let now = Instant::now();
         let mut failures = self.failures();
         if failures.len() >= FAILURES_MAX {
@@ -139,16 +141,16 @@ impl Logins {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, HashMap<(String, IpAddr), Failures>> {
+    fn failures(&self) -> MutexGuard<'_, HashMap<(String, Network), Failures>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn queues(&self) -> MutexGuard<'_, HashMap<IpAddr, AddressQueue>> {
+    fn queues(&self) -> MutexGuard<'_, HashMap<Network, AddressQueue>> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Joins the queue of this address, unless it is full.
-    fn enqueue(&self, from: IpAddr) -> Result<QueueSlot<'_>, Status> {
+    fn enqueue(&self, from: Network) -> Result<QueueSlot<'_>, Status> {
         let waits = self.waiting.try_acquire().map_err(|_| Status::TOO_MANY_LOGINS)?;
         let mut queues = self.queues();
         let new = || AddressQueue { turn: Arc::new(Semaphore::new(1)), waiting: 0 };
@@ -200,16 +202,17 @@ mod tests {
     use super::*;
     use futures_util::future::join_all;
 
-    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
-
     #[tokio::test]
     async fn a_password_is_itself_and_no_other_and_wrong_ones_cost_time() {
         let logins = Logins::new(4, Handle::current());
         let hash = logins.hash("s3cret \u{1f511}".into()).await.expect("a hash");
+        let attempts = std::cell::Cell::new(0_u16);
         let check = |name: &'static str, password: &str, hash: Option<&Bytes>| {
             let (password, hash) = (password.to_owned(), hash.cloned());
-            let logins = &logins;
-            async move { logins.check((name, HERE), password, hash).await }
+            // Each attempt comes from another address of one IPv6 network.
+            let (logins, from) =
+                (&logins, [0x2001, 0xdb8, 0, 0, 0, 0, 0, attempts.replace(attempts.get() + 1)]);
+            async move { logins.check((name, from.into()), password, hash).await }
         };
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert!(logins.hash("x".repeat(PASSWORD_BYTES_MAX)).await.is_ok());

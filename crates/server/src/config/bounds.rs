@@ -12,6 +12,10 @@ pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 /// The maximum size of a request on the wire.
 pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
 
+/// The comparisons and operations of a transaction at all levels, and the entries of any other list in a request.
+pub(crate) const TXN_ENTRIES_MAX: usize = 1 << 16;
+pub(crate) const LIST_ENTRIES_MAX: usize = 1 << 10;
+
 /// What a short call is charged in addition to its message. It covers a small response, and makes one budget stand for
 /// both of the lane's limits on requests.
 pub(crate) const CALL_BYTES: usize = REQUEST_BYTES_IN_FLIGHT_MAX / REQUESTS_MAX;

@@ -1,6 +1,7 @@
 //! Limits concurrent tasks by cancelling the oldest, so that idle unauthenticated connections cannot lock out new
 //! ones. One address gets three quarters of the places, and then evicts only its own tasks.
 
+use crate::transport::network::Network;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -32,7 +33,7 @@ struct Running {
 
 #[derive(Debug)]
 struct Task {
-    from: Option<IpAddr>,
+    from: Option<Network>,
     since: Instant,
     _stays: oneshot::Sender<()>,
 }
@@ -41,18 +42,18 @@ struct Task {
 #[derive(Debug, Default)]
 struct Tally {
     all: usize,
-    by_address: HashMap<IpAddr, usize>,
+    by_address: HashMap<Network, usize>,
 }
 
 impl Tally {
-    fn add(&mut self, from: Option<IpAddr>) {
+    fn add(&mut self, from: Option<Network>) {
         self.all += 1;
         if let Some(from) = from {
             *self.by_address.entry(from).or_default() += 1;
         }
     }
 
-    fn remove(&mut self, from: Option<IpAddr>) {
+    fn remove(&mut self, from: Option<Network>) {
         self.all -= 1;
         if let Some(from) = from
             && let Some(own @ 2..) = self.by_address.remove(&from)
@@ -62,7 +63,7 @@ impl Tally {
     }
 
     /// Whether this address has its share of `max`.
-    fn has_share(&self, from: Option<IpAddr>, max: usize) -> bool {
+    fn has_share(&self, from: Option<Network>, max: usize) -> bool {
         from.and_then(|from| self.by_address.get(&from)).is_some_and(|own| *own >= max - max / 4)
     }
 }
@@ -81,7 +82,7 @@ impl EvictOldest {
 
     /// Runs `work` for a connection from this address. `None` if it was evicted or too many were waiting.
     pub(crate) async fn run<T>(&self, from: IpAddr, work: impl Future<Output = T>) -> Option<T> {
-        self.run_from(Some(from), async |_| work.await).await
+        self.run_from(Some(from.into()), async |_| work.await).await
     }
 
     /// Like [`Self::run`] without a limit for an address, and passes `work` an increasing sequence number.
@@ -91,7 +92,7 @@ impl EvictOldest {
 
     async fn run_from<T>(
         &self,
-        from: Option<IpAddr>,
+        from: Option<Network>,
         work: impl AsyncFnOnce(u64) -> T,
     ) -> Option<T> {
         let (number, out) = self.enter(from).await?;
@@ -111,7 +112,7 @@ impl EvictOldest {
     }
 
     /// Acquires a slot, waiting if necessary. `None` if too many are waiting.
-    async fn enter(&self, from: Option<IpAddr>) -> Option<(u64, oneshot::Receiver<()>)> {
+    async fn enter(&self, from: Option<Network>) -> Option<(u64, oneshot::Receiver<()>)> {
         let mut waits = None;
         loop {
             let left = self.left.notified();
@@ -155,7 +156,7 @@ impl EvictOldest {
 }
 
 impl Running {
-    fn enter(&mut self, from: Option<IpAddr>) -> (u64, oneshot::Receiver<()>) {
+    fn enter(&mut self, from: Option<Network>) -> (u64, oneshot::Receiver<()>) {
         let (_stays, out) = oneshot::channel();
         self.last += 1;
         self.all.insert(self.last, Task { from, since: Instant::now(), _stays });
@@ -171,7 +172,7 @@ impl Running {
 }
 
 /// Counts a task as waiting until dropped.
-struct WaitGuard<'a>(&'a EvictOldest, Option<IpAddr>);
+struct WaitGuard<'a>(&'a EvictOldest, Option<Network>);
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
@@ -236,8 +237,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_address_takes_neither_all_places_nor_all_of_the_queue() {
         let bound = EvictOldest::new(4).with_grace(Duration::from_secs(1), 4);
+        let in_one_network = |n: u16| [0x2001, 0xdb8, 0, 0, 0, 0, 0, n].into();
         let mut flood: Vec<_> =
-            (0..10).map(|_| Box::pin(bound.run(HERE, pending::<()>()))).collect();
+            (0..10).map(|n| Box::pin(bound.run(in_one_network(n), pending::<()>()))).collect();
         assert_eq!(flood.iter_mut().map(is_over).filter(|refused| *refused).count(), 4);
         let other = [10, 0, 0, 1].into();
         assert_eq!(bound.run(other, ready(7)).now_or_never(), Some(Some(7)));

@@ -8,6 +8,7 @@ pub(crate) mod evict;
 pub(crate) mod http2;
 pub(crate) mod identity;
 pub(crate) mod listen;
+pub(crate) mod network;
 pub(crate) mod slots;
 pub(crate) mod sniff;
 pub(crate) mod traffic;

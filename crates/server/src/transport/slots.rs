@@ -3,6 +3,7 @@
 
 use crate::metrics::LiveMetrics;
 use crate::transport::evict::EvictOldest;
+use crate::transport::network::Network;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -54,13 +55,13 @@ struct ClientSlots {
 #[derive(Debug, Default)]
 struct TakenSlots {
     all: usize,
-    by_address: HashMap<IpAddr, usize>,
+    by_address: HashMap<Network, usize>,
 }
 
 impl ClientSlots {
     /// Takes a slot if this address may have another one.
     fn take(&self, from: IpAddr) -> bool {
-        let mut taken = self.lock();
+        let (from, mut taken) = (Network::from(from), self.lock());
         let own = taken.by_address.get(&from).copied().unwrap_or_default();
         let may_use_reserve = own < RESERVE_PER_ADDRESS;
         if taken.all >= if may_use_reserve { self.max } else { self.max - self.max / 8 } {
@@ -72,7 +73,7 @@ impl ClientSlots {
     }
 
     fn release(&self, from: IpAddr) {
-        let mut taken = self.lock();
+        let (from, mut taken) = (Network::from(from), self.lock());
         taken.all -= 1;
         if let Some(own @ 2..) = taken.by_address.remove(&from) {
             taken.by_address.insert(from, own - 1);
@@ -140,5 +141,12 @@ mod tests {
         assert_eq!([1, 2, 3, 4, 5].map(take_all), [140, 8, 8, 4, 0]);
         (0..140).for_each(|_| slots.release([10, 0, 0, 1].into()));
         assert_eq!((take_all(5), slots.lock().by_address.len()), (120, 4));
+    }
+
+    #[test]
+    fn the_addresses_of_one_ipv6_network_get_no_reserved_slots() {
+        let slots = ClientSlots { max: 160, taken: Mutex::default() };
+        let take = |n: &u16| slots.take([0x2001, 0xdb8, 0, 0, 0, 0, 0, *n].into());
+        assert_eq!((0..).take_while(take).count(), 140);
     }
 }

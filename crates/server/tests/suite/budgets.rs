@@ -330,3 +330,59 @@ fn a_response_that_is_larger_than_it_counts_arrives_whole() {
     let response: wire::TxnResponse = prost::Message::decode(&done.body[5..]).unwrap();
     assert_eq!(response.responses.len(), 16);
 }
+
+/// A transaction of 2 kB of gzip took 137 MB while it was decoded.
+#[test]
+fn long_lists_are_refused_before_they_are_decoded() {
+    let world = World::new("long-lists", 1);
+    world.ready();
+    let nested = |tag: u8, inner: Vec<u8>| {
+        let mut outer = vec![tag << 3 | 2];
+        prost::encode_length_delimiter(inner.len(), &mut outer).unwrap();
+        [outer, inner].concat()
+    };
+    let many = |tag: u8| nested(tag, Vec::new()).repeat(70_000);
+    // The decoder refuses this comparison, so any other error shows that it did not run.
+    let malformed = nested(1, vec![0xff]);
+    let (operations, entries) = ("too many operations in txn request", "more than 1024 entries");
+    let cases = [
+        (TXN, [many(1), malformed.clone()].concat(), operations),
+        (TXN, [nested(3, nested(4, many(2))), malformed].concat(), operations),
+        (WATCH, nested(1, nested(5, vec![0; 2000])), entries),
+        ("/etcdserverpb.Cluster/MemberAdd", many(1), entries),
+        ("/etcdserverpb.Cluster/MemberUpdate", many(2), entries),
+        ("/trimaranpb.Keyspaces/Place", [2 << 3, 1].repeat(2000), entries),
+    ];
+    world.run(async {
+        let mut client = connect(&world).await;
+        for (path, message, why) in cases {
+            let refused = call(&mut client, path, raw_frame(0, &message)).await;
+            assert!(refused.code == 3 && refused.text.contains(why), "{path}: {refused:?}");
+        }
+    });
+}
+
+/// A response counted only with its encoded size, a fraction of the memory that small pairs take.
+#[test]
+fn a_response_that_waits_is_charged_for_each_pair() {
+    let world = filled("small-pairs");
+    let txn = |operations: Vec<Operation>| {
+        let success = operations.into_iter().map(|it| wire::RequestOp { request: Some(it) });
+        frame(&wire::TxnRequest { success: success.collect(), ..Default::default() })
+    };
+    let read = |from: &str, to: &'static str| {
+        Operation::RequestRange(wire::RangeRequest { range_end: to.into(), ..range(from) })
+    };
+    let _unread = world.run(async {
+        let puts = (0..100).map(|n| Operation::RequestPut(put(&format!("s{n}"), "")));
+        assert_served(&call(&mut connect(&world).await, TXN, txn(puts.collect())).await, 0);
+        // The first response takes all that the connection may hold, so the second one waits.
+        let mut lazy = connect_with_window(&world, 0).await;
+        let first = send(&mut lazy, head(TXN, &[]), txn(vec![read("a", "b"); 4])).await.await;
+        (first, send(&mut lazy, head(TXN, &[]), txn(vec![read("s", "t"); 100])).await, lazy)
+    });
+    let give_up = std::time::Instant::now() + crate::world::LONG / 2;
+    while used(&world, "calls") < 100 * 100 * size_of::<proto::mvccpb::KeyValue>() {
+        assert!(std::time::Instant::now() < give_up, "the pairs are never charged");
+    }
+}

@@ -1,9 +1,10 @@
 //! Every call of every service, asked by everybody: who may have it, and who is refused.
 
+use crate::callers::{create, next};
 use crate::world::http2::{Outcome, connect, frame, header, outcome, request, send};
 use crate::world::{World, put, range};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use prost::Message;
 use proto::CALLS;
@@ -517,4 +518,33 @@ fn roles_are_deleted_at_the_same_time() {
             assert_eq!(done.code, 0, "{done:?}");
         }
     });
+}
+
+/// A watch outlives its token, so only this ends it.
+#[test]
+fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
+    let (name, role) = (String::from("few"), String::from("few"));
+    let revoke = frame(&wire::AuthUserRevokeRoleRequest { name: name.clone(), role });
+    let delete = frame(&wire::AuthUserDeleteRequest { name });
+    for (call, change) in [("UserRevokeRole", revoke), ("UserDelete", delete)] {
+        let world = World::new(call, 1);
+        world.ready();
+        world.run(async {
+            let mut client = connect(&world).await;
+            prepare(&mut client).await;
+            let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+            let head = |path: &str, token| request(path).header("token", token).body(()).unwrap();
+            let watch = head("/etcdserverpb.Watch/Watch", &few);
+            let watch = send(&mut client, watch, frame(&create("a"))).await;
+            let (mut watch, mut read) = (watch.await.unwrap().into_body(), BytesMut::new());
+            assert!(!next::<wire::WatchResponse>(&mut watch, &mut read).await.canceled);
+            let change_path = format!("/etcdserverpb.Auth/{call}");
+            let write = frame(&put("a", "secret"));
+            for (path, body) in [(&*change_path, change), ("/etcdserverpb.KV/Put", write)] {
+                assert_eq!(outcome(send(&mut client, head(path, &root), body).await).await.code, 0);
+            }
+            let last: wire::WatchResponse = next(&mut watch, &mut read).await;
+            assert!(last.canceled && last.events.is_empty(), "{call}: {last:?}");
+        });
+    }
 }

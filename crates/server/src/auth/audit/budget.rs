@@ -4,9 +4,10 @@
 //! sources of a kind have one together. Users and addresses are separate kinds, so that strangers cannot hide what a
 //! user tries.
 
+use crate::transport::network::Network;
 use base::Time;
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 /// A token bucket: its size, and its refill per second, in bytes.
 #[derive(Clone, Copy)]
@@ -27,16 +28,12 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Source {
     User(String),
-    Address(Option<IpAddr>),
+    Address(Option<Network>),
 }
 
 impl Source {
-    /// One machine usually has a whole /64 of IPv6.
     pub(super) fn address(from: Option<IpAddr>) -> Self {
-        Self::Address(from.map(|from| match from.to_canonical() {
-            IpAddr::V6(from) => Ipv6Addr::from_bits(from.to_bits() >> 64 << 64).into(),
-            from => from,
-        }))
+        Self::Address(from.map(Network::from))
     }
 }
 

@@ -6,6 +6,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::keyspace;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::frame::decoded;
+use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use crate::os::clock;
@@ -32,6 +33,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::body::Body;
+
+/// The path of the call.
+pub(crate) const PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Event batches that may be in flight per watch.
 const CREDIT: u32 = 2;
@@ -125,7 +129,7 @@ impl WatchBody {
             && let Some(requests) = &self.requests
             && let Poll::Ready(request) = requests.poll_message(context)
         {
-            match request.map(|message| message.and_then(decoded)) {
+            match request.map(|message| message.and_then(decode)) {
                 Some(Ok(request)) => self.on_request(request),
                 None => self.requests = None,
                 Some(Err(why)) => {
@@ -239,6 +243,11 @@ impl Drop for WatchBody {
         self.dispatcher.metrics().counted.streams.dec();
         self.stream.keys().for_each(|key| self.dispatcher.close(key));
     }
+}
+
+fn decode(message: Bytes) -> Result<WatchRequest, Status> {
+    lists::check(PATH, &message)?;
+    decoded(message)
 }
 
 /// The timer for progress notifications. Jitter keeps streams that were opened together from firing together.

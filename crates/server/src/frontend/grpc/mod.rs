@@ -5,4 +5,5 @@ pub(crate) mod content;
 pub(crate) mod deadline;
 pub(crate) mod frame;
 pub(crate) mod leader;
+pub(crate) mod lists;
 pub(crate) mod trailers;

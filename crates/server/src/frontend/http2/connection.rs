@@ -1,7 +1,7 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use super::count::{CallCounter, KV, WATCH};
+use super::count::{CallCounter, KV};
 use super::relay::Relay;
 use super::response::{UnaryReply, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
@@ -11,6 +11,7 @@ use crate::config::Keepalive;
 use crate::config::bounds::CALL_BYTES;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::{LeaseScope, wrong_keyspace_error};
+use crate::frontend::etcd::watch;
 use crate::frontend::grpc::content;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::MessageRules;
@@ -334,7 +335,7 @@ impl Connection {
     ) {
         request.extensions_mut().insert(caller);
         request.extensions_mut().insert(self.client.from);
-        if self.watches == WatchPresence::None && request.uri().path() == WATCH {
+        if self.watches == WatchPresence::None && request.uri().path() == watch::PATH {
             self.watches = WatchPresence::Arrived;
         }
         self.queue();

@@ -14,9 +14,6 @@ const UNKNOWN: (&str, &str, &str) = ("unknown", "unknown", "unary");
 /// The path prefix of the KV service.
 pub(super) const KV: &str = "/etcdserverpb.KV/";
 
-/// The call that moves a connection to the watch runtime.
-pub(super) const WATCH: &str = "/etcdserverpb.Watch/Watch";
-
 /// Counts calls as they end.
 #[derive(Clone, Debug)]
 pub(crate) struct CallCounter {

@@ -1,7 +1,7 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
 //! service, and serves pages over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
-use super::count::{self, KV, WATCH};
+use super::count::{self, KV};
 use super::response::take_in_time;
 use super::unary::MessageReader;
 use crate::auth::dispatcher::Dispatcher;
@@ -14,6 +14,7 @@ use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame;
 use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
+use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::frontend::http::http1;
 use crate::transport::budget::share::Share;
@@ -147,7 +148,9 @@ impl Relay {
         if let (Err(why), Some(from)) = (&message, parts.extensions.get()) {
             dispatcher.audit_stranger(parts.uri.path(), *from, why);
         }
-        let body = Body::new(Full::new(frame::framed(&message?)?));
+        let message = message?;
+        lists::check(parts.uri.path(), &message)?;
+        let body = Body::new(Full::new(frame::framed(&message)?));
         self.serve(route(Request::from_parts(parts, body)), shape, demands).await
     }
 
@@ -248,7 +251,7 @@ struct Demands {
 impl Demands {
     fn of(parts: &Parts, deadline: Option<Instant>) -> Self {
         let (path, wants_leader) = (parts.uri.path(), leader::is_wanted(&parts.headers));
-        Self { deadline, wants_leader, watches: path == WATCH, goes_on: path.starts_with(KV) }
+        Self { deadline, wants_leader, watches: path == watch::PATH, goes_on: path.starts_with(KV) }
     }
 }
 

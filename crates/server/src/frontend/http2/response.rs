@@ -12,13 +12,12 @@ use crate::transport::http2::send::{Patience, guarded, send};
 use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
 use api::etcd::kv::response;
-use base::limits::RANGE_PAIRS_AT_ONCE;
 use bytes::{Bytes, BytesMut};
 use kv::scan::Scan;
 use node::event::{Answer, Response};
 use prost::Message;
 use proto::etcdserverpb as wire;
-use proto::mvccpb::KeyValue;
+use proto::etcdserverpb::response_op::Response as Operation;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,13 +70,12 @@ impl UnaryReply {
 
     /// Its memory until it is encoded, without the keys and values, which it shares with the store.
     fn unencoded_bytes(&self) -> usize {
-        let pairs = match self {
-            Self::Range(message) => message.kvs.len(),
-            // Larger ones hold a slot instead.
-            Self::Txn(_) => 2 * RANGE_PAIRS_AT_ONCE,
-            Self::Put(_) | Self::DeleteRange(_) | Self::Scan(..) => 0,
-        };
-        pairs.min(2 * RANGE_PAIRS_AT_ONCE) * size_of::<KeyValue>()
+        match self {
+            Self::Range(message) => size_of_val(&*message.kvs),
+            Self::DeleteRange(message) => size_of_val(&*message.prev_kvs),
+            Self::Txn(message) => unencoded_bytes(message),
+            Self::Put(_) | Self::Scan(..) => 0,
+        }
     }
 
     /// Encodes the response into `buffer`. Fails for a streamed range.
@@ -106,9 +104,9 @@ impl UnaryReply {
     pub(super) async fn deliver(self, mut call: UnaryCall) -> Code {
         let share = Arc::clone(&call.share);
         let (bytes, deadline, method) = (self.bytes(), call.deadline, call.method);
-        let unencoded = self.unencoded_bytes();
+        let (unencoded, charged) = (self.unencoded_bytes(), call.charge.bytes());
         let reserve = async {
-            if let Some(reserved) = share.responses.try_take(bytes) {
+            if let Some(reserved) = share.responses.try_take(bytes + unencoded) {
                 return Ok(reserved);
             }
             let (timeout, why) = match method {
@@ -116,17 +114,18 @@ impl UnaryReply {
                 // A write has already taken effect and must not appear rejected.
                 _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
             };
-            if call.charge.try_resize(call.charge.bytes() + unencoded).is_err() {
+            let waiting = unencoded.min(share.calls.account.item_max());
+            if call.charge.try_resize(charged + waiting).is_err() {
                 return Err(why);
             }
-            take(&share.responses, bytes, deadline, (timeout, why)).await
+            take(&share.responses, bytes + unencoded, deadline, (timeout, why)).await
         };
         let reserved = tokio::select! {
             biased;
             reserved = reserve => reserved,
             _ = poll_fn(|context| call.respond.poll_reset(context)) => return Code::Canceled,
         };
-        let reserved = match reserved {
+        let mut reserved = match reserved {
             Ok(reserved) => reserved,
             Err(why) => {
                 call.refuse(&why);
@@ -134,15 +133,17 @@ impl UnaryReply {
             }
         };
         call.large = None;
+        call.charge.resize(charged);
         let outcome = match self {
             Self::Scan(scan, header) => send_scan(call, *scan, header, reserved.into()).await,
             // The budget counts only a part of it, so it must not be copied as a whole.
-            huge if bytes > reserved.amount() => {
+            huge if bytes + unencoded > reserved.amount() => {
                 send_pieces(call, bytes, huge.into_pieces(), reserved.into()).await
             }
             whole => {
                 let frame = whole.frame(&mut BytesMut::new());
                 drop(whole);
+                reserved.resize(bytes);
                 match frame {
                     Ok(frame) => send_whole(call, guarded(frame, reserved)).await,
                     Err(why) => {
@@ -154,6 +155,16 @@ impl UnaryReply {
         };
         outcome.map_or(Code::Canceled, |()| Code::Ok)
     }
+}
+
+fn unencoded_bytes(txn: &wire::TxnResponse) -> usize {
+    let inside = |operation: &wire::ResponseOp| match &operation.response {
+        Some(Operation::ResponseRange(range)) => size_of_val(&*range.kvs),
+        Some(Operation::ResponseDeleteRange(deletion)) => size_of_val(&*deletion.prev_kvs),
+        Some(Operation::ResponseTxn(nested)) => unencoded_bytes(nested),
+        Some(Operation::ResponsePut(_)) | None => 0,
+    };
+    size_of_val(&*txn.responses) + txn.responses.iter().map(inside).sum::<usize>()
 }
 
 /// Reserves `amount` for a call that has changed nothing, within its deadline and [`BUDGET_TIMEOUT`].

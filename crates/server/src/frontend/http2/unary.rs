@@ -5,6 +5,7 @@ use crate::auth::call::CallMetadata;
 use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
+use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
@@ -18,7 +19,6 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use kv::command::Query;
 use node::event::{Body, Request};
-use proto::etcdserverpb::{RequestOp, TxnRequest, request_op};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -68,10 +68,9 @@ impl Method {
             Self::Put => etcd_api::put(decoded(message)?),
             Self::DeleteRange => etcd_api::delete_range(decoded(message)?),
             Self::Txn => {
-                let txn = decoded(message)?;
-                let operations = operations(&txn).saturating_sub(FREE_OPERATIONS);
+                let operations = lists::of_txn(&message)?.saturating_sub(FREE_OPERATIONS);
                 charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
-                etcd_api::txn(txn)
+                etcd_api::txn(decoded(message)?)
             }
         };
         let request = metadata.kv(ask?);
@@ -81,15 +80,6 @@ impl Method {
         }
         Ok(request)
     }
-}
-
-/// The comparisons and operations at all levels. The decoder has limited the depth.
-fn operations(txn: &TxnRequest) -> usize {
-    let count = |operation: &RequestOp| match &operation.request {
-        Some(request_op::Request::RequestTxn(nested)) => 1 + operations(nested),
-        _ => 1,
-    };
-    txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
 }
 
 /// Allows a large range to be read and sent in parts.

@@ -7,6 +7,7 @@ pub(crate) mod pool;
 pub(crate) mod share;
 
 use crate::metrics::BudgetMeter;
+use crate::transport::network::Network;
 use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -49,8 +50,8 @@ struct Ledger {
 enum Party {
     User(Bytes),
     /// The callers of one address that have no name count as one user.
-    Anonymous(IpAddr),
-    Address(IpAddr),
+    Anonymous(Network),
+    Address(Network),
 }
 
 #[derive(Debug)]
@@ -86,6 +87,7 @@ impl Budget {
 
     /// Opens an account for a connection from `address`.
     pub(crate) fn account(self: &Arc<Self>, user: Option<&Bytes>, address: IpAddr) -> Arc<Account> {
+        let address = Network::from(address);
         Arc::new(Account {
             budget: Arc::clone(self),
             user: user.cloned().map_or(Party::Anonymous(address), Party::User),
@@ -302,5 +304,15 @@ mod tests {
         held.clear();
         drop(first);
         assert_eq!(budget.meter.used.get(), 0, "a grant that nobody takes is released");
+    }
+
+    /// Each of the addresses that one machine can choose had a share of its own.
+    #[test]
+    fn the_addresses_of_one_ipv6_network_have_one_share() {
+        let budget = Budget::new(Limit { total: 80, connection: 80 }, BudgetMeter::default());
+        let take = |address: String| budget.account(None, address.parse().unwrap()).try_take(10);
+        let held: Vec<_> = (0..8).filter_map(|n| take(format!("2001:db8::{n}"))).collect();
+        assert_eq!(held.len(), 5);
+        assert!(take("2001:db8:0:1::".into()).is_some());
     }
 }

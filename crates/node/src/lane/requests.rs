@@ -69,7 +69,14 @@ impl Lane {
             }
             Body::Read(query) => execute::read(host, now, id, group, query, request.consistency),
             Body::Status => {
-                execute::status(host, now, control.repair.damage(), control.repair.divergence())
+                let group = router::first_local_shard(host, request.keyspace)?;
+                execute::status(
+                    host,
+                    now,
+                    group,
+                    control.repair.damage(),
+                    control.repair.divergence(),
+                )
             }
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::MoveLeader(to) => execute::move_leader(host, now, id, to, out),

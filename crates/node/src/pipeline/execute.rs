@@ -184,14 +184,15 @@ pub(crate) fn move_leader(
     Ok(None)
 }
 
-/// The status of this node and its replica of `default`.
+/// The status of this node and its replica of `group`.
 pub(crate) fn status(
     host: &ReplicaHost,
     now: Time,
+    group: GroupId,
     damage: Option<&str>,
     divergence: Option<&str>,
 ) -> ExecuteResult {
-    let replica = host.groups.get(GroupId::DEFAULT).ok_or(RequestError::NoSuchKeyspace)?;
+    let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
     let (asks, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
     let status = replica.status();

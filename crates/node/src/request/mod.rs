@@ -56,7 +56,7 @@ pub enum Body {
     ChangeUsers(UsersChange),
     /// Hand the leadership over to another node. Only the leader does it.
     MoveLeader(NodeId),
-    /// Report this node's status, from local state.
+    /// Report the status of this node and its replica of the keyspace, from local state.
     Status,
     /// List the shards that this node holds, from local state.
     Shards,

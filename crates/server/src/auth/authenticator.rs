@@ -1,11 +1,13 @@
 //! Identifies the caller from a token or a certificate. The lane checks whether that user still exists and what it
 //! may do.
 
+use super::call::Call;
 use super::keys::JwtKeys;
 use crate::config::TokenKind;
 use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::clock::{Moment, PeerClocks};
+use crate::transport::identity::Origin;
 use api::etcd::error::{Code, Status};
 use base::{ClusterId, NodeId};
 use bytes::Bytes;
@@ -121,7 +123,7 @@ impl Authenticator {
     }
 
     /// Whether this node knows that authentication is enabled.
-    pub(crate) fn is_enabled(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.state().identity.enabled
     }
 
@@ -133,20 +135,20 @@ impl Authenticator {
     }
 
     /// Completes when the settings have changed since the last call. For one waiter only.
-    pub(crate) async fn changed(&self) {
+    pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// Identifies the caller from the request headers or, without a token, from the client certificate's common name.
-    pub(crate) fn caller(
+    /// Identifies the caller by its token or, without one, by the common name of its certificate.
+    pub(super) fn authenticate(
         &self,
+        origin: &Origin,
         headers: &HeaderMap,
-        common_name: Option<&str>,
-    ) -> Result<Caller, Status> {
-        self.caller_at(Moment::now, headers, common_name)
+    ) -> Result<Call, Status> {
+        let caller = self.caller_at(Moment::now, headers, origin.common_name())?;
+        Ok(Call::new(caller, origin, headers))
     }
 
-    /// Like [`Self::caller`], with another clock.
     fn caller_at(
         &self,
         now: impl FnOnce() -> Moment,
@@ -233,7 +235,7 @@ impl Authenticator {
     }
 
     /// Issues a token for a user who logged in at this auth revision.
-    pub(crate) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
+    pub(super) fn token(&self, name: &str, revision: u64) -> Result<String, Status> {
         let ttl = match &self.keys {
             Keys::Cluster { ttl } | Keys::Jwt { ttl, .. } => *ttl,
         };
@@ -286,7 +288,7 @@ impl Authenticator {
     }
 
     /// Whether tokens cannot be signed before the cluster has a secret.
-    pub(crate) fn lacks_secret(&self) -> bool {
+    pub(super) fn lacks_secret(&self) -> bool {
         matches!(self.keys, Keys::Cluster { .. }) && self.secret().is_none()
     }
 }
@@ -342,20 +344,24 @@ mod tests {
         let token = here.token("ann", 7).expect("a token");
         let ann = Ok(Caller::User { name: "ann".into(), since: 7 });
         for _ in 0..2 {
-            assert_eq!(here.caller(&headers(&token), Some("bob")), ann);
+            assert_eq!(here.caller_at(Moment::now, &headers(&token), Some("bob")), ann);
         }
         let invalid = Err(Status::INVALID_TOKEN);
-        assert_eq!(elsewhere.caller(&headers(&token), None), invalid);
+        assert_eq!(elsewhere.caller_at(Moment::now, &headers(&token), None), invalid);
         for minutes in [50, 100] {
             let used = here.caller_at(later(minutes), &headers(&token), None);
             assert_eq!(used, ann, "it was used less than an hour before");
         }
         assert_eq!(here.caller_at(later(161), &headers(&token), None), invalid);
         for other in [token[1..].to_owned(), token.replace('.', ""), "x".repeat(1 << 16)] {
-            assert_eq!(here.caller(&headers(&other), None), invalid);
+            assert_eq!(here.caller_at(Moment::now, &headers(&other), None), invalid);
         }
         here.set(Identity { enabled: true, secret: "another".into() });
-        assert_eq!(here.caller(&headers(&token), None), invalid, "users were switched on again");
+        assert_eq!(
+            here.caller_at(Moment::now, &headers(&token), None),
+            invalid,
+            "users were switched on again"
+        );
     }
 
     #[test]
@@ -370,8 +376,8 @@ mod tests {
             Authenticator { keys, ..authenticator(cluster, HOUR) }
         });
         let token = headers(&here.token("ann", 7).expect("a token"));
-        assert!(here.caller(&token, None).is_ok());
-        assert_eq!(elsewhere.caller(&token, None), Err(Status::INVALID_TOKEN));
+        assert!(here.caller_at(Moment::now, &token, None).is_ok());
+        assert_eq!(elsewhere.caller_at(Moment::now, &token, None), Err(Status::INVALID_TOKEN));
     }
 
     #[test]
@@ -393,12 +399,21 @@ mod tests {
     #[test]
     fn a_certificate_names_a_user_if_there_is_no_token() {
         let authenticator = authenticator(1, HOUR);
-        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(Caller::Anonymous));
+        assert_eq!(
+            authenticator.caller_at(Moment::now, &HeaderMap::new(), Some("bob")),
+            Ok(Caller::Anonymous)
+        );
         let authenticator = authenticator.with_certificate_users(true);
         let bob = Caller::User { name: "bob".into(), since: u64::MAX };
-        assert_eq!(authenticator.caller(&HeaderMap::new(), Some("bob")), Ok(bob));
-        assert_eq!(authenticator.caller(&HeaderMap::new(), None), Ok(Caller::Anonymous));
+        assert_eq!(authenticator.caller_at(Moment::now, &HeaderMap::new(), Some("bob")), Ok(bob));
+        assert_eq!(
+            authenticator.caller_at(Moment::now, &HeaderMap::new(), None),
+            Ok(Caller::Anonymous)
+        );
         authenticator.set(Identity::default());
-        assert_eq!(authenticator.caller(&headers("x"), Some("bob")), Ok(Caller::Anonymous));
+        assert_eq!(
+            authenticator.caller_at(Moment::now, &headers("x"), Some("bob")),
+            Ok(Caller::Anonymous)
+        );
     }
 }

@@ -1,84 +1,149 @@
-//! Parses a call's metadata: its keyspace and its request number. A write that is retried with the same number takes
-//! effect once.
+//! Says who calls, about which keyspace and until when. Every [`Request`] for the lane is built here.
 
-use super::keyspace;
 use crate::os::clock;
+use crate::transport::identity::Origin;
 use api::etcd::error::Status;
-use api::etcd::kv as etcd_api;
-use base::KeyspaceId;
+use api::etcd::header::Header;
+use api::etcd::kv::KvRequest;
+use base::{KeyspaceId, Revision};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use node::event::{Body, Caller, Query, Request, StateQuery};
-use proto::metadata::{NUMBER, Number};
+use node::event::{Body, Caller, Filter, Level, Query, Request, StateQuery, WatchOpen};
+use proto::metadata::{KEYSPACE, NUMBER, Number};
 use std::net::IpAddr;
+use std::ops::Deref;
+use tokio::time::Instant;
 
-/// The caller, keyspace and request number of a call.
+/// An authenticated call. Only this folder can make one or choose its caller.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct CallMetadata {
-    pub(crate) caller: Caller,
-    /// The source address; `None` for internal requests.
-    pub(crate) from: Option<IpAddr>,
+pub(crate) struct Call {
+    caller: Caller,
+    /// The one that the call names, or else that of its listener. The lane checks that it exists.
     pub(crate) keyspace: KeyspaceId,
-    pub(crate) number: Option<Number>,
+    /// When the caller stops waiting.
+    pub(crate) deadline: Option<Instant>,
+    /// The source address and the listener's keyspace; `None` for the node's own calls.
+    origin: Option<(IpAddr, KeyspaceId)>,
+    /// A write that is retried with the same number takes effect once.
+    number: Option<Number>,
 }
 
-impl CallMetadata {
-    /// Parses the headers of a call by `caller`.
-    pub(crate) fn of(
-        (caller, from): (Caller, Option<IpAddr>),
-        headers: &HeaderMap,
-    ) -> Result<Self, Status> {
-        let number = match headers.get(NUMBER).map(HeaderValue::to_str) {
-            None => None,
-            Some(text) => {
-                let number = text.ok().and_then(Number::read);
-                Some(number.ok_or(Status::BAD_NUMBER)?)
-            }
-        };
-        Ok(Self { caller, from, keyspace: keyspace::of(headers), number })
+/// A request or a watch that a [`Call`] has built. The dispatcher takes no other.
+#[derive(Clone, Debug)]
+pub(crate) struct Authenticated<T>(T);
+
+impl Call {
+    /// A call of the caller that the authenticator has found.
+    pub(super) fn new(caller: Caller, origin: &Origin, headers: &HeaderMap) -> Self {
+        let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
+        let keyspace = name.map_or(origin.keyspace, |name| KeyspaceId::named(&name));
+        let origin = Some((origin.from, origin.keyspace));
+        Self { caller, keyspace, deadline: None, origin, number: None }
     }
 
-    /// The metadata of a call routed by tonic, without a request number.
-    pub(crate) fn of_call<T>(call: &tonic::Request<T>) -> Self {
-        let keyspace = keyspace::of(call.metadata().as_ref());
-        let (caller, from) = caller(call);
-        Self { caller, from, keyspace, number: None }
+    /// A call of the node itself, which has every right.
+    pub(super) const fn of_node(keyspace: KeyspaceId) -> Self {
+        Self { caller: Caller::Node, keyspace, deadline: None, origin: None, number: None }
     }
 
-    /// The metadata of an internal request.
-    pub(crate) const fn of_node() -> Self {
-        Self { caller: Caller::Node, from: None, keyspace: KeyspaceId::DEFAULT, number: None }
+    pub(crate) const fn caller(&self) -> &Caller {
+        &self.caller
     }
 
-    /// Builds a request for the lane.
-    pub(crate) fn request(&self, body: Body) -> Request {
-        let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
-        let request = Request::new(self.caller.clone(), self.keyspace, body);
-        Request { sequence, wall_ms: clock::wall_ms(), from: self.from, ..request }
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        self.origin.map(|(address, _)| address)
     }
 
-    /// Builds a request for the lane from a parsed etcd request.
-    pub(crate) fn kv(&self, ask: etcd_api::KvRequest) -> Request {
-        match ask {
-            etcd_api::KvRequest::Write(command) => self.request(Body::Write(command.into())),
-            etcd_api::KvRequest::Read { query, level } => {
-                self.request(Body::Read(StateQuery::Service(Query::Kv(query)))).with(level)
-            }
-        }
+    /// The same call about another keyspace.
+    pub(crate) fn about(&self, keyspace: KeyspaceId) -> Self {
+        Self { keyspace, ..self.clone() }
+    }
+
+    /// The same call about the keyspace of its listener.
+    pub(crate) fn about_listener(&self) -> Self {
+        self.about(self.origin.map_or(self.keyspace, |(_, keyspace)| keyspace))
+    }
+
+    /// Replaces the deadline.
+    pub(crate) fn until(self, deadline: Option<Instant>) -> Self {
+        Self { deadline, ..self }
+    }
+
+    /// Reads the request number, for a call that is a single request.
+    pub(crate) fn numbered(self, headers: &HeaderMap) -> Result<Self, Status> {
+        let read = |text: &HeaderValue| text.to_str().ok().and_then(Number::read);
+        let number = headers.get(NUMBER).map(|text| read(text).ok_or(Status::BAD_NUMBER));
+        Ok(Self { number: number.transpose()?, ..self })
     }
 
     /// Echoes the request number in the response, to confirm that it was honoured.
-    pub(crate) fn answer(&self, headers: &mut HeaderMap) {
-        let number = self.number.map(|number| HeaderValue::from_str(&number.to_string()));
-        if let Some(Ok(number)) = number {
+    pub(crate) fn echo_number(&self, headers: &mut HeaderMap) {
+        if let Some(Ok(number)) = self.number.map(|it| HeaderValue::from_str(&it.to_string())) {
             headers.insert(HeaderName::from_static(NUMBER), number);
         }
     }
+
+    /// Builds a request for the lane.
+    pub(crate) fn request(&self, body: Body) -> Authenticated<Request> {
+        let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
+        let request = Request::new(self.caller.clone(), self.keyspace, body);
+        Authenticated(Request {
+            sequence,
+            wall_ms: clock::wall_ms(),
+            from: self.address(),
+            ..request
+        })
+    }
+
+    /// Builds a linearizable read.
+    pub(crate) fn read(&self, query: impl Into<StateQuery>) -> Authenticated<Request> {
+        self.request(Body::Read(query.into()))
+    }
+
+    /// Builds a request from a parsed request of etcd's API.
+    pub(crate) fn kv(&self, request: KvRequest) -> Authenticated<Request> {
+        match request {
+            KvRequest::Write(command) => self.request(Body::Write(command.into())),
+            KvRequest::Read { query, level } => self.read(Query::Kv(query)).with(level),
+        }
+    }
+
+    /// Builds a watch that may have `credit` batches in flight.
+    pub(crate) fn watch(
+        &self,
+        filter: Filter,
+        from: Option<Revision>,
+        credit: u32,
+    ) -> Authenticated<WatchOpen> {
+        let (caller, keyspace) = (self.caller.clone(), self.keyspace);
+        Authenticated(WatchOpen { caller, keyspace, filter, from, credit })
+    }
+
+    /// The header of a response without its own revision. Only the revision of `default` is cached, so other
+    /// keyspaces report zero.
+    pub(crate) fn header(&self, header: Header) -> Header {
+        if self.keyspace == KeyspaceId::DEFAULT { header } else { header.at(Revision::ZERO) }
+    }
 }
 
-/// The caller and source address that the connection attached to a call routed by tonic.
-pub(crate) fn caller<T>(call: &tonic::Request<T>) -> (Caller, Option<IpAddr>) {
-    let extensions = call.extensions();
-    (extensions.get().cloned().unwrap_or(Caller::Anonymous), extensions.get().copied())
+impl<T> Authenticated<T> {
+    pub(super) fn into_inner(self) -> T {
+        self.0
+    }
+}
+
+impl Authenticated<Request> {
+    /// Sets the consistency level.
+    pub(crate) fn with(self, level: Level) -> Self {
+        Self(self.0.with(level))
+    }
+}
+
+impl<T> Deref for Authenticated<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
 }
 
 #[cfg(test)]
@@ -87,15 +152,25 @@ mod tests {
 
     #[test]
     fn a_write_has_a_number_or_none_and_nothing_else_passes() {
-        let mut headers = HeaderMap::new();
-        let anonymous = CallMetadata { caller: Caller::Anonymous, ..CallMetadata::of_node() };
-        let of = |headers: &HeaderMap| CallMetadata::of((Caller::Anonymous, None), headers);
-        assert_eq!(of(&headers), Ok(anonymous.clone()));
-        let metadata =
-            CallMetadata { number: Some(Number { client: 7, sequence: 3 }), ..anonymous };
-        metadata.answer(&mut headers);
-        assert_eq!(of(&headers), Ok(metadata));
+        let (plain, mut headers) = (Call::of_node(KeyspaceId::DEFAULT), HeaderMap::new());
+        assert_eq!(plain.clone().numbered(&headers), Ok(plain.clone()));
+        let numbered = Call { number: Some(Number { client: 7, sequence: 3 }), ..plain.clone() };
+        numbered.echo_number(&mut headers);
+        assert_eq!(plain.clone().numbered(&headers), Ok(numbered));
         headers.insert(NUMBER, HeaderValue::from_static("seven"));
-        assert_eq!(of(&headers), Err(Status::BAD_NUMBER));
+        assert_eq!(plain.numbered(&headers), Err(Status::BAD_NUMBER));
+    }
+
+    #[test]
+    fn a_call_names_its_keyspace_or_means_that_of_its_listener() {
+        let origin = Origin::plain([127, 0, 0, 1].into(), KeyspaceId::named("orders"));
+        let of = |name: Option<&'static str>| {
+            let header =
+                name.map(|it| (HeaderName::from_static(KEYSPACE), HeaderValue::from_static(it)));
+            Call::new(Caller::Anonymous, &origin, &HeaderMap::from_iter(header)).keyspace
+        };
+        assert_eq!(of(None), origin.keyspace);
+        assert_eq!(of(Some("default")), KeyspaceId::DEFAULT);
+        assert_ne!(of(Some("")), KeyspaceId::DEFAULT, "no keyspace has an empty name");
     }
 }

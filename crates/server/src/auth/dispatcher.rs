@@ -1,12 +1,13 @@
 //! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
-use super::call::CallMetadata;
-use super::failure::failure;
+use super::call::{Authenticated, Call};
 use crate::auth::audit::{Audit, PendingAudit};
 use crate::auth::authenticator::Authenticator;
 use crate::auth::logins::Logins;
-use crate::auth::status::{mismatch, refused};
+use crate::auth::status::{failure, mismatch, refusal, refused, users_status};
+use crate::config::ServerConfig;
+use crate::error::ServerError;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
@@ -16,10 +17,14 @@ use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::events::RecordedEvent;
 use crate::metrics::{InboxDepth, Metrics};
 use crate::os::clock;
+use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
+use api::etcd::kv::KvRequest;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
+use http::HeaderMap;
+use kv::command::Reply;
 use metadata::users::{Need, UsersAnswer, UsersQuery};
 use node::event::{
     Answer, Body, Caller, Event, LeaseQuery, Level, Query, Request, RequestError, Response,
@@ -33,11 +38,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-/// etcd's time between progress notices.
-const NOTICES: Duration = Duration::from_secs(600);
-
-/// How long etcd's streams survive without a leader: three election timeouts.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
+const ELECTIONS_WITHOUT_LEADER: u32 = 3;
 
 /// Backups that are streamed at one time.
 const BACKUPS_MAX: usize = 4;
@@ -65,65 +67,76 @@ pub(crate) struct Dispatcher {
     searches: Arc<Semaphore>,
     /// Limits the lists of keys that are held for the audit log.
     key_lists: Arc<Semaphore>,
-    authenticator: Arc<Authenticator>,
+    pub(super) authenticator: Arc<Authenticator>,
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
     open_ports: OpenPorts,
 }
 
+/// Requests that are submitted together, so that the lane wakes once.
+#[derive(Debug, Default)]
+pub(crate) struct Batch(Vec<InboxItem>);
+
+impl Batch {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn extend(&mut self, later: Self) {
+        self.0.extend(later.0);
+    }
+}
+
 impl Dispatcher {
     pub(crate) fn new(
-        inbox: Arc<Inbox>,
-        node_view: Arc<NodeView>,
-        metrics: Arc<Metrics>,
+        config: &ServerConfig,
+        (inbox, node_view, metrics): (Arc<Inbox>, Arc<NodeView>, Arc<Metrics>),
+        (authenticator, logins): (Arc<Authenticator>, Logins),
         closing: watch::Receiver<bool>,
-        (authenticator, logins): (Arc<Authenticator>, Arc<Logins>),
-    ) -> Self {
-        // Start at a random value, so that ids from an earlier incarnation are not reused.
-        let next = Arc::new(AtomicU64::new(clock::random() >> 2));
-        let leaderless = node_view.leaderless();
-        let (notices, leaderless_timeout) = (NOTICES, LEADERLESS_TIMEOUT);
-        let backups = Arc::new(Semaphore::new(BACKUPS_MAX));
-        let searches = Arc::new(Semaphore::new(1));
-        Self {
+    ) -> Result<Self, ServerError> {
+        let lost = metrics.counted.audit_lost.clone();
+        let audit =
+            config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
+        Ok(Self {
+            // Start at a random value, so that ids from an earlier incarnation are not reused.
+            next: Arc::new(AtomicU64::new(clock::random() >> 2)),
+            notices: config.progress_notices,
+            leaderless: node_view.leaderless(),
+            leaderless_timeout: config.election * ELECTIONS_WITHOUT_LEADER,
+            backups: Arc::new(Semaphore::new(BACKUPS_MAX)),
+            searches: Arc::new(Semaphore::new(1)),
+            key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
+            logins: Arc::new(logins),
+            audit: audit.transpose()?.map(Arc::new),
+            open_ports: config.open_ports(),
             inbox,
             node_view,
             metrics,
-            next,
             closing,
-            notices,
-            leaderless,
-            leaderless_timeout,
-            backups,
-            searches,
-            key_lists: Arc::new(Semaphore::new(KEY_LISTS_MAX)),
             authenticator,
-            logins,
-            audit: None,
-            open_ports: OpenPorts::default(),
-        }
+        })
     }
 
-    /// Sets the interval between watch progress notifications.
-    pub(crate) fn with_notice_interval(self, notices: Duration) -> Self {
-        Self { notices, ..self }
+    /// Identifies the caller of a request with these headers.
+    pub(crate) fn authenticate(
+        &self,
+        origin: &Origin,
+        headers: &HeaderMap,
+    ) -> Result<Call, Status> {
+        self.authenticator.authenticate(origin, headers)
     }
 
-    /// Sets how long streams survive without a leader.
-    pub(crate) fn with_leaderless_timeout(self, leaderless_timeout: Duration) -> Self {
-        Self { leaderless_timeout, ..self }
+    /// Whether this node knows that callers need a user.
+    pub(crate) fn requires_users(&self) -> bool {
+        self.authenticator.is_enabled()
     }
 
-    /// Sets the audit log.
-    pub(crate) fn with_audit(self, audit: Option<Audit>) -> Self {
-        Self { audit: audit.map(Arc::new), ..self }
+    /// Whether the caller has no user although it needs one.
+    pub(crate) fn is_stranger(&self, call: &Call) -> bool {
+        matches!(call.caller(), Caller::Anonymous) && self.requires_users()
     }
 
-    /// Sets how the node listens beyond loopback.
-    pub(crate) fn with_open_ports(self, open_ports: OpenPorts) -> Self {
-        Self { open_ports, ..self }
-    }
-
+    /// How the node listens beyond loopback.
     pub(crate) const fn open_ports(&self) -> OpenPorts {
         self.open_ports
     }
@@ -192,16 +205,50 @@ impl Dispatcher {
     /// Sends a request to the lane and awaits the response. If the future is dropped, the lane forgets the request.
     pub(crate) async fn request(
         &self,
-        request: Request,
-        bytes: usize,
+        request: Authenticated<Request>,
     ) -> Result<(Response, Header), tonic::Status> {
-        self.try_request(request, bytes).await.map_err(refused)
+        self.try_request(request, 0).await.map_err(refused)
     }
 
-    /// Like [`Self::request`], but returns the node's own error type.
+    /// Sends a request of etcd's KV or Lease service.
+    pub(crate) async fn kv(
+        &self,
+        call: &Call,
+        request: KvRequest,
+    ) -> Result<(Reply, Header), tonic::Status> {
+        match self.request(call.kv(request)).await? {
+            (Response::Service(Answer::Kv(response)), header) => Ok((response, header)),
+            _ => Err(mismatch()),
+        }
+    }
+
+    /// Sends a request that reads or changes users.
+    pub(crate) async fn users(
+        &self,
+        request: Authenticated<Request>,
+    ) -> Result<(UsersAnswer, Header), tonic::Status> {
+        let (Response::Users(response), header) = self.request(request).await? else {
+            return Err(mismatch());
+        };
+        Ok((response.map_err(|why| refusal(users_status(why)))?, header))
+    }
+
+    /// The status of this node and its replica of the call's keyspace.
+    pub(crate) async fn status(
+        &self,
+        call: &Call,
+    ) -> Result<(Box<node::event::Status>, Header), tonic::Status> {
+        let (Response::Status(status), _) = self.request(call.request(Body::Status)).await? else {
+            return Err(mismatch());
+        };
+        let header = self.header_in(status.term).at(status.state.revision);
+        Ok((status, header))
+    }
+
+    /// Like [`Self::request`], with the node's own error type. The request counts `bytes` towards the lane's limit.
     pub(crate) async fn try_request(
         &self,
-        request: Request,
+        request: Authenticated<Request>,
         bytes: usize,
     ) -> Result<(Response, Header), RequestError> {
         let mut record = self.audit().and_then(|audit| audit.record(&request));
@@ -222,8 +269,7 @@ impl Dispatcher {
     /// The keys that are attached to a lease, in all shards.
     async fn keys_of(&self, keyspace: KeyspaceId, id: i64) -> Result<Vec<Bytes>, RequestError> {
         let query = Query::Lease(LeaseQuery { id, renew: false });
-        let request = Request::new(Caller::Node, keyspace, Body::Read(query.into()));
-        match self.exchange(request, 0, None).await? {
+        match self.exchange(Call::of_node(keyspace).read(query), 0, None).await? {
             (Response::Service(Answer::Lease { keys, .. }), _) => Ok(keys),
             _ => Ok(Vec::new()),
         }
@@ -232,13 +278,13 @@ impl Dispatcher {
     /// Submits a request, awaits its response and logs the result in `record`.
     async fn exchange(
         &self,
-        request: Request,
+        request: Authenticated<Request>,
         bytes: usize,
         mut record: Option<PendingAudit>,
     ) -> Result<(Response, Header), RequestError> {
         let id = RequestId(self.number());
         let (answer, answered) = oneshot::channel();
-        let (request, answer) = (request.into(), Responder::Caller(answer));
+        let (request, answer) = (request.into_inner().into(), Responder::Caller(answer));
         let item = InboxItem::Request { id, request, bytes, answer };
         if self.inbox.push_request(item).is_err() {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
@@ -258,21 +304,30 @@ impl Dispatcher {
         }
     }
 
-    /// Builds a request whose response goes to `replies`, without submitting it.
+    /// Adds a request to `batch`. Its response goes to `replies`.
     pub(crate) fn prepare(
         &self,
-        request: Request,
+        batch: &mut Batch,
+        request: Authenticated<Request>,
         bytes: usize,
         replies: &Arc<Replies>,
-    ) -> (RequestId, InboxItem) {
+    ) -> RequestId {
         let id = RequestId(self.number());
         let answer = Responder::Connection(ReplySlot::new(id, replies));
-        (id, InboxItem::Request { id, request: request.into(), bytes, answer })
+        batch.0.push(InboxItem::Request {
+            id,
+            request: request.into_inner().into(),
+            bytes,
+            answer,
+        });
+        id
     }
 
-    /// Submits prepared requests. Those that do not fit remain in `requests`.
-    pub(crate) fn submit(&self, execution: Execution, requests: &mut Vec<InboxItem>) {
-        self.inbox.push_requests(execution, requests);
+    /// Submits the requests of `batch`. Returns those that did not fit.
+    pub(crate) fn submit(&self, execution: Execution, batch: &mut Batch) -> Vec<RequestId> {
+        self.inbox.push_requests(execution, &mut batch.0);
+        let id = |item| if let InboxItem::Request { id, .. } = item { Some(id) } else { None };
+        batch.0.drain(..).filter_map(id).collect()
     }
 
     /// Discards the response to a submitted request.
@@ -285,10 +340,6 @@ impl Dispatcher {
         self.inbox.waits()
     }
 
-    pub(crate) fn authenticator(&self) -> &Authenticator {
-        &self.authenticator
-    }
-
     /// The password checker.
     pub(crate) fn logins(&self) -> &Logins {
         &self.logins
@@ -298,12 +349,12 @@ impl Dispatcher {
     /// the operation by `verb` and `target`.
     pub(crate) async fn permit(
         &self,
-        metadata: &CallMetadata,
+        call: &Call,
         right: Need<'static>,
         (verb, target): (&str, &str),
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
-        let request = metadata.request(Body::Read(query)).with(Level::Serializable);
+        let request = call.read(query).with(Level::Serializable);
         let mut record = self.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
         match self.exchange(request, 0, record).await.map_err(refused)? {
@@ -336,8 +387,13 @@ impl Dispatcher {
         WatchKey(self.number())
     }
 
-    pub(crate) fn open(&self, key: WatchKey, open: WatchOpen, events: Arc<WatchQueue>) {
-        self.inbox.push(InboxItem::Watch { key, open, events });
+    pub(crate) fn open(
+        &self,
+        key: WatchKey,
+        open: Authenticated<WatchOpen>,
+        events: Arc<WatchQueue>,
+    ) {
+        self.inbox.push(InboxItem::Watch { key, open: open.into_inner(), events });
     }
 
     /// Grants each of these watches credit for one more batch.
@@ -385,36 +441,31 @@ impl Drop for ForgetGuard<'_> {
     }
 }
 
-/// Test components with authentication disabled.
 #[cfg(test)]
-pub(crate) fn auth_disabled() -> (Arc<Authenticator>, Arc<Logins>) {
-    let authenticator =
-        Authenticator::new(base::ClusterId(7), &crate::config::TokenKind::default());
-    let logins = Logins::new(4, tokio::runtime::Handle::current());
-    (Arc::new(authenticator.expect("no files")), Arc::new(logins))
-}
-
-#[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use base::{ClusterId, NodeId, Revision};
     use std::collections::VecDeque;
     use tokio::time::timeout;
 
-    fn dispatcher() -> (Dispatcher, Arc<Inbox>, watch::Sender<bool>) {
-        let inbox = Arc::new(Inbox::new());
+    /// A dispatcher that no lane serves, and the switch that closes it.
+    pub(crate) fn without_lane(config: &ServerConfig) -> (Dispatcher, watch::Sender<bool>) {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
-        let (open, closing) = watch::channel(false);
         let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        (
-            Dispatcher::new(Arc::clone(&inbox), node_view, metrics, closing, auth_disabled()),
-            inbox,
-            open,
-        )
+        let authenticator = Authenticator::new(ClusterId(7), &config.token_kind).expect("no files");
+        let users = (Arc::new(authenticator), Logins::new(4, tokio::runtime::Handle::current()));
+        let (open, closing) = watch::channel(false);
+        let lane = (Arc::new(Inbox::new()), node_view, metrics);
+        (Dispatcher::new(config, lane, users, closing).expect("no files"), open)
     }
 
-    fn status() -> Request {
-        CallMetadata::of_node().request(Body::Status)
+    fn dispatcher() -> (Dispatcher, Arc<Inbox>, watch::Sender<bool>) {
+        let (dispatcher, open) = without_lane(&ServerConfig::new("", ""));
+        (dispatcher.clone(), dispatcher.inbox, open)
+    }
+
+    fn status() -> Authenticated<Request> {
+        Call::of_node(KeyspaceId::DEFAULT).request(Body::Status)
     }
 
     fn taken(inbox: &Inbox) -> VecDeque<InboxItem> {
@@ -426,7 +477,7 @@ mod tests {
     #[tokio::test]
     async fn a_caller_that_leaves_is_forgotten() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let mut asking = Box::pin(dispatcher.request(status(), 0));
+        let mut asking = Box::pin(dispatcher.request(status()));
         tokio::select! { biased; _ = &mut asking => panic!("nobody answers"), () = async {} => {} }
         drop(asking);
         let items = taken(&inbox);
@@ -441,28 +492,28 @@ mod tests {
     /// A user without rights could make the node hold a list of all keys of a lease for each of its requests.
     #[tokio::test]
     async fn few_revocations_read_keys_for_the_audit_log_at_a_time() {
-        let (dispatcher, inbox, _open) = dispatcher();
         let policy = crate::config::AuditConfig {
             writes: true,
             prefix: "none".into(),
             ..Default::default()
         };
-        let audit = Audit::open(policy, auth_disabled().0, Default::default()).unwrap();
-        let dispatcher = dispatcher.with_audit(Some(audit));
+        let (dispatcher, _open) =
+            without_lane(&ServerConfig { audit: Some(policy), ..ServerConfig::new("", "") });
         let revoke = Body::Write(kv::command::Command::LeaseRevoke { id: 7 }.into());
-        let revoke = Request::new(Caller::Anonymous, KeyspaceId::DEFAULT, revoke);
-        let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone(), 0)));
+        let origin = Origin::plain([127, 0, 0, 1].into(), KeyspaceId::DEFAULT);
+        let revoke = dispatcher.authenticate(&origin, &HeaderMap::new()).unwrap().request(revoke);
+        let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone())));
         let mut all: Vec<_> = all.collect();
         for asking in &mut all {
             assert!(futures_util::FutureExt::now_or_never(asking).is_none());
         }
-        assert_eq!(taken(&inbox).len(), KEY_LISTS_MAX);
+        assert_eq!(taken(&dispatcher.inbox).len(), KEY_LISTS_MAX);
     }
 
     #[tokio::test]
     async fn a_lane_that_is_gone_leaves_the_outcome_open() {
         let (dispatcher, inbox, _open) = dispatcher();
-        let asking = tokio::spawn(async move { dispatcher.request(status(), 0).await });
+        let asking = tokio::spawn(async move { dispatcher.request(status()).await });
         while taken(&inbox).is_empty() {
             tokio::task::yield_now().await;
         }
@@ -472,13 +523,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn streams_do_without_a_leader_for_a_while_only() {
-        let inbox = Arc::new(Inbox::new());
-        let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
-        let (_open, closing) = watch::channel(false);
-        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
-        let dispatcher =
-            Dispatcher::new(inbox, Arc::clone(&node_view), metrics, closing, auth_disabled())
-                .with_leaderless_timeout(LEADERLESS_TIMEOUT);
+        const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+        let (dispatcher, _inbox, _open) = dispatcher();
+        let node_view = &dispatcher.node_view;
         node_view.leads(true);
         assert!(dispatcher.has_leader());
         let mut leader_lost = Box::pin(dispatcher.leader_lost(None));

@@ -1,12 +1,15 @@
-//! The way from a front end to the lane: authentication, the audit log and the dispatcher. Uses `lane` and the folders
-//! that it uses.
+//! The only way from a front end to the lane. Uses `lane` and the folders that it uses.
+//!
+//! The `authenticator` turns credentials into a `call`, a call builds requests, and the `dispatcher` submits no
+//! others. Only this folder can act as the node or issue a token: it does so for the fixed questions of a `probe`, for
+//! the logins in `users`, and to list a lease's keys for the `audit` log.
 
 pub(crate) mod audit;
 pub(crate) mod authenticator;
 pub(crate) mod call;
 pub(crate) mod dispatcher;
-pub(crate) mod failure;
 mod keys;
-pub(crate) mod keyspace;
 pub(crate) mod logins;
+pub(crate) mod probe;
 pub(crate) mod status;
+pub(crate) mod users;

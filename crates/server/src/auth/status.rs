@@ -1,7 +1,83 @@
-//! The error conversions that all services share.
+//! Maps the lane's rejections to the errors that clients and the audit log see.
 
-use api::etcd::error::Status;
-use node::event::RequestError;
+use api::etcd::error::{self, Status};
+use node::event::{MemberError, RequestError, Response};
+use metadata::keyspace::KeyspaceError;
+use metadata::users::UsersError;
+
+/// The error in a response, wherever it stands.
+pub(super) fn failure(response: &Response) -> Option<Status> {
+    match response {
+        Response::Error(why) => Some((*why).into()),
+        Response::Service(answer) => answer.error().map(Status::from),
+        Response::Unchanged(why) => Some(member_status(*why)),
+        Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
+        Response::Users(result) => result.as_ref().err().copied().map(users_status),
+        Response::Members(_)
+        | Response::Joined { .. }
+        | Response::Keyspaces(_)
+        | Response::Shards(_)
+        | Response::Drained(_)
+        | Response::Status(_)
+        | Response::Snapshot(_)
+        | Response::Done => None,
+    }
+}
+
+pub(crate) const fn member_status(why: MemberError) -> Status {
+    match why {
+        MemberError::Unknown => Status::MEMBER_NOT_FOUND,
+        MemberError::IdTaken => Status::MEMBER_ID_TAKEN,
+        MemberError::UrlsTaken => Status::PEER_URLS_TAKEN,
+        MemberError::NotLearner => Status::NOT_LEARNER,
+        MemberError::TooManyLearners => Status::TOO_MANY_LEARNERS,
+        MemberError::TooManyVoters => Status::TOO_MANY_VOTERS,
+        MemberError::LastVoter => Status::LAST_VOTER,
+        MemberError::LastCopy => Status::LAST_COPY,
+        MemberError::HoldsShards => Status::HOLDS_SHARDS,
+        MemberError::TooFewHolders => Status::TOO_FEW_HOLDERS,
+        MemberError::CalledOff => Status::REMOVAL_CALLED_OFF,
+        MemberError::NoMajority => Status::NO_MAJORITY,
+    }
+}
+
+pub(crate) const fn users_status(why: UsersError) -> Status {
+    match why {
+        UsersError::NoRoot => Status::ROOT_USER_MISSING,
+        UsersError::RootWithoutRole => Status::ROOT_ROLE_MISSING,
+        UsersError::UserUnnamed => Status::USER_EMPTY,
+        UsersError::UserExists => Status::USER_EXISTS,
+        UsersError::UserUnknown => Status::USER_NOT_FOUND,
+        UsersError::RoleUnnamed => Status::ROLE_EMPTY,
+        UsersError::RoleExists => Status::ROLE_EXISTS,
+        UsersError::RoleUnknown => Status::ROLE_NOT_FOUND,
+        UsersError::RoleNotGranted => Status::ROLE_NOT_GRANTED,
+        UsersError::PermissionNotGranted => Status::PERMISSION_NOT_GRANTED,
+        UsersError::Invalid => Status::INVALID_AUTH_MANAGEMENT,
+        UsersError::Disabled => Status::AUTH_NOT_ENABLED,
+        UsersError::TooMany => Status::TOO_MANY_USERS,
+    }
+}
+
+pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
+    let code = match why {
+        KeyspaceError::Exists => error::Code::AlreadyExists,
+        KeyspaceError::Unknown | KeyspaceError::NoShard => error::Code::NotFound,
+        KeyspaceError::TooMany => error::Code::ResourceExhausted,
+        KeyspaceError::Name | KeyspaceError::Shards { .. } | KeyspaceError::Nodes => {
+            error::Code::InvalidArgument
+        }
+        // This code guarantees that nothing was changed.
+        KeyspaceError::Changed
+        | KeyspaceError::Away(_)
+        | KeyspaceError::Default
+        | KeyspaceError::Deleted(_)
+        | KeyspaceError::Plan(_)
+        | KeyspaceError::Drain
+        | KeyspaceError::Moving => error::Code::FailedPrecondition,
+    };
+    Status { code, text: why.to_string().into() }
+}
 
 /// Converts an `api` error to a gRPC status. The numeric codes are the same.
 pub(crate) fn refusal(status: Status) -> tonic::Status {

@@ -3,7 +3,7 @@
 pub(crate) mod bounds;
 
 use crate::error::ServerError;
-pub use base::NodeId;
+pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
 pub use metadata::bootstrap::QuorumSpec;
 pub use node::event::Member;
@@ -127,12 +127,14 @@ pub struct Listen {
     pub address: SocketAddr,
     /// Whether TLS is required.
     pub secure: bool,
+    /// The keyspace of calls that name none. Readiness and `Status` describe it. Peer listeners ignore it.
+    pub keyspace: KeyspaceId,
 }
 
 impl From<SocketAddr> for Listen {
-    /// Without TLS.
+    /// Without TLS, and for the keyspace `default`.
     fn from(address: SocketAddr) -> Self {
-        Self { address, secure: false }
+        Self { address, secure: false, keyspace: KeyspaceId::DEFAULT }
     }
 }
 

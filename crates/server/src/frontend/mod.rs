@@ -4,7 +4,7 @@
 mod admin;
 mod etcd;
 mod grpc;
-mod http;
+pub(crate) mod http;
 mod http2;
 mod serve;
 

@@ -1,12 +1,12 @@
 //! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
 //! connection.
 
-use super::etcd::auth;
-use super::http::http1;
+use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::count::CallCounter;
 use super::http2::routes::routes;
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::users;
 use crate::config::Keepalive;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
@@ -14,10 +14,11 @@ use crate::transport::budget::share::Budgets;
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use crate::transport::http2::pings::Pings;
-use crate::transport::identity::ClientIdentity;
+use crate::transport::identity::Origin;
 use crate::transport::listen;
-use crate::transport::slots::ConnectionSlots;
+use crate::transport::slots::{ConnectionSlots, Http1Slot};
 use crate::transport::sniff::{SniffedPrefix, WireProtocol};
+use base::KeyspaceId;
 use bytes::Bytes;
 use std::io;
 use std::net::SocketAddr;
@@ -57,6 +58,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Endpoint {
     /// The TLS settings; `None` for plain text.
     pub(crate) security: Option<Arc<Security>>,
+    pub(crate) keyspace: KeyspaceId,
     /// Only health, metrics and versions.
     pub(crate) metrics_only: bool,
 }
@@ -69,6 +71,8 @@ pub(crate) struct ServeOptions {
     pub(crate) keepalive: Keepalive,
     /// The password of `root` for a cluster without users. No client is served until that user exists.
     pub(crate) root_password: Option<String>,
+    /// The HTTP routes of client ports.
+    pub(crate) routes: axum::Router<Dispatcher>,
 }
 
 /// Serves clients on all sockets until the dispatcher closes and the last one has gone.
@@ -82,35 +86,37 @@ pub(crate) async fn serve(
         warn!("the peer port has no TLS: anyone who reaches it can act as a node");
     }
     let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
-    let ServeOptions { watch_runtime, keepalive, root_password } = options;
+    let ServeOptions { watch_runtime, keepalive, root_password, routes: http_routes } = options;
     if let Some(password) = root_password {
         tokio::select! {
-            () = auth::begin(&dispatcher, password) => {}
+            () = users::create_root(&dispatcher, password) => {}
             () = dispatcher.closing() => return,
         }
     }
     let budgets = Arc::new(Budgets::new(&dispatcher.metrics().counted));
-    let shared = ServiceContext {
-        routes: routes(&dispatcher),
-        dispatcher,
-        count,
-        budgets,
-        watch_runtime,
-        keepalive,
-    };
-    let closing = shared.dispatcher.closing();
+    let routes = routes(&dispatcher);
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
-        let (shared, slots) = (shared.clone(), slots.clone());
+        let http_routes = (!endpoint.metrics_only).then(|| http_routes.clone());
+        let shared = ServiceContext {
+            dispatcher: dispatcher.clone(),
+            routes: routes.clone(),
+            http: HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes),
+            count: count.clone(),
+            budgets: Arc::clone(&budgets),
+            watch_runtime: watch_runtime.clone(),
+            keepalive,
+        };
+        let slots = slots.clone();
         listen::accept(listener, move |socket, from| {
             let (endpoint, shared, slots) = (endpoint.clone(), shared.clone(), slots.clone());
             drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
     let mut tasks: JoinSet<()> = accepting.collect();
-    if shared.dispatcher.open_ports().unverified_clients {
-        tasks.spawn(auth::warn_when_open(shared.dispatcher.clone()));
+    if dispatcher.open_ports().unverified_clients {
+        tasks.spawn(users::warn_when_open(dispatcher.clone()));
     }
-    closing.await;
+    dispatcher.closing().await;
     drop((tasks, slots));
     let _ = closed.recv().await;
 }
@@ -145,7 +151,7 @@ async fn serve_connection(
     if protocol == WireProtocol::Tls {
         return warn!(%from, "rejected a TLS client on an http:// listener");
     }
-    let client = ClientIdentity::of(&socket, from.ip());
+    let client = Origin::plain(from.ip(), endpoint.keyspace).with_certificate(&socket);
     let metrics = Arc::clone(shared.dispatcher.metrics());
     let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
     let pings = Pings::new(shared.keepalive.min_time);
@@ -161,10 +167,7 @@ async fn serve_connection(
         slot: None,
     };
     if protocol == WireProtocol::Http1 {
-        return tokio::select! {
-            _ = slots.pages.run(from.ip(), http1::serve(stream, shared.dispatcher)) => {}
-            () = client.revoked() => {}
-        };
+        return http1::serve(stream, client, Http1Slot::new(slots, from.ip()), shared.http).await;
     }
     if !endpoint.metrics_only {
         stream.slot = slots.client(from.ip());
@@ -175,7 +178,7 @@ async fn serve_connection(
     }
     // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
     if endpoint.metrics_only || is_secure {
-        slots.pages.run(from.ip(), http2(stream, from, client, shared)).await;
+        slots.probes.run(from.ip(), http2(stream, from, client, shared)).await;
     }
 }
 
@@ -209,18 +212,13 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
     }
 }
 
-/// Serves HTTP/2. A connection without a slot gets only pages.
-async fn http2(
-    stream: ClientSocket,
-    from: SocketAddr,
-    client: ClientIdentity,
-    shared: ServiceContext,
-) {
+/// Serves HTTP/2. A connection without a slot gets only probes.
+async fn http2(stream: ClientSocket, from: SocketAddr, client: Origin, shared: ServiceContext) {
     let state = (stream.pings.calls(), Arc::clone(&stream.traffic));
-    let pages_only = stream.slot.is_none();
+    let probes_only = stream.slot.is_none();
     match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
         Ok(Ok(stream)) => {
-            let connection = Connection::new(shared.clone(), client, stream, state, pages_only);
+            let connection = Connection::new(shared.clone(), client, stream, state, probes_only);
             serve_or_migrate(connection, &shared).await
         }
         Ok(Err(why)) => debug!(%from, %why, "the HTTP/2 handshake failed"),

@@ -1,6 +1,5 @@
 //! Starts and stops the components of a server in the right order.
 
-use crate::auth::audit::Audit;
 use crate::auth::authenticator::Authenticator;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::logins::Logins;
@@ -44,9 +43,6 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
-
-/// Election timeouts after which a stream that requires a leader fails without one, as in etcd.
-const ELECTIONS_WITHOUT_LEADER: u32 = 3;
 
 /// How long requests that are under way may take to end when the server stops.
 const GRACE: Duration = Duration::from_secs(2);
@@ -98,6 +94,15 @@ impl Server {
 
     /// Starts a node on sockets that are bound already.
     pub fn start_on(config: &ServerConfig, listeners: Listeners) -> Result<Self, ServerError> {
+        Self::start_with(config, listeners, frontend::http::client_routes())
+    }
+
+    /// Like [`Self::start_on`], with these HTTP routes on the client ports.
+    pub(crate) fn start_with(
+        config: &ServerConfig,
+        listeners: Listeners,
+        routes: axum::Router<Dispatcher>,
+    ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
         let (disk, booted) = open(config)?;
@@ -121,23 +126,16 @@ impl Server {
         let mut server = Self::start_threads(disk, lane, &inbox, shared)?;
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
-        let lost = metrics.counted.audit_lost.clone();
-        let open_audit = |policy| Audit::open(policy, Arc::clone(&authenticator), lost);
-        let audit = config.audit.clone().map(open_audit).transpose()?;
-        let users = (authenticator, Arc::new(logins));
-        let dispatcher =
-            Dispatcher::new(inbox, node_view, metrics, server.closing.subscribe(), users)
-                .with_notice_interval(config.progress_notices)
-                .with_leaderless_timeout(config.election * ELECTIONS_WITHOUT_LEADER)
-                .with_open_ports(config.open_ports())
-                .with_audit(audit);
+        let (lane, closing) = ((inbox, node_view, metrics), server.closing.subscribe());
+        let dispatcher = Dispatcher::new(config, lane, (authenticator, logins), closing)?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name("sockets")
             .enable_all()
             .build()
             .map_err(ServerError::Threads)?;
         let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
-        let options = ServeOptions { watch_runtime: watch_handle, keepalive, root_password };
+        let options =
+            ServeOptions { watch_runtime: watch_handle, keepalive, root_password, routes };
         let inside = runtime.enter();
         transport.keep_fresh();
         let services =
@@ -326,20 +324,23 @@ fn open_sockets(
     options: ServeOptions,
 ) -> io::Result<JoinHandle<()>> {
     let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers)));
-    for Bound { socket, secure } in listeners.peer {
+    for Bound { socket, listen } in listeners.peer {
         let calls = Arc::clone(&calls);
         tokio::spawn(listen::accept(TcpListener::from_std(socket)?, move |connection, from| {
             let calls = Arc::clone(&calls);
-            tokio::spawn(async move { calls.serve(connection, secure, from).await });
+            tokio::spawn(async move { calls.serve(connection, listen.secure, from).await });
         }));
     }
     tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
     let clients = listeners.client.into_iter().map(|bound| (bound, &transport.client, false));
     let metrics = listeners.metrics.into_iter().map(|bound| (bound, &transport.metrics, true));
     let endpoint =
-        |(Bound { socket, secure }, security, metrics_only): (Bound, &Option<_>, bool)| {
-            let security = security.clone().filter(|_| secure);
-            Ok((TcpListener::from_std(socket)?, Endpoint { security, metrics_only }))
+        |(Bound { socket, listen }, security, metrics_only): (Bound, &Option<_>, bool)| {
+            let security = security.clone().filter(|_| listen.secure);
+            Ok((
+                TcpListener::from_std(socket)?,
+                Endpoint { security, keyspace: listen.keyspace, metrics_only },
+            ))
         };
     let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
     Ok(tokio::spawn(frontend::serve(endpoints, dispatcher, options)))

@@ -28,8 +28,7 @@ pub struct Listeners {
 #[derive(Debug)]
 pub(crate) struct Bound {
     pub(crate) socket: net::TcpListener,
-    /// Whether it uses TLS.
-    pub(crate) secure: bool,
+    pub(crate) listen: Listen,
 }
 
 impl Listeners {
@@ -56,18 +55,18 @@ impl Listeners {
 }
 
 fn addresses(all: &[Bound]) -> Vec<Listen> {
-    let address = |Bound { socket, secure }: &Bound| {
-        socket.local_addr().ok().map(|address| Listen { address, secure: *secure })
+    let address = |Bound { socket, listen }: &Bound| {
+        socket.local_addr().ok().map(|address| Listen { address, ..*listen })
     };
     all.iter().filter_map(address).collect()
 }
 
-fn bind_all(addresses: &[Listen]) -> Result<Vec<Bound>, ServerError> {
-    let bind = |Listen { address, secure }: &Listen| {
-        let socket = bind(*address).map(|socket| Bound { socket, secure: *secure });
-        socket.map_err(|why| ServerError::Listen { address: *address, why })
+fn bind_all(all: &[Listen]) -> Result<Vec<Bound>, ServerError> {
+    let bind = |&listen: &Listen| {
+        let socket = bind(listen.address).map(|socket| Bound { socket, listen });
+        socket.map_err(|why| ServerError::Listen { address: listen.address, why })
     };
-    addresses.iter().map(bind).collect()
+    all.iter().map(bind).collect()
 }
 
 /// As in etcd, `0.0.0.0` and `[::]` both mean every address of both families that the machine has.

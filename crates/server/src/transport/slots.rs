@@ -1,5 +1,5 @@
-//! Divides the process's file descriptors so that no kind of connection can starve the others: gRPC clients, clients of
-//! pages, connections whose protocol is not known yet, and the rest, mainly peers.
+//! Divides the process's file descriptors so that no kind of connection can starve the others: clients, health probes,
+//! connections whose protocol is not known yet, and the rest, mainly peers.
 
 use crate::metrics::LiveMetrics;
 use crate::transport::evict::EvictOldest;
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// The limit on client connections, regardless of the file limit.
 const CLIENTS_MAX: usize = 65_536;
@@ -26,10 +26,10 @@ const RESERVE_PER_ADDRESS: usize = 8;
 /// The connection limits of the client port.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionSlots {
-    /// Connections whose protocol is not known yet.
+    /// Connections whose protocol or first request is not known yet.
     pub(crate) silent: Arc<EvictOldest>,
-    /// Connections that get only pages: health, metrics, versions.
-    pub(crate) pages: Arc<EvictOldest>,
+    /// Connections that ask only for health, metrics and version.
+    pub(crate) probes: Arc<EvictOldest>,
     clients: Arc<ClientSlots>,
     counted: LiveMetrics,
     /// Every connection holds one until it ends.
@@ -45,7 +45,24 @@ pub(crate) struct ConnectionSlot {
     _open: mpsc::Sender<()>,
 }
 
-/// The slots of gRPC clients.
+/// What the requests of an HTTP/1 connection have shown it to be. It only moves down this list.
+#[derive(Debug)]
+enum Role {
+    Silent,
+    Probe,
+    Client { _slot: ConnectionSlot },
+}
+
+/// The slot of an HTTP/1 connection. Clients, whose requests may wait for minutes, and probes are counted apart, so
+/// neither evicts the other.
+#[derive(Debug)]
+pub(crate) struct Http1Slot {
+    slots: ConnectionSlots,
+    from: IpAddr,
+    role: watch::Sender<Role>,
+}
+
+/// The slots of clients.
 #[derive(Debug)]
 struct ClientSlots {
     max: usize,
@@ -97,7 +114,7 @@ impl ConnectionSlots {
         let (open, closed) = mpsc::channel(1);
         let slots = Self {
             silent: Arc::new(EvictOldest::new(few).with_grace(SILENT_GRACE, files / 8)),
-            pages: Arc::new(EvictOldest::new(few)),
+            probes: Arc::new(EvictOldest::new(few)),
             clients: Arc::new(ClientSlots { max: clients, taken: Mutex::default() }),
             counted: counted.clone(),
             open,
@@ -119,6 +136,39 @@ impl ConnectionSlots {
         let (counted, _open) = (self.counted.clone(), self.open.clone());
         counted.connections.inc();
         Some(ConnectionSlot { counted, from, of: Arc::clone(&self.clients), _open })
+    }
+}
+
+impl Http1Slot {
+    pub(crate) fn new(slots: ConnectionSlots, from: IpAddr) -> Self {
+        Self { slots, from, role: watch::Sender::new(Role::Silent) }
+    }
+
+    /// Records a request. Returns false if it needs a client's slot and none is free.
+    pub(crate) fn admit(&self, is_client: bool) -> bool {
+        if matches!(*self.role.borrow(), Role::Client { .. }) {
+            return true;
+        }
+        let slot = is_client.then(|| self.slots.client(self.from)).flatten();
+        let is_admitted = slot.is_some() || !is_client;
+        self.role.send_replace(slot.map_or(Role::Probe, |_slot| Role::Client { _slot }));
+        is_admitted
+    }
+
+    /// Completes when the connection must make room for a newer one. That never happens to a client.
+    pub(crate) async fn evicted(&self) {
+        let Self { slots, from, role } = self;
+        let stays = async |among: &EvictOldest, is_in: fn(&Role) -> bool| {
+            let mut role = role.subscribe();
+            let is_there = is_in(&role.borrow());
+            let left = async { drop(role.wait_for(|role| !is_in(role)).await) };
+            !is_there || among.run(*from, left).await.is_some()
+        };
+        if stays(&slots.silent, |role| matches!(role, Role::Silent)).await
+            && stays(&slots.probes, |role| matches!(role, Role::Probe)).await
+        {
+            std::future::pending().await
+        }
     }
 }
 

@@ -1,10 +1,14 @@
 //! On which addresses a node listens, and what it serves there.
 
-use crate::world::http2::{call, frame};
+use crate::world::http2::{call, frame, raw_frame};
 use crate::world::{World, put};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::{Request, StatusCode};
+use prost::Message;
+use proto::etcdserverpb::StatusResponse;
+use proto::trimaranpb::CreateKeyspaceRequest;
+use server::config::{KeyspaceId, Listen};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use tokio::net::TcpStream;
 
@@ -82,4 +86,32 @@ fn pages_are_served_over_http2_and_the_metrics_port_serves_nothing_else() {
         assert!(response.await.is_err());
     });
     assert_eq!(world.get(0, "k").as_deref(), Some("v"));
+}
+
+/// A cluster for another data model would have reported the health of an empty `default`.
+#[test]
+fn calls_readiness_and_status_are_about_the_keyspace_of_their_listener() {
+    let mut world = World::new("listener-keyspace", 1);
+    world.nodes[0].stop();
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let listen = Listen { keyspace: KeyspaceId::named("orders"), ..address.into() };
+    world.nodes[0].config.listen_client.push(listen);
+    world.nodes[0].start();
+    world.ready();
+    let revision = async |client: &mut SendRequest<Bytes>| {
+        let status = call(client, "/etcdserverpb.Maintenance/Status", raw_frame(0, &[])).await;
+        StatusResponse::decode(&status.body[5..]).unwrap().header.unwrap().revision
+    };
+    world.run(async {
+        let mut default = connect(world.nodes[0].config.listen_client[0].address).await;
+        let mut orders = connect(address).await;
+        assert_eq!(page(&mut orders, "/readyz").await.0, StatusCode::SERVICE_UNAVAILABLE);
+        while page(&mut orders, "/livez").await.0 != StatusCode::OK {}
+        let new = CreateKeyspaceRequest { name: "orders".into(), shards: 1, ..Default::default() };
+        assert_eq!(call(&mut orders, "/trimaranpb.Keyspaces/Create", frame(&new)).await.code, 0);
+        while page(&mut orders, "/readyz").await.0 != StatusCode::OK {}
+        assert_eq!(call(&mut orders, PUT, frame(&put("k", "v"))).await.code, 0);
+        assert_eq!((revision(&mut orders).await, revision(&mut default).await), (2, 1));
+    });
+    assert_eq!(world.get(0, "k"), None);
 }

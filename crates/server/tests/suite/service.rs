@@ -262,7 +262,9 @@ fn health_version_and_numbers_are_told_over_http1() {
     let verbose = world.get_page("/readyz?verbose&exclude=non_learner").1;
     assert!(verbose.contains("[+]linearizable_read ok\n"), "{verbose}");
     assert!(world.get_page("/version").1.starts_with(r#"{"etcdserver":"3."#));
-    assert_eq!(world.get_page("/nothing").0, "HTTP/1.1 404 Not Found");
+    for unknown in ["/nothing", "/livez/linearizable_read", "/readyz/", "/health/x"] {
+        assert_eq!(world.get_page(unknown).0, "HTTP/1.1 404 Not Found");
+    }
     assert_eq!(world.page("POST", "/health").0, "HTTP/1.1 405 Method Not Allowed");
     let numbers = world.get_page("/metrics").1;
     for expected in [

@@ -43,14 +43,15 @@ pub(crate) fn any_ports() -> Listeners {
 /// The same; whether peers speak TLS.
 fn any_ports_and(secure: bool) -> Listeners {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
-    let (listen_client, listen_peer) = (vec![address.into()], vec![Listen { address, secure }]);
+    let (listen_client, listen_peer) =
+        (vec![address.into()], vec![Listen { secure, ..address.into() }]);
     let config = ServerConfig { listen_client, listen_peer, ..ServerConfig::new("", "") };
     Listeners::bind(&config).expect("ports")
 }
 
 pub(crate) fn urls(addresses: &[Listen]) -> Vec<String> {
     let scheme = |secure| if secure { "https" } else { "http" };
-    let url = |Listen { address, secure }: &Listen| format!("{}://{address}", scheme(*secure));
+    let url = |Listen { address, secure, .. }: &Listen| format!("{}://{address}", scheme(*secure));
     addresses.iter().map(url).collect()
 }
 

@@ -221,7 +221,7 @@ fn protocol(text: &str) -> Result<ProtocolKind, String> {
 fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
     let mut unchecked = listen.iter().filter(|it| !(it.secure && asks));
     let open = unchecked.find(|it| !it.address.ip().is_loopback());
-    let Some(Listen { address, secure }) = open else {
+    let Some(Listen { address, secure, .. }) = open else {
         return Ok(());
     };
     let (port, scheme) = (address.port(), if *secure { "https" } else { "http" });

@@ -41,7 +41,7 @@ pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
             )
         })?,
     };
-    Ok(Listen { address: SocketAddr::new(ip, port), secure: url.starts_with("https://") })
+    Ok(Listen { secure: url.starts_with("https://"), ..SocketAddr::new(ip, port).into() })
 }
 
 #[cfg(test)]

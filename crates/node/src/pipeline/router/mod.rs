@@ -182,6 +182,19 @@ pub(crate) const fn list_keyspaces() -> Request {
     Request::of_node(GroupId::METADATA, Body::Read(StateQuery::Keyspaces))
 }
 
+/// The shard that stands for a keyspace in this node's status: the first one that it holds.
+pub(crate) fn first_local_shard(
+    host: &ReplicaHost,
+    keyspace: KeyspaceId,
+) -> Result<GroupId, RequestError> {
+    if keyspace.0 & NAMED == 0 {
+        return Ok(GroupId(keyspace.0));
+    }
+    let shards = &host.keyspace(keyspace).ok_or(RequestError::NoSuchKeyspace)?.shards;
+    let mut groups = shards.iter().map(|shard| shard.group);
+    groups.find(|group| host.groups.get(*group).is_some()).ok_or(RequestError::Elsewhere)
+}
+
 /// The shard that holds all keys of a watch. Watches are not forwarded, so it must be on this node.
 pub(crate) fn shard_of_watch(
     host: &ReplicaHost,

@@ -1,7 +1,7 @@
 //! The Events service, which lists recent events on this node.
 
-use crate::auth::call::CallMetadata;
 use crate::auth::dispatcher::Dispatcher;
+use crate::frontend::grpc::call_of;
 use crate::metrics::events::RecordedEvent;
 use metadata::users::Need;
 use proto::server::events_server::Events;
@@ -18,9 +18,7 @@ impl Events for EventsService {
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
-        self.dispatcher
-            .permit(&CallMetadata::of_call(&request), Need::User, ("Events", ""))
-            .await?;
+        self.dispatcher.permit(&call_of(&request)?, Need::User, ("Events", "")).await?;
         let event =
             |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
         let events = self.dispatcher.events().into_iter().map(event).collect();

@@ -1,9 +1,10 @@
 //! The Keyspaces service: creates, lists and removes keyspaces, and places their shards.
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::failure::keyspace_status;
+use crate::auth::status::keyspace_status;
 use crate::auth::status::{mismatch, refusal};
+use crate::frontend::grpc::call_of;
 use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{self, Body, Level, ShardStatus, StateQuery};
@@ -21,7 +22,7 @@ type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;
 #[tonic::async_trait]
 impl Keyspaces for KeyspacesService {
     async fn create(&self, request: Request<wire::CreateKeyspaceRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } =
             request.into_inner();
         let protocol = parse_protocol(&protocol)?;
@@ -29,68 +30,68 @@ impl Keyspaces for KeyspacesService {
         let partition = from_wire(partition.unwrap_or_default())?;
         let (service, shards) = (ServiceKind::Etcd, shards as usize);
         let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
-        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
     }
 
     async fn remove(&self, request: Request<wire::RemoveKeyspaceRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let id = KeyspaceId::named(&request.get_ref().name);
-        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
     }
 
     async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::DrainRequest { member, on } = request.into_inner();
         let node = NodeId(member);
-        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
     }
 
     async fn replicate(&self, request: Request<wire::ReplicateRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::ReplicateRequest { name, replicas } = request.into_inner();
         let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
-        self.execute(
-            &metadata,
-            Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }),
-        )
-        .await
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Replicate { keyspace, replicas }))
+            .await
     }
 
     async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::PlaceRequest { group, members } = request.into_inner();
         let (group, nodes) = (GroupId(group), members.into_iter().map(NodeId).collect());
-        self.execute(&metadata, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
     }
 
     async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let level =
             if request.get_ref().serializable { Level::Serializable } else { Level::Linearizable };
-        self.respond(&metadata, metadata.request(Body::Read(StateQuery::Keyspaces)).with(level))
-            .await
+        self.respond(&call, call.read(StateQuery::Keyspaces).with(level)).await
     }
 }
 
 impl KeyspacesService {
-    async fn execute(&self, metadata: &CallMetadata, body: Body) -> KeyspacesResult {
-        self.respond(metadata, metadata.request(body)).await
+    async fn execute(&self, call: &Call, body: Body) -> KeyspacesResult {
+        self.respond(call, call.request(body)).await
     }
 
     /// Runs a request whose response lists the keyspaces, and adds the state of this node.
-    async fn respond(&self, metadata: &CallMetadata, request: event::Request) -> KeyspacesResult {
-        let keyspaces = match self.dispatcher.request(request, 0).await?.0 {
+    async fn respond(
+        &self,
+        call: &Call,
+        request: Authenticated<event::Request>,
+    ) -> KeyspacesResult {
+        let keyspaces = match self.dispatcher.request(request).await?.0 {
             event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
             event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
             _ => return Err(mismatch()),
         };
-        let shards = metadata.request(Body::Shards);
-        let event::Response::Shards(held) = self.dispatcher.request(shards, 0).await?.0 else {
+        let shards = call.request(Body::Shards);
+        let event::Response::Shards(held) = self.dispatcher.request(shards).await?.0 else {
             return Err(mismatch());
         };
         // This node has applied the change. If it needed a leader now, a change that is done could look failed.
-        let drained = metadata.request(Body::Read(StateQuery::Drained)).with(Level::Serializable);
-        let event::Response::Drained(drained) = self.dispatcher.request(drained, 0).await?.0 else {
+        let drained = call.read(StateQuery::Drained).with(Level::Serializable);
+        let event::Response::Drained(drained) = self.dispatcher.request(drained).await?.0 else {
             return Err(mismatch());
         };
         let held = held.into_iter().map(held_to_wire).collect();

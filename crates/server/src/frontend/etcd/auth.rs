@@ -1,122 +1,30 @@
 //! The Auth service: users, roles and login.
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::failure::users_status;
 use crate::auth::status::{mismatch, refusal};
+use crate::auth::users::{login, secret};
+use crate::frontend::grpc::call_of;
 use api::etcd::error;
 use api::etcd::header::Header;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use node::event::{Body, Need, StateQuery};
 use metadata::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersQuery};
-use node::event::{self, Body, Level, Need, StateQuery};
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
 use proto::server::auth_server::Auth;
-use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
-use std::time::Duration;
-use tokio::time::sleep;
 use tonic::{Request, Response, Status};
-use tracing::{info, warn};
 
 pub(crate) struct AuthService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-/// The pause between retries.
-const PAUSE: Duration = Duration::from_millis(100);
-const PAUSES_MAX: u32 = 30;
-
 /// The bcrypt costs of a hash that a client supplies. All logins wait for one check, and cost 14 takes a second.
 const HASH_COSTS: RangeInclusive<u32> = 4..=14;
-
-/// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
-pub(crate) async fn begin(dispatcher: &Dispatcher, password: String) {
-    let (mut hash, mut waited) = (None, false);
-    loop {
-        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let known = request_as_node(dispatcher, status, Level::Serializable).await;
-        if matches!(known, Some(UsersAnswer::Status { revision: 2.., .. })) {
-            return;
-        }
-        if hash.is_none() {
-            hash = dispatcher.logins().hash(password.clone()).await.ok();
-        }
-        if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
-            let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-            if request_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
-                info!("authentication is enabled and the user root exists");
-                return;
-            }
-        }
-        if !core::mem::replace(&mut waited, true) {
-            info!("waiting for a quorum and for the user root before serving clients");
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-/// Logs a warning whenever authentication is found to be disabled on a node that verifies no client certificates.
-pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
-    loop {
-        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let Some(status) = request_as_node(&dispatcher, status, Level::Linearizable).await else {
-            sleep(PAUSE).await;
-            continue;
-        };
-        if matches!(status, UsersAnswer::Status { enabled: false, .. }) {
-            warn!(
-                "authentication is disabled: anyone who reaches the client port can read and change everything"
-            );
-        }
-        dispatcher.authenticator().changed().await;
-    }
-}
-
-async fn request_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> Option<UsersAnswer> {
-    match dispatcher.request(CallMetadata::of_node().request(body).with(level), 0).await {
-        Ok((event::Response::Users(answer), _)) => answer.ok(),
-        _ => None,
-    }
-}
-
-impl AuthService {
-    /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
-    async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
-        if !password.is_empty() || hashed.is_empty() {
-            return self.dispatcher.logins().hash(password).await.map_err(refusal);
-        }
-        let is_usable = |hash: &String| {
-            hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
-        };
-        let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
-        let hash = hash.filter(is_usable).map(Bytes::from);
-        hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
-    }
-
-    /// Ensures that the cluster has a signing secret. The first login after a restore creates it.
-    async fn have_secret(&self) -> Result<(), Status> {
-        for _ in 0..PAUSES_MAX {
-            if !self.dispatcher.authenticator().lacks_secret() {
-                break;
-            }
-            let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));
-            request_as_node(&self.dispatcher, change, Level::Linearizable).await;
-            // Wait for this node to apply the change.
-            sleep(PAUSE).await;
-        }
-        Ok(())
-    }
-}
-
-fn secret() -> Result<Bytes, Status> {
-    let mut secret = vec![0; 32];
-    getrandom::fill(&mut secret).map_err(|why| Status::internal(why.to_string()))?;
-    Ok(secret.into())
-}
 
 type Done<T> = Result<Response<T>, Status>;
 
@@ -148,8 +56,7 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
-        let (answer, header) =
-            self.ask(&CallMetadata::of_call(&request), UsersQuery::Status).await?;
+        let (answer, header) = self.ask(&call_of(&request)?, UsersQuery::Status).await?;
         let UsersAnswer::Status { enabled, revision: auth_revision } = answer else {
             return Err(mismatch());
         };
@@ -161,37 +68,10 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthenticateRequest>,
     ) -> Done<wire::AuthenticateResponse> {
-        let from = request.extensions().get().copied().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let call = call_of(&request)?;
         let wire::AuthenticateRequest { name, password } = request.into_inner();
-        let node = CallMetadata::of_node();
-        let asked = self.ask(&node, UsersQuery::Login(name.clone().into())).await;
+        let token = login(&self.dispatcher, &call, &name, password).await?;
         let header = self.dispatcher.header();
-        let (hash, revision) = match asked {
-            Ok((UsersAnswer::Login { password: None, .. }, _)) => {
-                let why = error::Status::NO_PASSWORD_USER;
-                if let Some(audit) = self.dispatcher.audit() {
-                    audit.login(&name, from, Err(&why.text));
-                }
-                return Err(refusal(why));
-            }
-            Ok((UsersAnswer::Login { password, revision }, _)) => (password, revision),
-            Ok(_) => return Err(mismatch()),
-            Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => (None, 0),
-            Err(why) => return Err(why),
-        };
-        // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
-        let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
-        let logins = self.dispatcher.logins();
-        let token = async {
-            logins.check((&name, from), password, hash).await.map_err(refusal)?;
-            self.have_secret().await?;
-            self.dispatcher.authenticator().token(&name, revision).map_err(refusal)
-        };
-        let token = token.await;
-        if let Some(audit) = self.dispatcher.audit() {
-            audit.login(&name, from, token.as_ref().map(drop).map_err(tonic::Status::message));
-        }
-        let token = token?;
         Ok(Response::new(wire::AuthenticateResponse { header: Some(header.wire()), token }))
     }
 
@@ -201,7 +81,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthUserAddResponse> {
         // Authorize first, because hashing is expensive.
         let operation = ("AddUser", request.get_ref().name.as_str());
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root, operation).await?;
+        self.dispatcher.permit(&call_of(&request)?, Need::Root, operation).await?;
         let wire::AuthUserAddRequest { name, password, options, hashed_password } =
             request.get_ref().clone();
         let has_password = !options.is_some_and(|options| options.no_password);
@@ -243,7 +123,7 @@ impl Auth for AuthService {
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
         let operation = ("ChangePassword", request.get_ref().name.as_str());
-        self.dispatcher.permit(&CallMetadata::of_call(&request), Need::Root, operation).await?;
+        self.dispatcher.permit(&call_of(&request)?, Need::Root, operation).await?;
         let wire::AuthUserChangePasswordRequest { name, password, hashed_password } =
             request.get_ref().clone();
         let password = self.new_hash(password, &hashed_password).await?;
@@ -281,9 +161,9 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthRoleGetRequest>,
     ) -> Done<wire::AuthRoleGetResponse> {
-        let metadata = CallMetadata::of_call(&request);
-        let query = UsersQuery::Role(request.get_ref().role.clone().into(), metadata.keyspace);
-        let (UsersAnswer::Permissions(all), header) = self.ask(&metadata, query).await? else {
+        let call = call_of(&request)?;
+        let query = UsersQuery::Role(request.get_ref().role.clone().into(), call.keyspace);
+        let (UsersAnswer::Permissions(all), header) = self.ask(&call, query).await? else {
             return Err(mismatch());
         };
         let perm = all.into_iter().map(to_wire).collect();
@@ -312,7 +192,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthRoleGrantPermissionResponse> {
         let wire::AuthRoleGrantPermissionRequest { name, perm } = request.get_ref().clone();
         let permission = perm.ok_or_else(|| refusal(error::Status::PERMISSION_NOT_GIVEN))?;
-        let permission = from_wire(CallMetadata::of_call(&request).keyspace, permission);
+        let permission = from_wire(call_of(&request)?.keyspace, permission);
         let permission =
             permission.ok_or_else(|| refusal(error::Status::INVALID_AUTH_MANAGEMENT))?;
         let change = UsersChange::GrantPermission { role: name.into(), permission };
@@ -325,7 +205,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthRoleRevokePermissionResponse> {
         let wire::AuthRoleRevokePermissionRequest { role, key, range_end } =
             request.get_ref().clone();
-        let keyspace = CallMetadata::of_call(&request).keyspace;
+        let keyspace = call_of(&request)?.keyspace;
         let scope = Scope { keyspace, key, range_end };
         let change = UsersChange::RevokePermission { role: role.into(), scope };
         done!(AuthRoleRevokePermissionResponse, self.change(&request, change).await?)
@@ -333,17 +213,30 @@ impl Auth for AuthService {
 }
 
 impl AuthService {
-    async fn change<T>(&self, call: &Request<T>, change: UsersChange) -> Result<Header, Status> {
-        let request = CallMetadata::of_call(call).request(Body::ChangeUsers(change));
-        self.dispatched(request).await.map(|(_, header)| header)
+    /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
+    async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
+        if !password.is_empty() || hashed.is_empty() {
+            return self.dispatcher.logins().hash(password).await.map_err(refusal);
+        }
+        let is_usable = |hash: &String| {
+            hash.parse::<bcrypt::HashParts>().is_ok_and(|it| HASH_COSTS.contains(&it.get_cost()))
+        };
+        let hash = BASE64_STANDARD.decode(hashed).ok().and_then(|it| String::from_utf8(it).ok());
+        let hash = hash.filter(is_usable).map(Bytes::from);
+        hash.ok_or_else(|| refusal(error::Status::BAD_PASSWORD_HASH))
+    }
+
+    async fn change<T>(&self, request: &Request<T>, change: UsersChange) -> Result<Header, Status> {
+        let request = call_of(request)?.request(Body::ChangeUsers(change));
+        self.dispatcher.users(request).await.map(|(_, header)| header)
     }
 
     async fn names<T>(
         &self,
-        call: &Request<T>,
+        request: &Request<T>,
         query: UsersQuery,
     ) -> Result<(Vec<String>, Header), Status> {
-        match self.ask(&CallMetadata::of_call(call), query).await? {
+        match self.ask(&call_of(request)?, query).await? {
             (UsersAnswer::Names(names), header) => {
                 let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
                 Ok((names.into_iter().map(text).collect(), header))
@@ -352,21 +245,8 @@ impl AuthService {
         }
     }
 
-    async fn ask(
-        &self,
-        metadata: &CallMetadata,
-        query: UsersQuery,
-    ) -> Result<(UsersAnswer, Header), Status> {
-        self.dispatched(metadata.request(Body::Read(StateQuery::Users(query)))).await
-    }
-
-    async fn dispatched(&self, request: event::Request) -> Result<(UsersAnswer, Header), Status> {
-        match self.dispatcher.request(request, 0).await? {
-            (event::Response::Users(answer), header) => {
-                Ok((answer.map_err(|why| refusal(users_status(why)))?, header))
-            }
-            _ => Err(mismatch()),
-        }
+    async fn ask(&self, call: &Call, query: UsersQuery) -> Result<(UsersAnswer, Header), Status> {
+        self.dispatcher.users(call.read(StateQuery::Users(query))).await
     }
 }
 

@@ -1,9 +1,10 @@
 //! The Cluster service.
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::failure::member_status;
+use crate::auth::status::member_status;
 use crate::auth::status::{mismatch, refusal};
+use crate::frontend::grpc::call_of;
 use api::etcd::cluster::{self as etcd_api, Member};
 use api::etcd::header::Header;
 use base::NodeId;
@@ -22,11 +23,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberAddRequest>,
     ) -> Result<Response<wire::MemberAddResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::MemberAddRequest { peer_urls, is_learner: learner } = request.into_inner();
         let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
         let (node, members, header) =
-            self.change(&metadata, MemberChange::Add { peer_urls, learner }).await?;
+            self.change(&call, MemberChange::Add { peer_urls, learner }).await?;
         let node = node.ok_or_else(mismatch)?;
         Ok(Response::new(etcd_api::member_added(node, members, header)))
     }
@@ -35,9 +36,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberRemoveRequest>,
     ) -> Result<Response<wire::MemberRemoveResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let change = MemberChange::Remove(NodeId(request.get_ref().id));
-        let (_, members, header) = self.change(&metadata, change).await?;
+        let (_, members, header) = self.change(&call, change).await?;
         Ok(Response::new(etcd_api::member_removed(members, header)))
     }
 
@@ -45,11 +46,11 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberUpdateRequest>,
     ) -> Result<Response<wire::MemberUpdateResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let wire::MemberUpdateRequest { id, peer_urls } = request.into_inner();
         let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
         let change = MemberChange::Update { node: NodeId(id), peer_urls };
-        let (_, members, header) = self.change(&metadata, change).await?;
+        let (_, members, header) = self.change(&call, change).await?;
         Ok(Response::new(etcd_api::member_updated(members, header)))
     }
 
@@ -59,9 +60,9 @@ impl Cluster for ClusterService {
     ) -> Result<Response<wire::MemberListResponse>, Status> {
         let linearizable = request.get_ref().linearizable;
         let level = if linearizable { Level::Linearizable } else { Level::Serializable };
-        let metadata = CallMetadata::of_call(&request);
-        let members = metadata.request(Body::Read(StateQuery::Members)).with(level);
-        let (answer, header) = self.dispatcher.request(members, 0).await?;
+        let call = call_of(&request)?;
+        let members = call.read(StateQuery::Members).with(level);
+        let (answer, header) = self.dispatcher.request(members).await?;
         let event::Response::Members(members) = answer else { return Err(mismatch()) };
         let members = members.into_iter().map(to_api).collect();
         Ok(Response::new(etcd_api::member_list(members, header)))
@@ -71,9 +72,9 @@ impl Cluster for ClusterService {
         &self,
         request: Request<wire::MemberPromoteRequest>,
     ) -> Result<Response<wire::MemberPromoteResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let change = MemberChange::Promote(NodeId(request.get_ref().id));
-        let (_, members, header) = self.change(&metadata, change).await?;
+        let (_, members, header) = self.change(&call, change).await?;
         Ok(Response::new(etcd_api::member_promoted(members, header)))
     }
 }
@@ -82,11 +83,11 @@ impl ClusterService {
     /// Applies a membership change. Returns the added node, if any, and all members.
     async fn change(
         &self,
-        metadata: &CallMetadata,
+        call: &Call,
         change: MemberChange,
     ) -> Result<(Option<NodeId>, Vec<Member>, Header), Status> {
         let (answer, header) =
-            self.dispatcher.request(metadata.request(Body::ChangeMembers(change)), 0).await?;
+            self.dispatcher.request(call.request(Body::ChangeMembers(change))).await?;
         let (node, members) = match answer {
             event::Response::Joined { node, members } => (Some(node), members),
             event::Response::Members(members) => (None, members),

@@ -2,12 +2,12 @@
 //!
 //! Only `Compact` comes here. The other calls take `connection` and `unary`.
 
-use crate::auth::call::{CallMetadata, caller};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
+use crate::frontend::grpc::call_of;
 use api::etcd::kv as etcd_api;
 use api::etcd::kv::response;
-use node::event::{self, Answer, Body, Command};
+use node::event::{Body, Command};
 use proto::etcdserverpb as wire;
 use proto::server::kv_server::Kv;
 use tonic::{Request, Response, Status};
@@ -50,16 +50,11 @@ impl Kv for KvService {
         &self,
         request: Request<wire::CompactionRequest>,
     ) -> Result<Response<wire::CompactionResponse>, Status> {
-        let metadata =
-            CallMetadata::of(caller(&request), request.metadata().as_ref()).map_err(refusal)?;
+        let call = call_of(&request)?.numbered(request.metadata().as_ref()).map_err(refusal)?;
         let parsed = etcd_api::compact(request.into_inner()).map_err(refusal)?;
-        let (event::Response::Service(Answer::Kv(reply)), header) =
-            self.dispatcher.request(metadata.kv(parsed), 0).await?
-        else {
-            return Err(mismatch());
-        };
+        let (reply, header) = self.dispatcher.kv(&call, parsed).await?;
         let mut response = Response::new(response::compact(reply, header).map_err(refusal)?);
-        metadata.answer(response.metadata_mut().as_mut());
+        call.echo_number(response.metadata_mut().as_mut());
         Ok(response)
     }
 }

@@ -1,20 +1,19 @@
 //! The Lease service.
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::keyspace;
 use crate::auth::status::{mismatch, refusal, refused};
 use crate::config::bounds::CALL_BYTES;
+use crate::frontend::grpc::call_of;
 use crate::transport::budget::share::Share;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
-use api::etcd::kv as service;
 use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
 use bytes::Bytes;
+use kv::command::KvError;
 use kv::command::LeaseStatus;
-use kv::command::{KvError, Reply};
-use node::event::{self, Answer, Body, LeaseQuery, Query, RequestError, StateQuery};
+use node::event::{self, Answer, LeaseQuery, Query, RequestError, StateQuery};
 use proto::etcdserverpb as wire;
 use proto::server::lease_server::Lease;
 use std::future::pending;
@@ -55,9 +54,9 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseGrantRequest>,
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let ask = etcd_api::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
-        let (reply, header) = self.write(&metadata, ask).await?;
+        let (reply, header) = self.dispatcher.kv(&call, ask).await?;
         etcd_api::granted(reply, header).map(Response::new).map_err(refusal)
     }
 
@@ -65,13 +64,12 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseRevokeRequest>,
     ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let request = request.into_inner();
         let (id, ask) = (request.id, etcd_api::revoke(request));
-        let (reply, header) = self.write(&metadata, ask).await?;
+        let (reply, header) = self.dispatcher.kv(&call, ask).await?;
         if reply.result == Err(KvError::LeaseNotFound) {
-            let scope = LeaseScope { dispatcher: self.dispatcher.clone(), metadata };
-            check_not_elsewhere(&scope, id).await?;
+            check_not_elsewhere(&self.dispatcher, &call, id).await?;
         }
         etcd_api::revoked(reply, header).map(Response::new).map_err(refusal)
     }
@@ -81,12 +79,15 @@ impl Lease for LeaseService {
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (responses, sent) = mpsc::channel(RESPONSES_WAITING);
-        let scope = LeaseScope {
-            dispatcher: self.dispatcher.clone(),
-            metadata: CallMetadata::of_call(&request),
-        };
+        let call = call_of(&request)?;
         let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
-        tokio::spawn(keep_alive(scope, share, request.into_inner(), responses));
+        tokio::spawn(keep_alive(
+            self.dispatcher.clone(),
+            call,
+            share,
+            request.into_inner(),
+            responses,
+        ));
         Ok(Response::new(ReceiverStream::new(sent)))
     }
 
@@ -94,13 +95,10 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseTimeToLiveRequest>,
     ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
-        let scope = LeaseScope {
-            dispatcher: self.dispatcher.clone(),
-            metadata: CallMetadata::of_call(&request),
-        };
+        let call = call_of(&request)?;
         let request = request.into_inner();
         let query = LeaseQuery { id: request.id, renew: false };
-        let (status, keys, header) = ask(&scope, query).await?;
+        let (status, keys, header) = ask(&self.dispatcher, &call, query).await?;
         Ok(Response::new(etcd_api::time_to_live(request, status, keys, header)))
     }
 
@@ -108,51 +106,28 @@ impl Lease for LeaseService {
         &self,
         request: Request<wire::LeaseLeasesRequest>,
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
-        match self
-            .dispatcher
-            .request(metadata.request(Body::Read(StateQuery::Service(Query::Leases))), 0)
-            .await?
-        {
-            (event::Response::Service(Answer::Leases(ids)), header) => Ok(Response::new(
-                etcd_api::leases(ids, keyspace::header(metadata.keyspace, header)),
-            )),
+        let call = call_of(&request)?;
+        match self.dispatcher.request(call.read(Query::Leases)).await? {
+            (event::Response::Service(Answer::Leases(ids)), header) => {
+                Ok(Response::new(etcd_api::leases(ids, call.header(header))))
+            }
             _ => Err(mismatch()),
         }
     }
-}
-
-impl LeaseService {
-    async fn write(
-        &self,
-        metadata: &CallMetadata,
-        ask: service::KvRequest,
-    ) -> Result<(Reply, Header), Status> {
-        match self.dispatcher.request(metadata.kv(ask), 0).await? {
-            (event::Response::Service(Answer::Kv(reply)), header) => Ok((reply, header)),
-            _ => Err(mismatch()),
-        }
-    }
-}
-
-/// The dispatcher, caller and keyspace for lease requests.
-#[derive(Clone)]
-pub(crate) struct LeaseScope {
-    pub(crate) dispatcher: Dispatcher,
-    pub(crate) metadata: CallMetadata,
 }
 
 /// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
 async fn keep_alive(
-    scope: LeaseScope,
+    dispatcher: Dispatcher,
+    call: Call,
     share: Arc<Share>,
     requests: Streaming<wire::LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Renewed>,
 ) {
     let (renewals, begun) = mpsc::channel(RENEWALS_MAX);
-    let closing = scope.dispatcher.closing();
+    let closing = dispatcher.closing();
     let reading = async {
-        begin(&scope, &share, requests, renewals).await;
+        begin(&dispatcher, &call, &share, requests, renewals).await;
         pending::<()>().await;
     };
     tokio::select! {
@@ -168,16 +143,18 @@ async fn keep_alive(
 
 /// Starts renewals concurrently, because each needs a round to confirm leadership.
 async fn begin(
-    scope: &LeaseScope,
+    dispatcher: &Dispatcher,
+    call: &Call,
     share: &Share,
     mut requests: Streaming<wire::LeaseKeepAliveRequest>,
     renewals: mpsc::Sender<JoinHandle<Renewed>>,
 ) {
     while let Ok(Some(request)) = requests.message().await {
-        let (scope, charge) = (scope.clone(), share.calls.try_charge(CALL_BYTES));
+        let (dispatcher, call) = (dispatcher.clone(), call.clone());
+        let charge = share.calls.try_charge(CALL_BYTES);
         let renewal = tokio::spawn(async move {
             let _charge = charge.map_err(refusal)?;
-            renew(&scope, request.id).await
+            renew(&dispatcher, &call, request.id).await
         });
         if renewals.send(renewal).await.is_err() {
             return;
@@ -202,28 +179,30 @@ async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc
     }
 }
 
-async fn renew(scope: &LeaseScope, id: i64) -> Renewed {
-    let (status, _, header) = ask(scope, LeaseQuery { id, renew: true }).await?;
+async fn renew(dispatcher: &Dispatcher, call: &Call, id: i64) -> Renewed {
+    let (status, _, header) = ask(dispatcher, call, LeaseQuery { id, renew: true }).await?;
     Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
 }
 
 async fn ask(
-    scope: &LeaseScope,
+    dispatcher: &Dispatcher,
+    call: &Call,
     ask: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let (status, keys, header) = query(scope, ask).await?;
+    let (status, keys, header) = query(dispatcher, call, ask).await?;
     if status.ttl_s == 0 {
-        check_not_elsewhere(scope, ask.id).await?;
+        check_not_elsewhere(dispatcher, call, ask.id).await?;
     }
-    Ok((status, keys, keyspace::header(scope.metadata.keyspace, header)))
+    Ok((status, keys, call.header(header)))
 }
 
 async fn query(
-    scope: &LeaseScope,
+    dispatcher: &Dispatcher,
+    call: &Call,
     ask: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
-    let request = scope.metadata.request(Body::Read(StateQuery::Service(Query::Lease(ask))));
-    match scope.dispatcher.request(request, 0).await? {
+    let request = call.read(Query::Lease(ask));
+    match dispatcher.request(request).await? {
         (event::Response::Service(Answer::Lease { status, keys }), header) => {
             Ok((status, keys, header))
         }
@@ -232,18 +211,22 @@ async fn query(
 }
 
 /// Refuses a lease that is not in this keyspace and is found in another one.
-async fn check_not_elsewhere(scope: &LeaseScope, id: i64) -> Result<(), Status> {
-    wrong_keyspace_error(scope, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
+async fn check_not_elsewhere(dispatcher: &Dispatcher, call: &Call, id: i64) -> Result<(), Status> {
+    wrong_keyspace_error(dispatcher, call, &[id]).await.map_or(Ok(()), |why| Err(refusal(why)))
 }
 
 /// Returns an error if another keyspace has one of these missing leases. Otherwise a client that omits the keyspace
 /// from some calls would silently lose its lease. One search at a time is enough: when many leases expire together,
 /// few are in another keyspace.
-pub(crate) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Option<error::Status> {
-    let _search = scope.dispatcher.try_search_permit()?;
+pub(crate) async fn wrong_keyspace_error(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    ids: &[i64],
+) -> Option<error::Status> {
+    let _search = dispatcher.try_search_permit()?;
     let search = async {
         for id in ids {
-            if let Some(name) = keyspace_of(scope, *id).await {
+            if let Some(name) = keyspace_of(dispatcher, call, *id).await {
                 return Some(name);
             }
         }
@@ -253,17 +236,15 @@ pub(crate) async fn wrong_keyspace_error(scope: &LeaseScope, ids: &[i64]) -> Opt
 }
 
 /// The name of the other keyspace that has a lease.
-async fn keyspace_of(scope: &LeaseScope, id: i64) -> Option<String> {
-    let all = scope.metadata.request(Body::Read(StateQuery::Keyspaces));
-    let Ok((event::Response::Keyspaces(all), _)) = scope.dispatcher.request(all, 0).await else {
+async fn keyspace_of(dispatcher: &Dispatcher, call: &Call, id: i64) -> Option<String> {
+    let all = call.read(StateQuery::Keyspaces);
+    let Ok((event::Response::Keyspaces(all), _)) = dispatcher.request(all).await else {
         return None;
     };
     let default = (KeyspaceId::DEFAULT, "default".to_owned());
     let all = [default].into_iter().chain(all.into_iter().map(|it| (it.id, it.name)));
-    for (keyspace, name) in all.filter(|it| it.0 != scope.metadata.keyspace).take(SEARCHED_MAX) {
-        let metadata = CallMetadata { keyspace, ..scope.metadata.clone() };
-        let other = LeaseScope { metadata, ..scope.clone() };
-        let found = query(&other, LeaseQuery { id, renew: false }).await;
+    for (keyspace, name) in all.filter(|it| it.0 != call.keyspace).take(SEARCHED_MAX) {
+        let found = query(dispatcher, &call.about(keyspace), LeaseQuery { id, renew: false }).await;
         if found.is_ok_and(|(status, ..)| status.ttl_s > 0) {
             return Some(name);
         }

@@ -1,9 +1,10 @@
 //! The Maintenance service.
 
 use super::snapshot;
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
+use crate::frontend::grpc::call_of;
 use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::maintenance::alarm;
@@ -13,7 +14,7 @@ use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
 use kv::command::{AlarmChange, AlarmKind, Command};
 use metadata::users::Need;
-use node::event::{self, Answer, Body, Level, Query, StateQuery, Summary};
+use node::event::{self, Answer, Body, Level, Query, Summary};
 use proto::etcdserverpb as wire;
 use proto::metadata::PROTOCOL;
 use proto::metadata::{GROUP, PARTIAL};
@@ -33,10 +34,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
-        let (answer, header) = self.dispatcher.request(metadata.request(Body::Status), 0).await?;
-        let event::Response::Status(status) = answer else { return Err(mismatch()) };
-        let header = header.at(status.state.revision);
+        let (status, header) = self.dispatcher.status(&call_of(&request)?.about_listener()).await?;
         let mut response = Response::new(etcd_api::status(&to_api(&status), header));
         response.get_mut().errors.extend(self.dispatcher.metrics().counted.other_cluster.report());
         let protocol = MetadataValue::from_static(status.protocol.name());
@@ -48,12 +46,12 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::AlarmRequest>,
     ) -> Result<Response<wire::AlarmResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         match alarm::alarm(request.into_inner()) {
-            AlarmOperation::List(kind) => self.alarms(&metadata, kind).await,
-            AlarmOperation::Change(change) => self.change_alarm(&metadata, change).await,
+            AlarmOperation::List(kind) => self.alarms(&call, kind).await,
+            AlarmOperation::Change(change) => self.change_alarm(&call, change).await,
             AlarmOperation::Nothing => {
-                self.dispatcher.permit(&metadata, Need::User, ("Alarm", "")).await?;
+                self.dispatcher.permit(&call, Need::User, ("Alarm", "")).await?;
                 Ok(alarm::listed(&[], None, self.dispatcher.header()))
             }
         }
@@ -64,9 +62,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
-        self.dispatcher
-            .permit(&CallMetadata::of_call(&request), Need::Root, ("Defragment", ""))
-            .await?;
+        self.dispatcher.permit(&call_of(&request)?, Need::Root, ("Defragment", "")).await?;
         info!("defragment: nothing to do, the storage does not fragment");
         Ok(Response::new(etcd_api::defragment()))
     }
@@ -75,7 +71,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::HashRequest>,
     ) -> Result<Response<wire::HashResponse>, Status> {
-        let (of, header) = self.hash_of(&CallMetadata::of_call(&request), None).await?;
+        let (of, header) = self.hash_of(&call_of(&request)?, None).await?;
         Ok(Response::new(etcd_api::hash(of.hash, header)))
     }
 
@@ -83,8 +79,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::HashKvRequest>,
     ) -> Result<Response<wire::HashKvResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
-        let (of, header) = self.hash_of(&metadata, etcd_api::hash_kv(request.into_inner())).await?;
+        let call = call_of(&request)?;
+        let (of, header) = self.hash_of(&call, etcd_api::hash_kv(request.into_inner())).await?;
         Ok(Response::new(etcd_api::hashed_kv(of, header)))
     }
 
@@ -96,23 +92,23 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let partial = request.metadata().contains_key(PARTIAL);
         let group = request.metadata().get(GROUP).map(|it| it.to_str().unwrap_or_default().parse());
-        let mut metadata = CallMetadata::of_call(&request);
-        metadata.keyspace = match group {
+        let mut call = call_of(&request)?;
+        call.keyspace = match group {
             Some(group) => KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?),
-            None if metadata.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
+            None if call.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
             // Its shards are saved one by one.
             None => return Err(refusal(error::Status::NOT_CAPABLE)),
         };
-        snapshot::begin(&self.dispatcher, &metadata, partial).await.map(Response::new)
+        snapshot::begin(&self.dispatcher, &call, partial).await.map(Response::new)
     }
 
     async fn move_leader(
         &self,
         request: Request<wire::MoveLeaderRequest>,
     ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
-        let metadata = CallMetadata::of_call(&request);
+        let call = call_of(&request)?;
         let to = etcd_api::move_leader(request.into_inner());
-        match self.dispatcher.request(metadata.request(Body::MoveLeader(to)), 0).await? {
+        match self.dispatcher.request(call.request(Body::MoveLeader(to))).await? {
             (event::Response::Done, _) => Ok(Response::new(etcd_api::moved_leader())),
             _ => Err(mismatch()),
         }
@@ -123,11 +119,7 @@ impl Maintenance for MaintenanceService {
         request: Request<wire::DowngradeRequest>,
     ) -> Result<Response<wire::DowngradeResponse>, Status> {
         self.dispatcher
-            .permit(
-                &CallMetadata::of_call(&request),
-                Need::Root,
-                ("Downgrade", &request.get_ref().version),
-            )
+            .permit(&call_of(&request)?, Need::Root, ("Downgrade", &request.get_ref().version))
             .await?;
         Err(refusal(downgrade(request.get_ref())))
     }
@@ -136,31 +128,27 @@ impl Maintenance for MaintenanceService {
 impl MaintenanceService {
     async fn alarms(
         &self,
-        metadata: &CallMetadata,
+        call: &Call,
         kind: Option<AlarmKind>,
     ) -> Result<wire::AlarmResponse, Status> {
-        let alarms = metadata.request(Body::Read(StateQuery::Service(Query::Alarms)));
+        let alarms = call.read(Query::Alarms);
         let (event::Response::Service(Answer::Alarms(alarms)), header) =
-            self.dispatcher.request(alarms, 0).await?
+            self.dispatcher.request(alarms).await?
         else {
             return Err(mismatch());
         };
-        let (event::Response::Status(status), _) =
-            self.dispatcher.request(metadata.request(Body::Status), 0).await?
-        else {
-            return Err(mismatch());
-        };
+        let (status, _) = self.dispatcher.status(&call.about(KeyspaceId::DEFAULT)).await?;
         let state = Summary { alarms, ..Summary::default() };
         Ok(alarm::listed(&state.alarms_with_disks(&status.full_disks), kind, header))
     }
 
     async fn change_alarm(
         &self,
-        metadata: &CallMetadata,
+        call: &Call,
         change: AlarmChange,
     ) -> Result<wire::AlarmResponse, Status> {
-        let change = metadata.request(Body::Write(Command::Alarm(change).into()));
-        match self.dispatcher.request(change, 0).await? {
+        let change = call.request(Body::Write(Command::Alarm(change).into()));
+        match self.dispatcher.request(change).await? {
             (event::Response::Service(Answer::Kv(reply)), header) => {
                 alarm::changed(reply, header).map_err(refusal)
             }
@@ -170,11 +158,11 @@ impl MaintenanceService {
 
     async fn hash_of(
         &self,
-        metadata: &CallMetadata,
+        call: &Call,
         revision: Option<Revision>,
     ) -> Result<(HashOfKv, Header), Status> {
-        let hash = metadata.request(Body::Read(StateQuery::Service(Query::HashKv(revision))));
-        let (answer, header) = self.dispatcher.request(hash.with(Level::Serializable), 0).await?;
+        let hash = call.read(Query::HashKv(revision));
+        let (answer, header) = self.dispatcher.request(hash.with(Level::Serializable)).await?;
         let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = answer
         else {
             return Err(mismatch());

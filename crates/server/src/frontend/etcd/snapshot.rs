@@ -1,11 +1,11 @@
 //! Streams a backup of a shard. Each chunk is built on a blocking thread, and only after the client has taken the
 //! previous one, so a slow client blocks nothing and holds at most one chunk in memory.
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refused};
 use api::etcd::maintenance::snapshot::Blobs;
-use node::event::{Body, RequestError, Response, StateQuery};
+use node::event::{RequestError, Response, StateQuery};
 use proto::etcdserverpb::SnapshotResponse;
 use recovery::backup::Writing;
 use std::time::Duration;
@@ -33,10 +33,10 @@ type BlobResult = Result<SnapshotResponse, Status>;
 /// Starts a backup. Concurrent backups are limited, because each pins a snapshot in memory.
 pub(super) async fn begin(
     dispatcher: &Dispatcher,
-    metadata: &CallMetadata,
+    call: &Call,
     partial: bool,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
-    let state = metadata.request(Body::Read(StateQuery::Snapshot { partial }));
+    let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
     let (answer, header) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
@@ -51,7 +51,7 @@ pub(super) async fn begin(
     let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
     let partial = snapshot.is_partial();
     info!(index, revision, partial, "streaming a backup");
-    let writing = Writing::new(header.cluster_id, metadata.keyspace, snapshot);
+    let writing = Writing::new(header.cluster_id, call.keyspace, snapshot);
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     tokio::spawn(serve(BackupWriter(Some(writing)), blobs, dispatcher.clone(), permit));
     Ok(ReceiverStream::new(sent))

@@ -2,8 +2,8 @@
 
 use super::watch_output::WatchOutput;
 use crate::auth::audit::PendingAudit;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::keyspace;
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::frame::decoded;
 use crate::frontend::grpc::lists;
@@ -14,18 +14,16 @@ use crate::transport::budget::pool::{Charge, Pool};
 use api::etcd::error::{Code, Status};
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
-use base::{KeyspaceId, WatchKey};
+use base::WatchKey;
 use bytes::Bytes;
-use http::Request;
 use http_body::{Body as HttpBody, Frame};
 use kv::watch::WatchFilter;
-use node::event::{self, Caller, Filter, WatchChanges, WatchOpen};
+use node::event::{self, Filter, WatchChanges};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::mem;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -49,21 +47,16 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
 /// Builds the response to a Watch call. Its body lives as long as the stream.
 pub(crate) fn serve(
     dispatcher: &Dispatcher,
+    call: Call,
     pool: &Arc<Pool>,
-    request: Request<MessageStream>,
+    requests: MessageStream,
 ) -> http::Response<Body> {
     let (events, updates) = WatchQueue::new(Some(Arc::clone(pool)));
-    let caller = request.extensions().get().cloned().unwrap_or(Caller::Anonymous);
-    let from = request.extensions().get().copied();
-    let keyspace = keyspace::of(request.headers());
-    let requests = request.into_body();
     dispatcher.metrics().counted.streams.inc();
     let watch_body = WatchBody {
         dispatcher: dispatcher.clone(),
-        caller,
-        from,
+        call,
         opening: BTreeMap::new(),
-        keyspace,
         stream: WatchStream::new(),
         requests: Some(requests),
         charge: pool.nothing(),
@@ -82,11 +75,9 @@ pub(crate) fn serve(
 /// client sent later.
 struct WatchBody {
     dispatcher: Dispatcher,
-    caller: Caller,
-    from: Option<IpAddr>,
+    call: Call,
     /// Audit records of watches that are being opened.
     opening: BTreeMap<WatchKey, PendingAudit>,
-    keyspace: KeyspaceId,
     stream: WatchStream,
     /// `None` once the client has closed its side. It may still receive events.
     requests: Option<MessageStream>,
@@ -142,7 +133,7 @@ impl WatchBody {
 
     fn on_request(&mut self, request: WatchRequest) {
         let dispatcher = &self.dispatcher;
-        let header = keyspace::header(self.keyspace, dispatcher.header());
+        let header = self.call.header(dispatcher.header());
         let outs = match &request.request_union {
             Some(RequestUnion::CreateRequest(create))
                 if self.charge.try_resize(self.stream.bytes() + watch_bytes(create)).is_err() =>
@@ -160,21 +151,11 @@ impl WatchBody {
         for out in outs {
             match out {
                 StreamOut::Open { key, range, no_put, no_delete, want_previous, from } => {
-                    let (keyspace, credit) = (self.keyspace, CREDIT);
-                    let open = WatchOpen {
-                        caller: self.caller.clone(),
-                        keyspace,
-                        filter: Filter::Etcd(WatchFilter {
-                            range,
-                            no_put,
-                            no_delete,
-                            want_previous,
-                        }),
-                        from,
-                        credit,
-                    };
+                    let filter = WatchFilter { range, no_put, no_delete, want_previous };
+                    let open = self.call.watch(Filter::Etcd(filter), from, CREDIT);
                     let audit = self.dispatcher.audit();
-                    let record = audit.and_then(|audit| audit.record_watch(&open, self.from));
+                    let record =
+                        audit.and_then(|audit| audit.record_watch(&open, self.call.address()));
                     self.opening.extend(record.map(|record| (key, record)));
                     self.dispatcher.open(key, open, self.events.clone());
                 }
@@ -233,7 +214,7 @@ impl WatchBody {
                 Err(why) => return self.outgoing.end(trailers::failed(&why)),
             },
         };
-        let header = keyspace::header(self.keyspace, self.dispatcher.header_in(term));
+        let header = self.call.header(self.dispatcher.header_in(term));
         self.responses.extend(self.stream.on_event(key, event, header));
     }
 }

@@ -1,18 +1,15 @@
-//! Serves health, version and metrics over HTTP/1, and builds these pages for HTTP/2 too.
+//! Serves one HTTP/1 connection.
 
-use super::health;
-use super::response::{HttpResponse, json, response_of, text};
-use crate::auth::call::CallMetadata;
-use crate::auth::dispatcher::Dispatcher;
+use super::HttpRoutes;
 use crate::transport::client_socket::ClientSocket;
-use http::header::ALLOW;
-use http::request::Parts;
-use http::{HeaderValue, Method, Request, StatusCode};
+use crate::transport::identity::Origin;
+use crate::transport::slots::Http1Slot;
+use axum::response::IntoResponse;
+use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use node::event::{Body, Response};
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -21,62 +18,34 @@ const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 
-const METRICS: HeaderValue =
-    HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
+const NO_SLOT: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "too many connections\n");
 
-/// Serves until the client goes or the dispatcher closes.
-pub(crate) async fn serve(stream: ClientSocket, dispatcher: Dispatcher) {
-    let closing = dispatcher.closing();
+/// Serves until the client goes, the connection is evicted, or the server stops.
+pub(in crate::frontend) async fn serve(
+    stream: ClientSocket,
+    origin: Origin,
+    slot: Http1Slot,
+    routes: HttpRoutes,
+) {
     let service = service_fn(|request: Request<Incoming>| {
-        let dispatcher = dispatcher.clone();
-        async move { Ok::<_, Infallible>(page(&request.into_parts().0, &dispatcher).await) }
+        let (call, response) = routes.route(&origin, request.into_parts().0);
+        let is_admitted = slot.admit(call.is_some());
+        async move {
+            Ok::<_, Infallible>(if is_admitted { response.await } else { NO_SLOT.into_response() })
+        }
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEADERS_TIMEOUT);
     builder.max_buf_size(BUFFER_BYTES_MAX);
     let mut connection = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
+        // The first request has usually arrived, and then the connection never counts as silent.
+        biased;
         // A client error only closes this connection.
         _ = connection.as_mut() => return,
-        () = closing => connection.as_mut().graceful_shutdown(),
+        () = slot.evicted() => return,
+        () = origin.revoked() => return,
+        () = routes.dispatcher.closing() => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
-}
-
-/// The page that a request asks for.
-pub(crate) async fn page(request: &Parts, dispatcher: &Dispatcher) -> HttpResponse {
-    if request.method != Method::GET {
-        let mut page = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
-        page.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
-        return page;
-    }
-    let query = request.uri.query().unwrap_or_default();
-    match request.uri.path() {
-        "/health" => health::health(dispatcher, query).await,
-        "/version" => json(StatusCode::OK, version()),
-        "/metrics" => metrics(dispatcher).await,
-        path => match health::checks(path) {
-            Some(checks) => health::answer(dispatcher, &checks, query).await,
-            None => text(StatusCode::NOT_FOUND, "404 page not found\n"),
-        },
-    }
-}
-
-fn version() -> String {
-    use api::etcd::{STORAGE_VERSION, VERSION};
-    let cluster = VERSION.rsplit_once('.').map_or(VERSION, |(minor, _)| minor);
-    format!(
-        r#"{{"etcdserver":"{VERSION}","etcdcluster":"{cluster}.0","storage":"{STORAGE_VERSION}"}}"#
-    )
-}
-
-async fn metrics(dispatcher: &Dispatcher) -> HttpResponse {
-    match dispatcher.request(CallMetadata::of_node().request(Body::Status), 0).await {
-        Ok((Response::Status(status), _)) => response_of(
-            StatusCode::OK,
-            METRICS,
-            dispatcher.metrics().text(&status, dispatcher.waits()).await,
-        ),
-        _ => text(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n"),
-    }
 }

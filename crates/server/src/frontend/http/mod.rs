@@ -1,5 +1,93 @@
-//! Plain HTTP: health, version and metrics.
+//! Routes plain HTTP, over both versions of the protocol. Uses no other front end.
+//!
+//! The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
+//! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one.
 
-pub(crate) mod health;
-pub(crate) mod http1;
-pub(crate) mod response;
+mod health;
+pub(super) mod http1;
+mod probes;
+#[cfg(test)]
+mod tests;
+
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::probe::Probe;
+use crate::transport::identity::Origin;
+use api::etcd::error::Status;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::FromRequestParts;
+use axum::response::Response;
+use base::KeyspaceId;
+use futures_util::FutureExt;
+use http::request::Parts;
+use http::{Request, StatusCode};
+use tower_service::Service;
+
+const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "404 page not found\n");
+
+/// The routes that only client ports have. A new route goes here.
+pub(crate) fn client_routes() -> Router<Dispatcher> {
+    Router::new()
+}
+
+/// The HTTP routes of one listener.
+#[derive(Clone, Debug)]
+pub(super) struct HttpRoutes {
+    dispatcher: Dispatcher,
+    probes: Router,
+    /// `None` on a metrics port.
+    clients: Option<Router>,
+}
+
+impl HttpRoutes {
+    pub(super) fn new(
+        dispatcher: &Dispatcher,
+        keyspace: KeyspaceId,
+        clients: Option<Router<Dispatcher>>,
+    ) -> Self {
+        let probe = Probe { dispatcher: dispatcher.clone(), keyspace };
+        Self {
+            dispatcher: dispatcher.clone(),
+            probes: probes::routes().fallback(NOT_FOUND).with_state(probe),
+            clients: clients
+                .map(|routes| routes.fallback(NOT_FOUND).with_state(dispatcher.clone())),
+        }
+    }
+
+    /// Routes a request. Returns its call, unless it is a probe or comes from a stranger, and its response. The route
+    /// runs only when that is awaited.
+    pub(super) fn route(
+        &self,
+        origin: &Origin,
+        mut parts: Parts,
+    ) -> (Option<Call>, impl Future<Output = Response> + Send + use<>) {
+        let (mut router, call) = match &self.clients {
+            Some(clients) if !probes::has_path(parts.uri.path()) => {
+                let call = self.dispatcher.authenticate(origin, &parts.headers);
+                if let Err(why) = &call {
+                    self.dispatcher.audit_stranger(parts.uri.path(), origin.from, why);
+                }
+                parts.extensions.insert(call.clone());
+                (clients.clone(), call.ok().filter(|call| !self.dispatcher.is_stranger(call)))
+            }
+            _ => (self.probes.clone(), None),
+        };
+        let response = async move { router.call(Request::from_parts(parts, Body::empty())).await };
+        (call, response.map(|Ok(response)| response))
+    }
+}
+
+/// A route gets its call as an argument. An invalid token is refused before the route runs.
+impl FromRequestParts<Dispatcher> for Call {
+    type Rejection = (StatusCode, String);
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        _: &Dispatcher,
+    ) -> Result<Self, Self::Rejection> {
+        let call = parts.extensions.get::<Result<Self, Status>>().cloned();
+        let call = call.unwrap_or(Err(Status::USER_EMPTY));
+        call.map_err(|why| (StatusCode::UNAUTHORIZED, why.text.into()))
+    }
+}

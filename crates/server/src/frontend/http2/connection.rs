@@ -2,29 +2,29 @@
 //! responses.
 
 use super::count::{CallCounter, KV};
-use super::relay::Relay;
+use super::relay::{HttpRequest, Relay};
 use super::response::{UnaryReply, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
-use crate::auth::call::CallMetadata;
-use crate::auth::dispatcher::Dispatcher;
+use crate::auth::call::{Authenticated, Call};
+use crate::auth::dispatcher::{Batch, Dispatcher};
 use crate::config::Keepalive;
 use crate::config::bounds::CALL_BYTES;
 use crate::frontend::etcd::kv::leases;
-use crate::frontend::etcd::lease::{LeaseScope, wrong_keyspace_error};
+use crate::frontend::etcd::lease::wrong_keyspace_error;
 use crate::frontend::etcd::watch;
 use crate::frontend::grpc::content;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
 use crate::frontend::grpc::trailers;
+use crate::frontend::http::HttpRoutes;
 use crate::lane::event_loop::Execution;
-use crate::lane::item::InboxItem;
 use crate::lane::responses::{LaneResponse, Replies};
 use crate::transport::budget::share::{Budgets, Share, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::keepalives::Keepalives;
 use crate::transport::http2::watchdog::Watchdog;
-use crate::transport::identity::ClientIdentity;
+use crate::transport::identity::Origin;
 use crate::transport::traffic::Traffic;
 use api::etcd::error::{Code, Status};
 use base::RequestId;
@@ -33,7 +33,8 @@ use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, Stream};
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
-use http::Request;
+use http::request::Parts;
+use http::{HeaderMap, Request};
 use node::event::Caller;
 use std::collections::HashMap;
 use std::future::{poll_fn, ready};
@@ -64,11 +65,12 @@ const STRANGER_TIMEOUT: Duration = Duration::from_secs(30);
 const UNAUTHENTICATED_PATHS: [&str; 2] =
     ["/etcdserverpb.Auth/Authenticate", "/grpc.health.v1.Health/"];
 
-/// State shared by all connections.
+/// State shared by the connections of a listener.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) routes: Routes,
+    pub(in crate::frontend) http: HttpRoutes,
     pub(crate) count: CallCounter,
     pub(crate) budgets: Arc<Budgets>,
     /// The runtime for connections with watches.
@@ -81,33 +83,35 @@ enum Slow {
     /// A call was read, or its client has gone.
     Read(UnaryCall, Read),
     /// A call that waited for a leader or a slot was admitted or rejected.
-    Admitted(UnaryCall, Result<(Box<node::event::Request>, usize), Status>),
+    Admitted(UnaryCall, Result<(Box<LaneRequest>, usize), Status>),
     /// A response that took several turns was sent or cancelled.
     Answered(Method, Code),
     /// A call was served by the routes.
     Relayed,
     /// These requests may be submitted, because all earlier calls have started.
-    Next(Vec<InboxItem>),
+    Next(Batch),
 }
+
+type LaneRequest = Authenticated<node::event::Request>;
 
 type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 
 /// One HTTP/2 client connection.
 pub(crate) struct Connection {
     shared: ServiceContext,
-    client: ClientIdentity,
+    client: Origin,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     traffic: Arc<Traffic>,
     shares: Shares,
     watchdog: Watchdog,
-    /// The first gRPC call closes the connection.
-    pages_only: bool,
+    /// Any other request closes the connection.
+    probes_only: bool,
     /// Whether any calls are under way.
     calls: Arc<AtomicBool>,
     slow: FuturesUnordered<SlowFuture>,
     /// Requests of this turn, submitted to the lane as one batch.
-    requests: Vec<InboxItem>,
+    requests: Batch,
     waiting: HashMap<RequestId, UnaryCall>,
     replies: Arc<Replies>,
     /// Responses of this turn; kept to reuse the allocation.
@@ -139,13 +143,13 @@ impl Connection {
     /// The connection records in `calls` whether any call is active.
     pub(crate) fn new(
         shared: ServiceContext,
-        client: ClientIdentity,
+        client: Origin,
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
         (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
-        pages_only: bool,
+        probes_only: bool,
     ) -> Self {
         let waiting = shared.dispatcher.metrics().counted.replies.clone();
-        if !pages_only && !shared.dispatcher.authenticator().is_enabled() {
+        if !probes_only && !shared.dispatcher.requires_users() {
             traffic.identify();
         }
         Self {
@@ -153,13 +157,13 @@ impl Connection {
             shares: Shares::new(Arc::clone(&shared.budgets), client.from, Arc::clone(&traffic)),
             traffic,
             watchdog: Watchdog::new(),
-            pages_only,
+            probes_only,
             shared,
             client,
             calls,
             http2,
             slow: FuturesUnordered::new(),
-            requests: Vec::new(),
+            requests: Batch::default(),
             waiting: HashMap::new(),
             replies: Arc::new(Replies::counted(waiting)),
             answered: Vec::new(),
@@ -223,9 +227,9 @@ impl Connection {
         }
         while let Poll::Ready(Some(done)) = Pin::new(&mut self.slow).poll_next(context) {
             match done {
-                Slow::Read(call, read) => self.on_read(call, read),
-                Slow::Admitted(call, Ok((request, bytes))) => self.enqueue(call, *request, bytes),
-                Slow::Admitted(call, Err(why)) => self.refuse(call, &why),
+                Slow::Read(unary, read) => self.on_read(unary, read),
+                Slow::Admitted(unary, Ok((request, bytes))) => self.enqueue(unary, *request, bytes),
+                Slow::Admitted(unary, Err(why)) => self.refuse(unary, &why),
                 Slow::Answered(method, code) => self.shared.count.hot(method, code),
                 Slow::Relayed => {}
                 Slow::Next(requests) => {
@@ -251,47 +255,47 @@ impl Connection {
     ) {
         let (parts, body) = request.into_parts();
         if content::is_page(&parts) {
-            let share = self.shares.of_stranger();
-            let page = self.relay_for(share, respond).page(parts);
-            return self.slow.push(Box::pin(page.map(|()| Slow::Relayed)));
+            return self.route_http(parts, respond);
         }
-        if self.pages_only {
+        if self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
         }
         if let Err((http, why)) = content::check(&parts) {
             let _ = respond.send_response(trailers::not_grpc(http, &why), true);
             return self.shared.count.other("", why.code as i32);
         }
-        let common_name = self.client.common_name.as_deref();
-        let caller = self.shared.dispatcher.authenticator().caller(&parts.headers, common_name);
         let (path, headers) = (parts.uri.path(), &parts.headers);
-        let caller = match caller {
-            Ok(caller) => caller,
+        let authenticate = |headers| self.shared.dispatcher.authenticate(&self.client, headers);
+        let without_token = HeaderMap::new();
+        let call = match authenticate(headers) {
             // An invalid token must not prevent a client from getting a new one.
             Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
-                Caller::Anonymous
+                authenticate(&without_token)
             }
+            call => call,
+        };
+        let call = match call {
+            Ok(call) => call,
             Err(why) => {
                 self.shared.dispatcher.audit_stranger(path, self.client.from, &why);
                 return self.refuse_unread(path, respond, &why);
             }
         };
-        let share = self.share_of(&caller);
+        let share = self.share_of(&call);
         let Some(method) = Method::of(path) else {
-            return self.relay(caller, share, Request::from_parts(parts, body), respond);
+            return self.relay(call, share, Request::from_parts(parts, body), respond);
         };
-        let parsed = CallMetadata::of((caller, Some(self.client.from)), headers).and_then(|it| {
+        let parsed = call.numbered(headers).and_then(|call| {
             let rules = MessageRules::of(headers, share.message_bytes_max)?;
-            Ok((it, deadline::deadline(headers)?, rules))
+            Ok((call.until(deadline::deadline(headers)?), rules))
         });
-        let (metadata, deadline, rules) = match parsed {
+        let (call, rules) = match parsed {
             Ok(parsed) => parsed,
             Err(why) => return self.refuse_unread(path, respond, &why),
         };
-        let call = UnaryCall {
+        let unary = UnaryCall {
             method,
-            metadata,
-            deadline,
+            call,
             respond,
             leases: Vec::new(),
             wants_leader: leader::is_wanted(headers),
@@ -300,15 +304,28 @@ impl Connection {
             large: None,
             record: None,
         };
-        self.read(call, MessageReader::new(body, rules, CALL_BYTES), context);
+        self.read(unary, MessageReader::new(body, rules, CALL_BYTES), context);
     }
 
-    fn share_of(&mut self, caller: &Caller) -> Arc<Share> {
-        let user = match caller {
-            Caller::User { name, .. } => Some(name.clone()),
-            _ if self.shared.dispatcher.authenticator().is_enabled() => {
-                return self.shares.of_stranger();
+    /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
+    fn route_http(&mut self, parts: Parts, respond: SendResponse<Bytes>) {
+        let request = HttpRequest::of(&parts);
+        let (call, response) = self.shared.http.route(&self.client, parts);
+        let share = match &call {
+            Some(_) if self.probes_only => {
+                return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
             }
+            Some(call) => self.share_of(call),
+            None => self.shares.of_stranger(),
+        };
+        let served = self.relay_for(share, respond).http(request, call.is_some(), response);
+        self.slow.push(Box::pin(served.map(|()| Slow::Relayed)));
+    }
+
+    fn share_of(&mut self, call: &Call) -> Arc<Share> {
+        let user = match call.caller() {
+            Caller::User { name, .. } => Some(name.clone()),
+            _ if self.shared.dispatcher.requires_users() => return self.shares.of_stranger(),
             _ => None,
         };
         self.traffic.identify();
@@ -328,13 +345,11 @@ impl Connection {
 
     fn relay(
         &mut self,
-        caller: Caller,
+        call: Call,
         share: Arc<Share>,
-        mut request: Request<RecvStream>,
+        request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) {
-        request.extensions_mut().insert(caller);
-        request.extensions_mut().insert(self.client.from);
         if self.watches == WatchPresence::None && request.uri().path() == watch::PATH {
             self.watches = WatchPresence::Arrived;
         }
@@ -342,77 +357,77 @@ impl Connection {
         let (relay, count) = (self.relay_for(share, respond), self.shared.count.clone());
         self.slow.push(Box::pin(unconstrained(async move {
             let path = request.uri().path().to_owned();
-            count.other(&path, relay.call(request).await);
+            count.other(&path, relay.call(call, request).await);
             Slow::Relayed
         })));
     }
 
     /// Reads the request message, which nearly always arrives with the headers.
-    fn read(&mut self, mut call: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
-        match reader.poll(context, &mut call.charge) {
-            Poll::Ready(read) => self.on_read(call, read),
+    fn read(&mut self, mut unary: UnaryCall, mut reader: MessageReader, context: &mut Context<'_>) {
+        match reader.poll(context, &mut unary.charge) {
+            Poll::Ready(read) => self.on_read(unary, read),
             Poll::Pending => self.slow.push(Box::pin(async move {
-                let read = reader.read(&mut call.charge, &call.share, call.deadline).await;
-                Slow::Read(call, read)
+                let read = reader.read(&mut unary.charge, &unary.share, unary.call.deadline).await;
+                Slow::Read(unary, read)
             })),
         }
     }
 
-    fn on_read(&mut self, mut call: UnaryCall, read: Read) {
+    fn on_read(&mut self, mut unary: UnaryCall, read: Read) {
         let Some(message) = read else {
-            return self.shared.count.hot(call.method, Code::Canceled);
+            return self.shared.count.hot(unary.method, Code::Canceled);
         };
         let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((call.method.decode_request(&call.metadata, message, &mut call.charge)?, bytes))
+            Ok((unary.method.decode_request(&unary.call, message, &mut unary.charge)?, bytes))
         });
         match request {
             Err(why) => {
-                let path = format!("{KV}{}", call.method.name());
+                let path = format!("{KV}{}", unary.method.name());
                 self.shared.dispatcher.audit_stranger(&path, self.client.from, &why);
-                self.refuse(call, &why);
+                self.refuse(unary, &why);
             }
-            Ok((request, bytes)) => self.admit(call, request, bytes),
+            Ok((request, bytes)) => self.admit(unary, request, bytes),
         }
     }
 
     /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
-    fn admit(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
-        let lacks_leader = call.wants_leader && !self.shared.dispatcher.has_leader();
+    fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
+        let lacks_leader = unary.wants_leader && !self.shared.dispatcher.has_leader();
         let is_large = request.has_large_response();
         if is_large && !lacks_leader {
-            call.large = call.share.large.try_take(1);
+            unary.large = unary.share.large.try_take(1);
         }
-        if !lacks_leader && is_large == call.large.is_some() {
-            return self.enqueue(call, request, bytes);
+        if !lacks_leader && is_large == unary.large.is_some() {
+            return self.enqueue(unary, request, bytes);
         }
         let dispatcher = self.shared.dispatcher.clone();
         self.slow.push(Box::pin(async move {
             let wait = async {
                 if lacks_leader {
-                    leader::wait(&dispatcher, call.deadline).await?;
+                    leader::wait(&dispatcher, unary.call.deadline).await?;
                 }
                 if is_large {
-                    call.large = Some(take_in_time(&call.share.large, 1, call.deadline).await?);
+                    unary.large =
+                        Some(take_in_time(&unary.share.large, 1, unary.call.deadline).await?);
                 }
                 Ok((Box::new(request), bytes))
             };
             let admitted = tokio::select! {
                 admitted = wait => admitted,
-                _ = poll_fn(|context| call.respond.poll_reset(context)) => {
-                    return Slow::Answered(call.method, Code::Canceled);
+                _ = poll_fn(|context| unary.respond.poll_reset(context)) => {
+                    return Slow::Answered(unary.method, Code::Canceled);
                 }
             };
-            Slow::Admitted(call, admitted)
+            Slow::Admitted(unary, admitted)
         }));
     }
 
-    fn enqueue(&mut self, mut call: UnaryCall, request: node::event::Request, bytes: usize) {
-        call.leases = leases(&request);
-        call.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
-        let (id, item) = self.shared.dispatcher.prepare(request, bytes, &self.replies);
-        self.requests.push(item);
-        self.wait(id, call);
+    fn enqueue(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
+        unary.leases = leases(&request);
+        unary.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
+        let id = self.shared.dispatcher.prepare(&mut self.requests, request, bytes, &self.replies);
+        self.wait(id, unary);
     }
 
     /// Starts calls in the order in which the client sent them, so that a watch sees a put that was sent after it.
@@ -437,12 +452,9 @@ impl Connection {
         } else {
             Execution::Inline
         };
-        self.shared.dispatcher.submit(execution, &mut self.requests);
-        for refused in std::mem::take(&mut self.requests) {
-            if let InboxItem::Request { id, .. } = refused
-                && let Some(call) = self.waiting.remove(&id)
-            {
-                self.refuse(call, &Status::TOO_MANY_REQUESTS);
+        for refused in self.shared.dispatcher.submit(execution, &mut self.requests) {
+            if let Some(unary) = self.waiting.remove(&refused) {
+                self.refuse(unary, &Status::TOO_MANY_REQUESTS);
             }
         }
     }
@@ -452,70 +464,68 @@ impl Connection {
         self.replies.take(&mut answered, context.waker());
         for (id, answered) in answered.drain(..) {
             // The call may have been cancelled.
-            if let Some(call) = self.waiting.remove(&id) {
-                self.answer(call, answered);
+            if let Some(unary) = self.waiting.remove(&id) {
+                self.answer(unary, answered);
             }
         }
         self.answered = answered;
     }
 
-    fn answer(&mut self, mut call: UnaryCall, answered: LaneResponse) {
+    fn answer(&mut self, mut unary: UnaryCall, answered: LaneResponse) {
         let LaneResponse { term, answer } = answered;
         let header = self.shared.dispatcher.header_in(term);
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(BUFFER_BYTES);
         }
-        let reply = UnaryReply::new(call.method, answer, header);
-        if let Some(record) = &mut call.record {
+        let reply = UnaryReply::new(unary.method, answer, header);
+        if let Some(record) = &mut unary.record {
             record.end(reply.as_ref().map(drop).map_err(|why| &*why.text));
         }
         let reply = match reply {
             Ok(reply) if reply.bytes() > SMALL_BYTES => {
-                let method = call.method;
-                let sent = async move { Slow::Answered(method, reply.deliver(call).await) };
+                let method = unary.method;
+                let sent = async move { Slow::Answered(method, reply.deliver(unary).await) };
                 return self.slow.push(Box::pin(sent));
             }
             reply => reply,
         };
         match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
             Ok(frame) => {
-                self.shared.count.hot(call.method, Code::Ok);
-                call.reply(frame, self.watchdog.token());
+                self.shared.count.hot(unary.method, Code::Ok);
+                unary.reply(frame, self.watchdog.token());
             }
-            Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(call),
-            Err(why) => self.refuse(call, &why),
+            Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(unary),
+            Err(why) => self.refuse(unary, &why),
         }
     }
 
     /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
-    fn look_for_leases(&mut self, call: UnaryCall) {
-        let scope = LeaseScope {
-            dispatcher: self.shared.dispatcher.clone(),
-            metadata: call.metadata.clone(),
-        };
+    fn look_for_leases(&mut self, unary: UnaryCall) {
+        let dispatcher = self.shared.dispatcher.clone();
         self.slow.push(Box::pin(async move {
-            let why =
-                wrong_keyspace_error(&scope, &call.leases).await.unwrap_or(Status::LEASE_NOT_FOUND);
-            let answered = Slow::Answered(call.method, why.code);
-            call.refuse(&why);
+            let why = wrong_keyspace_error(&dispatcher, &unary.call, &unary.leases)
+                .await
+                .unwrap_or(Status::LEASE_NOT_FOUND);
+            let answered = Slow::Answered(unary.method, why.code);
+            unary.refuse(&why);
             answered
         }));
     }
 
-    fn refuse(&self, call: UnaryCall, why: &Status) {
-        self.shared.count.hot(call.method, why.code);
-        call.refuse(why);
+    fn refuse(&self, unary: UnaryCall, why: &Status) {
+        self.shared.count.hot(unary.method, why.code);
+        unary.refuse(why);
     }
 
-    fn wait(&mut self, id: RequestId, call: UnaryCall) {
+    fn wait(&mut self, id: RequestId, unary: UnaryCall) {
         let now = self.swept.then(Instant::now);
         let due = now.map_or_else(|| self.sweep.deadline(), |now| now + SWEEP);
-        let earlier = call.deadline.filter(|deadline| *deadline < due);
+        let earlier = unary.call.deadline.filter(|deadline| *deadline < due);
         if now.is_some() || earlier.is_some() {
             self.sweep.as_mut().reset(earlier.unwrap_or(due));
             self.swept = false;
         }
-        self.waiting.insert(id, call);
+        self.waiting.insert(id, unary);
     }
 
     /// Periodically removes cancelled and expired calls while any are pending.
@@ -523,27 +533,27 @@ impl Connection {
         while !self.swept && self.sweep.as_mut().poll(context).is_ready() {
             self.swept = true;
             let now = Instant::now();
-            let ended = self.waiting.extract_if(|_, call| call.ended(now, context));
+            let ended = self.waiting.extract_if(|_, unary| unary.ended(now, context));
             let ended: Vec<_> = ended.collect();
-            for (id, call) in ended {
+            for (id, unary) in ended {
                 self.shared.dispatcher.forget(id);
-                self.give_up(call, now);
+                self.give_up(unary, now);
             }
             self.rearm(now);
         }
     }
 
-    fn give_up(&self, call: UnaryCall, now: Instant) {
-        if call.deadline.is_some_and(|deadline| deadline <= now) {
-            self.refuse(call, &deadline::exceeded());
+    fn give_up(&self, unary: UnaryCall, now: Instant) {
+        if unary.call.deadline.is_some_and(|deadline| deadline <= now) {
+            self.refuse(unary, &deadline::exceeded());
         } else {
-            self.shared.count.hot(call.method, Code::Canceled);
+            self.shared.count.hot(unary.method, Code::Canceled);
         }
     }
 
     fn rearm(&mut self, now: Instant) {
         if !self.waiting.is_empty() {
-            let deadlines = self.waiting.values().filter_map(|call| call.deadline);
+            let deadlines = self.waiting.values().filter_map(|unary| unary.call.deadline);
             let next = deadlines.min().unwrap_or(now + SWEEP).min(now + SWEEP);
             self.sweep.as_mut().reset(next);
             self.swept = false;

@@ -1,9 +1,10 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
-//! service, and serves pages over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
+//! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
 use super::count::{self, KV};
 use super::response::take_in_time;
 use super::unary::MessageReader;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
 use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
@@ -16,7 +17,7 @@ use crate::frontend::grpc::frame::MessageRules;
 use crate::frontend::grpc::leader;
 use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
-use crate::frontend::http::http1;
+use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
 use crate::transport::http2::send;
 use crate::transport::http2::send::{Patience, guarded};
@@ -78,10 +79,23 @@ enum Shape {
     Stream,
 }
 
+/// What a plain HTTP request costs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HttpRequest {
+    shape: Shape,
+    head_bytes: usize,
+}
+
+impl HttpRequest {
+    pub(super) fn of(parts: &Parts) -> Self {
+        Self { shape: shape(parts.uri.path(), "unary"), head_bytes: head_bytes(parts) }
+    }
+}
+
 impl Relay {
     /// Serves a gRPC call until it completes or is cancelled. Returns its gRPC code.
-    pub(super) async fn call(mut self, request: Request<RecvStream>) -> i32 {
-        let outcome = self.read_and_serve(request).await;
+    pub(super) async fn call(mut self, call: Call, request: Request<RecvStream>) -> i32 {
+        let outcome = self.read_and_serve(call, request).await;
         outcome.unwrap_or_else(|why| {
             // The client may have disconnected.
             let _ = self.respond.send_response(trailers::refusal(&why), true);
@@ -89,13 +103,17 @@ impl Relay {
         })
     }
 
-    /// Serves a page, such as health or metrics.
-    pub(super) async fn page(mut self, parts: Parts) {
-        let (dispatcher, shape) = (self.dispatcher.clone(), shape(parts.uri.path(), "unary"));
+    /// Sends the response to a plain HTTP request. One that `may_wait` is charged as a stream.
+    pub(super) async fn http(
+        mut self,
+        request: HttpRequest,
+        may_wait: bool,
+        response: impl Future<Output = axum::response::Response>,
+    ) {
         let outcome = async {
-            let _charge = self.share.calls.try_charge(CALL_BYTES + head_bytes(&parts))?;
-            let page = async { http1::page(&parts, &dispatcher).await.map(Body::new) };
-            self.respond(page, shape, None, pending()).await
+            let _charge = charge(&self.share, may_wait, request.head_bytes)?;
+            let response = async { response.await.map(Body::new) };
+            self.respond(response, request.shape, None, pending()).await
         };
         let outcome = outcome.await;
         if let Err(why) = outcome {
@@ -105,7 +123,11 @@ impl Relay {
     }
 
     /// An error has not been sent yet.
-    async fn read_and_serve(&mut self, request: Request<RecvStream>) -> Result<i32, Status> {
+    async fn read_and_serve(
+        &mut self,
+        call: Call,
+        request: Request<RecvStream>,
+    ) -> Result<i32, Status> {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path();
         let deadline = deadline::deadline(&parts.headers)?;
@@ -115,12 +137,12 @@ impl Relay {
             rules.bytes_max = KEEP_ALIVE_BYTES_MAX;
         }
         let shape = shape(path, kind);
-        let (pool, bytes) = match kind == "unary" && !WAITING.contains(&path) {
-            true => (&self.share.calls, CALL_BYTES),
-            false => (&self.share.streams, STREAM_BYTES),
-        };
-        let _charge = pool.try_charge(bytes + head_bytes(&parts))?;
-        let mut input = pool.nothing();
+        let is_stream = kind != "unary" || WAITING.contains(&path);
+        let _charge = charge(&self.share, is_stream, head_bytes(&parts))?;
+        let mut input = if is_stream { &self.share.streams } else { &self.share.calls }.nothing();
+        // A deadline ends no stream, and a lock must leave its queue even after it.
+        let call = call.until(deadline.filter(|_| !is_stream));
+        parts.extensions.insert(call.clone());
         parts.headers.remove(ENCODING);
         parts.extensions.insert(Arc::clone(&self.share));
         let (dispatcher, mut routes) = (self.dispatcher.clone(), self.routes.clone());
@@ -135,7 +157,7 @@ impl Relay {
             let watches = Arc::clone(&self.share.watches);
             let answer = async {
                 match demands.watches {
-                    true => watch::serve(&dispatcher, &watches, request),
+                    true => watch::serve(&dispatcher, call, &watches, request.into_body()),
                     false => route(request.map(Body::new)).await,
                 }
             };
@@ -145,8 +167,8 @@ impl Relay {
         let Some(message) = reader.read(&mut input, &self.share, deadline).await else {
             return Ok(Code::Canceled as i32);
         };
-        if let (Err(why), Some(from)) = (&message, parts.extensions.get()) {
-            dispatcher.audit_stranger(parts.uri.path(), *from, why);
+        if let (Err(why), Some(from)) = (&message, call.address()) {
+            dispatcher.audit_stranger(parts.uri.path(), from, why);
         }
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
@@ -261,6 +283,14 @@ fn shape(path: &str, kind: &str) -> Shape {
         "unary" => Shape::Small,
         _ if path == KEEP_ALIVE => Shape::Small,
         _ => Shape::Stream,
+    }
+}
+
+/// Charges for a call and its headers.
+fn charge(share: &Share, is_stream: bool, head_bytes: usize) -> Result<Charge, Status> {
+    match is_stream {
+        true => share.streams.try_charge(STREAM_BYTES + head_bytes),
+        false => share.calls.try_charge(CALL_BYTES + head_bytes),
     }
 }
 

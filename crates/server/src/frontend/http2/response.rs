@@ -101,10 +101,10 @@ impl UnaryReply {
     }
 
     /// Sends the response until it is complete or cancelled. Returns the gRPC code.
-    pub(super) async fn deliver(self, mut call: UnaryCall) -> Code {
-        let share = Arc::clone(&call.share);
-        let (bytes, deadline, method) = (self.bytes(), call.deadline, call.method);
-        let (unencoded, charged) = (self.unencoded_bytes(), call.charge.bytes());
+    pub(super) async fn deliver(self, mut unary: UnaryCall) -> Code {
+        let share = Arc::clone(&unary.share);
+        let (bytes, deadline, method) = (self.bytes(), unary.call.deadline, unary.method);
+        let (unencoded, charged) = (self.unencoded_bytes(), unary.charge.bytes());
         let reserve = async {
             if let Some(reserved) = share.responses.try_take(bytes + unencoded) {
                 return Ok(reserved);
@@ -115,7 +115,7 @@ impl UnaryReply {
                 _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
             };
             let waiting = unencoded.min(share.calls.account.item_max());
-            if call.charge.try_resize(charged + waiting).is_err() {
+            if unary.charge.try_resize(charged + waiting).is_err() {
                 return Err(why);
             }
             take(&share.responses, bytes + unencoded, deadline, (timeout, why)).await
@@ -123,31 +123,31 @@ impl UnaryReply {
         let reserved = tokio::select! {
             biased;
             reserved = reserve => reserved,
-            _ = poll_fn(|context| call.respond.poll_reset(context)) => return Code::Canceled,
+            _ = poll_fn(|context| unary.respond.poll_reset(context)) => return Code::Canceled,
         };
         let mut reserved = match reserved {
             Ok(reserved) => reserved,
             Err(why) => {
-                call.refuse(&why);
+                unary.refuse(&why);
                 return why.code;
             }
         };
-        call.large = None;
-        call.charge.resize(charged);
+        unary.large = None;
+        unary.charge.resize(charged);
         let outcome = match self {
-            Self::Scan(scan, header) => send_scan(call, *scan, header, reserved.into()).await,
+            Self::Scan(scan, header) => send_scan(unary, *scan, header, reserved.into()).await,
             // The budget counts only a part of it, so it must not be copied as a whole.
             huge if bytes + unencoded > reserved.amount() => {
-                send_pieces(call, bytes, huge.into_pieces(), reserved.into()).await
+                send_pieces(unary, bytes, huge.into_pieces(), reserved.into()).await
             }
             whole => {
                 let frame = whole.frame(&mut BytesMut::new());
                 drop(whole);
                 reserved.resize(bytes);
                 match frame {
-                    Ok(frame) => send_whole(call, guarded(frame, reserved)).await,
+                    Ok(frame) => send_whole(unary, guarded(frame, reserved)).await,
                     Err(why) => {
-                        call.refuse(&why);
+                        unary.refuse(&why);
                         return why.code;
                     }
                 }
@@ -198,15 +198,15 @@ fn budget_exhausted() -> Status {
     Status { code: Code::ResourceExhausted, text: text.into() }
 }
 
-async fn send_whole(mut call: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
-    let mut stream = call.begin()?;
-    send(&mut stream, frame, &call.share, Patience::Limited).await?;
+async fn send_whole(mut unary: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
+    let mut stream = unary.begin()?;
+    send(&mut stream, frame, &unary.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 
 /// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
 async fn send_pieces(
-    mut call: UnaryCall,
+    mut unary: UnaryCall,
     bytes: usize,
     pieces: Pieces,
     reserved: Arc<Reservation>,
@@ -214,26 +214,26 @@ async fn send_pieces(
     let mut buffer = match head(bytes) {
         Ok(head) => head.to_vec(),
         Err(why) => {
-            call.refuse(&why);
+            unary.refuse(&why);
             return Ok(());
         }
     };
-    let mut stream = call.begin()?;
+    let mut stream = unary.begin()?;
     for piece in pieces {
         buffer.extend_from_slice(&piece);
         if buffer.len() >= PART_BYTES as usize {
             let part = guarded(std::mem::take(&mut buffer).into(), Arc::clone(&reserved));
-            send(&mut stream, part, &call.share, Patience::Limited).await?;
+            send(&mut stream, part, &unary.share, Patience::Limited).await?;
             yield_now().await;
         }
     }
-    send(&mut stream, guarded(buffer.into(), reserved), &call.share, Patience::Limited).await?;
+    send(&mut stream, guarded(buffer.into(), reserved), &unary.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 
 /// A message starts with its length, so the range is read twice: once to measure it.
 async fn send_scan(
-    mut call: UnaryCall,
+    mut unary: UnaryCall,
     mut scan: Scan,
     header: Header,
     reserved: Arc<Reservation>,
@@ -253,11 +253,11 @@ async fn send_scan(
     let head = match head(bytes) {
         Ok(head) => head,
         Err(why) => {
-            call.refuse(&why);
+            unary.refuse(&why);
             return Ok(());
         }
     };
-    let mut stream = call.begin()?;
+    let mut stream = unary.begin()?;
     let mut buffer = BytesMut::with_capacity(HEAD_BYTES + first.encoded_len());
     buffer.extend_from_slice(&head);
     first.encode_raw(&mut buffer);
@@ -266,10 +266,10 @@ async fn send_scan(
         part.encode_raw(&mut buffer);
         drop(part);
         let part = guarded(buffer.split().freeze(), Arc::clone(&reserved));
-        send(&mut stream, part, &call.share, Patience::Limited).await?;
+        send(&mut stream, part, &unary.share, Patience::Limited).await?;
     }
     last.encode_raw(&mut buffer);
-    send(&mut stream, buffer.freeze(), &call.share, Patience::Limited).await?;
+    send(&mut stream, buffer.freeze(), &unary.share, Patience::Limited).await?;
     stream.send_trailers(trailers::ok())
 }
 

@@ -1,7 +1,7 @@
 //! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
 
 use crate::auth::audit::PendingAudit;
-use crate::auth::call::CallMetadata;
+use crate::auth::call::{Authenticated, Call};
 use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
@@ -59,10 +59,10 @@ impl Method {
     /// Decodes the message into a request for the lane. `charge` grows if that costs much more than the message.
     pub(super) fn decode_request(
         self,
-        metadata: &CallMetadata,
+        call: &Call,
         message: Bytes,
         charge: &mut Charge,
-    ) -> Result<Request, Status> {
+    ) -> Result<Authenticated<Request>, Status> {
         let ask = match self {
             Self::Range => etcd_api::range(decoded(message)?).map(in_parts),
             Self::Put => etcd_api::put(decoded(message)?),
@@ -73,7 +73,7 @@ impl Method {
                 etcd_api::txn(decoded(message)?)
             }
         };
-        let request = metadata.kv(ask?);
+        let request = call.kv(ask?);
         // The lane counts these bytes towards its own limit.
         if let Body::Write(command) = &request.body {
             charge.try_resize(charge.bytes() + command.copied_bytes())?;
@@ -94,8 +94,7 @@ fn in_parts(mut ask: etcd_api::KvRequest) -> etcd_api::KvRequest {
 #[derive(Debug)]
 pub(super) struct UnaryCall {
     pub(super) method: Method,
-    pub(super) metadata: CallMetadata,
-    pub(super) deadline: Option<Instant>,
+    pub(super) call: Call,
     pub(super) respond: SendResponse<Bytes>,
     /// The leases that its puts refer to.
     pub(super) leases: Vec<i64>,
@@ -113,7 +112,7 @@ impl UnaryCall {
     /// Sends the response headers.
     pub(super) fn begin(&mut self) -> Result<SendStream<Bytes>, h2::Error> {
         let mut head = trailers::head();
-        self.metadata.answer(head.headers_mut());
+        self.call.echo_number(head.headers_mut());
         self.respond.send_response(head, false)
     }
 
@@ -129,7 +128,7 @@ impl UnaryCall {
 
     /// Whether the deadline has passed or the client has cancelled the call.
     pub(super) fn ended(&mut self, now: Instant, context: &mut Context<'_>) -> bool {
-        self.deadline.is_some_and(|deadline| deadline <= now)
+        self.call.deadline.is_some_and(|deadline| deadline <= now)
             || self.respond.poll_reset(context).is_ready()
     }
 

@@ -30,7 +30,7 @@ impl Election for ElectionService {
         request: Request<wire::CampaignRequest>,
     ) -> Result<Response<wire::CampaignResponse>, Status> {
         let queues = etcd_api::campaign(request.get_ref()).map_err(refusal)?;
-        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
+        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request)?, queues).await?;
         Ok(Response::new(etcd_api::elected(won, header)))
     }
 
@@ -39,7 +39,7 @@ impl Election for ElectionService {
         request: Request<wire::ProclaimRequest>,
     ) -> Result<Response<wire::ProclaimResponse>, Status> {
         let puts = etcd_api::proclaim(request.get_ref()).map_err(refusal)?;
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), puts).await?;
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, puts).await?;
         etcd_api::proclaimed(reply, header).map(Response::new).map_err(refusal)
     }
 
@@ -48,7 +48,7 @@ impl Election for ElectionService {
         request: Request<wire::LeaderRequest>,
     ) -> Result<Response<wire::LeaderResponse>, Status> {
         let looks = etcd_api::leader(request.get_ref());
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), looks).await?;
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, looks).await?;
         etcd_api::leads(reply, header).map(Response::new).map_err(refusal)
     }
 
@@ -57,7 +57,7 @@ impl Election for ElectionService {
         request: Request<wire::LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
         let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
-        let runner = RecipeRunner::of(&self.dispatcher, &request);
+        let runner = RecipeRunner::of(&self.dispatcher, &request)?;
         let observer = Observer::new(&request.get_ref().name);
         let closing = self.dispatcher.closing();
         tokio::spawn(async move {
@@ -77,7 +77,7 @@ impl Election for ElectionService {
         request: Request<wire::ResignRequest>,
     ) -> Result<Response<wire::ResignResponse>, Status> {
         let deletes = etcd_api::resign(request.get_ref()).map_err(refusal)?;
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request), deletes).await?;
+        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, deletes).await?;
         etcd_api::resigned(reply, header).map(Response::new).map_err(refusal)
     }
 }

@@ -19,7 +19,7 @@ impl Lock for LockService {
         request: Request<wire::LockRequest>,
     ) -> Result<Response<wire::LockResponse>, Status> {
         let queues = etcd_api::lock(request.get_ref()).map_err(refusal)?;
-        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request), queues).await?;
+        let (won, header) = claim(RecipeRunner::of(&self.dispatcher, &request)?, queues).await?;
         Ok(Response::new(etcd_api::locked(won, header)))
     }
 
@@ -27,7 +27,7 @@ impl Lock for LockService {
         &self,
         request: Request<wire::UnlockRequest>,
     ) -> Result<Response<wire::UnlockResponse>, Status> {
-        let runner = RecipeRunner::of(&self.dispatcher, &request);
+        let runner = RecipeRunner::of(&self.dispatcher, &request)?;
         let deletes = etcd_api::unlock(request.into_inner()).map_err(refusal)?;
         let (reply, header) = ask(runner, deletes).await?;
         etcd_api::unlocked(reply, header).map(Response::new).map_err(refusal)

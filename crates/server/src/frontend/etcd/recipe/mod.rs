@@ -4,9 +4,10 @@
 pub(crate) mod election;
 pub(crate) mod lock;
 
-use crate::auth::call::CallMetadata;
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
+use crate::frontend::grpc::call_of;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue, WatchUpdate};
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -17,7 +18,7 @@ use base::WatchKey;
 use futures_util::FutureExt;
 use kv::command::Reply;
 use kv::watch::WatchFilter;
-use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent, WatchOpen};
+use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct RecipeRunner {
     dispatcher: Dispatcher,
-    metadata: CallMetadata,
+    call: Call,
     /// The size of the caller's request, charged to each request of the recipe.
     bytes: usize,
     /// The header of the last response.
@@ -49,15 +50,15 @@ pub(super) struct RecipeRunner {
 
 impl RecipeRunner {
     /// Creates a runner for this call.
-    pub(super) fn of<M: Message>(dispatcher: &Dispatcher, request: &Request<M>) -> Self {
-        Self::new(dispatcher, CallMetadata::of_call(request), request.get_ref().encoded_len())
-    }
-
-    fn new(dispatcher: &Dispatcher, metadata: CallMetadata, bytes: usize) -> Self {
+    fn of<M: Message>(
+        dispatcher: &Dispatcher,
+        request: &Request<M>,
+    ) -> Result<Self, tonic::Status> {
+        let (call, bytes) = (call_of(request)?, request.get_ref().encoded_len());
         let (events, updates) = WatchQueue::new(None);
         let (dispatcher, header) = (dispatcher.clone(), dispatcher.header());
         let (open, taken) = (Vec::new(), None);
-        Self { dispatcher, metadata, bytes, header, open, taken, events, updates }
+        Ok(Self { dispatcher, call, bytes, header, open, taken, events, updates })
     }
 
     /// Performs the next step and returns its outcome, or `Err` with the final result. A cancelled step may still
@@ -82,7 +83,7 @@ impl RecipeRunner {
     }
 
     async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
-        match self.dispatcher.try_request(self.metadata.kv(ask), self.bytes).await {
+        match self.dispatcher.try_request(self.call.kv(ask), self.bytes).await {
             Ok((Response::Service(Answer::Kv(reply)), header)) => {
                 self.header = header;
                 Outcome::Reply(reply)
@@ -95,18 +96,9 @@ impl RecipeRunner {
     fn watch(&mut self, watch: Watch) {
         for range in watch.ranges {
             let key = self.dispatcher.watch_key();
-            let open = WatchOpen {
-                caller: self.metadata.caller.clone(),
-                keyspace: self.metadata.keyspace,
-                filter: Filter::Etcd(WatchFilter {
-                    range,
-                    no_put: watch.no_put,
-                    no_delete: false,
-                    want_previous: false,
-                }),
-                from: Some(watch.from),
-                credit: CREDIT,
-            };
+            let filter =
+                WatchFilter { range, no_put: watch.no_put, no_delete: false, want_previous: false };
+            let open = self.call.watch(Filter::Etcd(filter), Some(watch.from), CREDIT);
             self.open.push(key);
             self.dispatcher.open(key, open, self.events.clone());
         }

@@ -1,0 +1,44 @@
+//! The questions that health checks and metrics ask as the node, because their callers have no user. No response
+//! contains a key, a value or a name.
+
+use super::call::Call;
+use super::dispatcher::Dispatcher;
+use api::etcd::error::Status as Failure;
+use api::etcd::kv as etcd_api;
+use base::KeyspaceId;
+use node::event::Status;
+use proto::etcdserverpb::RangeRequest;
+
+/// The probes of one listener.
+#[derive(Clone, Debug)]
+pub(crate) struct Probe {
+    pub(crate) dispatcher: Dispatcher,
+    pub(crate) keyspace: KeyspaceId,
+}
+
+impl Probe {
+    /// The status of this node, whatever the state of the listener's keyspace.
+    pub(crate) async fn node_status(&self) -> Result<Status, String> {
+        self.status_of(KeyspaceId::DEFAULT).await
+    }
+
+    /// The status of this node's replica of the keyspace.
+    pub(crate) async fn status(&self) -> Result<Status, String> {
+        self.status_of(self.keyspace).await
+    }
+
+    async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {
+        let status = self.dispatcher.status(&Call::of_node(keyspace)).await;
+        status.map(|(status, _)| *status).map_err(|why| why.message().into())
+    }
+
+    /// Performs a linearizable read of a range that every shard of the keyspace may hold.
+    pub(crate) async fn read(&self) -> Result<(), String> {
+        let (key, range_end) = ("health".into(), "healti".into());
+        let range = RangeRequest { key, range_end, count_only: true, ..Default::default() };
+        let range = etcd_api::range(range).map_err(|why| why.text)?;
+        let read = self.dispatcher.kv(&Call::of_node(self.keyspace), range).await;
+        let (response, _) = read.map_err(|why| why.message().to_owned())?;
+        response.result.map(drop).map_err(|why| Failure::from(why).text.into())
+    }
+}

@@ -1,0 +1,118 @@
+//! What the node does with its own rights for users: it creates `root`, checks passwords and issues tokens.
+
+use super::call::Call;
+use super::dispatcher::Dispatcher;
+use super::status::{mismatch, refusal};
+use api::etcd::error;
+use base::KeyspaceId;
+use bytes::Bytes;
+use node::event::{Body, Level, StateQuery};
+use metadata::users::{UsersAnswer, UsersChange, UsersQuery};
+use std::time::Duration;
+use tokio::time::sleep;
+use tonic::Status;
+use tracing::{info, warn};
+
+/// The pause between retries.
+const PAUSE: Duration = Duration::from_millis(100);
+const PAUSES_MAX: u32 = 30;
+
+/// Creates the user `root` with this password in a new cluster. Returns once the cluster has, or ever had, users.
+pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
+    let (mut hash, mut waited) = (None, false);
+    loop {
+        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
+        let known = request_as_node(dispatcher, status, Level::Serializable).await;
+        if matches!(known, Some(UsersAnswer::Status { revision: 2.., .. })) {
+            return;
+        }
+        if hash.is_none() {
+            hash = dispatcher.logins().hash(password.clone()).await.ok();
+        }
+        if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
+            let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
+            if request_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
+                info!("authentication is enabled and the user root exists");
+                return;
+            }
+        }
+        if !core::mem::replace(&mut waited, true) {
+            info!("waiting for a quorum and for the user root before serving clients");
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Logs a warning whenever authentication is found to be disabled on a node that verifies no client certificates.
+pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
+    loop {
+        let status = Body::Read(StateQuery::Users(UsersQuery::Status));
+        let Some(status) = request_as_node(&dispatcher, status, Level::Linearizable).await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        if matches!(status, UsersAnswer::Status { enabled: false, .. }) {
+            warn!(
+                "authentication is disabled: anyone who reaches the client port can read and change everything"
+            );
+        }
+        dispatcher.authenticator.changed().await;
+    }
+}
+
+async fn request_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> Option<UsersAnswer> {
+    let request = Call::of_node(KeyspaceId::DEFAULT).request(body).with(level);
+    dispatcher.users(request).await.ok().map(|(response, _)| response)
+}
+
+/// Checks a user's password, and returns a token.
+pub(crate) async fn login(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    name: &str,
+    password: String,
+) -> Result<String, Status> {
+    let from = call.address().ok_or_else(mismatch)?;
+    let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
+    let user = match dispatcher.users(Call::of_node(KeyspaceId::DEFAULT).read(query)).await {
+        Ok((UsersAnswer::Login { password: None, .. }, _)) => Err(error::Status::NO_PASSWORD_USER),
+        Ok((UsersAnswer::Login { password, revision }, _)) => Ok((password, revision)),
+        Ok(_) => return Err(mismatch()),
+        Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => Ok((None, 0)),
+        Err(why) => return Err(why),
+    };
+    let token = async {
+        let (hash, revision) = user.map_err(refusal)?;
+        // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
+        let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
+        dispatcher.logins().check((name, from), password, hash).await.map_err(refusal)?;
+        ensure_secret(dispatcher).await?;
+        dispatcher.authenticator.token(name, revision).map_err(refusal)
+    };
+    let token = token.await;
+    if let Some(audit) = dispatcher.audit() {
+        audit.login(name, from, token.as_ref().map(drop).map_err(Status::message));
+    }
+    token
+}
+
+/// Ensures that the cluster has a signing secret. The first login after a restore creates it.
+async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
+    for _ in 0..PAUSES_MAX {
+        if !dispatcher.authenticator.lacks_secret() {
+            break;
+        }
+        let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));
+        request_as_node(dispatcher, change, Level::Linearizable).await;
+        // Wait for this node to apply the change.
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// A new secret for signing tokens.
+pub(crate) fn secret() -> Result<Bytes, Status> {
+    let mut secret = vec![0; 32];
+    getrandom::fill(&mut secret).map_err(|why| Status::internal(why.to_string()))?;
+    Ok(secret.into())
+}

@@ -1,0 +1,73 @@
+//! The routes that need no user: health, version and metrics.
+
+use super::health::{self, LIVE, READY};
+use crate::auth::probe::Probe;
+use api::etcd::{STORAGE_VERSION, VERSION};
+use axum::Router;
+use axum::extract::{RawQuery, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use serde::Serialize;
+use serde_json::json;
+
+/// Whether only a probe can have this path.
+pub(super) fn has_path(path: &str) -> bool {
+    matches!(path.split('/').nth(1), Some("health" | "livez" | "readyz" | "version" | "metrics"))
+}
+
+pub(super) fn routes() -> Router<Probe> {
+    let mut routes = Router::new()
+        .route("/health", get(health))
+        .route("/version", get(version))
+        .route("/metrics", get(metrics));
+    for (path, all) in [("/livez", LIVE), ("/readyz", READY)] {
+        let single =
+            all.chunks(1).zip(all).map(|(one, check)| (format!("{path}/{}", check.name()), one));
+        for (path, checks) in single.chain([(path.to_owned(), all)]) {
+            let report = async move |State(probe): State<Probe>, RawQuery(query): RawQuery| {
+                health::report(&probe, checks, &query.unwrap_or_default()).await
+            };
+            routes = routes.route(&path, get(report));
+        }
+    }
+    routes.method_not_allowed_fallback((StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
+}
+
+async fn health(State(probe): State<Probe>, RawQuery(query): RawQuery) -> (StatusCode, Response) {
+    let outcome = health::check_all(&probe, &query.unwrap_or_default()).await;
+    probe.dispatcher.metrics().checked(outcome.is_ok());
+    match outcome {
+        Ok(()) => (StatusCode::OK, json(&json!({ "health": "true", "reason": "" }))),
+        Err(why) => {
+            (StatusCode::SERVICE_UNAVAILABLE, json(&json!({ "health": "false", "reason": why })))
+        }
+    }
+}
+
+async fn version() -> Response {
+    /// The fields have etcd's order.
+    #[derive(Serialize)]
+    struct Versions<'a> {
+        etcdserver: &'a str,
+        etcdcluster: &'a str,
+        storage: &'a str,
+    }
+    let cluster = format!("{}.0", VERSION.rsplit_once('.').map_or(VERSION, |(minor, _)| minor));
+    json(&Versions { etcdserver: VERSION, etcdcluster: &cluster, storage: STORAGE_VERSION })
+}
+
+async fn metrics(State(probe): State<Probe>) -> Response {
+    const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    let Ok(status) = probe.node_status().await else {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
+    };
+    let text = probe.dispatcher.metrics().text(&status, probe.dispatcher.waits()).await;
+    ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()
+}
+
+fn json(value: &impl Serialize) -> Response {
+    let text = serde_json::to_string(value).unwrap_or_default();
+    ([(CONTENT_TYPE, "application/json")], text).into_response()
+}

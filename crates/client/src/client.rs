@@ -73,7 +73,7 @@ impl Client {
     /// the keyspace exists.
     pub fn in_keyspace(&self, name: &str) -> Result<Self, Error> {
         let metadata = self.context.metadata.keyspace(name).ok_or_else(|| {
-            let text = format!("{name:?} is no name of a keyspace");
+            let text = format!("{name:?} is not a valid keyspace name");
             Error::Rejected { code: tonic::Code::InvalidArgument, text }
         })?;
         let other = (name != DEFAULT).then(|| name.to_owned());

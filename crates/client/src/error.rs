@@ -49,7 +49,7 @@ pub enum Error {
         text: String,
     },
     /// The session's lease expired during the wait, or may have: no renewal succeeded for a whole TTL.
-    #[error("the session is over: its lease was not renewed in time")]
+    #[error("the session has expired: its lease was not renewed in time")]
     SessionOver,
     /// The queue's keys span several shards, which have no common order. Nothing was queued.
     #[error("a lock or election needs all keys below its name in one shard")]

@@ -36,8 +36,7 @@ pub enum ServerError {
     },
     /// A restore into the data directory has not finished. Nothing was changed.
     #[error(
-        "a restore into {} is running or was interrupted. Restore again, or empty the directory to \
-         begin with nothing",
+        "a restore into {} is running or was interrupted. Restore again, or empty the directory to start without data",
         .0.display()
     )]
     Unfinished(PathBuf),
@@ -70,7 +69,7 @@ pub enum ServerError {
         why: tls::Error,
     },
     /// Tokens cannot be made or read. Nothing was changed.
-    #[error("tokens for users: {0}")]
+    #[error("cannot use --auth-token: {0}")]
     Token(String),
     /// The password of the first user cannot be read. Nothing was changed.
     #[error("the password of root, {}: {why}", path.display())]
@@ -110,12 +109,12 @@ pub enum ServerError {
     },
     /// This node was removed from the cluster.
     #[error(
-        "this node was removed from its cluster: its data directory is of no use any more; to \
-         come back, join with an empty one"
+        "this node was removed from its cluster: its data directory is obsolete; to rejoin, add it again and start it with an empty \
+         directory"
     )]
     Removed,
     /// A thread panicked on a broken invariant; the message is in the log.
-    #[error("the {0} thread broke down; this is a bug")]
+    #[error("the {0} thread panicked; this is a bug, report it with the log")]
     BrokeDown(&'static str),
 }
 

@@ -90,19 +90,19 @@ statuses! {
     KEYSPACE_NOT_FOUND = NotFound, "requested keyspace not found";
     /// The keys of a request span several shards. Not in etcd.
     SEVERAL_SHARDS = FailedPrecondition,
-        "keys are in several shards of this keyspace, which cannot do this together";
+        "keys are in several shards of this keyspace, send one request for each shard";
     /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,
-        "this revision is of an answer from several shards, which have none in common: \
-         take that of an answer about the key alone";
+        "this revision comes from a response of several shards, which share no revision: use \
+         the revision of a response about this key alone";
     /// The queue of a lock or election spans several shards. Not in etcd.
     SCATTERED = FailedPrecondition,
         "a lock or election needs all keys below its name in one shard: use a keyspace of one shard, \
          or one made with --partition /";
     /// The client chose a lease id in a keyspace of several shards. Not in etcd.
-    LEASE_ID = InvalidArgument, "leases of this keyspace get their ids from it, ask with ID 0";
+    LEASE_ID = InvalidArgument, "this keyspace assigns lease IDs itself, request ID 0";
     /// The member does not hold the shard and cannot forward the request.
-    ELSEWHERE = Unavailable, "shard is held by other members, ask one of these";
+    ELSEWHERE = Unavailable, "shard is held by other members, connect to one of them";
     /// Too many requests are in flight. (etcd's server sends this text as `Unknown`; its clients expect this code.)
     TOO_MANY_REQUESTS = ResourceExhausted, "too many requests";
     /// No leader is known.
@@ -142,19 +142,19 @@ statuses! {
     LAST_VOTER =
         FailedPrecondition, "re-configuration failed due to not enough started members";
     /// A shard would lose its last replica. Not in etcd.
-    LAST_COPY = FailedPrecondition, "a shard is on this member alone";
+    LAST_COPY = FailedPrecondition, "this member holds the only replica of a shard";
     /// The member's shards must move before it is removed. etcd lacks this error and the next three.
     HOLDS_SHARDS = FailedPrecondition,
-        "member still holds shards, which others are getting: ask again, and it leaves when they have them";
+        "member still holds shards, which are moving to other members: retry to remove it when they have moved";
     /// Too few members would remain for all replicas.
     TOO_FEW_HOLDERS = FailedPrecondition,
-        "the other members are too few to hold all copies of the shards: let another one join first, or \
-         ask for fewer replicas";
+        "too few members would remain for all replicas of the shards: add a member first, or \
+         lower the number of replicas";
     /// Draining of the member was cancelled.
-    REMOVAL_CALLED_OFF = FailedPrecondition, "the removal was called off: member may hold shards again";
+    REMOVAL_CALLED_OFF = FailedPrecondition, "the removal was cancelled: member may hold shards again";
     /// A shard has no quorum without the unreachable member.
     NO_MAJORITY = FailedPrecondition,
-        "member does not answer, and a shard has no majority without it: start it again";
+        "member is unreachable, and a shard has no majority without it: restart it";
     /// Too few of the remaining members are reachable.
     UNHEALTHY = Unavailable, "unhealthy cluster";
     /// Authentication is enabled, and the caller is not authenticated; or a new user has no name.
@@ -211,8 +211,8 @@ statuses! {
     STOPPED = Unavailable, "server stopped";
     /// The members do not agree, or the data is damaged.
     CORRUPT = DataLoss, "corrupt cluster";
-    /// The reply type does not match the request, which is a server bug.
-    WRONG_ANSWER = Internal, "answer does not match the request";
+    /// The response type does not match the request, which is a server bug.
+    WRONG_RESPONSE = Internal, "response does not match the request";
 }
 
 /// The cancel reason for a duplicate watch id. etcd sends this one and the next inside a response, without its usual
@@ -366,18 +366,17 @@ mod tests {
             (
                 RequestError::SeveralShards,
                 9,
-                "etcdserver: keys are in several shards of this keyspace, which cannot do this \
-                 together",
+                "etcdserver: keys are in several shards of this keyspace, send one request for each shard",
             ),
             (
                 RequestError::LeaseIdTaken,
                 3,
-                "etcdserver: leases of this keyspace get their ids from it, ask with ID 0",
+                "etcdserver: this keyspace assigns lease IDs itself, request ID 0",
             ),
             (
                 RequestError::Elsewhere,
                 14,
-                "etcdserver: shard is held by other members, ask one of these",
+                "etcdserver: shard is held by other members, connect to one of them",
             ),
             (RequestError::NoSuchKeyspace, 5, "etcdserver: requested keyspace not found"),
             (RequestError::NoSpace, 8, "etcdserver: mvcc: database space exceeded"),

@@ -11,7 +11,7 @@ pub struct Header {
     pub cluster_id: ClusterId,
     /// The member that answers; never 0 on the wire.
     pub member_id: NodeId,
-    /// The newest revision that the member knows. A reply with its own revision overrides it.
+    /// The newest revision that the member knows. A response with its own revision overrides it.
     pub revision: Revision,
     /// The term that clients see; never 0 on the wire.
     pub raft_term: u64,

@@ -38,25 +38,25 @@ pub const fn revoke(request: wire::LeaseRevokeRequest) -> KvRequest {
 }
 
 /// The response to `LeaseGrant`.
-pub fn granted(reply: Reply, header: Header) -> Result<wire::LeaseGrantResponse, Status> {
-    match reply.result? {
+pub fn granted(response: Reply, header: Header) -> Result<wire::LeaseGrantResponse, Status> {
+    match response.result? {
         OpReply::LeaseGrant { id, ttl_s } => Ok(wire::LeaseGrantResponse {
-            header: Some(header.at(reply.revision).wire()),
+            header: Some(header.at(response.revision).wire()),
             id,
             ttl: signed(ttl_s),
             error: String::new(),
         }),
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `LeaseRevoke`.
-pub fn revoked(reply: Reply, header: Header) -> Result<wire::LeaseRevokeResponse, Status> {
-    match reply.result? {
+pub fn revoked(response: Reply, header: Header) -> Result<wire::LeaseRevokeResponse, Status> {
+    match response.result? {
         OpReply::LeaseRevoke => {
-            Ok(wire::LeaseRevokeResponse { header: Some(header.at(reply.revision).wire()) })
+            Ok(wire::LeaseRevokeResponse { header: Some(header.at(response.revision).wire()) })
         }
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
@@ -71,7 +71,7 @@ pub fn kept_alive(id: i64, ttl_s: i64, header: Header) -> wire::LeaseKeepAliveRe
 #[must_use]
 pub fn elsewhere(keyspace: &str) -> Status {
     let why = format!(
-        "{}: it is one of the keyspace {keyspace}, which every call about it must name in its metadata ({})",
+        "{}: it belongs to the keyspace {keyspace}, name that keyspace in the metadata of every call ({})",
         Status::LEASE_NOT_FOUND.text,
         KEYSPACE
     );

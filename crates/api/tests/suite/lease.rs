@@ -79,9 +79,9 @@ fn refusals_have_etcds_codes() {
 #[test]
 fn an_answer_of_another_kind_is_a_mistake_of_ours() {
     let granted = lease::granted(reply(Ok(OpReply::LeaseRevoke)), HEADER);
-    assert_eq!(granted, Err(Status::WRONG_ANSWER));
+    assert_eq!(granted, Err(Status::WRONG_RESPONSE));
     let revoked = lease::revoked(reply(Ok(OpReply::Compact)), HEADER);
-    assert_eq!(revoked, Err(Status::WRONG_ANSWER));
+    assert_eq!(revoked, Err(Status::WRONG_RESPONSE));
 }
 
 #[test]

@@ -6,11 +6,11 @@
     reason = "in a test a panic is the message"
 )]
 
-mod answer;
 mod claim;
 mod election;
 mod kv;
 mod lease;
+mod response;
 mod strangers;
 mod upkeep;
 mod watch;

@@ -68,7 +68,7 @@ fn a_change_is_answered_with_the_alarms_that_changed() {
     let none = alarm::changed(reply(Ok(OpReply::Alarm(Vec::new()))), HEADER).unwrap();
     assert!(none.alarms.is_empty());
     let other = alarm::changed(reply(Ok(OpReply::Compact)), HEADER);
-    assert_eq!(other, Err(Status::WRONG_ANSWER));
+    assert_eq!(other, Err(Status::WRONG_RESPONSE));
 }
 
 #[test]
@@ -98,5 +98,5 @@ fn a_compaction_is_answered_at_the_revision_of_now() {
     let future = response::compact(reply(Err(KvError::FutureRevision)), HEADER);
     assert_eq!(future, Err(Status::FUTURE_REVISION));
     let other = response::compact(reply(Ok(OpReply::LeaseRevoke)), HEADER);
-    assert_eq!(other, Err(Status::WRONG_ANSWER));
+    assert_eq!(other, Err(Status::WRONG_RESPONSE));
 }

@@ -74,7 +74,7 @@ fn two_members_are_removed_in_a_row_and_every_shard_keeps_its_copies() {
     // Three are just enough for three copies.
     let output = at(staying, &["member", "remove", "n3"]);
     assert!(
-        output.err.contains("too few to hold all copies") && output.out.is_empty(),
+        output.err.contains("too few members would remain") && output.out.is_empty(),
         "{output:?}"
     );
     // Who was removed counts no more: two of three are enough, and another one is the fourth.

@@ -67,7 +67,7 @@ fn keys_that_are_no_secret_or_do_not_fit_stop_the_start() {
     }
     fs::write(dir.join("empty"), "\n").expect("room for a file");
     for (options, part) in [
-        ("pub-key=a.pub,sign-method=HS256", "a public key is none"),
+        ("pub-key=a.pub,sign-method=HS256", "not a public key"),
         ("priv-key=a.pub,sign-method=HS256", "is empty or public"),
         ("priv-key=empty,sign-method=HS512", "is empty or public"),
         ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not belong to priv-key"),

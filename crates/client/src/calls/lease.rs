@@ -54,7 +54,7 @@ impl Client {
             let mut responses =
                 LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
             let response = responses.message().await?;
-            let lost = || Status::unavailable("the stream ended without an answer");
+            let lost = || Status::unavailable("the stream ended without a response");
             response.map(Response::new).ok_or_else(lost)
         })
         .await

@@ -100,7 +100,7 @@ impl ChecksumVerifier {
         }
         match self.last[..] == self.sum.finish() {
             true => Ok(()),
-            false => Err(format!("the SHA-256 of the snapshot does not fit [bytes: {bytes}]")),
+            false => Err(format!("the SHA-256 of the snapshot does not match [bytes: {bytes}]")),
         }
     }
 }

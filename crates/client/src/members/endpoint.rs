@@ -58,7 +58,7 @@ pub(crate) fn parse(
     };
     let address = address.trim_end_matches('/');
     if !address.contains(':') {
-        return Err(bad("it has no port; write host:port"));
+        return Err(bad("it has no port; use host:port"));
     }
     let url = format!("{scheme}://{address}");
     let endpoint =

@@ -63,7 +63,7 @@ impl Login {
             Ok(response) => {
                 let token = response.into_inner().token;
                 LoginState::Token(
-                    token.parse().map_err(|_| Status::internal("the token is no text"))?,
+                    token.parse().map_err(|_| Status::internal("the token is not valid ASCII"))?,
                 )
             }
             Err(status) if status.message().ends_with("authentication is not enabled") => {

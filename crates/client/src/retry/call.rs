@@ -103,7 +103,7 @@ impl Client {
                 }
                 AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
                 AttemptResult::Silent => {
-                    last_error = Some(format!("{} did not answer in time", slot.name))
+                    last_error = Some(format!("{} did not respond in time", slot.name))
                 }
             }
             self.avoid(&target);
@@ -141,7 +141,7 @@ impl Client {
                     continue;
                 }
                 AttemptResult::Failed(status) => status.message().to_owned(),
-                AttemptResult::Silent => "no answer in time".to_owned(),
+                AttemptResult::Silent => "no response in time".to_owned(),
             };
             self.avoid(&target);
             return Err(Error::UnknownOutcome { endpoint, text });
@@ -226,7 +226,7 @@ impl Client {
                         sent = Some((endpoint, status.message().to_owned()))
                     }
                     AttemptResult::Silent => {
-                        sent = Some((endpoint, "no answer in time".to_owned()))
+                        sent = Some((endpoint, "no response in time".to_owned()))
                     }
                 }
                 self.avoid(&target);

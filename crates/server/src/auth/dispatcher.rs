@@ -12,7 +12,7 @@ use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
 use crate::lane::node_view::NodeView;
-use crate::lane::responses::{Replies, ReplySlot, Responder};
+use crate::lane::responses::{Responder, ResponseQueue, ResponseSlot};
 use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::events::RecordedEvent;
 use crate::metrics::{InboxDepth, Metrics};
@@ -283,18 +283,18 @@ impl Dispatcher {
         mut record: Option<PendingAudit>,
     ) -> Result<(Response, Header), RequestError> {
         let id = RequestId(self.number());
-        let (answer, answered) = oneshot::channel();
-        let (request, answer) = (request.into_inner().into(), Responder::Caller(answer));
-        let item = InboxItem::Request { id, request, bytes, answer };
+        let (sender, responded) = oneshot::channel();
+        let (request, responder) = (request.into_inner().into(), Responder::Caller(sender));
+        let item = InboxItem::Request { id, request, bytes, responder };
         if self.inbox.push_request(item).is_err() {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
             return Err(RequestError::TooManyRequests);
         }
-        let mut waiting = ForgetGuard { inbox: &self.inbox, id, answered: false };
-        let outcome = answered.await;
-        waiting.answered = true;
+        let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
+        let outcome = responded.await;
+        waiting.responded = true;
         let stopped = (0, Response::Error(RequestError::Stopped));
-        let (term, response) = outcome.map_or(stopped, |it| (it.term, it.answer));
+        let (term, response) = outcome.map_or(stopped, |it| (it.term, it.response));
         if let Some(record) = &mut record {
             record.end(failure(&response).as_ref().map_or(Ok(()), |why| Err(&why.text)));
         }
@@ -304,21 +304,21 @@ impl Dispatcher {
         }
     }
 
-    /// Adds a request to `batch`. Its response goes to `replies`.
+    /// Adds a request to `batch`. Its response goes to `responses`.
     pub(crate) fn prepare(
         &self,
         batch: &mut Batch,
         request: Authenticated<Request>,
         bytes: usize,
-        replies: &Arc<Replies>,
+        responses: &Arc<ResponseQueue>,
     ) -> RequestId {
         let id = RequestId(self.number());
-        let answer = Responder::Connection(ReplySlot::new(id, replies));
+        let responder = Responder::Connection(ResponseSlot::new(id, responses));
         batch.0.push(InboxItem::Request {
             id,
             request: request.into_inner().into(),
             bytes,
-            answer,
+            responder,
         });
         id
     }
@@ -430,12 +430,12 @@ impl Dispatcher {
 struct ForgetGuard<'a> {
     inbox: &'a Inbox,
     id: RequestId,
-    answered: bool,
+    responded: bool,
 }
 
 impl Drop for ForgetGuard<'_> {
     fn drop(&mut self) {
-        if !self.answered {
+        if !self.responded {
             self.inbox.push(InboxItem::Forget(self.id));
         }
     }

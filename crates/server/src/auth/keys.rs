@@ -35,7 +35,7 @@ impl JwtKeys {
     ) -> Result<Self, String> {
         let algorithm: Algorithm = method
             .parse()
-            .map_err(|_| format!("sign-method {method} is not supported; there are {METHODS}"))?;
+            .map_err(|_| format!("sign-method {method} is not supported; use one of {METHODS}"))?;
         if algorithm.family() == AlgorithmFamily::Hmac {
             let secret = secret(method, private)?;
             let (sign, verify) =
@@ -68,7 +68,7 @@ impl JwtKeys {
 fn secret(method: &str, private: Option<&Path>) -> Result<Vec<u8>, String> {
     let path = private.ok_or_else(|| {
         format!(
-            "{method} signs and verifies with one secret, and a public key is none: write priv-key=FILE \
+            "{method} needs a shared secret, not a public key: set priv-key=FILE \
              ({NEW_SECRET}), or choose a sign-method with a key pair, such as RS256"
         )
     })?;

@@ -9,7 +9,7 @@ use metadata::users::UsersError;
 pub(super) fn failure(response: &Response) -> Option<Status> {
     match response {
         Response::Error(why) => Some((*why).into()),
-        Response::Service(answer) => answer.error().map(Status::from),
+        Response::Service(response) => response.error().map(Status::from),
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),
@@ -91,5 +91,5 @@ pub(crate) fn refused(why: RequestError) -> tonic::Status {
 
 /// The error for a response whose type does not match the request, which is a server bug.
 pub(crate) fn mismatch() -> tonic::Status {
-    refusal(Status::WRONG_ANSWER)
+    refusal(Status::WRONG_RESPONSE)
 }

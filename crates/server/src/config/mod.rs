@@ -224,7 +224,7 @@ impl ServerConfig {
         match text.lines().next().unwrap_or_default() {
             "" => Err(wrong(io::Error::other("the first line is empty"))),
             long if long.len() > PASSWORD_BYTES_MAX => {
-                let why = format!("a password has {PASSWORD_BYTES_MAX} bytes at most");
+                let why = format!("use a password of at most {PASSWORD_BYTES_MAX} bytes");
                 Err(wrong(io::Error::other(why)))
             }
             password => Ok(Some(password.to_owned())),

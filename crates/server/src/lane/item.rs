@@ -12,7 +12,7 @@ pub(crate) enum InboxItem {
     /// An event that needs no response.
     Event(Event),
     /// A client request.
-    Request { id: RequestId, request: Box<Request>, bytes: usize, answer: Responder },
+    Request { id: RequestId, request: Box<Request>, bytes: usize, responder: Responder },
     /// The client no longer waits for this request.
     Forget(RequestId),
     /// A stream opens a watch.

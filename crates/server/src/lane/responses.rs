@@ -13,19 +13,19 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub(crate) struct LaneResponse {
     pub(crate) term: u64,
-    pub(crate) answer: Response,
+    pub(crate) response: Response,
 }
 
 /// Responses queued for a connection. Each belongs to one of its requests, so its stream limit bounds the queue.
 #[derive(Debug, Default)]
-pub(crate) struct Replies {
+pub(crate) struct ResponseQueue {
     queue: Mutex<Vec<(RequestId, LaneResponse)>>,
     waker: AtomicWaker,
     /// The total length of all such queues.
     count: Gauge,
 }
 
-impl Replies {
+impl ResponseQueue {
     /// Creates a queue whose length is included in `count`.
     pub(crate) fn counted(count: Gauge) -> Self {
         Self { queue: Mutex::default(), waker: AtomicWaker::new(), count }
@@ -41,9 +41,9 @@ impl Replies {
     }
 
     /// Returns true if the queue was empty, in which case the caller must wake the connection.
-    fn add(&self, id: RequestId, answered: LaneResponse) -> bool {
+    fn add(&self, id: RequestId, response: LaneResponse) -> bool {
         let mut queue = self.lock();
-        queue.push((id, answered));
+        queue.push((id, response));
         self.count.inc();
         queue.len() == 1
     }
@@ -57,7 +57,7 @@ impl Replies {
     }
 }
 
-impl Drop for Replies {
+impl Drop for ResponseQueue {
     fn drop(&mut self) {
         self.count.dec_by(length(&self.lock()));
     }
@@ -73,47 +73,47 @@ pub(crate) enum Responder {
     /// A task that awaits only this response.
     Caller(oneshot::Sender<LaneResponse>),
     /// Into the queue of a connection.
-    Connection(ReplySlot),
+    Connection(ResponseSlot),
 }
 
 impl Responder {
     /// Delivers the response. Returns the queue if it must be woken at the end of the turn.
-    pub(crate) fn respond(self, answered: LaneResponse) -> Option<Arc<Replies>> {
+    pub(crate) fn respond(self, response: LaneResponse) -> Option<Arc<ResponseQueue>> {
         match self {
             Self::Caller(caller) => {
                 // The caller may have been cancelled.
-                let _ = caller.send(answered);
+                let _ = caller.send(response);
                 None
             }
-            Self::Connection(slot) => slot.respond(answered),
+            Self::Connection(slot) => slot.respond(response),
         }
     }
 }
 
 /// The right to add one response to a connection's queue. If dropped unused, it responds that the lane has stopped.
 #[derive(Debug)]
-pub(crate) struct ReplySlot {
+pub(crate) struct ResponseSlot {
     id: RequestId,
-    replies: Option<Arc<Replies>>,
+    responses: Option<Arc<ResponseQueue>>,
 }
 
-impl ReplySlot {
-    pub(crate) fn new(id: RequestId, replies: &Arc<Replies>) -> Self {
-        Self { id, replies: Some(Arc::clone(replies)) }
+impl ResponseSlot {
+    pub(crate) fn new(id: RequestId, responses: &Arc<ResponseQueue>) -> Self {
+        Self { id, responses: Some(Arc::clone(responses)) }
     }
 
-    fn respond(mut self, answered: LaneResponse) -> Option<Arc<Replies>> {
-        self.replies.take().filter(|replies| replies.add(self.id, answered))
+    fn respond(mut self, response: LaneResponse) -> Option<Arc<ResponseQueue>> {
+        self.responses.take().filter(|responses| responses.add(self.id, response))
     }
 }
 
-impl Drop for ReplySlot {
+impl Drop for ResponseSlot {
     fn drop(&mut self) {
-        let stopped = LaneResponse { term: 0, answer: Response::Error(RequestError::Stopped) };
-        if let Some(replies) = self.replies.take()
-            && replies.add(self.id, stopped)
+        let stopped = LaneResponse { term: 0, response: Response::Error(RequestError::Stopped) };
+        if let Some(responses) = self.responses.take()
+            && responses.add(self.id, stopped)
         {
-            replies.wake();
+            responses.wake();
         }
     }
 }
@@ -123,30 +123,30 @@ mod tests {
     use super::*;
 
     fn response(term: u64) -> LaneResponse {
-        LaneResponse { term, answer: Response::Error(RequestError::NoLeader) }
+        LaneResponse { term, response: Response::Error(RequestError::NoLeader) }
     }
 
     #[test]
     fn only_the_first_answer_of_a_turn_rings() {
-        let replies = Arc::new(Replies::default());
-        let slots: Vec<_> = (0..3).map(|id| ReplySlot::new(RequestId(id), &replies)).collect();
+        let responses = Arc::new(ResponseQueue::default());
+        let slots: Vec<_> = (0..3).map(|id| ResponseSlot::new(RequestId(id), &responses)).collect();
         let wakes: Vec<_> = slots.into_iter().map(|it| it.respond(response(5)).is_some()).collect();
         assert_eq!(wakes, [true, false, false]);
         let mut taken = Vec::new();
-        replies.take(&mut taken, Waker::noop());
+        responses.take(&mut taken, Waker::noop());
         assert_eq!(taken.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [0, 1, 2]);
-        assert!(ReplySlot::new(RequestId(3), &replies).respond(response(5)).is_some());
+        assert!(ResponseSlot::new(RequestId(3), &responses).respond(response(5)).is_some());
     }
 
     #[test]
     fn a_place_that_is_dropped_says_that_nobody_will_answer() {
-        let replies = Arc::new(Replies::default());
-        drop(ReplySlot::new(RequestId(7), &replies));
+        let responses = Arc::new(ResponseQueue::default());
+        drop(ResponseSlot::new(RequestId(7), &responses));
         let mut taken = Vec::new();
-        replies.take(&mut taken, Waker::noop());
-        let [(RequestId(7), LaneResponse { answer, .. })] = taken.as_slice() else {
+        responses.take(&mut taken, Waker::noop());
+        let [(RequestId(7), LaneResponse { response, .. })] = taken.as_slice() else {
             panic!("{taken:?}")
         };
-        assert_eq!(*answer, Response::Error(RequestError::Stopped));
+        assert_eq!(*response, Response::Error(RequestError::Stopped));
     }
 }

@@ -63,9 +63,9 @@ pub(super) struct QueueGauges {
 impl QueueGauges {
     pub(super) fn register(&self, to: &mut Registry) {
         let numbers = [
-            ("trimaran_inbox_asks", "Asks that wait for the lane", &self.inbox_requests),
+            ("trimaran_inbox_asks", "Requests that wait for the lane", &self.inbox_requests),
             ("trimaran_inbox_ask_bytes", "Their bytes", &self.inbox_request_bytes),
-            ("trimaran_asks_in_hand", "Asks without an answer", &self.requests),
+            ("trimaran_asks_in_hand", "Requests without a response", &self.requests),
             ("trimaran_ask_bytes_in_hand", "Their bytes", &self.request_bytes),
             ("trimaran_writes_parked", "Writes that wait for a leader", &self.writes_parked),
             (
@@ -73,7 +73,7 @@ impl QueueGauges {
                 "Writes on their way to the leader",
                 &self.writes_forwarded,
             ),
-            ("etcd_server_proposals_pending", "Writes without an answer", &self.writes_pending),
+            ("etcd_server_proposals_pending", "Writes without a response", &self.writes_pending),
             ("trimaran_log_pending_bytes", "Bytes not durable yet", &self.log_bytes),
             ("trimaran_letters_waiting", "Messages that wait for the disk", &self.messages),
             ("etcd_debugging_mvcc_watcher_total", "Watches that are open", &self.watches),
@@ -157,8 +157,8 @@ fn register_bounds(to: &mut Registry) {
 /// Metrics that are updated as events occur.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LiveMetrics {
-    /// Answers that wait for their connections.
-    pub(crate) replies: Gauge,
+    /// Responses that wait for their connections.
+    pub(crate) responses: Gauge,
     /// Watch streams that are open.
     pub(crate) streams: Gauge,
     /// Client connections: open, allowed and rejected.
@@ -198,8 +198,8 @@ impl Default for RoundTripHistograms {
 impl LiveMetrics {
     /// The names of counters are registered without the `_total` that they end in.
     pub(super) fn register(&self, to: &mut Registry) {
-        let replies = "Answers that wait for their connections";
-        to.register("trimaran_replies_queued", replies, self.replies.clone());
+        let responses = "Responses that wait for their connections";
+        to.register("trimaran_replies_queued", responses, self.responses.clone());
         let used = "What clients have reserved of a budget";
         to.register("trimaran_client_budget_used", used, self.budget_used.clone());
         let max = "Bound of trimaran_client_budget_used";
@@ -214,12 +214,12 @@ impl LiveMetrics {
         to.register("trimaran_client_connections", connections, self.connections.clone());
         let max = "Bound of trimaran_client_connections";
         to.register("trimaran_client_connections_max", max, self.connections_max.clone());
-        let refused = "Connections of clients that found no place";
+        let refused = "Connections of clients that found no free slot";
         let name = "trimaran_client_connections_refused";
         to.register(name, refused, self.connections_refused.clone());
         let dropped = "Frames and messages that were dropped";
         to.register("trimaran_letters_dropped", dropped, self.dropped.clone());
-        let refused = "Asks that no keyspace has answered";
+        let refused = "Requests that the node refused";
         to.register("trimaran_asks_refused", refused, self.refused.clone());
         let queue = "Bytes that wait for a connection to a peer";
         to.register("trimaran_peer_queue_bytes", queue, self.peer_queue.clone());

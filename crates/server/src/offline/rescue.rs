@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 #[non_exhaustive]
 pub enum RescueFault {
     /// There is no such directory.
-    #[error("{} is not there", .0.display())]
+    #[error("{} does not exist", .0.display())]
     Missing(PathBuf),
     /// A directory cannot be opened, perhaps because its node runs.
     #[error("{0}")]

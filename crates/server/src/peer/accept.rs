@@ -109,7 +109,7 @@ impl PeerAcceptor {
         let why = tokio::select! {
             why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
             () = revoked => "its certificate was revoked".into(),
-            () = remote.retired() => "it is no peer any more, or reached elsewhere".into(),
+            () = remote.retired() => "it was removed or its address changed".into(),
         };
         remote.link.incoming_closed(hello.class);
         info!(

@@ -21,8 +21,9 @@ pub(super) fn check<'a>(
     if common_names.is_empty() && hosts.is_empty() {
         return match urls.any(|url| peer.covers(url.host())) {
             true => Ok(()),
-            false => Err(describe_certificate(peer)
-                + ", and for no host at which the cluster reaches that node"),
+            false => {
+                Err(describe_certificate(peer) + ", and covers no host in that node's peer URLs")
+            }
         };
     }
     let own = peer.certificate().and_then(|certificate| certificate.common_name);
@@ -30,12 +31,12 @@ pub(super) fn check<'a>(
     if named || hosts.iter().any(|host| peer.covers(host)) {
         return Ok(());
     }
-    Err(describe_certificate(peer) + ", which is none of the names that peers may have")
+    Err(describe_certificate(peer) + ", which is not an allowed peer name")
 }
 
 fn describe_certificate(peer: &Peer) -> String {
     let certificate = peer.certificate();
     let (name, hosts) = certificate.map(|it| (it.common_name, it.hosts)).unwrap_or_default();
     let hosts = if hosts.is_empty() { "no host".into() } else { hosts.join(", ") };
-    format!("its certificate is that of {:?}, for {hosts}", name.unwrap_or_default())
+    format!("its certificate was issued to {:?}, for {hosts}", name.unwrap_or_default())
 }

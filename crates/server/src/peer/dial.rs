@@ -265,7 +265,9 @@ fn report_closed(class: Class, remote: &RemoteNode) {
 async fn end_of(connection: &mut (impl AsyncRead + Unpin)) -> io::Error {
     match connection.read(&mut [0]).await {
         Ok(0) => io::ErrorKind::UnexpectedEof.into(),
-        Ok(_) => io::Error::new(io::ErrorKind::InvalidData, "the peer talks on a one-way line"),
+        Ok(_) => {
+            io::Error::new(io::ErrorKind::InvalidData, "the peer sent data on a one-way connection")
+        }
         Err(why) => why,
     }
 }

@@ -110,7 +110,7 @@ pub(super) async fn read(connection: &mut (impl AsyncRead + Unpin)) -> io::Resul
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     if crc32c(&frame) != crc {
-        return Err(damaged("a frame whose checksum does not fit"));
+        return Err(damaged("a frame with a wrong checksum"));
     }
     Ok(frame.into())
 }

@@ -7,7 +7,7 @@ use crate::lane::event_batch::LastBatch;
 use crate::lane::event_loop::{EventLoop, Execution, LoopControl};
 use crate::lane::item::InboxItem;
 use crate::lane::node_view::NodeView;
-use crate::lane::responses::{LaneResponse, Replies, Responder};
+use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
 use crate::metrics::events::{describe_reason, list};
@@ -62,7 +62,7 @@ pub(crate) struct Driver {
 pub(crate) struct Waiters {
     requests: HashMap<RequestId, Responder>,
     /// Queues that received a response in this turn and have not been woken yet.
-    to_wake: Vec<Arc<Replies>>,
+    to_wake: Vec<Arc<ResponseQueue>>,
     watches: HashMap<WatchKey, Arc<WatchQueue>>,
     /// The last batch sent to a watch in this turn.
     event_batch: LastBatch,
@@ -127,12 +127,12 @@ impl Driver {
                 Action::Identity(identity) => self.authenticator.set(identity),
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),
-                Action::Reply { id, term, answer } => {
+                Action::Reply { id, term, answer: response } => {
                     self.node_view.observe_term(term);
-                    if let Response::Error(why) = answer {
+                    if let Response::Error(why) = response {
                         self.metrics.counted.refused(why);
                     }
-                    self.waiting.answer(id, LaneResponse { term, answer });
+                    self.waiting.respond(id, LaneResponse { term, response });
                 }
                 Action::Watch { key, term, event } => {
                     // Wake first, so that responses do not wait behind many watch events.
@@ -235,8 +235,8 @@ impl Waiters {
     pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
             InboxItem::Event(event) => event,
-            InboxItem::Request { id, request, answer, .. } => {
-                self.requests.insert(id, answer);
+            InboxItem::Request { id, request, responder, .. } => {
+                self.requests.insert(id, responder);
                 Event::Request { id, request }
             }
             InboxItem::Forget(id) => {
@@ -256,9 +256,9 @@ impl Waiters {
     }
 
     /// Queues a response. The connection is woken later, once per turn.
-    pub(crate) fn answer(&mut self, id: RequestId, answered: LaneResponse) {
+    pub(crate) fn respond(&mut self, id: RequestId, response: LaneResponse) {
         let responder = self.requests.remove(&id);
-        self.to_wake.extend(responder.and_then(|responder| responder.respond(answered)));
+        self.to_wake.extend(responder.and_then(|responder| responder.respond(response)));
     }
 
     pub(crate) fn wake(&mut self) {

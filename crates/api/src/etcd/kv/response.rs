@@ -1,4 +1,4 @@
-//! Converts keyspace replies into responses of the KV service.
+//! Converts keyspace responses into responses of the KV service.
 
 use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
@@ -9,60 +9,62 @@ use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response;
 
 /// The response to `Range`.
-pub fn range(reply: Reply, header: Header) -> Result<wire::RangeResponse, Status> {
-    match reply.result? {
-        OpReply::Range(range) => Ok(range_response(range, header.at(reply.revision).wire())),
-        _ => Err(Status::WRONG_ANSWER),
+pub fn range(response: Reply, header: Header) -> Result<wire::RangeResponse, Status> {
+    match response.result? {
+        OpReply::Range(range) => Ok(range_response(range, header.at(response.revision).wire())),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `Put`.
-pub fn put(reply: Reply, header: Header) -> Result<wire::PutResponse, Status> {
-    match reply.result? {
-        OpReply::Put { previous } => Ok(put_response(previous, header.at(reply.revision).wire())),
-        _ => Err(Status::WRONG_ANSWER),
+pub fn put(response: Reply, header: Header) -> Result<wire::PutResponse, Status> {
+    match response.result? {
+        OpReply::Put { previous } => {
+            Ok(put_response(previous, header.at(response.revision).wire()))
+        }
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `DeleteRange`.
-pub fn delete_range(reply: Reply, header: Header) -> Result<wire::DeleteRangeResponse, Status> {
-    match reply.result? {
+pub fn delete_range(response: Reply, header: Header) -> Result<wire::DeleteRangeResponse, Status> {
+    match response.result? {
         OpReply::DeleteRange { deleted, previous } => {
-            Ok(delete_response(deleted, previous, header.at(reply.revision).wire()))
+            Ok(delete_response(deleted, previous, header.at(response.revision).wire()))
         }
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `Txn`, whether it wrote or only read.
-pub fn txn(reply: Reply, header: Header) -> Result<wire::TxnResponse, Status> {
-    match reply.result? {
+pub fn txn(response: Reply, header: Header) -> Result<wire::TxnResponse, Status> {
+    match response.result? {
         OpReply::Txn(txn) => {
             let wrote = txn.replies.iter().any(changed);
-            let mut seen = if wrote { reply.revision.prev() } else { reply.revision };
+            let mut seen = if wrote { response.revision.prev() } else { response.revision };
             Ok(wire::TxnResponse {
-                header: Some(header.at(reply.revision).wire()),
+                header: Some(header.at(response.revision).wire()),
                 succeeded: txn.succeeded,
-                responses: op_responses(txn.replies, &mut seen, reply.revision),
+                responses: op_responses(txn.replies, &mut seen, response.revision),
             })
         }
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `Compact`.
-pub fn compact(reply: Reply, header: Header) -> Result<wire::CompactionResponse, Status> {
-    match reply.result? {
+pub fn compact(response: Reply, header: Header) -> Result<wire::CompactionResponse, Status> {
+    match response.result? {
         OpReply::Compact => {
-            Ok(wire::CompactionResponse { header: Some(header.at(reply.revision).wire()) })
+            Ok(wire::CompactionResponse { header: Some(header.at(response.revision).wire()) })
         }
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// Whether an operation changed anything.
-fn changed(reply: &OpReply) -> bool {
-    match reply {
+fn changed(response: &OpReply) -> bool {
+    match response {
         OpReply::Range(_)
         | OpReply::Compact
         | OpReply::LeaseGrant { .. }
@@ -80,19 +82,19 @@ fn changed(reply: &OpReply) -> bool {
 /// Headers inside a transaction carry only a revision: the previous one until the first change, then the
 /// transaction's own.
 fn op_responses(
-    replies: Vec<OpReply>,
+    responses: Vec<OpReply>,
     seen: &mut Revision,
     own: Revision,
 ) -> Vec<wire::ResponseOp> {
-    replies.into_iter().map(|reply| op_response(reply, seen, own)).collect()
+    responses.into_iter().map(|response| op_response(response, seen, own)).collect()
 }
 
-fn op_response(reply: OpReply, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
-    if !matches!(reply, OpReply::Txn(_)) && changed(&reply) {
+fn op_response(response: OpReply, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
+    if !matches!(response, OpReply::Txn(_)) && changed(&response) {
         *seen = own;
     }
     let header = wire::ResponseHeader { revision: signed(seen.0), ..Default::default() };
-    let response = match reply {
+    let response = match response {
         OpReply::Range(range) => Response::ResponseRange(range_response(range, header)),
         OpReply::Put { previous } => Response::ResponsePut(put_response(previous, header)),
         OpReply::DeleteRange { deleted, previous } => {

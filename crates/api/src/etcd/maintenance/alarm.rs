@@ -49,14 +49,14 @@ pub fn alarm(request: wire::AlarmRequest) -> AlarmOperation {
 #[must_use]
 pub fn listed(alarms: &[Alarm], kind: Option<AlarmKind>, header: Header) -> wire::AlarmResponse {
     let wanted = |alarm: &&Alarm| kind.is_none_or(|kind| alarm.kind == kind);
-    response(alarms.iter().filter(wanted), header)
+    to_wire(alarms.iter().filter(wanted), header)
 }
 
 /// The response to a change: the alarms that were raised or cleared.
-pub fn changed(reply: Reply, header: Header) -> Result<wire::AlarmResponse, Status> {
-    match reply.result? {
-        OpReply::Alarm(alarms) => Ok(response(alarms.iter(), header.at(reply.revision))),
-        _ => Err(Status::WRONG_ANSWER),
+pub fn changed(response: Reply, header: Header) -> Result<wire::AlarmResponse, Status> {
+    match response.result? {
+        OpReply::Alarm(alarms) => Ok(to_wire(alarms.iter(), header.at(response.revision))),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
@@ -72,7 +72,7 @@ pub fn word(kind: AlarmKind) -> &'static str {
     name(kind).as_str_name()
 }
 
-fn response<'a>(alarms: impl Iterator<Item = &'a Alarm>, header: Header) -> wire::AlarmResponse {
+fn to_wire<'a>(alarms: impl Iterator<Item = &'a Alarm>, header: Header) -> wire::AlarmResponse {
     let alarms: Vec<_> = alarms
         .map(|alarm| wire::AlarmMember { member_id: alarm.member, alarm: name(alarm.kind).into() })
         .collect();

@@ -16,7 +16,8 @@ use crate::etcd::error::Status;
 use crate::etcd::header::signed;
 use crate::etcd::kv::KvRequest;
 use crate::etcd::recipe::{
-    self, LastRequest, Next, Outcome, Watch, check_size, oldest_or_newest, queue, read, replies,
+    self, LastRequest, Next, Outcome, Watch, check_size, oldest_or_newest, queue, read,
+    txn_responses,
 };
 use alloc::format;
 use alloc::vec;
@@ -109,7 +110,9 @@ impl Claim {
             return self.on_left(outcome, why);
         }
         let next = match outcome {
-            Outcome::Reply(reply) => self.on_reply(reply).unwrap_or_else(|why| self.leave(why)),
+            Outcome::Reply(response) => {
+                self.on_response(response).unwrap_or_else(|why| self.leave(why))
+            }
             Outcome::Error(why) => self.on_error(why),
             Outcome::Changes(_) | Outcome::Lost => self.check_predecessor(),
         };
@@ -120,18 +123,20 @@ impl Claim {
         if waiting || over || had { next } else { self.leave(Status::CALLER_GONE) }
     }
 
-    fn on_reply(&mut self, reply: Reply) -> Result<Next<Won>, Status> {
-        let revision = reply.revision;
+    fn on_response(&mut self, response: Reply) -> Result<Next<Won>, Status> {
+        let revision = response.revision;
         match self.step {
-            ClaimStep::Lease => match reply.result.map_err(recipe::failed)? {
+            ClaimStep::Lease => match response.result.map_err(recipe::failed)? {
                 OpReply::LeaseGrant { id, .. } => {
                     self.lease = id;
                     Ok(self.enqueue())
                 }
-                _ => Err(Status::WRONG_ANSWER),
+                _ => Err(Status::WRONG_RESPONSE),
             },
-            ClaimStep::Enqueue => self.on_enqueued(replies(reply)?.1, revision),
-            ClaimStep::Check | ClaimStep::Leave(_) => self.on_checked(replies(reply)?.1, revision),
+            ClaimStep::Enqueue => self.on_enqueued(txn_responses(response)?.1, revision),
+            ClaimStep::Check | ClaimStep::Leave(_) => {
+                self.on_checked(txn_responses(response)?.1, revision)
+            }
         }
     }
 
@@ -152,11 +157,11 @@ impl Claim {
 
     fn on_enqueued(
         &mut self,
-        replies: Vec<OpReply>,
+        responses: Vec<OpReply>,
         revision: Revision,
     ) -> Result<Next<Won>, Status> {
-        let [OpReply::Put { previous }, OpReply::Range(first)] = replies.as_slice() else {
-            return Err(Status::WRONG_ANSWER);
+        let [OpReply::Put { previous }, OpReply::Range(first)] = responses.as_slice() else {
+            return Err(Status::WRONG_RESPONSE);
         };
         let created = previous.as_ref().map_or(revision, |kv| kv.create);
         let position = QueuePosition { created, taken: revision, old: previous.is_some() };
@@ -176,11 +181,11 @@ impl Claim {
 
     fn on_checked(
         &mut self,
-        replies: Vec<OpReply>,
+        responses: Vec<OpReply>,
         revision: Revision,
     ) -> Result<Next<Won>, Status> {
-        let [OpReply::Range(own), OpReply::Range(last)] = replies.as_slice() else {
-            return Err(Status::WRONG_ANSWER);
+        let [OpReply::Range(own), OpReply::Range(last)] = responses.as_slice() else {
+            return Err(Status::WRONG_RESPONSE);
         };
         let still_queued = |position: &QueuePosition| {
             own.kvs.first().is_some_and(|kv| kv.create == position.created)

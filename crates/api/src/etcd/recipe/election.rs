@@ -5,7 +5,7 @@ use crate::etcd::header::{Header, pair, signed};
 use crate::etcd::kv::KvRequest;
 use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::observer::ObservedLeader;
-use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, replies};
+use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, txn_responses};
 use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -39,9 +39,9 @@ pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Proclaim`.
-pub fn proclaimed(reply: Reply, header: Header) -> Result<wire::ProclaimResponse, Status> {
-    let header = header.at(reply.revision).wire();
-    match replies(reply)? {
+pub fn proclaimed(response: Reply, header: Header) -> Result<wire::ProclaimResponse, Status> {
+    let header = header.at(response.revision).wire();
+    match txn_responses(response)? {
         (true, _) => Ok(wire::ProclaimResponse { header: Some(header) }),
         (false, _) => Err(Status::NOT_ELECTED),
     }
@@ -56,9 +56,9 @@ pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Resign`. It also succeeds if the caller is no longer the leader.
-pub fn resigned(reply: Reply, header: Header) -> Result<wire::ResignResponse, Status> {
-    let header = header.at(reply.revision).wire();
-    replies(reply).map(|_| wire::ResignResponse { header: Some(header) })
+pub fn resigned(response: Reply, header: Header) -> Result<wire::ResignResponse, Status> {
+    let header = header.at(response.revision).wire();
+    txn_responses(response).map(|_| wire::ResignResponse { header: Some(header) })
 }
 
 /// `Leader`.
@@ -68,14 +68,14 @@ pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
 }
 
 /// The response to `Leader`.
-pub fn leads(reply: Reply, header: Header) -> Result<wire::LeaderResponse, Status> {
-    let revision = reply.revision;
-    match replies(reply)?.1.pop() {
+pub fn leads(response: Reply, header: Header) -> Result<wire::LeaderResponse, Status> {
+    let revision = response.revision;
+    match txn_responses(response)?.1.pop() {
         Some(OpReply::Range(found)) => {
             let kv = found.kvs.into_iter().next().ok_or(Status::NOBODY_ELECTED)?;
             Ok(seen(ObservedLeader { kv, revision }, header))
         }
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 

@@ -27,7 +27,7 @@ pub fn unlock(request: wire::UnlockRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Unlock`.
-pub fn unlocked(reply: Reply, header: Header) -> Result<wire::UnlockResponse, Status> {
-    reply.result.map_err(failed)?;
-    Ok(wire::UnlockResponse { header: Some(header.at(reply.revision).wire()) })
+pub fn unlocked(response: Reply, header: Header) -> Result<wire::UnlockResponse, Status> {
+    response.result.map_err(failed)?;
+    Ok(wire::UnlockResponse { header: Some(header.at(response.revision).wire()) })
 }

@@ -50,7 +50,7 @@ pub struct Watch {
 /// The result of an action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The reply to the request.
+    /// The response to the request.
     Reply(Reply),
     /// The request or watch failed.
     Error(RequestError),
@@ -109,11 +109,11 @@ pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     KvRequest::Read { query, level: Level::Linearizable }
 }
 
-/// Whether a transaction's comparisons held, and the replies of its operations.
-pub(super) fn replies(reply: Reply) -> Result<(bool, Vec<OpReply>), Status> {
-    match reply.result.map_err(failed)? {
+/// Whether a transaction's comparisons held, and the responses of its operations.
+pub(super) fn txn_responses(response: Reply) -> Result<(bool, Vec<OpReply>), Status> {
+    match response.result.map_err(failed)? {
         OpReply::Txn(txn) => Ok((txn.succeeded, txn.replies)),
-        _ => Err(Status::WRONG_ANSWER),
+        _ => Err(Status::WRONG_RESPONSE),
     }
 }
 

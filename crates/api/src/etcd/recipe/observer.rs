@@ -3,7 +3,7 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::recipe::{
-    self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, replies,
+    self, LastRequest, Next, Outcome, Watch, oldest_or_newest, queue, read, txn_responses,
 };
 use alloc::vec;
 use alloc::vec::Vec;
@@ -56,7 +56,7 @@ impl Observer {
     /// Returns the next action. The caller first sends what was appended to `seen`.
     pub fn step(&mut self, outcome: Outcome, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
         match outcome {
-            Outcome::Reply(reply) => self.on_leader(reply, seen),
+            Outcome::Reply(response) => self.on_leader(response, seen),
             Outcome::Changes(changes) => self.on_changes(&changes, seen),
             Outcome::Lost => self.read_leader(None),
             Outcome::Error(why) => {
@@ -72,14 +72,14 @@ impl Observer {
             .send(read([RangeQuery { revision: at, ..oldest_or_newest(queue(&self.name), false) }]))
     }
 
-    fn on_leader(&mut self, reply: Reply, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
-        if matches!(reply.result, Err(KvError::Compacted { .. })) && self.at.is_some() {
+    fn on_leader(&mut self, response: Reply, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
+        if matches!(response.result, Err(KvError::Compacted { .. })) && self.at.is_some() {
             return self.read_leader(None);
         }
-        let revision = self.at.unwrap_or(reply.revision);
-        let found = match replies(reply).map(|(_, mut replies)| replies.pop()) {
+        let revision = self.at.unwrap_or(response.revision);
+        let found = match txn_responses(response).map(|(_, mut responses)| responses.pop()) {
             Ok(Some(OpReply::Range(found))) => found,
-            Ok(_) => return Next::End(Err(Status::WRONG_ANSWER)),
+            Ok(_) => return Next::End(Err(Status::WRONG_RESPONSE)),
             Err(why) => return Next::End(Err(why)),
         };
         let leader = found.kvs.into_iter().next();

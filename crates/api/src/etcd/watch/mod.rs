@@ -247,7 +247,7 @@ impl WatchStream {
         Some(id)
     }
 
-    /// Answers a creation with "created, and cancelled at once", after the
+    /// Responses a creation with "created, and cancelled at once", after the
     /// answers to the creations before it.
     #[must_use]
     pub fn refuse(&mut self, reason: &str, header: Header) -> Vec<StreamOut> {

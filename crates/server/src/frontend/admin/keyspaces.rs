@@ -105,7 +105,7 @@ fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
     let part = |number| {
         u8::try_from(number).map_err(|_| {
             Status::invalid_argument(
-                "a partition has a delimiter of one byte, and a depth of 0 to 255",
+                "invalid partition; use a delimiter of one byte and a depth of 0 to 255",
             )
         })
     };
@@ -114,7 +114,7 @@ fn from_wire(partition: wire::Partition) -> Result<Partition, Status> {
 
 /// Parses a protocol name. An empty name selects the cluster's default.
 fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
-    let unknown = || Status::invalid_argument("protocol: there are raft, paxos and zab");
+    let unknown = || Status::invalid_argument("unknown protocol; use raft, paxos or zab");
     match name {
         "" => Ok(None),
         name => ProtocolKind::named(name).map(Some).ok_or_else(unknown),

@@ -56,8 +56,8 @@ impl Auth for AuthService {
         &self,
         request: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
-        let (answer, header) = self.ask(&call_of(&request)?, UsersQuery::Status).await?;
-        let UsersAnswer::Status { enabled, revision: auth_revision } = answer else {
+        let (response, header) = self.ask(&call_of(&request)?, UsersQuery::Status).await?;
+        let UsersAnswer::Status { enabled, revision: auth_revision } = response else {
             return Err(mismatch());
         };
         let header = Some(header.wire());

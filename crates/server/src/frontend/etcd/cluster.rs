@@ -62,8 +62,8 @@ impl Cluster for ClusterService {
         let level = if linearizable { Level::Linearizable } else { Level::Serializable };
         let call = call_of(&request)?;
         let members = call.read(StateQuery::Members).with(level);
-        let (answer, header) = self.dispatcher.request(members).await?;
-        let event::Response::Members(members) = answer else { return Err(mismatch()) };
+        let (response, header) = self.dispatcher.request(members).await?;
+        let event::Response::Members(members) = response else { return Err(mismatch()) };
         let members = members.into_iter().map(to_api).collect();
         Ok(Response::new(etcd_api::member_list(members, header)))
     }
@@ -86,9 +86,9 @@ impl ClusterService {
         call: &Call,
         change: MemberChange,
     ) -> Result<(Option<NodeId>, Vec<Member>, Header), Status> {
-        let (answer, header) =
+        let (response, header) =
             self.dispatcher.request(call.request(Body::ChangeMembers(change))).await?;
-        let (node, members) = match answer {
+        let (node, members) = match response {
             event::Response::Joined { node, members } => (Some(node), members),
             event::Response::Members(members) => (None, members),
             event::Response::Unchanged(why) => return Err(refusal(member_status(why))),

@@ -52,8 +52,8 @@ impl Kv for KvService {
     ) -> Result<Response<wire::CompactionResponse>, Status> {
         let call = call_of(&request)?.numbered(request.metadata().as_ref()).map_err(refusal)?;
         let parsed = etcd_api::compact(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = self.dispatcher.kv(&call, parsed).await?;
-        let mut response = Response::new(response::compact(reply, header).map_err(refusal)?);
+        let (response, header) = self.dispatcher.kv(&call, parsed).await?;
+        let mut response = Response::new(response::compact(response, header).map_err(refusal)?);
         call.echo_number(response.metadata_mut().as_mut());
         Ok(response)
     }

@@ -56,8 +56,8 @@ impl Lease for LeaseService {
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
         let call = call_of(&request)?;
         let ask = etcd_api::grant(request.into_inner(), NO_FLOOR_S).map_err(refusal)?;
-        let (reply, header) = self.dispatcher.kv(&call, ask).await?;
-        etcd_api::granted(reply, header).map(Response::new).map_err(refusal)
+        let (response, header) = self.dispatcher.kv(&call, ask).await?;
+        etcd_api::granted(response, header).map(Response::new).map_err(refusal)
     }
 
     async fn lease_revoke(
@@ -67,11 +67,11 @@ impl Lease for LeaseService {
         let call = call_of(&request)?;
         let request = request.into_inner();
         let (id, ask) = (request.id, etcd_api::revoke(request));
-        let (reply, header) = self.dispatcher.kv(&call, ask).await?;
-        if reply.result == Err(KvError::LeaseNotFound) {
+        let (response, header) = self.dispatcher.kv(&call, ask).await?;
+        if response.result == Err(KvError::LeaseNotFound) {
             check_not_elsewhere(&self.dispatcher, &call, id).await?;
         }
-        etcd_api::revoked(reply, header).map(Response::new).map_err(refusal)
+        etcd_api::revoked(response, header).map(Response::new).map_err(refusal)
     }
 
     async fn lease_keep_alive(

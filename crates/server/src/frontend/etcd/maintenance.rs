@@ -149,8 +149,8 @@ impl MaintenanceService {
     ) -> Result<wire::AlarmResponse, Status> {
         let change = call.request(Body::Write(Command::Alarm(change).into()));
         match self.dispatcher.request(change).await? {
-            (event::Response::Service(Answer::Kv(reply)), header) => {
-                alarm::changed(reply, header).map_err(refusal)
+            (event::Response::Service(Answer::Kv(response)), header) => {
+                alarm::changed(response, header).map_err(refusal)
             }
             _ => Err(mismatch()),
         }
@@ -162,8 +162,8 @@ impl MaintenanceService {
         revision: Option<Revision>,
     ) -> Result<(HashOfKv, Header), Status> {
         let hash = call.read(Query::HashKv(revision));
-        let (answer, header) = self.dispatcher.request(hash.with(Level::Serializable)).await?;
-        let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = answer
+        let (response, header) = self.dispatcher.request(hash.with(Level::Serializable)).await?;
+        let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = response
         else {
             return Err(mismatch());
         };

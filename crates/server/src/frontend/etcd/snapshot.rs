@@ -23,10 +23,10 @@ const BLOBS_WAITING: usize = 16;
 /// How long a client may go without reading.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-const NO_LEADER: &str = "etcdserver: no leader: this member cannot know whether it has everything. Try again when a \
-                         majority is there; `trimaran snapshot save` saves what it has";
+const NO_LEADER: &str = "etcdserver: no leader: this member cannot confirm that its data is complete. Retry when a majority is \
+         available, or run `trimaran snapshot save` to save what it has";
 const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, as on a new disk or while its log is \
-                        repaired. Ask another member, or try again when a majority is there";
+                        repaired. Use another member, or retry when a majority is available";
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
@@ -38,13 +38,13 @@ pub(super) async fn begin(
 ) -> Result<ReceiverStream<BlobResult>, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
-    let (answer, header) = asked.map_err(|why| match why {
+    let (response, header) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
         RequestError::NoLeader if partial => Status::failed_precondition(NO_STATE),
         RequestError::NoLeader => Status::failed_precondition(NO_LEADER),
         why => refused(why),
     })?;
-    let Response::Snapshot(snapshot) = answer else { return Err(mismatch()) };
+    let Response::Snapshot(snapshot) = response else { return Err(mismatch()) };
     // Only now is it known that the caller may have a backup.
     let permit =
         dispatcher.try_backup_permit().ok_or_else(|| refused(RequestError::TooManyRequests))?;

@@ -261,7 +261,7 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
         }
         // This API opens no watch on another service.
         event::WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
-            return Err(Status::WRONG_ANSWER);
+            return Err(Status::WRONG_RESPONSE);
         }
         event::WatchEvent::Compacted { oldest } => WatchEvent::Compacted { oldest },
         event::WatchEvent::Error(why) => match end_of_stream(why) {

@@ -138,8 +138,9 @@ pub(crate) fn internal(why: String) -> Status {
 
 /// The prefix of a message of this length.
 pub(crate) fn head(bytes: usize) -> Result<[u8; HEAD_BYTES], Status> {
-    let length = u32::try_from(bytes)
-        .map_err(|_| internal("the answer is larger than a message can be".into()))?;
+    let length = u32::try_from(bytes).map_err(|_| {
+        internal("the response exceeds gRPC's limit of 4 GiB; request fewer keys".into())
+    })?;
     let [a, b, c, d] = length.to_be_bytes();
     Ok([0, a, b, c, d])
 }

@@ -3,7 +3,7 @@
 
 use super::count::{CallCounter, KV};
 use super::relay::{HttpRequest, Relay};
-use super::response::{UnaryReply, take_in_time};
+use super::response::{UnaryResponse, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
@@ -19,7 +19,7 @@ use crate::frontend::grpc::leader;
 use crate::frontend::grpc::trailers;
 use crate::frontend::http::HttpRoutes;
 use crate::lane::event_loop::Execution;
-use crate::lane::responses::{LaneResponse, Replies};
+use crate::lane::responses::{LaneResponse, ResponseQueue};
 use crate::transport::budget::share::{Budgets, Share, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::keepalives::Keepalives;
@@ -85,7 +85,7 @@ enum Slow {
     /// A call that waited for a leader or a slot was admitted or rejected.
     Admitted(UnaryCall, Result<(Box<LaneRequest>, usize), Status>),
     /// A response that took several turns was sent or cancelled.
-    Answered(Method, Code),
+    Responded(Method, Code),
     /// A call was served by the routes.
     Relayed,
     /// These requests may be submitted, because all earlier calls have started.
@@ -113,9 +113,9 @@ pub(crate) struct Connection {
     /// Requests of this turn, submitted to the lane as one batch.
     requests: Batch,
     waiting: HashMap<RequestId, UnaryCall>,
-    replies: Arc<Replies>,
+    responses: Arc<ResponseQueue>,
     /// Responses of this turn; kept to reuse the allocation.
-    answered: Vec<(RequestId, LaneResponse)>,
+    arrived: Vec<(RequestId, LaneResponse)>,
     buffer: BytesMut,
     sweep: Pin<Box<Sleep>>,
     swept: bool,
@@ -148,7 +148,7 @@ impl Connection {
         (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
         probes_only: bool,
     ) -> Self {
-        let waiting = shared.dispatcher.metrics().counted.replies.clone();
+        let waiting = shared.dispatcher.metrics().counted.responses.clone();
         if !probes_only && !shared.dispatcher.requires_users() {
             traffic.identify();
         }
@@ -165,8 +165,8 @@ impl Connection {
             slow: FuturesUnordered::new(),
             requests: Batch::default(),
             waiting: HashMap::new(),
-            replies: Arc::new(Replies::counted(waiting)),
-            answered: Vec::new(),
+            responses: Arc::new(ResponseQueue::counted(waiting)),
+            arrived: Vec::new(),
             buffer: BytesMut::new(),
             sweep: Box::pin(sleep_until(Instant::now())),
             swept: true,
@@ -209,7 +209,7 @@ impl Connection {
     /// Does all work that is ready. Sending after the library was polled wakes this task again, so no output is
     /// stranded.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
-        self.take_answers(context);
+        self.take_responses(context);
         loop {
             match self.http2.poll_accept(context) {
                 Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
@@ -230,7 +230,7 @@ impl Connection {
                 Slow::Read(unary, read) => self.on_read(unary, read),
                 Slow::Admitted(unary, Ok((request, bytes))) => self.enqueue(unary, *request, bytes),
                 Slow::Admitted(unary, Err(why)) => self.refuse(unary, &why),
-                Slow::Answered(method, code) => self.shared.count.hot(method, code),
+                Slow::Responded(method, code) => self.shared.count.hot(method, code),
                 Slow::Relayed => {}
                 Slow::Next(requests) => {
                     self.requests.extend(requests);
@@ -416,7 +416,7 @@ impl Connection {
             let admitted = tokio::select! {
                 admitted = wait => admitted,
                 _ = poll_fn(|context| unary.respond.poll_reset(context)) => {
-                    return Slow::Answered(unary.method, Code::Canceled);
+                    return Slow::Responded(unary.method, Code::Canceled);
                 }
             };
             Slow::Admitted(unary, admitted)
@@ -426,7 +426,8 @@ impl Connection {
     fn enqueue(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
         unary.leases = leases(&request);
         unary.record = self.shared.dispatcher.audit().and_then(|audit| audit.record(&request));
-        let id = self.shared.dispatcher.prepare(&mut self.requests, request, bytes, &self.replies);
+        let id =
+            self.shared.dispatcher.prepare(&mut self.requests, request, bytes, &self.responses);
         self.wait(id, unary);
     }
 
@@ -459,40 +460,40 @@ impl Connection {
         }
     }
 
-    fn take_answers(&mut self, context: &mut Context<'_>) {
-        let mut answered = std::mem::take(&mut self.answered);
-        self.replies.take(&mut answered, context.waker());
-        for (id, answered) in answered.drain(..) {
+    fn take_responses(&mut self, context: &mut Context<'_>) {
+        let mut arrived = std::mem::take(&mut self.arrived);
+        self.responses.take(&mut arrived, context.waker());
+        for (id, arrived) in arrived.drain(..) {
             // The call may have been cancelled.
             if let Some(unary) = self.waiting.remove(&id) {
-                self.answer(unary, answered);
+                self.respond(unary, arrived);
             }
         }
-        self.answered = answered;
+        self.arrived = arrived;
     }
 
-    fn answer(&mut self, mut unary: UnaryCall, answered: LaneResponse) {
-        let LaneResponse { term, answer } = answered;
+    fn respond(&mut self, mut unary: UnaryCall, arrived: LaneResponse) {
+        let LaneResponse { term, response } = arrived;
         let header = self.shared.dispatcher.header_in(term);
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(BUFFER_BYTES);
         }
-        let reply = UnaryReply::new(unary.method, answer, header);
+        let response = UnaryResponse::new(unary.method, response, header);
         if let Some(record) = &mut unary.record {
-            record.end(reply.as_ref().map(drop).map_err(|why| &*why.text));
+            record.end(response.as_ref().map(drop).map_err(|why| &*why.text));
         }
-        let reply = match reply {
-            Ok(reply) if reply.bytes() > SMALL_BYTES => {
+        let response = match response {
+            Ok(response) if response.bytes() > SMALL_BYTES => {
                 let method = unary.method;
-                let sent = async move { Slow::Answered(method, reply.deliver(unary).await) };
+                let sent = async move { Slow::Responded(method, response.deliver(unary).await) };
                 return self.slow.push(Box::pin(sent));
             }
-            reply => reply,
+            response => response,
         };
-        match reply.and_then(|reply| reply.frame(&mut self.buffer)) {
+        match response.and_then(|response| response.frame(&mut self.buffer)) {
             Ok(frame) => {
                 self.shared.count.hot(unary.method, Code::Ok);
-                unary.reply(frame, self.watchdog.token());
+                unary.send_small(frame, self.watchdog.token());
             }
             Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(unary),
             Err(why) => self.refuse(unary, &why),
@@ -506,9 +507,9 @@ impl Connection {
             let why = wrong_keyspace_error(&dispatcher, &unary.call, &unary.leases)
                 .await
                 .unwrap_or(Status::LEASE_NOT_FOUND);
-            let answered = Slow::Answered(unary.method, why.code);
+            let arrived = Slow::Responded(unary.method, why.code);
             unary.refuse(&why);
-            answered
+            arrived
         }));
     }
 

@@ -76,7 +76,10 @@ mod tests {
 
     #[test]
     fn only_calls_that_there_are_have_labels_of_their_own() {
-        assert_eq!(named("/etcdserverpb.Watch/Watch"), ("etcdserverpb.Watch", "Watch", "bidi_stream"));
+        assert_eq!(
+            named("/etcdserverpb.Watch/Watch"),
+            ("etcdserverpb.Watch", "Watch", "bidi_stream")
+        );
         let snapshot = ("etcdserverpb.Maintenance", "Snapshot", "server_stream");
         assert_eq!(named("/etcdserverpb.Maintenance/Snapshot"), snapshot);
         for method in Method::ALL {

@@ -155,13 +155,13 @@ impl Relay {
             let messages = MessageStream::new(body, rules, input);
             let request = Request::from_parts(parts, messages.clone());
             let watches = Arc::clone(&self.share.watches);
-            let answer = async {
+            let response = async {
                 match demands.watches {
                     true => watch::serve(&dispatcher, call, &watches, request.into_body()),
                     false => route(request.map(Body::new)).await,
                 }
             };
-            return messages.fill_during(self.serve(answer, shape, demands)).await;
+            return messages.fill_during(self.serve(response, shape, demands)).await;
         }
         let reader = MessageReader::new(body, rules, 0);
         let Some(message) = reader.read(&mut input, &self.share, deadline).await else {
@@ -176,10 +176,10 @@ impl Relay {
         self.serve(route(Request::from_parts(parts, body)), shape, demands).await
     }
 
-    /// Waits for a leader if the call requires one, and responds with `answer`.
+    /// Waits for a leader if the call requires one, and responds with `response`.
     async fn serve(
         &mut self,
-        answer: impl Future<Output = Response<Body>>,
+        response: impl Future<Output = Response<Body>>,
         shape: Shape,
         Demands { deadline, wants_leader, watches, goes_on }: Demands,
     ) -> Result<i32, Status> {
@@ -192,27 +192,27 @@ impl Relay {
             }
         }
         let cut_off = cut_off(&dispatcher, wants_leader && !goes_on, watches);
-        self.respond(answer, shape, deadline, cut_off).await
+        self.respond(response, shape, deadline, cut_off).await
     }
 
     /// Sends the response with flow control until it ends or `cut_off` completes.
     async fn respond(
         &mut self,
-        answer: impl Future<Output = Response<Body>>,
+        response: impl Future<Output = Response<Body>>,
         mut shape: Shape,
         deadline: Option<Instant>,
         cut_off: impl Future<Output = Status>,
     ) -> Result<i32, Status> {
         let (share, mut cut_off) = (&*self.share, pin!(cut_off));
-        let answer = async {
+        let response = async {
             let slot = match shape {
                 Shape::Large => Some(take_in_time(&share.large, 1, deadline).await?),
                 Shape::Small | Shape::Stream => None,
             };
-            Ok::<_, Status>((answer.await, slot))
+            Ok::<_, Status>((response.await, slot))
         };
         let (response, mut slot) = tokio::select! {
-            answer = answer => answer?,
+            response = response => response?,
             _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             () = deadline::until(deadline) => return Err(deadline::exceeded()),
             why = &mut cut_off => return Err(why),

@@ -31,7 +31,7 @@ const PART_BYTES: u64 = 256 << 10;
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response to a hot call.
-pub(super) enum UnaryReply {
+pub(super) enum UnaryResponse {
     Range(wire::RangeResponse),
     Put(wire::PutResponse),
     DeleteRange(wire::DeleteRangeResponse),
@@ -40,20 +40,20 @@ pub(super) enum UnaryReply {
     Scan(Box<Scan>, Header),
 }
 
-impl UnaryReply {
+impl UnaryResponse {
     /// Converts the lane's response to the method's wire type.
-    pub(super) fn new(method: Method, answer: Response, header: Header) -> Result<Self, Status> {
-        let reply = match answer {
-            Response::Service(Answer::Kv(reply)) => reply,
+    pub(super) fn new(method: Method, response: Response, header: Header) -> Result<Self, Status> {
+        let response = match response {
+            Response::Service(Answer::Kv(response)) => response,
             Response::Service(Answer::Scan(scan)) => return Ok(Self::Scan(scan, header)),
             Response::Error(why) => return Err(why.into()),
-            _ => return Err(Status::WRONG_ANSWER),
+            _ => return Err(Status::WRONG_RESPONSE),
         };
         match method {
-            Method::Range => response::range(reply, header).map(Self::Range),
-            Method::Put => response::put(reply, header).map(Self::Put),
-            Method::DeleteRange => response::delete_range(reply, header).map(Self::DeleteRange),
-            Method::Txn => response::txn(reply, header).map(Self::Txn),
+            Method::Range => response::range(response, header).map(Self::Range),
+            Method::Put => response::put(response, header).map(Self::Put),
+            Method::DeleteRange => response::delete_range(response, header).map(Self::DeleteRange),
+            Method::Txn => response::txn(response, header).map(Self::Txn),
         }
     }
 
@@ -85,7 +85,7 @@ impl UnaryReply {
             Self::Put(message) => outgoing(message, buffer),
             Self::DeleteRange(message) => outgoing(message, buffer),
             Self::Txn(message) => outgoing(message, buffer),
-            Self::Scan(..) => Err(Status::WRONG_ANSWER),
+            Self::Scan(..) => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -193,8 +193,8 @@ async fn take(
 }
 
 fn budget_exhausted() -> Status {
-    let text = "etcdserver: too many requests: large answers wait for clients that do not read \
-                them; nothing was changed, try again or ask for less at once";
+    let text = "etcdserver: too many requests: unread responses have used up the memory for large ones; nothing was changed, retry \
+         or request fewer keys";
     Status { code: Code::ResourceExhausted, text: text.into() }
 }
 

@@ -118,7 +118,7 @@ impl UnaryCall {
 
     /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
     /// window, and with it the call's charge and the watchdog's `token`.
-    pub(super) fn reply(mut self, frame: Bytes, token: Arc<()>) {
+    pub(super) fn send_small(mut self, frame: Bytes, token: Arc<()>) {
         if let Ok(mut stream) = self.begin()
             && stream.send_data(guarded(frame, (self.charge, token)), false).is_ok()
         {

@@ -195,9 +195,14 @@ pub(crate) mod tests {
     use tokio::sync::oneshot;
 
     pub(super) fn request(bytes: usize) -> InboxItem {
-        let (answer, _) = oneshot::channel();
+        let (sender, _) = oneshot::channel();
         let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
-        InboxItem::Request { id: RequestId(1), request, bytes, answer: Responder::Caller(answer) }
+        InboxItem::Request {
+            id: RequestId(1),
+            request,
+            bytes,
+            responder: Responder::Caller(sender),
+        }
     }
 
     #[test]

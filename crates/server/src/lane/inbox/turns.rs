@@ -171,13 +171,13 @@ mod tests {
         let inbox = Arc::new(Inbox::new());
         let requests: Vec<_> = (0..2).map(|_| oneshot::channel::<LaneResponse>()).collect();
         let mut end = Some(LaneEnd::new(&inbox, script([]).0));
-        for (answer, answered) in requests {
-            let answer = Responder::Caller(answer);
+        for (sender, responded) in requests {
+            let responder = Responder::Caller(sender);
             let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
-            let item = InboxItem::Request { id: RequestId(1), request, bytes: 1, answer };
+            let item = InboxItem::Request { id: RequestId(1), request, bytes: 1, responder };
             assert_eq!(inbox.push_request(item), Ok(()));
             drop(end.take());
-            assert!(answered.await.is_err());
+            assert!(responded.await.is_err());
         }
         let large = Bytes::from(vec![0; FRAME_BYTES_MAX]);
         for _ in 0..4 {

@@ -50,10 +50,10 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// A client that completes the handshake and, if it `answers`, acknowledges pings.
-    async fn gone_after(answers: bool, interval: Duration) -> Duration {
+    async fn gone_after(responds: bool, interval: Duration) -> Duration {
         let (near, mut far) = duplex(1 << 16);
         let client = tokio::spawn(async move {
-            if answers {
+            if responds {
                 let (_client, connection) = h2::client::handshake(far).await.unwrap();
                 return drop(connection.await);
             }

@@ -39,8 +39,8 @@ impl Election for ElectionService {
         request: Request<wire::ProclaimRequest>,
     ) -> Result<Response<wire::ProclaimResponse>, Status> {
         let puts = etcd_api::proclaim(request.get_ref()).map_err(refusal)?;
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, puts).await?;
-        etcd_api::proclaimed(reply, header).map(Response::new).map_err(refusal)
+        let (response, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, puts).await?;
+        etcd_api::proclaimed(response, header).map(Response::new).map_err(refusal)
     }
 
     async fn leader(
@@ -48,8 +48,8 @@ impl Election for ElectionService {
         request: Request<wire::LeaderRequest>,
     ) -> Result<Response<wire::LeaderResponse>, Status> {
         let looks = etcd_api::leader(request.get_ref());
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, looks).await?;
-        etcd_api::leads(reply, header).map(Response::new).map_err(refusal)
+        let (response, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, looks).await?;
+        etcd_api::leads(response, header).map(Response::new).map_err(refusal)
     }
 
     async fn observe(
@@ -77,8 +77,9 @@ impl Election for ElectionService {
         request: Request<wire::ResignRequest>,
     ) -> Result<Response<wire::ResignResponse>, Status> {
         let deletes = etcd_api::resign(request.get_ref()).map_err(refusal)?;
-        let (reply, header) = ask(RecipeRunner::of(&self.dispatcher, &request)?, deletes).await?;
-        etcd_api::resigned(reply, header).map(Response::new).map_err(refusal)
+        let (response, header) =
+            ask(RecipeRunner::of(&self.dispatcher, &request)?, deletes).await?;
+        etcd_api::resigned(response, header).map(Response::new).map_err(refusal)
     }
 }
 

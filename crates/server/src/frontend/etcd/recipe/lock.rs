@@ -29,7 +29,7 @@ impl Lock for LockService {
     ) -> Result<Response<wire::UnlockResponse>, Status> {
         let runner = RecipeRunner::of(&self.dispatcher, &request)?;
         let deletes = etcd_api::unlock(request.into_inner()).map_err(refusal)?;
-        let (reply, header) = ask(runner, deletes).await?;
-        etcd_api::unlocked(reply, header).map(Response::new).map_err(refusal)
+        let (response, header) = ask(runner, deletes).await?;
+        etcd_api::unlocked(response, header).map(Response::new).map_err(refusal)
     }
 }

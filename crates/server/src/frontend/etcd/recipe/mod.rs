@@ -84,9 +84,9 @@ impl RecipeRunner {
 
     async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
         match self.dispatcher.try_request(self.call.kv(ask), self.bytes).await {
-            Ok((Response::Service(Answer::Kv(reply)), header)) => {
+            Ok((Response::Service(Answer::Kv(response)), header)) => {
                 self.header = header;
-                Outcome::Reply(reply)
+                Outcome::Reply(response)
             }
             Ok(_) => Outcome::Error(RequestError::Stopped),
             Err(why) => Outcome::Error(why),
@@ -194,7 +194,7 @@ pub(super) async fn ask(
     ask: etcd_api::KvRequest,
 ) -> Result<(Reply, Header), tonic::Status> {
     match runner.ask(ask).await {
-        Outcome::Reply(reply) => Ok((reply, runner.header)),
+        Outcome::Reply(response) => Ok((response, runner.header)),
         Outcome::Error(why) => Err(refusal(refused(why))),
         Outcome::Changes(_) | Outcome::Lost => Err(mismatch()),
     }

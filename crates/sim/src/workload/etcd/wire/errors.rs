@@ -152,6 +152,6 @@ mod tests {
         }
         let other = heard(&Status::FUTURE_REVISION, &lane_error(compacted));
         assert_eq!(other, Outcome::Ok(lane_error(KvError::FutureRevision)));
-        assert!(read(&Status::WRONG_ANSWER, LaneError::default()).is_err());
+        assert!(read(&Status::WRONG_RESPONSE, LaneError::default()).is_err());
     }
 }

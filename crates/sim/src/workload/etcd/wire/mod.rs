@@ -77,7 +77,7 @@ pub(crate) fn translate_request(
         Operation::Alarms => match alarm::alarm(connection.transmit(wire::AlarmRequest::default()))
         {
             alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
-            _ => return Err(Status::WRONG_ANSWER),
+            _ => return Err(Status::WRONG_RESPONSE),
         },
     })
 }
@@ -110,7 +110,7 @@ fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::KvR
         }
         Command::Alarm(it) => match alarm::alarm(connection.transmit(change(it))) {
             alarm::AlarmOperation::Change(it) => Ok(kv::KvRequest::Write(Command::Alarm(it))),
-            _ => Err(Status::WRONG_ANSWER),
+            _ => Err(Status::WRONG_RESPONSE),
         },
         // Leaders alone propose these.
         Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
@@ -201,7 +201,7 @@ fn round_trip_response(
                 .and_then(|_| read::alarms(it))
                 .map(|it| Response::Service(Answer::Alarms(it)))
         }
-        _ => return Err(Status::WRONG_ANSWER),
+        _ => return Err(Status::WRONG_RESPONSE),
     })
 }
 

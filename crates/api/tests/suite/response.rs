@@ -137,8 +137,8 @@ fn a_refusal_keeps_its_text() {
 
 #[test]
 fn an_answer_of_another_kind_is_an_error_not_a_lie() {
-    assert_eq!(response::range(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(response::put(reply(deletion(0)), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(response::delete_range(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
-    assert_eq!(response::txn(reply(range_reply()), HEADER), Err(Status::WRONG_ANSWER));
+    assert_eq!(response::range(reply(deletion(0)), HEADER), Err(Status::WRONG_RESPONSE));
+    assert_eq!(response::put(reply(deletion(0)), HEADER), Err(Status::WRONG_RESPONSE));
+    assert_eq!(response::delete_range(reply(range_reply()), HEADER), Err(Status::WRONG_RESPONSE));
+    assert_eq!(response::txn(reply(range_reply()), HEADER), Err(Status::WRONG_RESPONSE));
 }

@@ -111,7 +111,8 @@ fn a_connection_with_thousands_of_unread_responses_leaves_others_their_calls() {
     let world = filled("many-unread");
     world.run(async {
         let (mut lazy, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
-        let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(range("a0"))) }];
+        let success =
+            vec![wire::RequestOp { request: Some(Operation::RequestRange(range("a0"))) }; 30];
         let read = frame(&wire::TxnRequest { success, ..Default::default() });
         // On a busy machine the server closes the slow connection before all calls have begun.
         while unread.len() < 10_000

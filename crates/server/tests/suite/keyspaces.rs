@@ -115,11 +115,11 @@ fn a_lease_that_is_asked_for_in_the_wrong_keyspace_is_refused_by_name() {
         ];
         for refused in stray {
             assert_eq!(refused.code(), Code::NotFound);
-            assert!(refused.message().contains("one of the keyspace orders"), "{refused:?}");
+            assert!(refused.message().contains("belongs to the keyspace orders"), "{refused:?}");
         }
         let look = wire::LeaseTimeToLiveRequest { id: ours, keys: false };
         let refused = leases.lease_time_to_live(about("orders", look)).await.unwrap_err();
-        assert!(refused.message().contains("one of the keyspace default"), "{refused:?}");
+        assert!(refused.message().contains("belongs to the keyspace default"), "{refused:?}");
         // So is a key that is to hang on it, however it comes.
         let hang = || wire::PutRequest { lease: theirs, ..put("k", "v") };
         let op = wire::RequestOp { request: Some(RequestPut(hang())) };
@@ -128,7 +128,10 @@ fn a_lease_that_is_asked_for_in_the_wrong_keyspace_is_refused_by_name() {
             let stray = [kv.put(hang()).await.unwrap_err(), kv.txn(txn.clone()).await.unwrap_err()];
             for refused in stray {
                 assert_eq!(refused.code(), Code::NotFound);
-                assert!(refused.message().contains("one of the keyspace orders"), "{refused:?}");
+                assert!(
+                    refused.message().contains("belongs to the keyspace orders"),
+                    "{refused:?}"
+                );
             }
             let nowhere = kv.put(wire::PutRequest { lease: 77, ..put("k", "v") }).await;
             assert_eq!(nowhere.unwrap_err().message(), "etcdserver: requested lease not found");

@@ -1,9 +1,9 @@
 //! Maps the lane's rejections to the errors that clients and the audit log see.
 
 use api::etcd::error::{self, Status};
-use node::event::{MemberError, RequestError, Response};
 use metadata::keyspace::KeyspaceError;
 use metadata::users::UsersError;
+use node::event::{MemberError, RequestError, Response};
 
 /// The error in a response, wherever it stands.
 pub(super) fn failure(response: &Response) -> Option<Status> {

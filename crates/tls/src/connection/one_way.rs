@@ -105,8 +105,9 @@ impl Receiving {
 
     /// Processes incoming bytes, which with TLS may be a key update or `close_notify`.
     async fn received(&self) -> io::Result<()> {
-        let unexpected_data =
-            || io::Error::new(io::ErrorKind::InvalidData, "the peer sent data on a one-way connection");
+        let unexpected_data = || {
+            io::Error::new(io::ErrorKind::InvalidData, "the peer sent data on a one-way connection")
+        };
         self.socket.readable().await?;
         let Some(session) = &self.session else {
             return match self.socket.try_read(&mut [0])? {

@@ -1,5 +1,5 @@
 //! Disks that answer with an error or not at all, and crashes at bad moments:
-//! what follows is what docs/explanation/reliability.md says.
+//! what follows is what docs/reference/disk-failures.md says.
 
 use crate::harness;
 

@@ -1,6 +1,6 @@
 //! Defines the error of a command: a message and etcdctl's exit code.
 
-use crate::output::note;
+use std::io::{Write, stderr};
 use std::process::ExitCode;
 
 /// The error of a command, printed on stderr.
@@ -14,7 +14,7 @@ pub(crate) struct Failure {
 pub(crate) enum FailureText {
     /// Written as `Error: …`, as etcdctl does.
     Plain(String),
-    /// clap's own words, which may also be a help page.
+    /// A usage error or a help text from clap.
     Clap(clap::Error),
     /// The error has already been printed.
     Reported,
@@ -25,7 +25,7 @@ impl Failure {
         Self { code, text: FailureText::Plain(text.into()) }
     }
 
-    /// Something went wrong.
+    /// A general error.
     pub(crate) fn error(text: impl Into<String>) -> Self {
         Self::new(1, text)
     }
@@ -50,7 +50,7 @@ impl Failure {
         Self::new(3, text)
     }
 
-    /// A feature that is not there.
+    /// An unsupported feature.
     pub(crate) fn feature(text: impl Into<String>) -> Self {
         Self::new(4, text)
     }
@@ -95,8 +95,8 @@ impl Failure {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match &self.text {
-            FailureText::Plain(text) => note!("Error: {text}"),
-            // A help page goes to stdout, and a closed pipe is nobody's fault.
+            FailureText::Plain(text) => drop(writeln!(stderr(), "Error: {text}")),
+            // A help page goes to stdout, where a closed pipe is not an error.
             FailureText::Clap(error) => drop(error.print()),
             FailureText::Reported => (),
         }
@@ -118,16 +118,18 @@ impl From<client::Error> for Failure {
             client::Error::Login { .. } => Self::connection(text),
             client::Error::Unreachable { .. } => {
                 let hint = match text.contains("certificate") {
-                    true => "--cacert FILE for theirs; --cert FILE and --key FILE for yours",
+                    true => {
+                        "--cacert FILE to verify the server; --cert FILE and --key FILE for a client certificate"
+                    }
                     false => "--endpoints HOST:PORT, or start a cluster with `trimaran dev`",
                 };
                 Self::connection(format!("{text}\n  try: {hint}"))
             }
-            client::Error::UnknownOutcome { .. } => {
-                Self::error(format!("{text}\n  try: read the key before you write again"))
-            }
+            client::Error::UnknownOutcome { .. } => Self::error(format!(
+                "{text}\n  try: read the key to check the outcome before you retry"
+            )),
             client::Error::Scattered => Self::error(format!(
-                "{text}\n  try: a keyspace of one shard, or one made with --partition /"
+                "{text}\n  try: a keyspace of one shard, or one created with --partition /"
             )),
             _ => Self::error(text),
         }

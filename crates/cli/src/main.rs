@@ -5,6 +5,7 @@ mod args;
 mod command;
 mod dev;
 mod failure;
+mod help;
 mod offline;
 mod os;
 mod outage;
@@ -13,13 +14,12 @@ mod print;
 mod server;
 mod sim;
 
-use clap::Parser;
 use command::concurrency::lock::guard;
 use failure::Failure;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// Requests are made and dropped by several threads at once, which the system's allocator is slow at.
+/// Several threads allocate and free requests at once, which is slow with the system allocator.
 /// `.cargo/config.toml` configures it.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -45,29 +45,19 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),
         Some((first, rest)) if first == "ring" => offline::ring::run(rest),
         Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
-        _ => verb(words),
+        _ => client_command(words),
     }
 }
 
-fn verb(words: &[OsString]) -> Result<(), Failure> {
-    let all = std::iter::once(OsString::from("trimaran")).chain(words.iter().cloned());
-    let args = args::Root::try_parse_from(all)?;
+fn client_command(words: &[OsString]) -> Result<(), Failure> {
+    let args: args::Root = help::parse(words)?;
     // Before a password is asked for: only the holder needs it.
-    if matches!(&args.verb, args::Verb::Lock(lock) if !lock.command.is_empty())
+    if matches!(&args.command, args::RootCommand::Lock(lock) if !lock.command.is_empty())
         && !guard::is_guarded()
     {
-        return async_run(guard::run(words));
+        return os::block_on(guard::run(words));
     }
-    let caller = command::context::ClientContext::resolve(&args.caller, &args::env::ProcessEnv)?;
+    let context = command::context::ClientContext::resolve(&args.client, &args::env::ProcessEnv)?;
     let mut stdout = std::io::stdout();
-    async_run(command::run(&args.verb, &caller, &mut stdout, command::Stdin::Readable))
-}
-
-/// A client verb needs one thread.
-fn async_run<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io("start the runtime", &error))?
-        .block_on(work)
+    os::block_on(command::run(&args.command, &context, &mut stdout, command::Stdin::Readable))
 }

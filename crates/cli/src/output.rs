@@ -1,17 +1,27 @@
 //! Writes results to stdout and notices to stderr.
 
+use crate::failure::Failure;
 use std::fmt::Arguments;
 use std::io::{Write, stderr};
 
-/// Writes a line to stderr. `eprintln!` would end the process where stderr is closed or
-/// its disk full, and with it a lock that is held, a watch or a cluster.
+/// Writes a line to stderr. `eprintln!` panics if stderr is closed or its disk is full, which would end a held lock, a
+/// watch or a cluster.
 macro_rules! note {
     ($($words:tt)*) => { $crate::output::write_stderr(format_args!("{}\n", format_args!($($words)*))) };
 }
 
 pub(crate) use note;
 
-/// Writes this and nothing more, if it can be written.
+/// Writes to stderr without a newline, and ignores errors.
 pub(crate) fn write_stderr(text: Arguments<'_>) {
     let _ = stderr().write_fmt(text);
+}
+
+/// Where a command prints its results.
+pub(crate) type Out<'a> = &'a mut (dyn Write + Send);
+
+/// Writes a complete result and flushes it.
+pub(crate) fn write(out: Out<'_>, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
+    written.map_err(|error| Failure::io("print", &error))
 }

@@ -19,8 +19,8 @@ pub fn joining(endpoint: &str) -> String {
     if endpoint.starts_with("https://") {
         return format!(
             "{start} --listen-client-urls https://ADDRESS:2379 --listen-peer-urls https://ADDRESS:2380, and \
-             certificates as the other nodes have them; if the cluster has users, also --root-password-file with \
-             the present password of root"
+             certificates like those of the other nodes; if the cluster has users, also --root-password-file with \
+             the current password of root"
         );
     }
     match is_loopback(endpoint) {

@@ -10,7 +10,7 @@ pub struct ClusterStatus {
     pub keyspaces: Vec<Keyspace>,
     /// The members that were asked.
     pub members: Vec<Member>,
-    /// Members that are to hold no shards.
+    /// The members that are drained or draining.
     pub drained: Vec<u64>,
     /// How each member listens beyond loopback.
     pub open_ports: BTreeMap<u64, OpenPorts>,
@@ -85,7 +85,7 @@ impl ClusterStatus {
         self.held.get(&group)
     }
 
-    /// The keyspace of this name.
+    /// Looks up a keyspace by name.
     pub fn keyspace(&self, name: &str) -> Option<&Keyspace> {
         self.keyspaces.iter().find(|keyspace| keyspace.name == name)
     }
@@ -104,7 +104,7 @@ impl ClusterStatus {
         keyspace.shards.iter().filter(|shard| self.is_led(shard.group)).count()
     }
 
-    /// The shards that nobody leads: `orders 11`.
+    /// The shards without a leader, such as `orders 11`.
     pub fn leaderless(&self) -> Vec<String> {
         let of = |keyspace: &Keyspace| {
             let shards = keyspace.shards.iter().enumerate();
@@ -114,17 +114,17 @@ impl ClusterStatus {
         self.keyspaces.iter().flat_map(of).collect()
     }
 
-    /// Whether a member says that it holds this group.
+    /// Whether a member reports a replica of this group.
     pub fn holds(&self, id: u64, group: u64) -> bool {
         self.holders.contains(&(id, group))
     }
 
-    /// Whether a member says that its copy of this group counts for no quorum.
+    /// Whether a member reports that its replica of this group does not vote.
     pub fn is_non_voting(&self, id: u64, group: u64) -> bool {
         self.non_voting.contains(&(id, group))
     }
 
-    /// How many shards a member holds, or is to hold.
+    /// How many shards a member holds or is assigned.
     pub fn shards_at(&self, id: u64) -> usize {
         let shards = self.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
         let at = |group| self.holders.contains(&(id, group));

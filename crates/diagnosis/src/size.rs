@@ -10,7 +10,7 @@ pub fn size(bytes: u64) -> String {
         }
         (unit, divisor) = (next, divisor * 1000);
     }
-    // Rounded to tenths before it is decided whether a tenth is shown.
+    // Round to tenths first: the result decides whether a decimal is shown.
     let tenths = (u128::from(bytes) * 10 + u128::from(divisor) / 2) / u128::from(divisor);
     match (unit, tenths) {
         ("B", _) => format!("{bytes} B"),
@@ -19,7 +19,7 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// Tenths to whole ones, as IEEE 754 rounds.
+/// Rounds tenths to the nearest integer, with ties to even.
 fn half_to_even(tenths: u128) -> u128 {
     match (tenths / 10, tenths % 10) {
         (whole, 5) => whole + whole % 2,

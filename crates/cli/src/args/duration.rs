@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Reads a duration; every part needs its unit.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let bad = || format!("{text:?} is not a duration; write for example 500ms, 5s or 1m30s");
+    let bad = || format!("{text:?} is not a duration; expected a value such as 500ms, 5s or 1m30s");
     let mut rest = text;
     let mut sum = Duration::ZERO;
     if rest.is_empty() {

@@ -2,7 +2,7 @@
 
 /// A source of environment variables, replaceable in tests.
 pub(crate) trait Environment {
-    /// The value of a variable that is set; one that is set to nothing is not.
+    /// The value of a variable. An empty value counts as unset.
     fn get(&self, name: &str) -> Option<String>;
 
     /// The names of all variables that are set.
@@ -45,17 +45,17 @@ pub(crate) mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    /// An environment made by a test.
+    /// A fixed environment for tests.
     #[derive(Default)]
-    pub(crate) struct Made(pub(crate) BTreeMap<String, String>);
+    pub(crate) struct FakeEnv(pub(crate) BTreeMap<String, String>);
 
-    impl Made {
+    impl FakeEnv {
         pub(crate) fn of(pairs: &[(&str, &str)]) -> Self {
             Self(pairs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect())
         }
     }
 
-    impl Environment for Made {
+    impl Environment for FakeEnv {
         fn get(&self, name: &str) -> Option<String> {
             self.0.get(name).cloned()
         }
@@ -67,12 +67,12 @@ pub(crate) mod tests {
 
     #[test]
     fn a_flag_beats_our_variable_beats_theirs() {
-        let both = Made::of(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
-        let theirs = Made::of(&[("ETCD_DATA_DIR", "theirs")]);
+        let both = FakeEnv::of(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
+        let theirs = FakeEnv::of(&[("ETCD_DATA_DIR", "theirs")]);
         let ask = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);
         assert_eq!(ask(Some("flag"), &both).as_deref(), Some("flag"));
         assert_eq!(ask(None, &both).as_deref(), Some("ours"));
         assert_eq!(ask(None, &theirs).as_deref(), Some("theirs"));
-        assert_eq!(ask(None, &Made::default()), None);
+        assert_eq!(ask(None, &FakeEnv::default()), None);
     }
 }

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 
-/// A range as the wire has it.
+/// A key range as the etcd API encodes it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct KeyRange {
     pub(crate) key: Vec<u8>,
@@ -19,7 +19,7 @@ pub(crate) struct RangeFlags {
 }
 
 impl KeyRange {
-    /// Refuses what etcdctl refuses, in its words.
+    /// Parses KEY and RANGE_END. Errors use etcdctl's wording.
     pub(crate) fn of(words: &[OsString], reach: RangeFlags, verb: &str) -> Result<Self, Failure> {
         let (key, end) = match words {
             [key] => (key.as_bytes().to_vec(), None),
@@ -44,8 +44,7 @@ impl KeyRange {
         }
     }
 
-    /// Every key that begins with `key`: the end is `key` with its last byte one
-    /// higher; bytes that cannot be higher are dropped.
+    /// The keys that begin with `key`. The end is `key` without trailing 0xff bytes, with its last byte incremented.
     pub(crate) fn prefix(key: Vec<u8>) -> Self {
         let mut end = key.clone();
         while let Some(last) = end.pop() {
@@ -57,7 +56,7 @@ impl KeyRange {
         Self::from_key(key)
     }
 
-    /// One zero byte as the end means "without end", as the key "from the first".
+    /// A single zero byte means "unbounded", both as the start and as the end.
     fn from_key(mut key: Vec<u8>) -> Self {
         if key.is_empty() {
             key.push(0);
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_word_is_the_end_and_has_no_place_beside_a_prefix() {
+    fn a_range_end_cannot_be_combined_with_a_prefix() {
         assert_eq!(range(&["a", "c"], false, false), Some((b"a".to_vec(), b"c".to_vec())));
         assert_eq!(range(&["a", "c"], true, false), None);
         assert_eq!(range(&["a"], true, true), None);

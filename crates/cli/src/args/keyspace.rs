@@ -4,29 +4,21 @@ use clap::{Args, Subcommand};
 
 /// `keyspace`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum KeyspaceVerb {
-    /// Make a keyspace, and wait until it serves
-    #[command(before_help = "Examples:
-  trimaran keyspace create orders --shards 12
-  trimaran keyspace create orders --shards 12 --partition /
-                                 keys that are the same up to the first / are in one shard
-  trimaran keyspace create sessions --shards 4 --protocol zab
-  trimaran --keyspace orders put 7/item apple")]
+pub(crate) enum KeyspaceCommand {
+    /// Create a keyspace and wait until it is ready
     Create(KeyspaceCreateArgs),
-    /// List the keyspaces beside `default`
+    /// List all keyspaces other than `default`
     Ls,
-    /// Show one keyspace and its shards
+    /// Show a keyspace and its shards
     Show {
-        /// Its name
+        /// Name of the keyspace
         name: String,
     },
-    /// Change how many members hold each shard
-    #[command(before_help = "Examples:
-  trimaran keyspace set orders --replicas 5")]
+    /// Change the number of replicas of a keyspace
     Set {
-        /// Its name
+        /// Name of the keyspace
         name: String,
-        /// So many members hold each shard from now on
+        /// Number of replicas of each shard
         #[arg(long, value_name = "COUNT")]
         replicas: u32,
     },
@@ -37,18 +29,18 @@ pub(crate) enum KeyspaceVerb {
 /// `keyspace create`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyspaceCreateArgs {
-    /// 1 to 64 characters out of `a-z`, `0-9`, `.`, `-` and `_`
+    /// Name of the keyspace: 1 to 64 characters from a-z, 0-9, `.`, `-` and `_`
     pub(crate) name: String,
-    /// So many logs share its keys; one has etcd's exact semantics for all of them
+    /// Number of shards; only a single shard has etcd's exact semantics across all keys
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub(crate) shards: u32,
-    /// So many nodes hold each shard [default: 3, or as many as there are]
+    /// Number of replicas of each shard [default: 3, or all nodes if there are fewer]
     #[arg(long, value_name = "COUNT")]
     pub(crate) replicas: Option<u32>,
-    /// Keys that are the same up to the first SIGN are in one shard; `/:2` is up to the second /
-    #[arg(long, value_name = "SIGN[:COUNT]")]
+    /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence
+    #[arg(long, value_name = "CHAR[:COUNT]")]
     pub(crate) partition: Option<String>,
-    /// What its shards speak [default: as the cluster]
+    /// Consensus protocol of the shards [default: that of the cluster]
     #[arg(long, value_name = "NAME", value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
 }
@@ -56,29 +48,28 @@ pub(crate) struct KeyspaceCreateArgs {
 /// `keyspace rm`.
 #[derive(Args, Debug)]
 pub(crate) struct KeyspaceRmArgs {
-    /// Its name
+    /// Name of the keyspace
     pub(crate) name: String,
-    /// Also if there are keys in it
+    /// Delete the keyspace even if it contains keys
     #[arg(long)]
     pub(crate) force: bool,
 }
 
 /// `node`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum NodeVerb {
-    /// Move all shards of keyspaces off a member, and wait until it holds none
-    #[command(before_help = "Examples:
-  trimaran node drain n2        before it leaves, or goes down for long
-  trimaran node undrain n2      it may hold shards again")]
+pub(crate) enum NodeCommand {
+    /// Move all shards off a node and wait until it holds none
+    ///
+    /// The node remains a member and keeps its replica of `default`.
     Drain {
-        /// Its name or id
+        /// Name or ID of the node
         node: String,
     },
-    /// List the members with what they hold
+    /// List all nodes with the number of shards that they hold and lead
     Ls,
-    /// Let a member hold shards again
+    /// Allow a drained node to hold shards again
     Undrain {
-        /// Its name or id
+        /// Name or ID of the node
         node: String,
     },
 }
@@ -86,49 +77,46 @@ pub(crate) enum NodeVerb {
 /// `events`.
 #[derive(Args, Debug)]
 pub(crate) struct EventsArgs {
-    /// Go on, and tell what happens as it does
+    /// Keep printing new events
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Only of this kind, such as leader, leaderless, disconnected, members or assigned
+    /// Show only events with this code, such as leader, leaderless, disconnected, members or assigned
     #[arg(long, value_name = "CODE")]
     pub(crate) code: Option<String>,
-    /// So many of the newest; 0 is all that members remember
+    /// Number of recent events to show; 0 means all that the members have kept
     #[arg(long, value_name = "COUNT", default_value_t = 50)]
     pub(crate) limit: usize,
 }
 
 /// `shard`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum ShardVerb {
-    /// List the shards: who holds and who leads them, and how much is in them
+pub(crate) enum ShardCommand {
+    /// List shards with their leaders, replicas and sizes
     Ls {
-        /// Only those of this keyspace
+        /// List only the shards of this keyspace
         keyspace: Option<String>,
     },
-    /// Show what the cluster would move, which it does by itself
-    #[command(before_help = "Examples:
-  trimaran shard rebalance --dry-run                  nothing, unless it is about to move something
-  trimaran shard rebalance --dry-run --without n2     what it would take to do without n2")]
+    /// Preview the moves that would balance the shards
+    ///
+    /// The cluster rebalances automatically. This command changes nothing.
     Rebalance {
-        /// Only show it
+        /// Print the moves without making them (required)
         #[arg(long, required = true)]
         dry_run: bool,
-        /// As if this member were drained; more than one can be named
+        /// Plan as if this member were drained; may be repeated
         #[arg(long, value_name = "MEMBER")]
         without: Vec<String>,
     },
-    /// Have a shard held by other members, and wait until they hold it
-    #[command(before_help = "Examples:
-  trimaran shard move orders 3 n1 n4 n5     as many as the keyspace has replicas
-
-  The cluster moves shards by itself when members come, go or are drained. What is said here stands
-  until it has a reason to move the shard again.")]
+    /// Move a shard to other members and wait until they hold it
+    ///
+    /// The placement lasts until the cluster has a reason to move the shard again, such as a member that joins, leaves
+    /// or is drained.
     Move {
-        /// Its keyspace
+        /// Name of the keyspace
         keyspace: String,
-        /// Its number in that
+        /// Number of the shard within the keyspace
         shard: usize,
-        /// Names or ids of those who are to hold it
+        /// Names or IDs of the members, one for each replica
         #[arg(required = true, value_name = "MEMBER")]
         members: Vec<String>,
     },

@@ -1,85 +1,29 @@
-//! Defines the arguments of the lease, membership, maintenance and benchmark commands.
+//! Defines the arguments of the membership, maintenance and benchmark commands.
 
 use clap::{Args, Subcommand, value_parser};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// `lease`.
-#[derive(Subcommand, Debug)]
-pub(crate) enum LeaseVerb {
-    /// A new lease that lives TTL seconds
-    Grant(LeaseArgs),
-    /// End a lease; the keys that hang on it are deleted
-    Revoke(LeaseArgs),
-    /// What is left of a lease
-    Timetolive(TimeToLiveArgs),
-    /// Every lease that lives
-    List,
-    /// Renew a lease until it is gone
-    KeepAlive(KeepAliveArgs),
-}
-
-/// Words that are counted by the verb itself, in etcdctl's words.
-#[derive(Args, Debug)]
-pub(crate) struct LeaseArgs {
-    #[arg(value_name = "TTL|ID", allow_negative_numbers = true)]
-    pub(crate) words: Vec<String>,
-}
-
-/// `lease timetolive`.
-#[derive(Args, Debug)]
-pub(crate) struct TimeToLiveArgs {
-    /// The lease, as a hexadecimal number
-    #[arg(value_name = "ID")]
-    pub(crate) words: Vec<String>,
-    /// List the keys that hang on it
-    #[arg(long)]
-    pub(crate) keys: bool,
-}
-
-/// `lease keep-alive`.
-#[derive(Args, Debug)]
-pub(crate) struct KeepAliveArgs {
-    /// The lease, as a hexadecimal number
-    #[arg(value_name = "ID")]
-    pub(crate) words: Vec<String>,
-    /// Renew it once and return
-    #[arg(long)]
-    pub(crate) once: bool,
-}
-
-/// `compaction`.
-#[derive(Args, Debug)]
-pub(crate) struct CompactionArgs {
-    /// The oldest revision that stays readable
-    #[arg(value_name = "REVISION", allow_negative_numbers = true)]
-    pub(crate) words: Vec<String>,
-    /// Return only when the room is free again
-    #[arg(long)]
-    pub(crate) physical: bool,
-}
-
 /// `alarm`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum AlarmVerb {
-    /// The alarms that are raised
+pub(crate) enum AlarmCommand {
+    /// List all active alarms
     List,
-    /// Call every alarm off
+    /// Disarm all alarms
     Disarm,
 }
 
 /// `move-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct MoveLeaderArgs {
-    /// The member that shall lead, by its id or its name
-    #[arg(value_name = "MEMBER")]
+    #[arg(hide = true, value_name = "MEMBER")]
     pub(crate) words: Vec<String>,
 }
 
 /// `status`.
 #[derive(Args, Debug)]
 pub(crate) struct ClusterStatusArgs {
-    /// Wait until all is well, and say what that waits for
+    /// Wait until the cluster is healthy, and print the remaining problems meanwhile
     #[arg(long)]
     pub(crate) wait: bool,
 }
@@ -87,7 +31,7 @@ pub(crate) struct ClusterStatusArgs {
 /// `doctor`.
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
-    /// Look at this machine instead: can it be a node with its data there?
+    /// Check whether this machine and directory suit a node, instead of checking a cluster
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
 }
@@ -95,28 +39,28 @@ pub(crate) struct DoctorArgs {
 /// `endpoint`.
 #[derive(Args, Debug)]
 pub(crate) struct EndpointArgs {
-    /// Every member of the cluster, not only those of --endpoints
+    /// Use all members of the cluster instead of --endpoints
     #[arg(long, global = true)]
     pub(crate) cluster: bool,
     #[command(subcommand)]
-    pub(crate) verb: EndpointVerb,
+    pub(crate) command: EndpointCommand,
 }
 
 /// `endpoint …`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum EndpointVerb {
-    /// Version, size, leader, term and index of each member
+pub(crate) enum EndpointCommand {
+    /// Show the version, data size, leader, term and index of each endpoint
     Status(StatusArgs),
-    /// Whether each member commits
+    /// Check that each endpoint serves a linearizable read and has no alarm
     Health,
-    /// A sum over the history of each member
+    /// Print a hash of the key history of each endpoint
     Hashkv(HashKvArgs),
 }
 
 /// `endpoint status`.
 #[derive(Args, Debug)]
 pub(crate) struct StatusArgs {
-    /// Also the protocol that each speaks: raft, paxos or zab
+    /// Also show the consensus protocol: raft, paxos or zab
     #[arg(long)]
     pub(crate) protocol: bool,
 }
@@ -124,7 +68,7 @@ pub(crate) struct StatusArgs {
 /// `endpoint hashkv`.
 #[derive(Args, Debug)]
 pub(crate) struct HashKvArgs {
-    /// Up to this revision; 0 is the newest
+    /// Hash up to this revision; 0 means the latest
     #[arg(long, default_value_t = 0)]
     pub(crate) rev: i64,
 }
@@ -132,48 +76,44 @@ pub(crate) struct HashKvArgs {
 /// `defrag`.
 #[derive(Args, Debug)]
 pub(crate) struct DefragArgs {
-    /// Every member of the cluster, not only those of --endpoints
+    /// Use all members of the cluster instead of --endpoints
     #[arg(long)]
     pub(crate) cluster: bool,
 }
 
 /// `member`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum MemberVerb {
-    /// The members of the cluster
+pub(crate) enum MemberCommand {
+    /// List all members
     List(Ignored),
-    /// Let a node in; it has to be started then
-    #[command(before_help = "Examples:
-  trimaran member add n4 --peer-urls http://10.0.0.4:2380
-  trimaran server --name n4 --join 10.0.0.1:2379      does this by itself")]
+    /// Add a member to the cluster
+    ///
+    /// Start the new member afterwards. `trimaran server --join` does both steps.
     Add(MemberAddArgs),
-    /// Let a member go, for good
-    #[command(before_help = "Examples:
-  trimaran member remove n3
-  trimaran member remove 8e9e05c52164694d
-
-  One that holds shards gives them up first: others get copies before it goes. `trimaran node undrain`
-  calls that off. One that does not answer goes at once.")]
+    /// Remove a member from the cluster permanently
+    ///
+    /// MEMBER is a name or a hexadecimal ID. A member that holds shards is drained first; `trimaran node undrain`
+    /// cancels the removal. An unreachable member is removed at once.
     Remove(MemberArgs),
-    /// Other nodes reach a member elsewhere
-    #[command(before_help = "Examples:
-  trimaran member update n3 --peer-urls http://10.0.0.7:2380")]
+    /// Change the peer URLs of a member
+    ///
+    /// MEMBER is a name or a hexadecimal ID.
     Update(MemberUpdateArgs),
-    /// Give a learner a vote
-    #[command(before_help = "Examples:
-  trimaran member promote n4")]
+    /// Promote a learner to a voting member
+    ///
+    /// MEMBER is a name or a hexadecimal ID.
     Promote(MemberArgs),
 }
 
 /// `member add`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberAddArgs {
-    #[arg(value_name = "NAME")]
+    #[arg(hide = true, value_name = "NAME")]
     pub(crate) words: Vec<String>,
-    /// Where the other nodes reach it
+    /// Peer URLs of the new member
     #[arg(long, value_name = "URL,…", value_delimiter = ',', overrides_with = "peer_urls")]
     pub(crate) peer_urls: Vec<String>,
-    /// It gets what is written, and no vote until it is promoted
+    /// Add it as a learner, which replicates data but does not vote
     #[arg(long)]
     pub(crate) learner: bool,
 }
@@ -181,23 +121,21 @@ pub(crate) struct MemberAddArgs {
 /// `member remove` and `member promote`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberArgs {
-    /// Its id, as a hexadecimal number, or its name
-    #[arg(value_name = "MEMBER")]
+    #[arg(hide = true, value_name = "MEMBER")]
     pub(crate) words: Vec<String>,
 }
 
 /// `member update`.
 #[derive(Args, Debug)]
 pub(crate) struct MemberUpdateArgs {
-    /// Its id, as a hexadecimal number, or its name
-    #[arg(value_name = "MEMBER")]
+    #[arg(hide = true, value_name = "MEMBER")]
     pub(crate) words: Vec<String>,
-    /// Where the other nodes reach it from now on
+    /// New peer URLs of the member
     #[arg(long, value_name = "URL,…", value_delimiter = ',', overrides_with = "peer_urls")]
     pub(crate) peer_urls: Vec<String>,
 }
 
-/// Words that etcdctl takes and does not read.
+/// Arguments that etcdctl accepts and ignores.
 #[derive(Args, Debug)]
 pub(crate) struct Ignored {
     #[arg(hide = true)]
@@ -206,41 +144,41 @@ pub(crate) struct Ignored {
 
 /// `check`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum CheckVerb {
-    /// Whether the cluster bears a steady load of puts
+pub(crate) enum CheckCommand {
+    /// Check that the cluster sustains a steady rate of puts
     Perf(CheckPerfArgs),
 }
 
 /// `check perf`.
 #[derive(Args, Debug)]
 pub(crate) struct CheckPerfArgs {
-    /// s(mall): 150 puts/s, m(edium): 1000, l(arge): 8000, xl(arge): 15000
+    /// Puts per second: s (150), m (1,000), l (8,000) or xl (15,000)
     #[arg(long, default_value = "s")]
     pub(crate) load: String,
-    /// What the keys that are written begin with; they are deleted afterwards
+    /// Prefix of the test keys, which are deleted afterwards
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     pub(crate) prefix: String,
-    /// Drop the history when it is done
+    /// Compact the history afterwards
     #[arg(long)]
     pub(crate) auto_compact: bool,
-    /// Give unused room back when it is done
+    /// Defragment the endpoints afterwards
     #[arg(long)]
     pub(crate) auto_defrag: bool,
-    /// How long (not in etcdctl)
+    /// Duration of the test
     #[arg(long, default_value_t = 60)]
     pub(crate) seconds: u64,
 }
 
 /// `bench`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum BenchVerb {
-    /// Write keys
+pub(crate) enum BenchCommand {
+    /// Measure puts
     Put(BenchArgs),
-    /// Write some keys, then measure how they are read
+    /// Write the keys once, then measure gets
     Get {
         #[command(flatten)]
         load: BenchArgs,
-        /// Read each member's own state, which may be a little old
+        /// Use serializable reads, which may be stale
         #[arg(long)]
         serializable: bool,
     },
@@ -249,19 +187,19 @@ pub(crate) enum BenchVerb {
 /// The load of `bench`.
 #[derive(Args, Debug)]
 pub(crate) struct BenchArgs {
-    /// So many requests are under way at once, at most
+    /// Maximum number of concurrent requests
     #[arg(long, value_name = "COUNT", default_value_t = 64, value_parser = value_parser!(u64).range(1..=100_000))]
     pub(crate) clients: u64,
-    /// Requests a second [default: each client asks again as soon as it is answered]
+    /// Requests per second; latency counts from the scheduled time [default: as fast as possible]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
-    /// How long
+    /// Duration of the measurement
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seconds: u64,
-    /// Bytes of a value
+    /// Size of each value
     #[arg(long, value_name = "BYTES", default_value_t = 256)]
     pub(crate) val_size: usize,
-    /// The keys are bench/0000000000 and so on, so many
+    /// Number of distinct keys, named bench/0000000000 and so on
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..=10_000_000_000))]
     pub(crate) keys: u64,
 }

@@ -1,6 +1,6 @@
 //! Resolves the TLS settings of the client.
 
-use crate::args::TlsArgs;
+use super::client::TlsArgs;
 use crate::args::env::{Environment, resolve_option};
 use crate::failure::Failure;
 use client::Transport;
@@ -9,7 +9,7 @@ use tls::{Files, KeyPair, Options, Role, Rules, Security};
 
 /// flag > `TRIMARAN_…` > `ETCDCTL_…` > default.
 pub(crate) fn resolve(args: &TlsArgs, environment: &dyn Environment) -> Result<Transport, Failure> {
-    // An empty flag takes back what a variable says.
+    // An empty flag overrides the environment variable.
     let of = |flag: &Option<String>, name| {
         let value = resolve_option(flag.as_deref(), name, "ETCDCTL_", environment);
         value.filter(|value| !value.is_empty())
@@ -19,7 +19,7 @@ pub(crate) fn resolve(args: &TlsArgs, environment: &dyn Environment) -> Result<T
         Some("true" | "1") => Ok(true),
         Some("false" | "0") => Ok(false),
         Some(other) => {
-            Err(Failure::arguments(format!("--{name} is {other:?}; write true or false")))
+            Err(Failure::arguments(format!("--{name} is {other:?}; expected true or false")))
         }
     };
     let own = match (of(&args.cert, "cert"), of(&args.key, "key")) {
@@ -48,7 +48,7 @@ pub(crate) fn from_files(files: Files, verify: bool) -> Result<Transport, Failur
     Ok(Transport { security: Some(security), secure: true })
 }
 
-/// A certificate and its key that stand in one directory, as `certs` writes them.
+/// The paths of a certificate and its key, as `certs` names them.
 pub(crate) fn pair_in(dir: &Path, name: &str) -> KeyPair {
     let file = |end: &str| dir.join(format!("{name}.{end}"));
     KeyPair { certificate: file("crt"), key: file("key") }

@@ -5,10 +5,12 @@ use std::ffi::OsString;
 
 /// `auth`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum AuthVerb {
-    /// Enable authentication; needs a user root with the role root
+pub(crate) enum AuthCommand {
+    /// Enable authentication
+    ///
+    /// The user `root` must exist. It is granted the role `root` if it lacks it.
     Enable,
-    /// Disable authentication: everybody may do everything
+    /// Disable authentication, which gives every client full access
     Disable,
     /// Show whether authentication is enabled
     Status,
@@ -16,10 +18,10 @@ pub(crate) enum AuthVerb {
 
 /// `user`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum UserVerb {
+pub(crate) enum UserCommand {
     /// Add a user
     Add(UserAddArgs),
-    /// Show the roles of a user
+    /// Show the permissions of a role
     Get(UserGetArgs),
     /// List all users
     List,
@@ -35,7 +37,7 @@ pub(crate) enum UserVerb {
 
 /// `role`.
 #[derive(Subcommand, Debug)]
-pub(crate) enum RoleVerb {
+pub(crate) enum RoleCommand {
     /// Add a role
     Add(Name),
     /// Show what a role permits
@@ -45,38 +47,39 @@ pub(crate) enum RoleVerb {
     /// Delete a role
     Delete(Name),
     /// Grant a permission to a role
+    ///
+    /// PERMISSION is read, write or readwrite.
     GrantPermission(GrantPermissionArgs),
     /// Revoke a permission from a role
     RevokePermission(RevokePermissionArgs),
 }
 
-/// Words that are counted by the verb itself, in etcdctl's words.
+/// The name of a user or role.
 #[derive(Args, Debug)]
 pub(crate) struct Name {
-    #[arg(value_name = "NAME")]
+    #[arg(hide = true, value_name = "NAME")]
     pub(crate) words: Vec<String>,
 }
 
 /// `user grant-role` and `user revoke-role`.
 #[derive(Args, Debug)]
 pub(crate) struct UserAndRole {
-    #[arg(value_name = "USER ROLE")]
+    #[arg(hide = true, value_name = "USER ROLE")]
     pub(crate) words: Vec<String>,
 }
 
 /// `user add`.
 #[derive(Args, Debug)]
 pub(crate) struct UserAddArgs {
-    /// The name, or the name and a password
-    #[arg(value_name = "NAME[:PASSWORD]")]
+    #[arg(hide = true, value_name = "NAME[:PASSWORD]")]
     pub(crate) words: Vec<String>,
-    /// The user is known by the common name in its certificate
+    /// Create a user that authenticates only by the common name of its certificate
     #[arg(long)]
     pub(crate) no_password: bool,
-    /// Its password; in a command it can be seen by others on this machine
+    /// Password of the user; other users of this machine can see command lines
     #[arg(long, value_name = "PASSWORD", default_value = "")]
     pub(crate) new_user_password: String,
-    /// Ask for the password; otherwise it is read from stdin
+    /// Prompt for the password; if false, read it from stdin
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
     pub(crate) interactive: String,
 }
@@ -84,9 +87,9 @@ pub(crate) struct UserAddArgs {
 /// `user get`.
 #[derive(Args, Debug)]
 pub(crate) struct UserGetArgs {
-    #[arg(value_name = "NAME")]
+    #[arg(hide = true, value_name = "NAME")]
     pub(crate) words: Vec<String>,
-    /// And what its roles permit
+    /// Also show the permissions of each role
     #[arg(long)]
     pub(crate) detail: bool,
 }
@@ -94,9 +97,9 @@ pub(crate) struct UserGetArgs {
 /// `user passwd`.
 #[derive(Args, Debug)]
 pub(crate) struct PasswdArgs {
-    #[arg(value_name = "NAME")]
+    #[arg(hide = true, value_name = "NAME")]
     pub(crate) words: Vec<String>,
-    /// Ask for the password; otherwise it is read from stdin
+    /// Prompt for the password; if false, read it from stdin
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
     pub(crate) interactive: String,
 }
@@ -104,13 +107,12 @@ pub(crate) struct PasswdArgs {
 /// `role grant-permission`.
 #[derive(Args, Debug)]
 pub(crate) struct GrantPermissionArgs {
-    /// read, write or readwrite
-    #[arg(value_name = "ROLE PERMISSION KEY [RANGE_END]")]
+    #[arg(hide = true, value_name = "ROLE PERMISSION KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Every key that begins with KEY
+    /// Select all keys that begin with KEY
     #[arg(long)]
     pub(crate) prefix: bool,
-    /// Every key that is KEY or comes after it
+    /// Select all keys that are greater than or equal to KEY
     #[arg(long)]
     pub(crate) from_key: bool,
 }
@@ -118,12 +120,12 @@ pub(crate) struct GrantPermissionArgs {
 /// `role revoke-permission`.
 #[derive(Args, Debug)]
 pub(crate) struct RevokePermissionArgs {
-    #[arg(value_name = "ROLE KEY [RANGE_END]")]
+    #[arg(hide = true, value_name = "ROLE KEY [RANGE_END]")]
     pub(crate) words: Vec<OsString>,
-    /// Every key that begins with KEY
+    /// Select all keys that begin with KEY
     #[arg(long)]
     pub(crate) prefix: bool,
-    /// Every key that is KEY or comes after it
+    /// Select all keys that are greater than or equal to KEY
     #[arg(long)]
     pub(crate) from_key: bool,
 }

@@ -23,7 +23,7 @@ pub(crate) struct ClientContext {
     /// The keyspace, if one was named.
     pub(crate) keyspace: Option<String>,
     pub(crate) timeouts: Timeouts,
-    /// The user who calls, and its password.
+    /// The user name and password.
     user: Option<(String, String)>,
     transport: Transport,
     pub(crate) format: Format,
@@ -74,7 +74,7 @@ impl ClientContext {
         Ok(Printer { format: self.format.lines()?, hex: self.hex })
     }
 
-    /// The certificates with which members are called.
+    /// The client's TLS configuration.
     pub(crate) fn security(&self) -> Option<Arc<Security>> {
         self.transport.security.clone()
     }
@@ -94,7 +94,7 @@ fn as_user(client: Client, user: Option<&(String, String)>) -> Client {
     }
 }
 
-/// `NAME:PASSWORD`, or both apart; a password that is missing is asked for.
+/// Takes `NAME:PASSWORD`, or a name and a separate password. Prompts for a missing password.
 fn user(
     user: Option<String>,
     password: Option<String>,
@@ -115,7 +115,7 @@ fn refuse_not_yet(environment: &dyn Environment) -> Result<(), Failure> {
         let name = variable("ETCDCTL_", option);
         if environment.get(&name).is_some_and(|value| !value.is_empty()) {
             return Err(Failure::feature(format!(
-                "{name} is set, and --{option} of etcdctl is known but not implemented yet\n  \
+                "{name} is set, but etcdctl's --{option} is not implemented\n  \
                  try: unset {name}"
             )));
         }
@@ -130,11 +130,11 @@ fn wait(given: Option<String>, default: Duration) -> Result<Duration, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::Made;
+    use crate::args::env::tests::FakeEnv;
 
     #[tokio::test]
-    async fn a_variable_we_cannot_honour_is_refused_by_name() {
-        let made = Made::of(&[("ETCDCTL_DISCOVERY_SRV", "x")]);
+    async fn an_unsupported_variable_is_refused_by_name() {
+        let made = FakeEnv::of(&[("ETCDCTL_DISCOVERY_SRV", "x")]);
         let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("ETCDCTL_DISCOVERY_SRV is set"), "{words}");
@@ -142,7 +142,7 @@ mod tests {
 
     #[tokio::test]
     async fn endpoints_may_come_from_etcdctls_variable() {
-        let made = Made::of(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
+        let made = FakeEnv::of(&[("ETCDCTL_ENDPOINTS", "ftp://a:1")]);
         let failure = ClientContext::resolve(&ClientArgs::default(), &made).err();
         let words = failure.map(|failure| failure.words()).unwrap_or_default();
         assert!(words.contains("ftp://a:1"), "{words}");

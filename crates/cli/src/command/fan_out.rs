@@ -5,7 +5,7 @@ use client::Client;
 use client::wire::{Member, StatusResponse};
 use tokio::time::timeout;
 
-/// A member that was reached, and proved by its id that it is the one that was asked.
+/// A member that has responded with the expected id.
 pub(super) struct Reached {
     /// A client of this member only.
     pub(super) client: Client,
@@ -18,7 +18,7 @@ pub(super) struct Reached {
 
 /// The responses in member order; `None` for a member that is unreachable or does not respond.
 pub(super) async fn query_members<T, F>(
-    caller: &ClientContext,
+    context: &ClientContext,
     members: &[Member],
     query: impl FnOnce(Reached) -> F + Clone + Send + 'static,
 ) -> Vec<Option<T>>
@@ -27,7 +27,7 @@ where
     T: Send + 'static,
 {
     let queries = members.iter().map(|member| {
-        let (reaching, query) = (reach(caller, member), query.clone());
+        let (reaching, query) = (reach(context, member), query.clone());
         async move { query(reaching.await.ok()?).await }
     });
     join_all(queries).await.into_iter().map(Option::flatten).collect()
@@ -36,17 +36,17 @@ where
 /// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
 /// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
 pub(super) fn reach(
-    caller: &ClientContext,
+    context: &ClientContext,
     member: &Member,
 ) -> impl Future<Output = Result<Reached, Option<String>>> + Send + 'static {
-    let (id, time_limit) = (member.id, caller.timeouts.dial);
-    let client = |url: &String| Some((url.clone(), caller.of(url).ok()?));
+    let (id, time_limit) = (member.id, context.timeouts.dial);
+    let client = |url: &String| Some((url.clone(), context.of(url).ok()?));
     let clients: Vec<(String, Client)> = member.client_urls.iter().filter_map(client).collect();
     async move {
         let mut misrouted_url = None;
         for (url, client) in clients {
-            let answer = timeout(time_limit, client.status_and_protocol()).await;
-            let Ok(Ok((status, protocol))) = answer else { continue };
+            let response = timeout(time_limit, client.status_and_protocol()).await;
+            let Ok(Ok((status, protocol))) = response else { continue };
             if status.header.as_ref().is_some_and(|header| header.member_id == id) {
                 return Ok(Reached { client, url, status, protocol });
             }
@@ -63,9 +63,9 @@ where
     T: Send + 'static,
 {
     let asked: Vec<_> = queries.map(tokio::spawn).collect();
-    let mut answers = Vec::with_capacity(asked.len());
+    let mut responses = Vec::with_capacity(asked.len());
     for asked in asked {
-        answers.push(asked.await.ok());
+        responses.push(asked.await.ok());
     }
-    answers
+    responses
 }

@@ -13,19 +13,19 @@ mod number;
 mod snapshot;
 mod users;
 
-use crate::args::Verb;
+use crate::args::RootCommand;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use std::io::Write;
+use crate::output::{Out, write};
 
 /// The program version and the etcd API version.
 const VERSION: &str =
     concat!("trimaran version: ", env!("CARGO_PKG_VERSION"), "\nAPI version: 3.5\n");
 
-/// Whether a verb may read stdin.
+/// Whether a command may read stdin.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stdin {
-    /// It is the command's own.
+    /// The command may read it.
     Readable,
     /// It belongs to a prompt.
     Taken,
@@ -33,52 +33,48 @@ pub(crate) enum Stdin {
 
 /// Runs a command and prints its response.
 pub(crate) async fn run(
-    verb: &Verb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &RootCommand,
+    context: &ClientContext,
+    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
-    match verb {
-        Verb::Put(args) => kv::put::run(args, caller, out, stdin).await,
-        Verb::Get(args) => kv::get::run(args, caller, out).await,
-        Verb::Del(args) => kv::del::run(args, caller, out).await,
-        Verb::Watch(args) => kv::watch::run(args, caller, out, stdin).await,
-        Verb::Txn(args) => kv::txn::run(args, caller, out, stdin).await,
-        Verb::Lease(verb) => kv::lease::run(verb, caller, out).await,
-        Verb::Lock(args) => concurrency::lock::run(args, caller, out).await,
-        Verb::Elect(args) => concurrency::elect::run(args, caller, out).await,
-        Verb::Compaction(args) => kv::compaction::run(args, caller, out).await,
-        Verb::Alarm(verb) => cluster::maintenance::alarm(verb, caller, out).await,
-        Verb::MoveLeader(args) => cluster::maintenance::move_leader(args, caller, out).await,
-        Verb::Defrag(args) => cluster::maintenance::defrag(args, caller, out).await,
-        Verb::Status(args) => cluster::status::run(args, caller, out).await,
-        Verb::Doctor(args) => doctor::run(args, caller, out).await,
-        Verb::Endpoint(args) => cluster::endpoint::run(args, caller, out).await,
-        Verb::Member(verb) => cluster::member::run(verb, caller, out).await,
-        Verb::Auth(verb) => users::auth(verb, caller, out).await,
-        Verb::User(verb) => users::user(verb, caller, out).await,
-        Verb::Role(verb) => users::role(verb, caller, out).await,
-        Verb::Keyspace(verb) => keyspace::run(verb, caller, out).await,
-        Verb::Events(args) => cluster::events::run(args, caller, out).await,
-        Verb::Node(verb) => keyspace::node(verb, caller, out).await,
-        Verb::Shard(verb) => keyspace::shard(verb, caller, out).await,
-        Verb::Snapshot(verb) => snapshot::run(verb, caller, out).await,
-        Verb::Check(verb) => load::check::run(verb, caller, out).await,
-        Verb::Bench(verb) => load::bench::run(verb, caller, out).await,
-        Verb::Version(_) => write(out, VERSION.as_bytes()),
-        Verb::Server(_)
-        | Verb::Dev(_)
-        | Verb::Sim(_)
-        | Verb::Certs(_)
-        | Verb::Ring(_)
-        | Verb::UnsafeRecover(_) => Err(Failure::arguments(
-            "`server`, `dev`, `sim`, `ring` and `unsafe-recover` stand first: trimaran server …",
+    match command {
+        RootCommand::Put(args) => kv::put::run(args, context, out, stdin).await,
+        RootCommand::Get(args) => kv::get::run(args, context, out).await,
+        RootCommand::Del(args) => kv::del::run(args, context, out).await,
+        RootCommand::Watch(args) => kv::watch::run(args, context, out, stdin).await,
+        RootCommand::Txn(args) => kv::txn::run(args, context, out, stdin).await,
+        RootCommand::Lease(command) => kv::lease::run(command, context, out).await,
+        RootCommand::Lock(args) => concurrency::lock::run(args, context, out).await,
+        RootCommand::Elect(args) => concurrency::elect::run(args, context, out).await,
+        RootCommand::Compaction(args) => kv::compaction::run(args, context, out).await,
+        RootCommand::Alarm(command) => cluster::maintenance::alarm(command, context, out).await,
+        RootCommand::MoveLeader(args) => {
+            cluster::maintenance::move_leader(args, context, out).await
+        }
+        RootCommand::Defrag(args) => cluster::maintenance::defrag(args, context, out).await,
+        RootCommand::Status(args) => cluster::status::run(args, context, out).await,
+        RootCommand::Doctor(args) => doctor::run(args, context, out).await,
+        RootCommand::Endpoint(args) => cluster::endpoint::run(args, context, out).await,
+        RootCommand::Member(command) => cluster::member::run(command, context, out).await,
+        RootCommand::Auth(command) => users::auth(command, context, out).await,
+        RootCommand::User(command) => users::user(command, context, out).await,
+        RootCommand::Role(command) => users::role(command, context, out).await,
+        RootCommand::Keyspace(command) => keyspace::run(command, context, out).await,
+        RootCommand::Events(args) => cluster::events::run(args, context, out).await,
+        RootCommand::Node(command) => keyspace::node(command, context, out).await,
+        RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
+        RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
+        RootCommand::Check(command) => load::check::run(command, context, out).await,
+        RootCommand::Bench(command) => load::bench::run(command, context, out).await,
+        RootCommand::Version(_) => write(out, VERSION),
+        RootCommand::Server(_)
+        | RootCommand::Dev(_)
+        | RootCommand::Sim(_)
+        | RootCommand::Certs(_)
+        | RootCommand::Ring(_)
+        | RootCommand::UnsafeRecover(_) => Err(Failure::arguments(
+            "this command takes no client options, and its full name must be the first argument",
         )),
     }
-}
-
-/// Writes a whole answer. A reader that has gone away is not an error of ours,
-/// but there is nothing left to do for it.
-fn write(out: &mut (dyn Write + Send), text: &[u8]) -> Result<(), Failure> {
-    out.write_all(text).and_then(|()| out.flush()).map_err(|error| Failure::io("print", &error))
 }

@@ -1,14 +1,14 @@
 //! Implements `auth`, `user` and `role`, with etcdctl's output.
 
-use super::write;
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::args::{
-    AuthVerb, GrantPermissionArgs, RevokePermissionArgs, RoleVerb, UserAddArgs, UserGetArgs,
-    UserVerb,
+    AuthCommand, GrantPermissionArgs, RevokePermissionArgs, RoleCommand, UserAddArgs, UserCommand,
+    UserGetArgs,
 };
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::password;
+use crate::output::{Out, write};
 use crate::print::etcdctl::users as print;
 use crate::print::etcdctl::users::NameList;
 use client::Error;
@@ -21,39 +21,36 @@ use client::wire::{
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest, ResponseHeader,
 };
 use std::ffi::OsString;
-use std::io::Write;
-
-type Out<'a> = &'a mut (dyn Write + Send);
 
 const ROOT: &str = "root";
 
 pub(super) async fn auth(
-    verb: &AuthVerb,
-    caller: &ClientContext,
+    command: &AuthCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let client = &caller.client;
-    match verb {
-        AuthVerb::Enable => {
+    let client = &context.client;
+    match command {
+        AuthCommand::Enable => {
             let header = loop {
                 match client.auth_enable(AuthEnableRequest {}).await {
-                    Ok(answer) => break answer.header,
-                    // The last thing that is missing, as a rule.
+                    Ok(response) => break response.header,
+                    // Like etcdctl, grant the missing role and retry.
                     Err(error) if is_rejected_with(&error, "root user does not have root role") => {
-                        make_root(caller).await?;
+                        make_root(context).await?;
                     }
                     Err(error) => return Err(error.into()),
                 }
             };
-            done(caller, out, header, "Authentication Enabled".to_owned())
+            done(context, out, header, "Authentication Enabled".to_owned())
         }
-        AuthVerb::Disable => {
+        AuthCommand::Disable => {
             let header = client.auth_disable(AuthDisableRequest {}).await?.header;
-            done(caller, out, header, "Authentication Disabled".to_owned())
+            done(context, out, header, "Authentication Disabled".to_owned())
         }
-        AuthVerb::Status => {
-            let answer = client.auth_status(AuthStatusRequest {}).await?;
-            write(out, &print::status(caller.format.lines()?, &answer))
+        AuthCommand::Status => {
+            let response = client.auth_status(AuthStatusRequest {}).await?;
+            write(out, print::status(context.format.lines()?, &response))
         }
     }
 }
@@ -63,71 +60,71 @@ fn is_rejected_with(error: &Error, text: &str) -> bool {
     matches!(error, Error::Rejected { text: message, .. } if message.ends_with(text))
 }
 
-async fn make_root(caller: &ClientContext) -> Result<(), Failure> {
-    let made = caller.client.role_add(AuthRoleAddRequest { name: ROOT.into() }).await;
+async fn make_root(context: &ClientContext) -> Result<(), Failure> {
+    let made = context.client.role_add(AuthRoleAddRequest { name: ROOT.into() }).await;
     if let Err(error) = made
         && !is_rejected_with(&error, "role name already exists")
     {
         return Err(error.into());
     }
     let request = AuthUserGrantRoleRequest { user: ROOT.into(), role: ROOT.into() };
-    caller.client.user_grant_role(request).await?;
+    context.client.user_grant_role(request).await?;
     Ok(())
 }
 
 pub(super) async fn user(
-    verb: &UserVerb,
-    caller: &ClientContext,
+    command: &UserCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let client = &caller.client;
-    match verb {
-        UserVerb::Add(args) => add(args, caller, out).await,
-        UserVerb::Get(args) => get(args, caller, out).await,
-        UserVerb::List => {
-            let answer = client.user_list(AuthUserListRequest {}).await?;
+    let client = &context.client;
+    match command {
+        UserCommand::Add(args) => add(args, context, out).await,
+        UserCommand::Get(args) => get(args, context, out).await,
+        UserCommand::List => {
+            let response = client.user_list(AuthUserListRequest {}).await?;
             let names = NameList {
                 name: "users",
                 field: "User",
-                header: answer.header,
-                names: answer.users,
+                header: response.header,
+                names: response.users,
             };
-            write(out, &names.lines(caller.format.lines()?))
+            write(out, names.lines(context.format.lines()?))
         }
-        UserVerb::Delete(args) => {
+        UserCommand::Delete(args) => {
             let name = one(&args.words, "user delete command requires user name as its argument")?;
             let header =
                 client.user_delete(AuthUserDeleteRequest { name: name.clone() }).await?.header;
-            done(caller, out, header, format!("User {name} deleted"))
+            done(context, out, header, format!("User {name} deleted"))
         }
-        UserVerb::Passwd(args) => {
+        UserCommand::Passwd(args) => {
             let name = one(&args.words, "user passwd command requires user name as its argument")?;
             let password = new_password(&name, args.interactive == "true")?;
             let hashed_password = String::new();
             let request = AuthUserChangePasswordRequest { name, password, hashed_password };
             let header = client.user_change_password(request).await?.header;
-            done(caller, out, header, "Password updated".to_owned())
+            done(context, out, header, "Password updated".to_owned())
         }
-        UserVerb::GrantRole(args) => {
+        UserCommand::GrantRole(args) => {
             let why = "user grant command requires user name and role name as its argument";
             let [user, role] = two(&args.words, why)?;
             let message = format!("Role {role} is granted to user {user}");
             let header =
                 client.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?.header;
-            done(caller, out, header, message)
+            done(context, out, header, message)
         }
-        UserVerb::RevokeRole(args) => {
+        UserCommand::RevokeRole(args) => {
             let why = "user revoke-role requires user name and role name as its argument";
             let [name, role] = two(&args.words, why)?;
             let message = format!("Role {role} is revoked from user {name}");
             let header =
                 client.user_revoke_role(AuthUserRevokeRoleRequest { name, role }).await?.header;
-            done(caller, out, header, message)
+            done(context, out, header, message)
         }
     }
 }
 
-async fn add(args: &UserAddArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn add(args: &UserAddArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let word = one(&args.words, "user add command requires user name as its argument")?;
     let (name, password) = match word.split_once(':') {
         _ if args.no_password => (word, String::new()),
@@ -144,26 +141,26 @@ async fn add(args: &UserAddArgs, caller: &ClientContext, out: Out<'_>) -> Result
     let options = Some(UserAddOptions { no_password: args.no_password });
     let message = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
-    let header = caller.client.user_add(request).await?.header;
-    done(caller, out, header, message)
+    let header = context.client.user_add(request).await?.header;
+    done(context, out, header, message)
 }
 
-async fn get(args: &UserGetArgs, caller: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+async fn get(args: &UserGetArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let name = one(&args.words, "user get command requires user name as its argument")?;
-    let answer = caller.client.user_get(AuthUserGetRequest { name: name.clone() }).await?;
+    let response = context.client.user_get(AuthUserGetRequest { name: name.clone() }).await?;
     if !args.detail {
-        return write(out, &print::user(caller.format.lines()?, &name, &answer));
+        return write(out, print::user(context.format.lines()?, &name, &response));
     }
-    write(out, format!("User: {name}\n").as_bytes())?;
-    for name in answer.roles {
-        let answer = caller.client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
+    write(out, format!("User: {name}\n"))?;
+    for name in response.roles {
+        let response = context.client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
         write(out, b"\n")?;
-        write(out, &print::role(caller.format.lines()?, &name, &answer))?;
+        write(out, print::role(context.format.lines()?, &name, &response))?;
     }
     Ok(())
 }
 
-/// What is to be the password of a user: typed twice, or a line of stdin.
+/// Reads a new password: typed twice, or as one line of stdin.
 fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
         return password::read(&std::io::stdin());
@@ -177,46 +174,46 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
 }
 
 pub(super) async fn role(
-    verb: &RoleVerb,
-    caller: &ClientContext,
+    command: &RoleCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let client = &caller.client;
-    match verb {
-        RoleVerb::Add(args) => {
+    let client = &context.client;
+    match command {
+        RoleCommand::Add(args) => {
             let name = one(&args.words, "role add command requires role name as its argument")?;
             let header = client.role_add(AuthRoleAddRequest { name: name.clone() }).await?.header;
-            done(caller, out, header, format!("Role {name} created"))
+            done(context, out, header, format!("Role {name} created"))
         }
-        RoleVerb::Get(args) => {
+        RoleCommand::Get(args) => {
             let name = one(&args.words, "role get command requires role name as its argument")?;
-            let answer = client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
-            write(out, &print::role(caller.format.lines()?, &name, &answer))
+            let response = client.role_get(AuthRoleGetRequest { role: name.clone() }).await?;
+            write(out, print::role(context.format.lines()?, &name, &response))
         }
-        RoleVerb::List => {
-            let answer = client.role_list(AuthRoleListRequest {}).await?;
+        RoleCommand::List => {
+            let response = client.role_list(AuthRoleListRequest {}).await?;
             let names = NameList {
                 name: "roles",
                 field: "Role",
-                header: answer.header,
-                names: answer.roles,
+                header: response.header,
+                names: response.roles,
             };
-            write(out, &names.lines(caller.format.lines()?))
+            write(out, names.lines(context.format.lines()?))
         }
-        RoleVerb::Delete(args) => {
+        RoleCommand::Delete(args) => {
             let role = one(&args.words, "role delete command requires role name as its argument")?;
             let header =
                 client.role_delete(AuthRoleDeleteRequest { role: role.clone() }).await?.header;
-            done(caller, out, header, format!("Role {role} deleted"))
+            done(context, out, header, format!("Role {role} deleted"))
         }
-        RoleVerb::GrantPermission(args) => grant(args, caller, out).await,
-        RoleVerb::RevokePermission(args) => revoke(args, caller, out).await,
+        RoleCommand::GrantPermission(args) => grant(args, context, out).await,
+        RoleCommand::RevokePermission(args) => revoke(args, context, out).await,
     }
 }
 
 async fn grant(
     args: &GrantPermissionArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let (Some([name, access]), keys @ [_, ..]) = split::<2>(&args.words) else {
@@ -234,13 +231,13 @@ async fn grant(
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let message = format!("Role {name} updated");
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let header = caller.client.role_grant_permission(request).await?.header;
-    done(caller, out, header, message)
+    let header = context.client.role_grant_permission(request).await?.header;
+    done(context, out, header, message)
 }
 
 async fn revoke(
     args: &RevokePermissionArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let (Some([role]), keys @ [_, ..]) = split::<1>(&args.words) else {
@@ -260,11 +257,11 @@ async fn revoke(
     let message = format!("Permission of {what} is revoked from role {role}");
     let (key, range_end) = (key.into(), end.into());
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let header = caller.client.role_revoke_permission(request).await?.header;
-    done(caller, out, header, message)
+    let header = context.client.role_revoke_permission(request).await?.header;
+    done(context, out, header, message)
 }
 
-/// The first words, and the keys behind them.
+/// Splits off the first `N` arguments; the rest are keys.
 fn split<const N: usize>(words: &[OsString]) -> (Option<&[OsString; N]>, &[OsString]) {
     match words.split_first_chunk::<N>() {
         Some((first, keys)) => (Some(first), keys),
@@ -297,10 +294,10 @@ fn two(words: &[String], why: &str) -> Result<[String; 2], Failure> {
 
 /// Prints a confirmation: a sentence or the response header, depending on the format.
 fn done(
-    caller: &ClientContext,
+    context: &ClientContext,
     out: Out<'_>,
     header: Option<ResponseHeader>,
     sentence: String,
 ) -> Result<(), Failure> {
-    write(out, &print::done(caller.format.lines()?, header.as_ref(), &sentence))
+    write(out, print::done(context.format.lines()?, header.as_ref(), &sentence))
 }

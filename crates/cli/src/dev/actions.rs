@@ -12,8 +12,8 @@ use crate::args::{ClientArgs, TlsArgs};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::process::{Condition, Process};
+use crate::output::{Out, write};
 use rustix::process::Signal;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -22,22 +22,20 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the kernel may take to end a process.
 const END: Duration = Duration::from_secs(30);
 
-type Out<'a> = &'a mut (dyn Write + Send);
-
 /// Shows the nodes.
 pub(super) async fn ps(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let leader = leader(&probes(&running(&state))).await;
     let removed = removed(&state).await;
-    print(out, &banner::table(&state, &removed, leader.as_ref()))
+    write(out, banner::table(&state, &removed, leader.as_ref()))
 }
 
-/// SIGKILL, then how long writes were out.
+/// Sends SIGKILL, and reports how long writes were unavailable.
 pub(super) async fn kill(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     lose(home, name, Signal::KILL, "killed (SIGKILL)", out).await
 }
 
-/// SIGSTOP, then how long writes were out.
+/// Sends SIGSTOP, and reports how long writes were unavailable.
 pub(super) async fn pause(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     lose(home, name, Signal::STOP, "paused (SIGSTOP)", out).await
 }
@@ -56,10 +54,10 @@ async fn lose(
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
     if !process.signal(signal) {
-        return Err(Failure::error(format!("{name} ended by itself just now")));
+        return Err(Failure::error(format!("{name} has already exited")));
     }
-    let led = if led { "; it led" } else { "" };
-    print(out, &format!("{} {name} {done}{led}\n", stamp(Duration::ZERO)))?;
+    let led = if led { "; it was the leader" } else { "" };
+    write(out, format!("{} {name} {done}{led}\n", stamp(Duration::ZERO)))?;
     if signal == Signal::KILL {
         process.wait_gone(END);
     }
@@ -72,12 +70,12 @@ async fn lose(
 }
 
 /// A client of these nodes.
-pub(super) fn caller(nodes: &[DevNode]) -> Result<ClientContext, Failure> {
-    ClientContext::resolve(&caller_args(nodes), &env::ProcessEnv)
+pub(super) fn connect(nodes: &[DevNode]) -> Result<ClientContext, Failure> {
+    ClientContext::resolve(&client_args(nodes), &env::ProcessEnv)
 }
 
 /// The client options for these nodes.
-pub(super) fn caller_args(nodes: &[DevNode]) -> ClientArgs {
+pub(super) fn client_args(nodes: &[DevNode]) -> ClientArgs {
     let file = |name: &str| {
         let dir = nodes.first().and_then(|node| node.certificates.as_ref());
         dir.map(|dir| dir.join(name).display().to_string())
@@ -93,8 +91,8 @@ pub(super) fn caller_args(nodes: &[DevNode]) -> ClientArgs {
 
 /// The nodes removed by `trimaran member remove`, according to a running node.
 pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
-    let Ok(caller) = caller(&running(state)) else { return Vec::new() };
-    let Ok(Ok(known)) = timeout(TIMEOUT, caller.client.members()).await else { return Vec::new() };
+    let Ok(context) = connect(&running(state)) else { return Vec::new() };
+    let Ok(Ok(known)) = timeout(TIMEOUT, context.client.members()).await else { return Vec::new() };
     let is_member = |node: &DevNode| known.members.iter().any(|member| node.is(member));
     // One that runs may be about to join.
     let down = state.nodes.iter().filter(|member| member.alive().is_none());
@@ -107,10 +105,10 @@ pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     let (state, member) = start_process(home, name)?;
     let QuorumSizes { elect, commit } = state.quorums();
     if running(&state).len() < elect.max(commit) {
-        return print(out, &format!("{name} started; too few nodes run to serve yet\n"));
+        return write(out, format!("{name} started; too few nodes are running for a quorum\n"));
     }
     ready::wait(home, std::slice::from_ref(&member)).await?;
-    print(out, &format!("{} {name} serves\n", stamp(begun.elapsed())))
+    write(out, format!("{} {name} serves\n", stamp(begun.elapsed())))
 }
 
 fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember), Failure> {
@@ -118,13 +116,13 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
     let mut state = home.load_existing()?;
     let member = state.member(name)?.clone();
     if member.alive().is_some() {
-        return Err(Failure::error(format!("{name} runs already")));
+        return Err(Failure::error(format!("{name} is already running")));
     }
     // A killed node has left its process behind in the state; a stopped one has not.
     let stopped = state.nodes.iter().all(|member| member.process.is_none());
     if stopped && state.foreground().is_none() {
         return Err(Failure::error(format!(
-            "the cluster is stopped\n  try: `{}` starts all of it",
+            "the cluster is stopped\n  try: `{}` starts all nodes",
             home.command("-d")
         )));
     }
@@ -146,13 +144,14 @@ pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Resul
         return Err(Failure::error(format!("{name} is not paused")));
     }
     process.signal(Signal::CONT);
-    print(out, &format!("{name} goes on\n"))
+    write(out, format!("{name} resumed\n"))
 }
 
 fn alive(state: &DevState, name: &str) -> Result<Process, Failure> {
-    state.member(name)?.alive().ok_or_else(|| {
-        Failure::error(format!("{name} is down\n  try: `start {name}` brings it back"))
-    })
+    state
+        .member(name)?
+        .alive()
+        .ok_or_else(|| Failure::error(format!("{name} is down\n  try: `start {name}`")))
 }
 
 /// The nodes that can answer.
@@ -165,10 +164,4 @@ pub(super) fn running(state: &DevState) -> Vec<DevNode> {
 
 fn probes(nodes: &[DevNode]) -> Vec<Probe> {
     nodes.iter().map(|node| Probe::new(node, TIMEOUT)).collect()
-}
-
-pub(super) fn print(out: Out<'_>, text: &str) -> Result<(), Failure> {
-    out.write_all(text.as_bytes())
-        .and_then(|()| out.flush())
-        .map_err(|error| Failure::io("print", &error))
 }

@@ -3,91 +3,77 @@
 use clap::{Parser, Subcommand};
 use std::path::PathBuf;
 
-/// What `dev` can be told.
+/// Run a local cluster for development, and inject faults
+///
+/// Without a command, starts the cluster and opens a prompt. Ctrl-D stops the cluster and keeps its data.
 #[derive(Parser, Debug)]
-#[command(
-    name = "trimaran dev",
-    args_override_self = true,
-    about = "A local cluster of real processes, and the means to break it",
-    disable_help_subcommand = true,
-    before_help = "Examples:
-  trimaran dev                  three nodes and a prompt; Ctrl-D stops them
-  trimaran dev -d               three nodes in the background
-  trimaran dev --secure         the same with TLS and users, and how to call it
-  trimaran dev kill n1          kill -9, and how long writes were out
-  trimaran dev start n1         bring it back
-  trimaran dev join             another node joins while the others serve
-  trimaran dev leave n2         a node leaves for good
-  trimaran dev stop             stop all of them; their data is kept
-  trimaran dev rm               delete what they wrote"
-)]
+#[command(name = "trimaran dev", args_override_self = true)]
 pub(crate) struct DevArgs {
-    /// Where nodes keep their data and logs
-    /// [default: trimaran/dev in $XDG_STATE_HOME or ~/.local/state]
+    /// Directory for data and logs [default: trimaran/dev in $XDG_STATE_HOME or ~/.local/state]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// How many nodes [default: 3, or as many as DIR has]
+    /// Number of nodes [default: 3, or that of the existing cluster]
     #[arg(short, long, value_name = "COUNT")]
     pub(crate) nodes: Option<usize>,
-    /// Return once the cluster serves; it goes on in the background
+    /// Run in the background, and return once the cluster is ready
     #[arg(short, long)]
     pub(crate) detach: bool,
-    /// With TLS and users: certificates are made, and clients must authenticate
+    /// Enable TLS and authentication, with generated certificates
     #[arg(long)]
     pub(crate) secure: bool,
-    /// What the cluster speaks: raft, paxos or zab [default: raft, or what DIR has]
+    /// Consensus protocol: raft, paxos or zab [default: raft, or that of the existing cluster]
     #[arg(long, value_name = "NAME")]
     pub(crate) protocol: Option<String>,
-    /// Milliseconds between a leader's heartbeats
+    /// Time between heartbeats, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 50)]
     pub(crate) heartbeat_interval: u64,
-    /// Milliseconds of silence before a follower stands for leader
+    /// Time without a leader before a follower starts an election, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 500)]
     pub(crate) election_timeout: u64,
-    /// A flag of `trimaran server` for every node, such as checkpoint-bytes=1000000
+    /// Pass a flag of `trimaran server` to every node; may be repeated
     #[arg(long = "with", value_name = "FLAG=VALUE")]
     pub(crate) more: Vec<String>,
     /// `auto`, or client and peer port of each node: C1,P1,C2,P2,…
     #[arg(long, hide = true, value_name = "PORTS")]
     pub(crate) ports: Option<String>,
     #[command(subcommand)]
-    pub(crate) verb: Option<DevVerb>,
+    pub(crate) command: Option<DevCommand>,
 }
 
-/// What is done to a cluster that is there.
+/// The commands for an existing dev cluster.
 #[derive(Subcommand, Clone, PartialEq, Eq, Debug)]
-pub(crate) enum DevVerb {
-    /// Show the nodes
+pub(crate) enum DevCommand {
+    /// List the nodes
     Ps,
-    /// Stop every node; data is kept
+    /// Stop all nodes and keep their data
     Stop,
-    /// Delete data and logs of a stopped cluster
+    /// Delete the data and logs of a stopped cluster
     Rm,
-    /// Kill a node (SIGKILL) and say how long writes were out
+    /// Kill a node (SIGKILL) and measure how long writes are unavailable
     Kill {
-        /// n1, n2, …
+        /// Name of the node, such as n1
         node: String,
     },
     /// Start a node that is down
     Start {
-        /// n1, n2, …
+        /// Name of the node, such as n1
         node: String,
     },
-    /// Freeze a node (SIGSTOP) and say how long writes were out
+    /// Pause a node (SIGSTOP) and measure how long writes are unavailable
     Pause {
-        /// n1, n2, …
+        /// Name of the node, such as n1
         node: String,
     },
-    /// Let a paused node go on (SIGCONT)
+    /// Resume a paused node (SIGCONT)
     Resume {
-        /// n1, n2, …
+        /// Name of the node, such as n1
         node: String,
     },
-    /// Another node joins the running cluster
+    /// Add a node to the running cluster
     Join,
-    /// A node leaves the cluster for good; its data is deleted
+    /// Remove a node from the cluster and delete its data
     Leave {
-        /// n1, n2, …
+        /// Name of the node, such as n1
         node: String,
     },
 }

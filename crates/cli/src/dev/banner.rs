@@ -71,7 +71,7 @@ fn calling(home: &ClusterDir, state: &DevState) -> String {
          ETCDCTL_KEY={dir}/{CLIENT}.key\n  \
          curl       curl --cacert {dir}/ca.crt --cert {dir}/{CLIENT}.crt --key {dir}/{CLIENT}.key \
          {first}/health\n  \
-         user       this certificate is that of root, who may do everything; its password is in\n  \
+         user       this certificate belongs to root, which has full access; its password is in\n  \
          \x20          {dir}/{PASSWORD}\n"
     )
 }

@@ -5,15 +5,15 @@ use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
 use crate::failure::Failure;
 use crate::outage::{LIMIT, TIMEOUT, first_write};
-use std::io::Write;
+use crate::output::{Out, write};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
 /// A node failure and the remaining nodes.
 pub(super) struct Loss<'a> {
-    /// When it was done.
+    /// The time of the failure.
     pub(super) at: Instant,
-    /// Who led before.
+    /// The previous leader.
     pub(super) before: Option<LeaderInfo>,
     /// The nodes that run.
     pub(super) left: &'a [DevNode],
@@ -23,20 +23,17 @@ pub(super) struct Loss<'a> {
 }
 
 /// Prints when a new leader is elected and when writes are accepted again.
-pub(super) async fn report_recovery(
-    loss: Loss<'_>,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), Failure> {
     let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
     let QuorumSizes { elect, commit } = loss.quorums;
     let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
     if loss.left.len() < needed {
         let (left, size) = (loss.left.len(), loss.size);
-        return print_line(
+        return write(
             out,
-            &format!(
-                "          writes are out: {left} of {size} nodes run and {needed} are needed; \
-             `start` one"
+            format!(
+                "          writes are unavailable: {left} of {size} nodes are running and {needed} are needed; \
+             `start` one\n"
             ),
         );
     }
@@ -55,17 +52,15 @@ pub(super) async fn report_recovery(
     match (writes.await.ok().flatten(), leads) {
         (Some(took), Some(leads)) if took < led_at => {
             // The leader was observed after the first write, so the time of its election is unknown.
-            print_line(out, &format!("{} writes accepted again; {leads}", stamp(took)))
+            write(out, format!("{} writes accepted again; {leads}\n", stamp(took)))
         }
         (took, leads) => {
             if let Some(leads) = leads {
-                print_line(out, &format!("{} {leads}", stamp(led_at)))?;
+                write(out, format!("{} {leads}\n", stamp(led_at)))?;
             }
             match took {
-                Some(took) => print_line(out, &format!("{} writes accepted again", stamp(took))),
-                None => {
-                    print_line(out, &format!("{} no write was accepted so far", since(loss.at)))
-                }
+                Some(took) => write(out, format!("{} writes accepted again\n", stamp(took))),
+                None => write(out, format!("{} no write was accepted so far\n", since(loss.at))),
             }
         }
     }
@@ -85,15 +80,11 @@ async fn next_leader(probes: &[Probe], before: Option<&LeaderInfo>) -> LeaderInf
     }
 }
 
-/// `+331 ms  `, as wide as it takes for columns to stand.
+/// The elapsed time, such as `+331 ms`, padded to a fixed width.
 pub(super) fn stamp(took: Duration) -> String {
     format!("{:<9}", format!("+{} ms", took.as_millis()))
 }
 
 fn since(at: Instant) -> String {
     stamp(at.elapsed())
-}
-
-fn print_line(out: &mut (dyn Write + Send), line: &str) -> Result<(), Failure> {
-    writeln!(out, "{line}").and_then(|()| out.flush()).map_err(|error| Failure::io("print", &error))
 }

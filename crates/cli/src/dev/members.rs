@@ -1,6 +1,6 @@
 //! Adds nodes to a running dev cluster and removes them.
 
-use super::actions::{caller, print, removed, running};
+use super::actions::{connect, removed, running};
 use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ports, ready, spawn};
@@ -8,21 +8,19 @@ use super::downtime::stamp;
 use super::stop;
 use crate::command::cluster::removal;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use rustix::process::Signal;
-use std::io::Write;
 use std::time::{Duration, Instant};
-
-type Out<'a> = &'a mut (dyn Write + Send);
 
 /// How long a removed node may take to learn of its removal and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Another node joins, and this returns once it serves.
+/// Adds a node, and returns once it serves.
 pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let member = start_another(home)?;
     let DevNode { name, .. } = &member.node;
-    print(out, &format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
+    write(out, format!("{} {name} joins\n", stamp(Duration::ZERO)))?;
     if let Err(failure) = ready::wait(home, std::slice::from_ref(&member)).await {
         // A partly joined member would count in quorums.
         let _ = remove(&home.load_existing()?, &member.node, out).await;
@@ -31,7 +29,7 @@ pub(super) async fn join(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure>
     }
     let state = home.load_existing()?;
     let (took, count) = (stamp(begun.elapsed()), state.nodes.len() - removed(&state).await.len());
-    print(out, &format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
+    write(out, format!("{took} {name} serves at {}; {count} nodes now\n", member.node.client()))
 }
 
 fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
@@ -39,7 +37,7 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
     let mut state = home.load_existing()?;
     if running(&state).is_empty() {
         return Err(Failure::error(format!(
-            "no node runs that could let another one in\n  try: `{}` first",
+            "cannot add a node: no node is running\n  try: `{}` first",
             home.command("-d")
         )));
     }
@@ -54,7 +52,7 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
     Ok(member)
 }
 
-/// A node leaves the cluster for good: it ends, and its data and log are deleted.
+/// Removes a node from the cluster, stops it, and deletes its data and log.
 pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let state = home.load_existing()?;
@@ -68,29 +66,29 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     forget(home, name)?;
     let others = removed(&state).await.into_iter().filter(|node| node.name != name).count();
     let nodes = match state.nodes.len() - 1 - others {
-        1 => "1 node stays".to_owned(),
-        count => format!("{count} nodes stay"),
+        1 => "1 node remains".to_owned(),
+        count => format!("{count} nodes remain"),
     };
-    print(out, &format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
+    write(out, format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
 }
 
 /// Removes the node from the membership, if it is a member.
 async fn remove(state: &DevState, node: &DevNode, out: Out<'_>) -> Result<(), Failure> {
     let mut nodes = running(state);
-    // Those who stay are asked first.
+    // Prefer the remaining nodes as endpoints.
     nodes.sort_by_key(|it| it == node);
     if nodes.is_empty() {
-        return Err(Failure::error("no node runs that could let this one go"));
+        return Err(Failure::error("cannot remove the node: no node is running"));
     }
-    let caller = caller(&nodes)?;
-    let known = caller.client.members().await?.members;
+    let context = connect(&nodes)?;
+    let known = context.client.members().await?.members;
     if let Some(member) = known.iter().find(|member| node.is(member)) {
-        removal::remove((member.id, &node.name), &caller, out).await?;
+        removal::remove((member.id, &node.name), &context, out).await?;
     }
     Ok(())
 }
 
-/// Its process ends, if it has not yet, and what it wrote is deleted.
+/// Kills a node if it still runs, and deletes its files.
 fn forget(home: &ClusterDir, name: &str) -> Result<(), Failure> {
     let lock = home.lock()?;
     let mut state = home.load_existing()?;

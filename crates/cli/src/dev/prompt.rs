@@ -7,11 +7,11 @@ use crate::args::env;
 use crate::command::context::ClientContext;
 use crate::command::{self, Stdin};
 use crate::failure::Failure;
-use crate::output::note;
-use clap::Parser;
+use crate::help;
+use crate::output::{Out, note, write};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{BufRead, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
@@ -20,45 +20,29 @@ use tokio::sync::Notify;
 const PROMPT: &str = "trimaran> ";
 
 const HELP: &str = "\
-put KEY VALUE · get KEY · del KEY · watch KEY    as etcdctl has them, flags too
-status                the whole cluster on one screen
-doctor                what will hurt one day, and what to do about it
-endpoint status -w table · member list · lease grant TTL · compaction REV    likewise
-ps                    the nodes
-kill n1 · start n1    kill -9, and how long writes were out; bring it back
-pause n1 · resume n1  freeze it (SIGSTOP) and let it go on
-join · leave n2       another node joins; one leaves for good
-stop                  stop every node and leave (so do Ctrl-D and Ctrl-C); data is kept
+Nodes:
+  ps            List the nodes
+  kill NODE     Kill a node (SIGKILL) and measure how long writes are unavailable
+  start NODE    Start a node that is down
+  pause NODE    Pause a node (SIGSTOP) and measure how long writes are unavailable
+  resume NODE   Resume a paused node (SIGCONT)
+  join          Add a node
+  leave NODE    Remove a node and delete its data
+  stop          Stop all nodes and exit, like Ctrl-D and Ctrl-C; data is kept
+
+Client commands (see COMMAND --help):
+  put, get, del, watch, lease, compaction, status, doctor, events, endpoint, alarm,
+  member, move-leader, keyspace, shard, node, defrag, check, version
 ";
 
-/// The client verbs; those that read stdin say themselves that they cannot here.
-const VERBS: &[&str] = &[
-    "put",
-    "get",
-    "del",
-    "watch",
-    "txn",
-    "lease",
-    "compaction",
-    "alarm",
-    "move-leader",
-    "status",
-    "doctor",
-    "endpoint",
-    "member",
-    "events",
-    "keyspace",
-    "node",
-    "shard",
-    "defrag",
-    "check",
-    "version",
-];
+/// The client commands that the prompt accepts. Those that need stdin report an error themselves.
+const CLIENT_COMMANDS: &str = "put get del watch txn lease compaction alarm move-leader status doctor \
+    endpoint member events keyspace node shard defrag check version";
 
-/// Whether a verb runs that Ctrl-C ends, instead of the whole cluster.
+/// Whether a client command is running. Ctrl-C then interrupts it instead of stopping the cluster.
 static WATCHING: AtomicBool = AtomicBool::new(false);
-/// Ctrl-C for that verb. One listener decides whose it is: with two, the verb
-/// could end first and the other take the same signal for its own.
+/// Passes Ctrl-C to that command. There is one signal listener: with two, the command could end first, and the other
+/// listener would then stop the cluster.
 static INTERRUPT: Notify = Notify::const_new();
 
 /// From here on Ctrl-C and SIGTERM stop every node, then this process.
@@ -67,7 +51,8 @@ pub(super) fn stop_on_signals(home: ClusterDir, runtime: &Runtime) -> Result<(),
     // Taken now, before the prompt changes it.
     let terminal = tcgetattr(std::io::stdin()).ok();
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
-        let mut signals = signal(kind).map_err(|error| Failure::io("listen to signals", &error))?;
+        let mut signals =
+            signal(kind).map_err(|error| Failure::io("install signal handlers", &error))?;
         let (home, terminal) = (home.clone(), terminal.clone());
         runtime.spawn(async move {
             while signals.recv().await.is_some() {
@@ -111,7 +96,7 @@ fn from_terminal(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     }
 }
 
-/// Without a terminal there is no prompt to see; lines are commands all the same.
+/// Executes commands from a pipe, without showing a prompt.
 fn from_pipe(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     for line in std::io::stdin().lock().lines() {
         let line = line.map_err(|error| Failure::io("read commands", &error))?;
@@ -122,14 +107,11 @@ fn from_pipe(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Does one line. False if it was the last.
+/// Executes one line. Returns false if it ends the session.
 fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
-    let words = match split(line) {
-        Ok(words) => words,
-        Err(why) => {
-            note!("Error: {why}");
-            return true;
-        }
+    let Some(words) = shlex::split(line) else {
+        note!("Error: the line ends inside quotes or with a backslash");
+        return true;
     };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     if matches!(words.as_slice(), ["stop" | "exit" | "quit"]) {
@@ -145,7 +127,7 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
     let mut out = std::io::stdout();
     match words {
         [] => Ok(()),
-        ["help" | "?"] => actions::print(&mut out, HELP),
+        ["help" | "?"] => write(&mut out, HELP),
         ["ps"] => actions::ps(home, &mut out).await,
         ["kill", node] => actions::kill(home, node, &mut out).await,
         ["start", node] => actions::start(home, node, &mut out).await,
@@ -154,80 +136,34 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
         ["join"] => members::join(home, &mut out).await,
         ["leave", node] => members::leave(home, node, &mut out).await,
         ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
-            Err(Failure::arguments("which node? for example: kill n1"))
+            Err(Failure::arguments("expected one node name, for example: kill n1"))
         }
-        [word, ..] if VERBS.contains(word) => verb(words, home, &mut out).await,
+        [word, ..] if CLIENT_COMMANDS.split(' ').any(|it| it == *word) => {
+            client_command(words, home, &mut out).await
+        }
         [other, ..] => {
-            Err(Failure::arguments(format!("{other:?} is no command here; `help` lists them")))
+            Err(Failure::arguments(format!("unknown command {other:?}; `help` lists the commands")))
         }
     }
 }
 
-/// A client verb, at the nodes of this cluster.
-async fn verb(
-    words: &[&str],
-    home: &ClusterDir,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
-    let mut args = Root::try_parse_from(std::iter::once("trimaran").chain(words.iter().copied()))?;
+/// Runs a client command against this cluster.
+async fn client_command(words: &[&str], home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+    let mut args = help::parse::<Root>(words)?;
     let state = home.load_existing()?;
     let running = actions::running(&state);
     // A paused node would take the connection and never answer.
     let nodes = if running.is_empty() { state.plan() } else { running };
-    if args.caller.endpoints.is_empty() {
-        let known = actions::caller_args(&nodes);
-        (args.caller.endpoints, args.caller.tls) = (known.endpoints, known.tls);
+    if args.client.endpoints.is_empty() {
+        let known = actions::client_args(&nodes);
+        (args.client.endpoints, args.client.tls) = (known.endpoints, known.tls);
     }
-    let caller = ClientContext::resolve(&args.caller, &env::ProcessEnv)?;
+    let context = ClientContext::resolve(&args.client, &env::ProcessEnv)?;
     WATCHING.store(true, Ordering::Relaxed);
     let ended = tokio::select! {
-        ended = command::run(&args.verb, &caller, out, Stdin::Taken) => ended,
+        ended = command::run(&args.command, &context, out, Stdin::Taken) => ended,
         () = INTERRUPT.notified() => Ok(()),
     };
     WATCHING.store(false, Ordering::Relaxed);
     ended
-}
-
-/// Words as a shell has them: quotes hold words together, a backslash takes the
-/// next sign as it is.
-fn split(line: &str) -> Result<Vec<String>, &'static str> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote = None;
-    let mut signs = line.chars();
-    while let Some(sign) = signs.next() {
-        match (quote, sign) {
-            (Some(open), close) if open == close => quote = None,
-            (None | Some('"'), '\\') => {
-                let taken = signs.next().ok_or("the line ends with a backslash")?;
-                word.get_or_insert_default().push(taken);
-            }
-            (None, '\'' | '"') => {
-                quote = Some(sign);
-                word.get_or_insert_default();
-            }
-            (None, space) if space.is_whitespace() => words.extend(word.take()),
-            (_, other) => word.get_or_insert_default().push(other),
-        }
-    }
-    if quote.is_some() {
-        return Err("a quote is not closed");
-    }
-    words.extend(word);
-    Ok(words)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::split;
-
-    #[test]
-    fn words_are_split_as_in_a_shell() {
-        let words = |line| split(line).unwrap_or_default();
-        assert_eq!(words("put  a 'b c' \"\" d\\ e"), ["put", "a", "b c", "", "d e"]);
-        assert_eq!(words(r#"put "say \"hi\"" '\'"#), ["put", "say \"hi\"", "\\"]);
-        assert!(words("   ").is_empty());
-        assert!(split("put 'a").is_err());
-        assert!(split("put a\\").is_err());
-    }
 }

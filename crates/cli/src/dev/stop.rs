@@ -1,24 +1,24 @@
 //! Stops all processes of a dev cluster and deletes its files.
 
-use super::actions::print;
 use super::cluster::certificates;
 use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use rustix::process::Signal;
 use std::fs;
-use std::io::{self, Write};
+use std::io::{self};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long nodes may take to stop in good order.
+/// How long nodes may take to stop cleanly.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the foreground may take, its nodes included.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Stops every node with SIGTERM, and with SIGKILL after a timeout.
 pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
-    // With the lock held nobody starts a node behind our back.
+    // The lock keeps other terminals from starting a node meanwhile.
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
     let live: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
@@ -46,10 +46,7 @@ fn forget_processes(state: &mut DevState) {
 }
 
 /// `dev stop`: the foreground stops its own nodes; without one it is done here.
-pub(super) fn from_elsewhere(
-    home: &ClusterDir,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+pub(super) fn from_elsewhere(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let running = state.nodes.iter().filter(|member| member.alive().is_some()).count();
     if let Some(foreground) = state.foreground() {
@@ -57,10 +54,10 @@ pub(super) fn from_elsewhere(
         foreground.wait_gone(FOREGROUND_TIMEOUT);
     }
     nodes(home)?;
-    print(out, &summary(running))
+    write(out, summary(running))
 }
 
-/// What was stopped, in words.
+/// The message after stopping `count` nodes.
 pub(super) fn summary(count: usize) -> String {
     match count {
         0 => "nothing was running\n".to_owned(),
@@ -70,7 +67,7 @@ pub(super) fn summary(count: usize) -> String {
 }
 
 /// `dev rm`: deletes what `dev` made in the directory, and nothing else.
-pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<(), Failure> {
+pub(super) fn remove(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
     // Refused while a foreground has it, or nodes run in the background.
     let _up = home.lock_up()?;
@@ -88,7 +85,7 @@ pub(super) fn remove(home: &ClusterDir, out: &mut (dyn Write + Send)) -> Result<
     }
     // The directory stays if it holds other files.
     let _ = fs::remove_dir(&home.dir);
-    print(out, &format!("deleted the dev cluster in {}\n", home.dir.display()))
+    write(out, format!("deleted the dev cluster in {}\n", home.dir.display()))
 }
 
 /// Deletes what one node wrote.

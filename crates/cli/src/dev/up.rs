@@ -12,7 +12,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
-/// How long nodes without a foreground may take to notice and to end.
+/// How long nodes may take to exit after their foreground process has died.
 const ORPHANS: Duration = Duration::from_secs(10);
 
 pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
@@ -31,7 +31,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
             let _ = std::io::stdout().write_all(text.as_bytes());
             Ok(())
         })
-        // Half a cluster is worse than none.
+        // Do not leave a partly started cluster running.
         .inspect_err(|_| drop(stop::nodes(home)))?;
     if args.detach {
         return Ok(());
@@ -44,7 +44,7 @@ pub(super) fn run(args: &DevArgs, home: &ClusterDir, runtime: &Runtime) -> Resul
     ended
 }
 
-/// The cluster that is to run: the one that is here, or a new one.
+/// Loads the existing cluster, or plans a new one.
 fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let known = home.load()?;
     if let Some(known) = &known {
@@ -103,7 +103,7 @@ fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMem
     if args.nodes.is_some_and(|asked| asked != count) {
         return Err(Failure::arguments(format!(
             "{} holds a cluster of {count} node{}\n  \
-             try: leave -n out, then `{}` for each node more; or `{}` first, or --dir with another \
+             try: omit -n, then run `{}` for each additional node; or `{}` first, or --dir with another \
              directory",
             home.dir.display(),
             if count == 1 { "" } else { "s" },
@@ -114,7 +114,7 @@ fn same(args: &DevArgs, home: &ClusterDir, known: DevState) -> Result<Vec<DevMem
     Ok(known.nodes)
 }
 
-/// Starts all at once; what runs is known to other terminals from the first on.
+/// Starts all nodes. The state is stored after each one, so that other terminals see it.
 fn start_all(home: &ClusterDir, mut state: DevState) -> Result<DevState, Failure> {
     let lock: File = home.lock()?;
     ports::check_free(&state.plan())?;

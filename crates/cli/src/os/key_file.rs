@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Writes a file that is not there yet, and that nobody but its owner can read.
+/// Creates a file. Fails if it already exists.
 pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
     let part = write_beside(path, text)?;
     // Linking fails atomically if the name exists.
@@ -15,14 +15,14 @@ pub(crate) fn create(path: &Path, text: &str) -> Result<(), Failure> {
     match linked {
         Ok(()) => Ok(()),
         Err(why) if why.kind() == ErrorKind::AlreadyExists => Err(Failure::error(format!(
-            "{} is there already, and was not touched\n  try: --force replaces it",
+            "{} already exists and was not changed\n  try: --force to replace it",
             path.display()
         ))),
         Err(why) => Err(fault(path, &why)),
     }
 }
 
-/// The same, in place of a file that may be there.
+/// Creates or replaces a file.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let part = write_beside(path, text)?;
     fs::rename(&part, path).map_err(|why| fault(path, &why))

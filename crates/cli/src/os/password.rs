@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, Stdin, Write};
 
-/// Asks for a password. Where there is no terminal it is a line of stdin.
+/// Prompts for a password. Without a terminal, reads a line from stdin.
 pub(crate) fn ask(question: &str) -> Result<String, Failure> {
     let stdin = io::stdin();
     let shown = tcgetattr(&stdin).ok();
@@ -28,7 +28,7 @@ pub(crate) fn read(stdin: &Stdin) -> Result<String, Failure> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// A terminal that does not show what is typed, until this is dropped.
+/// Restores the terminal's echo when dropped.
 struct Hidden<'a>(&'a Stdin, Option<Termios>);
 
 impl Drop for Hidden<'_> {

@@ -6,13 +6,13 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 /// A pid and a start time in kernel clock ticks. Together they identify a process until the next reboot.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Process {
     pid: u32,
     started_at: u64,
 }
 
-/// What the kernel says a process does.
+/// The state of a process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Condition {
     /// It runs or could.
@@ -29,7 +29,7 @@ impl Process {
         Self::of(std::process::id())
     }
 
-    /// The process that has this number now.
+    /// The process that currently has this pid.
     pub(crate) fn of(pid: u32) -> Option<Self> {
         let ProcStat { started_at, .. } = read_stat(pid)?;
         Some(Self { pid, started_at })
@@ -67,8 +67,7 @@ impl Process {
         self.pid
     }
 
-    /// A zombie is gone when its last other thread is: it only waits for its
-    /// parent to look. Until then it may still hold files and ports.
+    /// A zombie counts as gone once its other threads have exited. Until then it may still hold files and ports.
     pub(crate) fn condition(self) -> Condition {
         match read_stat(self.pid) {
             Some(seen) if seen.started_at != self.started_at => Condition::Gone,
@@ -91,7 +90,7 @@ impl Process {
         self.alive() && pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
     }
 
-    /// Waits until it is gone; false if it is not by then.
+    /// Waits until the process has exited. Returns false on timeout.
     pub(crate) fn wait_gone(self, limit: Duration) -> bool {
         let until = Instant::now() + limit;
         while self.alive() {
@@ -110,7 +109,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// What the kernel says of a process: fields 3, 4, 20 and 22 of proc(5) stat.
+/// Fields 3, 4, 20 and 22 of `/proc/PID/stat`.
 struct ProcStat {
     state: char,
     parent: u32,
@@ -136,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_known_by_its_birth_too() {
+    fn a_process_is_identified_by_its_start_time_too() {
         let own = Process::own().expect("this process");
         assert_eq!(own.condition(), Condition::Running);
         assert_eq!(Process::parse(&own.to_string()), Some(own));
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_process_is_not_read() {
+    fn malformed_identifiers_are_refused() {
         for text in ["", "1", "1:", ":1", "x:1", "-1:2"] {
             assert_eq!(Process::parse(text), None, "{text:?}");
         }

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Listens to signals, which end nothing by themselves from now on.
+/// Receives termination signals, which then no longer end the process.
 #[derive(Debug)]
 pub(crate) struct Stop {
     signals: Vec<Signal>,
@@ -30,10 +30,12 @@ impl Stop {
     fn listen_to(more: impl IntoIterator<Item = SignalKind>) -> Result<Self, Failure> {
         let kinds = [SignalKind::terminate(), SignalKind::interrupt()].into_iter().chain(more);
         let signals = kinds.map(signal).collect::<Result<_, _>>();
-        Ok(Self { signals: signals.map_err(|error| Failure::io("listen to signals", &error))? })
+        Ok(Self {
+            signals: signals.map_err(|error| Failure::io("install signal handlers", &error))?,
+        })
     }
 
-    /// Returns at the next of them.
+    /// Waits for the next signal.
     pub(crate) async fn asked(&mut self) {
         poll_fn(|context| {
             let any = self.signals.iter_mut().any(|signal| signal.poll_recv(context).is_ready());

@@ -1,26 +1,26 @@
 //! Formats the report of `doctor`.
 
 use super::format::{Format, Lines};
-use super::object::{Object, escaped};
+use super::object::{Json, Object};
 use super::rows;
-use diagnosis::doctor::finding::{DoctorReport, Finding, When};
+use diagnosis::doctor::finding::{DoctorReport, Finding, Severity};
 use std::fmt::Write;
 
-const TITLES: [&str; 5] = ["When", "Check", "What", "Why", "Do"];
+const TITLES: [&str; 5] = ["Severity", "Check", "Problem", "Impact", "Remedy"];
 
-/// Two lines for each finding, and one that sums up.
+/// Two lines for each finding, then a summary line.
 pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
-        let Finding { when, what, why, remedy } = finding.clone();
-        [word(when).to_owned(), (*check).to_owned(), what, why, remedy]
+        let Finding { severity, problem, impact, remedy } = finding.clone();
+        [word(severity).to_owned(), (*check).to_owned(), problem, impact, remedy]
     };
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     match format {
         Format::Lines(Lines::Json) => json(report, &rows).line(),
         Format::Lines(Lines::Simple) => {
             let mut out = String::new();
-            for [when, _, what, why, remedy] in &rows {
-                let _ = writeln!(out, "{when:<8} {what}: {why}\n         try: {remedy}");
+            for [severity, _, problem, impact, remedy] in &rows {
+                let _ = writeln!(out, "{severity:<8} {problem}: {impact}\n         try: {remedy}");
             }
             let gap = if rows.is_empty() { "" } else { "\n" };
             format!("{out}{gap}{}\n", sum(report)).into_bytes()
@@ -35,32 +35,30 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
 
 /// Empty lists are included, so that scripts need not test for them.
 fn json(report: &DoctorReport, rows: &[[String; 5]]) -> Object {
-    let list = |all: Vec<String>| format!("[{}]", all.join(","));
-    let mut object = Object::default();
-    object.raw("checks", &report.checks.to_string());
-    object.raw("findings", &list(rows::objects(TITLES, rows).collect()));
-    object.raw("unknown", &list(report.unknown.iter().map(|name| escaped(name)).collect()));
-    object
+    Object::default()
+        .with("checks", report.checks)
+        .with("findings", rows::json(TITLES, rows))
+        .with("unknown", Json::list(report.unknown.iter().copied()))
 }
 
-const fn word(when: When) -> &'static str {
-    match when {
-        When::Now => "now",
-        When::Soon => "soon",
-        When::OneDay => "one day",
+const fn word(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Critical => "critical",
+        Severity::Warning => "warning",
+        Severity::Notice => "notice",
     }
 }
 
 fn sum(report: &DoctorReport) -> String {
     let DoctorReport { checks, unknown, remark, .. } = report;
     let mut out = match report.failed() {
-        0 if unknown.is_empty() => format!("{checks} checks, all well"),
-        0 => format!("{checks} checks, all well as far as can be seen"),
-        1 => format!("1 of {checks} checks needs a look"),
-        failed => format!("{failed} of {checks} checks need a look"),
+        0 if unknown.is_empty() => format!("{checks} checks, no problems found"),
+        0 => format!("{checks} checks, no problems found so far"),
+        1 => format!("1 of {checks} checks found a problem"),
+        failed => format!("{failed} of {checks} checks found problems"),
     };
     if !unknown.is_empty() {
-        let _ = write!(out, "; too little is known of: {}", unknown.join(", "));
+        let _ = write!(out, "; not enough data for: {}", unknown.join(", "));
     }
     if let Some(remark) = remark {
         let _ = write!(out, "; {remark}");
@@ -72,9 +70,10 @@ fn sum(report: &DoctorReport) -> String {
 mod tests {
     use super::*;
 
-    fn found(when: When) -> (&'static str, Finding) {
-        let [what, why, remedy] = ["n3 is silent", "it \"hurts\"", "start it"].map(String::from);
-        ("members", Finding { when, what, why, remedy })
+    fn found(severity: Severity) -> (&'static str, Finding) {
+        let [problem, impact, remedy] =
+            ["n3 is silent", "it \"hurts\"", "start it"].map(String::from);
+        ("members", Finding { severity, problem, impact, remedy })
     }
 
     fn output(format: Lines, findings: Vec<(&'static str, Finding)>) -> String {
@@ -84,22 +83,23 @@ mod tests {
     }
 
     #[test]
-    fn people_read_what_why_and_what_to_do() {
-        assert_eq!(output(Lines::Simple, Vec::new()), "9 checks, all well\n");
+    fn a_finding_shows_its_problem_impact_and_remedy() {
+        assert_eq!(output(Lines::Simple, Vec::new()), "9 checks, no problems found\n");
         let expected = "\
-now      n3 is silent: it \"hurts\"
+critical n3 is silent: it \"hurts\"
          try: start it
 
-1 of 9 checks needs a look
+1 of 9 checks found a problem
 ";
-        assert_eq!(output(Lines::Simple, vec![found(When::Now)]), expected);
+        assert_eq!(output(Lines::Simple, vec![found(Severity::Critical)]), expected);
     }
 
     #[test]
-    fn what_is_not_known_is_not_called_well() {
+    fn checks_without_data_are_named() {
         let (unknown, remark) = (vec!["clocks", "data"], Some("it rains".into()));
         let report = DoctorReport { checks: 9, findings: Vec::new(), unknown, remark };
-        let expected = "9 checks, all well as far as can be seen; too little is known of: clocks, data; it rains";
+        let expected =
+            "9 checks, no problems found so far; not enough data for: clocks, data; it rains";
         assert_eq!(sum(&report), expected);
     }
 
@@ -107,8 +107,9 @@ now      n3 is silent: it \"hurts\"
     fn scripts_read_one_object() {
         let none = "{\"checks\":9,\"findings\":[],\"unknown\":[]}\n";
         assert_eq!(output(Lines::Json, Vec::new()), none);
-        let one = output(Lines::Json, vec![found(When::OneDay)]);
-        let begins = r#"{"checks":9,"findings":[{"when":"one day","check":"members","what":"n3"#;
+        let one = output(Lines::Json, vec![found(Severity::Notice)]);
+        let begins =
+            r#"{"checks":9,"findings":[{"severity":"notice","check":"members","problem":"n3"#;
         assert!(one.starts_with(begins), "{one}");
     }
 }

@@ -5,7 +5,7 @@ use super::object::Object;
 use super::table::table;
 use std::fmt::Write;
 
-/// Something that happened at a member.
+/// An event that a member has recorded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberEvent {
     pub(crate) at_ms: u64,
@@ -14,7 +14,7 @@ pub(crate) struct MemberEvent {
     pub(crate) text: String,
 }
 
-/// In the order that they are given.
+/// Formats the events in the given order.
 pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
     let mut out = String::new();
     match format {
@@ -23,7 +23,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
                 [time(it.at_ms), it.node.clone(), it.code.clone(), it.text.clone()]
             };
             let rows: Vec<_> = events.iter().map(row).collect();
-            return table(["Time", "Node", "Code", "What"], &rows);
+            return table(["Time", "Node", "Code", "Message"], &rows);
         }
         Format::Lines(Lines::Simple) => {
             for MemberEvent { at_ms, node, code, text } in events {
@@ -31,20 +31,20 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
             }
         }
         Format::Lines(Lines::Json) => {
-            for event in events {
-                let mut object = Object::default();
-                object.number("at_ms", event.at_ms);
-                object.string("node", &event.node);
-                object.string("code", &event.code);
-                object.string("text", &event.text);
-                let _ = writeln!(out, "{}", object.text());
-            }
+            let object = |it: &MemberEvent| {
+                Object::default()
+                    .with("at_ms", it.at_ms)
+                    .with("node", &it.node)
+                    .with("code", &it.code)
+                    .with("text", &it.text)
+            };
+            return events.iter().flat_map(|event| object(event).line()).collect();
         }
         Format::Lines(Lines::Fields) => {
             for MemberEvent { at_ms, node, code, text } in events {
                 let _ = writeln!(
                     out,
-                    "\"Time\" : {at_ms}\n\"Node\" : {node:?}\n\"Code\" : {code:?}\n\"What\" : {text:?}\n"
+                    "\"Time\" : {at_ms}\n\"Node\" : {node:?}\n\"Code\" : {code:?}\n\"Message\" : {text:?}\n"
                 );
             }
         }
@@ -52,7 +52,7 @@ pub(crate) fn events(format: Format, events: &[MemberEvent]) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// The time of the day, in UTC: events are of the last hours.
+/// The time of day in UTC. Events are recent, so the date is omitted.
 fn time(at_ms: u64) -> String {
     let (seconds, ms) = (at_ms / 1000 % 86_400, at_ms % 1000);
     format!("{:02}:{:02}:{:02}.{ms:03}", seconds / 3600, seconds / 60 % 60, seconds % 60)

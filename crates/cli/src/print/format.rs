@@ -2,21 +2,21 @@
 
 use crate::failure::Failure;
 
-/// How answers are printed.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Line by line, which every answer can be.
+    /// A line-based format, which every response supports.
     Lines(Lines),
-    /// A table, for what is one.
+    /// A table, which only tabular responses support.
     Table,
 }
 
-/// The forms that every answer has.
+/// The line-based formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lines {
     /// Keys and values, a line each.
     Simple,
-    /// One line of JSON per answer.
+    /// One line of JSON per response.
     Json,
     /// Every field, a line each.
     Fields,
@@ -31,17 +31,15 @@ impl Format {
             "fields" => Ok(Self::Lines(Lines::Fields)),
             "table" => Ok(Self::Table),
             "protobuf" => Err(Failure::feature(
-                "protobuf is known but not implemented yet as output format; \
-                 try simple, table, json or fields",
+                "the output format protobuf is not implemented; expected simple, table, json or fields",
             )),
             other => Err(Failure::feature(format!(
-                "{other:?} is no output format; try simple, table, json or fields"
+                "{other:?} is not an output format; expected simple, table, json or fields"
             ))),
         }
     }
 
-    /// Refuses tables. Asked before anything is sent, so that nothing is changed
-    /// whose answer could not be shown.
+    /// Refuses `table`. Call this before sending a request, so that a command does not write and then fail to print.
     pub(crate) fn lines(self) -> Result<Lines, Failure> {
         match self {
             Self::Lines(lines) => Ok(lines),

@@ -40,9 +40,9 @@ pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
             cluster_status.drained.contains(&member.id),
             cluster_status.shards_at(member.id),
         ) {
-            (false, _) => "holds shards",
-            (true, 0) => "is drained",
-            (true, _) => "is being drained",
+            (false, _) => "active",
+            (true, 0) => "drained",
+            (true, _) => "draining",
         };
         [
             cluster_status.name(member.id),
@@ -81,13 +81,13 @@ pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> 
     rows::print(format, SHARD_TITLES, &all.collect::<Vec<_>>())
 }
 
-/// One line for each keyspace or shard of which something is left, or nothing.
+/// One line for each shard, with its newest surviving replica, if any.
 pub(crate) fn survivors(format: Format, chosen: &[Chosen]) -> Vec<u8> {
     let row = |it: &Chosen| {
         let (keyspace, shard) = (it.keyspace.clone(), it.shard.to_string());
         let Some(held) = &it.held else {
             let none = || "-".to_owned();
-            return [keyspace, shard, "nobody".into(), none(), none(), none(), none()];
+            return [keyspace, shard, "none".into(), none(), none(), none(), none()];
         };
         let (term, index) = (held.term.to_string(), held.index.0.to_string());
         let (revision, keys) = (held.revision.0.to_string(), held.keys.to_string());
@@ -101,12 +101,12 @@ fn sorted(mut names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// What is hashed of a key: `whole key`, `up to /` or `up to 2nd /`.
+/// The part of a key that is hashed, such as `whole key` or `up to /`.
 fn partition(partition: Option<&Partition>) -> String {
     let Some(Partition { delimiter, depth: 1.. }) = partition else { return "whole key".into() };
     let sign = u8::try_from(*delimiter).unwrap_or_default().escape_ascii();
     match partition.map_or(1, |it| it.depth) {
         1 => format!("up to {sign}"),
-        depth => format!("up to {sign} no. {depth}"),
+        depth => format!("up to {sign} (occurrence {depth})"),
     }
 }

@@ -17,7 +17,7 @@ use client::wire::{
 };
 pub(crate) use doctor::report;
 pub(crate) use etcdctl::cluster::{
-    EndpointStatus, Hash, Health, hashes, health, members, statuses,
+    EndpointHash, EndpointHealth, EndpointStatus, hashes, health, members, statuses,
 };
 pub(crate) use etcdctl::fields::quoted;
 pub(crate) use etcdctl::member::{MemberChange, added, changed};
@@ -28,7 +28,7 @@ pub(crate) use format::{Format, Lines};
 pub(crate) use keyspace::{keyspaces, nodes, shards, survivors};
 pub(crate) use status::{cluster_health, headline};
 
-/// Prints the answers that are no tables.
+/// Formats the responses that are not tabular.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Printer {
     pub(crate) format: Lines,
@@ -36,67 +36,67 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    pub(crate) fn put(self, answer: &PutResponse) -> Vec<u8> {
+    pub(crate) fn put(self, response: &PutResponse) -> Vec<u8> {
         match self.format {
-            Lines::Simple => simple::put(answer, self.hex),
-            Lines::Json => json::put(answer).line(),
-            Lines::Fields => fields::put(answer),
+            Lines::Simple => simple::put(response, self.hex),
+            Lines::Json => json::put(response).line(),
+            Lines::Fields => fields::put(response),
         }
     }
 
-    pub(crate) fn range(self, answer: &RangeResponse, value_only: bool) -> Vec<u8> {
+    pub(crate) fn range(self, response: &RangeResponse, value_only: bool) -> Vec<u8> {
         match self.format {
-            Lines::Simple => simple::range(answer, self.hex, value_only),
-            Lines::Json => json::range(answer).line(),
-            Lines::Fields => fields::range(answer),
+            Lines::Simple => simple::range(response, self.hex, value_only),
+            Lines::Json => json::range(response).line(),
+            Lines::Fields => fields::range(response),
         }
     }
 
-    pub(crate) fn delete(self, answer: &DeleteRangeResponse) -> Vec<u8> {
+    pub(crate) fn delete(self, response: &DeleteRangeResponse) -> Vec<u8> {
         match self.format {
-            Lines::Simple => simple::delete(answer, self.hex),
-            Lines::Json => json::delete(answer).line(),
-            Lines::Fields => fields::delete(answer),
+            Lines::Simple => simple::delete(response, self.hex),
+            Lines::Json => json::delete(response).line(),
+            Lines::Fields => fields::delete(response),
         }
     }
 
-    pub(crate) fn txn(self, answer: &TxnResponse) -> Vec<u8> {
+    pub(crate) fn txn(self, response: &TxnResponse) -> Vec<u8> {
         match self.format {
-            Lines::Simple => txn::simple(answer, self.hex),
-            Lines::Json => txn::json(answer).line(),
-            Lines::Fields => txn::fields(answer),
+            Lines::Simple => txn::simple(response, self.hex),
+            Lines::Json => txn::json(response).line(),
+            Lines::Fields => txn::fields(response),
         }
     }
 
-    pub(crate) fn watch(self, answer: &WatchResponse) -> Vec<u8> {
+    pub(crate) fn watch(self, response: &WatchResponse) -> Vec<u8> {
         match self.format {
-            Lines::Simple => simple::watch(answer, self.hex),
-            Lines::Json => json::watch(answer),
-            Lines::Fields => fields::watch(answer),
+            Lines::Simple => simple::watch(response, self.hex),
+            Lines::Json => json::watch(response).line(),
+            Lines::Fields => fields::watch(response),
         }
     }
 
-    pub(crate) fn lease_grant(self, answer: &LeaseGrantResponse) -> Vec<u8> {
-        lease::grant(self.format, answer)
+    pub(crate) fn lease_grant(self, response: &LeaseGrantResponse) -> Vec<u8> {
+        lease::grant(self.format, response)
     }
 
-    pub(crate) fn lease_revoke(self, id: i64, answer: &LeaseRevokeResponse) -> Vec<u8> {
-        lease::revoke(self.format, id, answer)
+    pub(crate) fn lease_revoke(self, id: i64, response: &LeaseRevokeResponse) -> Vec<u8> {
+        lease::revoke(self.format, id, response)
     }
 
-    pub(crate) fn lease_keep_alive(self, answer: &LeaseKeepAliveResponse) -> Vec<u8> {
-        lease::keep_alive(self.format, answer)
+    pub(crate) fn lease_keep_alive(self, response: &LeaseKeepAliveResponse) -> Vec<u8> {
+        lease::keep_alive(self.format, response)
     }
 
-    pub(crate) fn time_to_live(self, answer: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
-        lease::time_to_live(self.format, answer, keys)
+    pub(crate) fn time_to_live(self, response: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
+        lease::time_to_live(self.format, response, keys)
     }
 
-    pub(crate) fn leases(self, answer: &LeaseLeasesResponse) -> Vec<u8> {
-        lease::list(self.format, answer)
+    pub(crate) fn leases(self, response: &LeaseLeasesResponse) -> Vec<u8> {
+        lease::list(self.format, response)
     }
 
-    pub(crate) fn alarms(self, answer: &AlarmResponse) -> Vec<u8> {
-        cluster::alarms(self.format, answer)
+    pub(crate) fn alarms(self, response: &AlarmResponse) -> Vec<u8> {
+        cluster::alarms(self.format, response)
     }
 }

@@ -1,104 +1,108 @@
-//! Builds JSON objects as Go does, omitting empty fields.
+//! Builds JSON as Go does: fields keep their order, bytes are in base64, and `omitempty` fields are left out.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-/// An object in the making: its fields so far, without the braces. Names are
-/// ours and need no escape.
+/// A JSON value whose objects keep their order, which those of `serde_json` do not.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Json {
+    Scalar(Value),
+    List(Vec<Json>),
+    Object(Object),
+}
+
+/// The fields of a JSON object.
 #[derive(Default)]
-pub(crate) struct Object(String);
+pub(super) struct Object(Vec<(String, Json)>);
 
 impl Object {
-    pub(super) fn raw(&mut self, name: &str, value: &str) {
-        if !self.0.is_empty() {
-            self.0.push(',');
-        }
-        self.0.push_str(&format!("\"{name}\":{value}"));
+    /// Adds a field.
+    pub(super) fn with(mut self, name: &str, value: impl Into<Json>) -> Self {
+        self.0.push((name.to_owned(), value.into()));
+        self
     }
 
-    pub(super) fn number(&mut self, name: &str, value: impl Into<i128>) {
-        let value = value.into();
-        if value != 0 {
-            self.raw(name, &value.to_string());
+    /// Adds a field unless it is null, false, zero, an empty string or an empty list.
+    pub(super) fn omit_empty(self, name: &str, value: impl Into<Json>) -> Self {
+        match value.into() {
+            Json::Scalar(it) if it.is_null() || it == false || it == 0 || it == "" => self,
+            Json::List(list) if list.is_empty() => self,
+            value => self.with(name, value),
         }
-    }
-
-    pub(super) fn bytes(&mut self, name: &str, value: &[u8]) {
-        if !value.is_empty() {
-            self.raw(name, &format!("\"{}\"", base64(value)));
-        }
-    }
-
-    pub(super) fn flag(&mut self, name: &str, value: bool) {
-        if value {
-            self.raw(name, "true");
-        }
-    }
-
-    pub(super) fn string(&mut self, name: &str, value: &str) {
-        if !value.is_empty() {
-            self.raw(name, &escaped(value));
-        }
-    }
-
-    pub(super) fn list(&mut self, name: &str, values: impl Iterator<Item = String>) {
-        let values: Vec<String> = values.collect();
-        if !values.is_empty() {
-            self.raw(name, &format!("[{}]", values.join(",")));
-        }
-    }
-
-    pub(super) fn text(self) -> String {
-        format!("{{{}}}", self.0)
     }
 
     pub(super) fn line(self) -> Vec<u8> {
-        format!("{}\n", self.text()).into_bytes()
+        Json::Object(self).line()
     }
 }
 
-/// Free text as Go writes it: fit to stand in a web page, too.
-pub(super) fn escaped(text: &str) -> String {
-    let mut out = Value::from(text).to_string();
-    for sign in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
-        if out.contains(sign) {
-            out = out.replace(sign, &format!("\\u{:04x}", u32::from(sign)));
-        }
+impl Serialize for Object {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, value)| (name, value)))
     }
-    out
 }
 
-/// RFC 4648, section 4.
-pub(super) fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = (0..3).fold(0u32, |word, at| {
-            word << 8 | u32::from(chunk.get(at).copied().unwrap_or_default())
-        });
-        for digit in 0..4usize {
-            let value = word >> (18 - 6 * digit) & 63;
-            let sign = DIGITS.get(value as usize).copied().unwrap_or_default();
-            out.push(if digit > chunk.len() { '=' } else { char::from(sign) });
-        }
+impl Json {
+    pub(super) fn list<T: Into<Self>>(values: impl IntoIterator<Item = T>) -> Self {
+        Self::List(values.into_iter().map(Into::into).collect())
     }
-    out
+
+    /// One line of output. Like Go, it escapes the characters that are special in HTML and JavaScript.
+    pub(super) fn line(&self) -> Vec<u8> {
+        let mut text = serde_json::to_string(self).expect("all keys are strings");
+        for special in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
+            text = text.replace(special, &format!("\\u{:04x}", u32::from(special)));
+        }
+        (text + "\n").into_bytes()
+    }
+}
+
+macro_rules! from_scalar {
+    ($($scalar:ty),*) => {$(
+        impl From<$scalar> for Json {
+            fn from(value: $scalar) -> Self {
+                Self::Scalar(serde_json::json!(value))
+            }
+        }
+    )*};
+}
+from_scalar!(bool, i32, i64, u32, u64, usize, &str, String, &String);
+
+impl From<&Bytes> for Json {
+    fn from(bytes: &Bytes) -> Self {
+        BASE64_STANDARD.encode(bytes).into()
+    }
+}
+
+impl From<Object> for Json {
+    fn from(object: Object) -> Self {
+        Self::Object(object)
+    }
+}
+
+impl<T: Into<Self>> From<Option<T>> for Json {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::Scalar(Value::Null), Into::into)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{base64, escaped};
+    use super::*;
 
     #[test]
-    fn text_is_escaped_as_go_does() {
-        assert_eq!(escaped("a\"b\\\n<\u{1}ü"), r#""a\"b\\\n\u003c\u0001ü""#);
-    }
-
-    #[test]
-    fn base64_as_in_the_rfc() {
-        let pairs =
-            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")];
-        for (plain, coded) in pairs {
-            assert_eq!(base64(plain.as_bytes()), coded);
-        }
+    fn an_object_is_written_as_go_writes_it() {
+        let object = Object::default()
+            .with("z", "a\"b\\\n<\u{1}ü")
+            .omit_empty("zero", 0)
+            .omit_empty("bytes", &Bytes::from("fo"))
+            .omit_empty("none", Json::list([""; 0]))
+            .omit_empty("object", Object::default())
+            .with("a", false);
+        let expected = r#"{"z":"a\"b\\\n\u003c\u0001ü","bytes":"Zm8=","object":{},"a":false}"#;
+        assert_eq!(String::from_utf8(object.line()).unwrap(), format!("{expected}\n"));
     }
 }

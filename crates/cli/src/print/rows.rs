@@ -1,7 +1,7 @@
 //! Formats rows with column titles in any output format.
 
 use super::format::{Format, Lines};
-use super::object::Object;
+use super::object::{Json, Object};
 use super::table::table;
 use std::fmt::Write;
 
@@ -13,10 +13,7 @@ pub(super) fn print<const N: usize>(
     match format {
         Format::Table => table(titles, rows),
         Format::Lines(Lines::Simple) => columns(titles, rows).into_bytes(),
-        Format::Lines(Lines::Json) => {
-            let all: Vec<String> = objects(titles, rows).collect();
-            format!("[{}]\n", all.join(",")).into_bytes()
-        }
+        Format::Lines(Lines::Json) => json(titles, rows).line(),
         Format::Lines(Lines::Fields) => {
             let mut out = String::new();
             for row in rows {
@@ -30,21 +27,15 @@ pub(super) fn print<const N: usize>(
     }
 }
 
-/// An object of JSON for each row; what is empty is left out.
-pub(super) fn objects<const N: usize>(
-    titles: [&str; N],
-    rows: &[[String; N]],
-) -> impl Iterator<Item = String> {
-    rows.iter().map(move |row| {
-        let mut object = Object::default();
-        for (title, cell) in titles.iter().zip(row) {
-            object.string(&title.to_lowercase(), cell);
-        }
-        object.text()
-    })
+/// A list with one object per row. Empty cells are omitted.
+pub(super) fn json<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> Json {
+    Json::list(rows.iter().map(|row| {
+        let cells = titles.map(str::to_lowercase).into_iter().zip(row);
+        cells.fold(Object::default(), |object, (title, cell)| object.omit_empty(&title, cell))
+    }))
 }
 
-/// Titles and cells, each column as wide as it must be.
+/// Aligns titles and cells in columns.
 fn columns<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> String {
     let titles = titles.map(str::to_uppercase);
     let width = |at: usize| {

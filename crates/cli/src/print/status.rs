@@ -1,7 +1,7 @@
 //! Formats the output of `status`.
 
 use super::format::{Format, Lines};
-use super::object::{Object, escaped};
+use super::object::{Json, Object};
 use super::rows;
 use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
 use diagnosis::size::size;
@@ -12,57 +12,54 @@ const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
 /// A one-line summary, then one line per problem.
-pub(crate) fn headline(cluster_health: &ClusterHealth) -> String {
-    let mut out = match (cluster_health.state, cluster_health.spare) {
+pub(crate) fn headline(health: &ClusterHealth) -> String {
+    let mut out = match (health.state, health.spare) {
         (HealthState::Unknown, _) => {
-            "unknown: nobody says whether everything can be written\n".into()
+            "unknown: cannot determine whether all keys can be written\n".into()
         }
         (HealthState::Split, _) => "split: clients may write to different clusters\n".into(),
         (state, _) if state > HealthState::Unknown => {
-            format!("{}: not everything can be written\n", word(state))
+            format!("{}: some or all keys cannot be written\n", word(state))
         }
         (state, 0) => format!("{}: no node can be lost\n", word(state)),
         (state, 1) => format!("{}: any one node can be lost\n", word(state)),
         (state, spare) => format!("{}: any {spare} nodes can be lost\n", word(state)),
     };
-    for problem in &cluster_health.problems {
+    for problem in &health.problems {
         let _ = writeln!(out, "  {problem}");
     }
-    if let Some(hint) = &cluster_health.hint {
+    if let Some(hint) = &health.hint {
         let _ = writeln!(out, "  try: {hint}");
     }
-    for exposure in cluster_health.exposures() {
+    for exposure in health.exposures() {
         let _ = writeln!(out, "open: {exposure}");
     }
     out
 }
 
-/// The same, and a line for each member and keyspace.
-pub(crate) fn cluster_health(format: Format, cluster_health: &ClusterHealth) -> Vec<u8> {
-    let nodes: Vec<_> =
-        cluster_health.nodes.iter().map(|node| node_row(node, cluster_health)).collect();
-    let keyspaces: Vec<_> = cluster_health.keyspaces.iter().map(keyspace_row).collect();
+/// The headline, then a line for each member and keyspace.
+pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> {
+    let nodes: Vec<_> = health.nodes.iter().map(|node| node_row(node, health)).collect();
+    let keyspaces: Vec<_> = health.keyspaces.iter().map(keyspace_row).collect();
     let mut out = match format {
         Format::Lines(Lines::Json) => {
-            let mut object = Object::default();
-            object.string("state", word(cluster_health.state));
-            object.raw("spare", &cluster_health.spare.to_string());
-            object.list("problems", cluster_health.problems.iter().map(|text| escaped(text)));
-            let open = Vec::from_iter(cluster_health.exposures().iter().map(ToString::to_string));
-            if !open.is_empty() {
-                object.string("open", &open.join("; "));
-            }
-            object.list("nodes", rows::objects(NODE_TITLES, &nodes));
-            object.list("keyspaces", rows::objects(KEYSPACE_TITLES, &keyspaces));
-            return object.line();
+            let open = Vec::from_iter(health.exposures().iter().map(ToString::to_string));
+            return Object::default()
+                .with("state", word(health.state))
+                .with("spare", health.spare)
+                .omit_empty("problems", Json::list(&health.problems))
+                .omit_empty("open", open.join("; "))
+                .omit_empty("nodes", rows::json(NODE_TITLES, &nodes))
+                .omit_empty("keyspaces", rows::json(KEYSPACE_TITLES, &keyspaces))
+                .line();
         }
         Format::Lines(Lines::Fields) => format!(
             "\"State\" : {:?}\n\"Spare\" : {}\n\"Problems\" : {:?}\n\n",
-            word(cluster_health.state),
-            cluster_health.spare,
-            cluster_health.problems.join("; "),
+            word(health.state),
+            health.spare,
+            health.problems.join("; "),
         ),
-        Format::Lines(Lines::Simple) | Format::Table => format!("{}\n", headline(cluster_health)),
+        Format::Lines(Lines::Simple) | Format::Table => format!("{}\n", headline(health)),
     }
     .into_bytes();
     out.extend(rows::print(format, NODE_TITLES, &nodes));
@@ -86,7 +83,7 @@ const fn word(state: HealthState) -> &'static str {
 }
 
 /// The unknown values of an unresponsive member are `-`.
-fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
+fn node_row(node: &NodeHealth, health: &ClusterHealth) -> [String; 6] {
     let id = node.member.id;
     let (name, address) = (node.name(), address(&node.member.client_urls));
     let none = || "-".to_owned();
@@ -94,23 +91,23 @@ fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
         let state = node.silence().unwrap_or_default().to_owned();
         return [name, address, state, none(), none(), none()];
     };
-    let state = match cluster_health.leader() {
-        _ if node.member.is_learner => "learns",
-        _ if node.has_no_vote() => "has no vote",
-        _ if node.has_no_leader() => "has no leader",
-        Some(leader) if leader == id => "leads",
-        _ => "follows",
+    let state = match health.leader() {
+        _ if node.member.is_learner => "learner",
+        _ if node.has_no_vote() => "non-voting",
+        _ if node.has_no_leader() => "no leader",
+        Some(leader) if leader == id => "leader",
+        _ => "follower",
     };
-    let cluster_status = cluster_health.cluster_status.as_ref();
+    let cluster_status = health.cluster_status.as_ref();
     let drained = match cluster_status.filter(|cluster_status| cluster_status.drained.contains(&id))
     {
         None => "",
         Some(cluster_status) if cluster_status.shards_at(id) == 0 => ", drained",
-        Some(_) => ", being drained",
+        Some(_) => ", draining",
     };
     let count = |count: Option<usize>| count.map_or_else(none, |count| count.to_string());
     let newest =
-        cluster_health.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.raft_index)).max();
+        health.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.raft_index)).max();
     [
         name,
         address,
@@ -118,13 +115,13 @@ fn node_row(node: &NodeHealth, cluster_health: &ClusterHealth) -> [String; 6] {
         // Every member has a copy of `default`.
         count(cluster_status.map(|cluster_status| cluster_status.shards_at(id) + 1)),
         count(cluster_status.map(|cluster_status| {
-            cluster_status.led_by(id) + usize::from(cluster_health.leader() == Some(id))
+            cluster_status.led_by(id) + usize::from(health.leader() == Some(id))
         })),
         newest.unwrap_or_default().saturating_sub(status.raft_applied_index).to_string(),
     ]
 }
 
-/// As `--endpoints` takes it.
+/// The URLs in the form that `--endpoints` accepts.
 fn address(urls: &[String]) -> String {
     let short = |url: &String| url.trim_start_matches("http://").to_owned();
     urls.iter().map(short).collect::<Vec<_>>().join(",")
@@ -163,11 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_says_it_all() {
+    fn the_first_line_is_a_summary() {
         let status = headline(&cluster(3));
-        let unknown = "unknown: nobody says whether everything can be written\n";
-        assert!(status.starts_with(&format!("{unknown}  it is unknown how")), "{status}");
-        assert!(headline(&cluster(1)).starts_with("no quorum: not everything can be written\n"));
+        let unknown = "unknown: cannot determine whether all keys can be written\n";
+        assert!(status.starts_with(&format!("{unknown}  the status of")), "{status}");
+        assert!(
+            headline(&cluster(1)).starts_with("no quorum: some or all keys cannot be written\n")
+        );
     }
 
     #[test]
@@ -176,8 +175,8 @@ mod tests {
         let status = String::from_utf8_lossy(&status);
         let rows: Vec<Vec<&str>> =
             status.lines().map(|line| line.split_whitespace().collect()).collect();
-        assert!(rows.contains(&vec!["n2", "n2:2379", "follows", "-", "-", "1"]), "{status}");
-        let silent = ["n3", "n3:2379", "does", "not", "answer", "-", "-", "-"];
+        assert!(rows.contains(&vec!["n2", "n2:2379", "follower", "-", "-", "1"]), "{status}");
+        let silent = ["n3", "n3:2379", "is", "unreachable", "-", "-", "-"];
         assert!(rows.contains(&silent.to_vec()), "{status}");
         assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }
@@ -185,14 +184,14 @@ mod tests {
     /// It was called drained from the first moment on.
     #[test]
     fn a_member_is_drained_when_it_holds_no_shards() {
-        for (nodes, state) in [(vec![2, 3], "being drained"), (vec![1, 3], "drained")] {
+        for (nodes, state) in [(vec![2, 3], "draining"), (vec![1, 3], "drained")] {
             let shard = Shard { group: 2, nodes, ..Shard::default() };
             let keyspace = Keyspace { shards: vec![shard], ..Keyspace::default() };
             let mut cluster = cluster(3);
             cluster.cluster_status = Some(ClusterStatus::new(vec![keyspace], Vec::new(), vec![2]));
             let status = cluster_health(Format::Lines(Lines::Simple), &cluster);
             let status = String::from_utf8_lossy(&status);
-            assert!(status.contains(&format!("follows, {state}  ")), "{status}");
+            assert!(status.contains(&format!("follower, {state}  ")), "{status}");
         }
     }
 

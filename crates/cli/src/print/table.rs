@@ -41,7 +41,7 @@ fn line(cells: &[String], widths: &[usize], left: impl Fn(usize) -> usize) -> St
     format!("|{}|\n", padded.collect::<Vec<_>>().join("|"))
 }
 
-/// The odd space stands behind.
+/// Centres the text; an odd space goes to the right.
 fn middle(padding: usize) -> usize {
     padding / 2
 }

@@ -9,10 +9,10 @@ use std::os::unix::fs::DirBuilderExt;
 use tls::issue::{self, Days};
 use tls::{Certificate, KeyPair};
 
-/// One that ends sooner is replaced.
+/// A certificate that expires sooner is replaced.
 const DAYS_LEFT_MIN: i64 = 30;
 
-/// Makes the certificate unless there is one for these hosts that lasts.
+/// Creates the certificate, unless one exists that covers the hosts and does not expire soon.
 pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> {
     let Some(own) = config.client_tls.as_ref().and_then(|tls| tls.files.own.as_ref()) else {
         return Ok(());
@@ -26,7 +26,7 @@ pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> 
         .recursive(true)
         .mode(0o700)
         .create(dir)
-        .map_err(|why| Failure::io(&format!("make {}", dir.display()), &why))?;
+        .map_err(|why| Failure::io(&format!("create {}", dir.display()), &why))?;
     let days = Days { from: 0, until: years * 365 };
     let issued = issue::for_hosts(&config.name, &hosts, days).map_err(Failure::error)?;
     key_file::replace(&own.key, &issued.key)?;

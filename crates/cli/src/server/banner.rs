@@ -13,7 +13,7 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let endpoints: Vec<&str> =
         config.advertise_client_urls.iter().map(|url| url.trim_start_matches("http://")).collect();
     let secured = secured(config);
-    // Without the flag it is what the data directory says, which is not open yet.
+    // Without the flag the protocol comes from the data directory, which is not open yet.
     let spoken = config.protocol.map_or_else(String::new, |kind| format!(" · {}", kind.name()));
     format!(
         "trimaran {}  node {:?}  {members}{spoken}\n  \
@@ -38,11 +38,11 @@ fn secured(config: &ServerConfig) -> &'static str {
     let asks = config.client_tls.as_ref().is_some_and(|tls| tls.files.authorities.is_some());
     match (clients && peers, asks) {
         (false, _) if clients => "TLS for clients, none between nodes.",
-        (true, true) => "TLS; clients and nodes show certificates.",
-        // Whether there are users is known when the others have been heard.
+        (true, true) => "TLS with client and peer certificates.",
+        // Whether authentication is enabled is known only after contact with the cluster.
         (true, false) => {
-            "TLS; clients show no certificates. `trimaran auth status` says whether they log in."
+            "TLS without client certificates. `trimaran auth status` shows whether clients must log in."
         }
-        (false, _) => "No TLS: for a network that you trust.",
+        (false, _) => "No TLS: use only on a trusted network.",
     }
 }

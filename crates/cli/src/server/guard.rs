@@ -5,18 +5,19 @@ use crate::os::process::Process;
 use rustix::process::{Signal, getpid, kill_process};
 use std::time::Duration;
 
-/// How often to look.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long a node may take to stop in good order.
+/// How long a node may take to stop cleanly.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Watches a process and stops this one after it.
 ///
-/// A death signal of the kernel would follow the thread that started us, and a
-/// node that another terminal started has another parent than the foreground.
+/// The kernel's parent-death signal does not work here: it follows the spawning thread, and a node that another
+/// terminal has started is not a child of the foreground process.
 pub(super) fn die_with(guardian: &str) -> Result<(), Failure> {
-    let process = Process::parse(guardian)
-        .ok_or_else(|| Failure::arguments("--die-with takes PID:BORN; it is for `dev` only"))?;
+    let process = Process::parse(guardian).ok_or_else(|| {
+        Failure::arguments("--die-with takes PID:START_TIME; it is for `dev` only")
+    })?;
     std::thread::Builder::new()
         .name("guard".into())
         .spawn(move || watch(process))

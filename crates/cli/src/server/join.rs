@@ -9,27 +9,23 @@ use server::config::{self, Joining, ProtocolKind, ServerConfig};
 use std::time::{Duration, Instant};
 use tls::Files;
 
-/// How long the cluster may be out of reach before a node gives up.
+/// How long a node tries to reach the cluster.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Asks the cluster that this node is to join.
+/// Adds this node to the cluster, and records the membership in `config`.
 pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(), Failure> {
     let Some(endpoints) = join else {
         return Err(Failure::arguments(
-            "--initial-cluster-state is existing, and this node has no data yet\n  \
-             try: --join HOST:PORT, where a member of the cluster serves clients",
+            "--initial-cluster-state is existing, but this node has no data\n  \
+             try: --join HOST:PORT, with the client address of a member",
         ));
     };
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io("start the runtime", &error))?;
-    config.joining = Some(runtime.block_on(request_join(endpoints, config))?);
+    config.joining = Some(crate::os::block_on(request_join(endpoints, config))?);
     Ok(())
 }
 
-/// Asks until the cluster answers, for a while.
+/// Retries until the cluster responds, for at most `TIMEOUT`.
 async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
     let all: Vec<&str> = endpoints.split(',').collect();
     let mut client = Client::connect_with(&all, Timeouts::default(), transport(config)?)?;
@@ -55,12 +51,12 @@ async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining,
 
 fn refused(why: &client::Error) -> Failure {
     Failure::error(format!(
-        "join the cluster: {why}\n  \
-         try: --root-password-file, with the present password of the cluster's user root"
+        "cannot join the cluster: {why}\n  \
+         try: --root-password-file, with the current password of the cluster's root user"
     ))
 }
 
-/// The certificates with which this node calls a member: its own.
+/// The transport to a member, with this node's own certificates.
 fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     let all = [&config.client_tls, &config.peer_tls].into_iter().flatten();
     let files: Vec<&Files> = all.map(|options| &options.files).collect();
@@ -79,21 +75,23 @@ async fn attempt(
     (client, endpoints): (&Client, &str),
     config: &ServerConfig,
 ) -> Result<Result<Joining, Failure>, client::Error> {
-    let answer = client.members().await?;
-    let cluster = answer.header.map_or(0, |header| header.cluster_id);
+    let response = client.members().await?;
+    let cluster = response.header.map_or(0, |header| header.cluster_id);
     let here = |member: &&Member| {
         member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
     };
-    let (me, members) = match answer.members.iter().find(here) {
+    let (me, members) = match response.members.iter().find(here) {
         // Added earlier but never started, perhaps by this same command.
-        Some(member) if member.name.is_empty() => (member.id, answer.members.clone()),
-        Some(member) => return Ok(Err(known(member, "is reached where this node is", endpoints))),
+        Some(member) if member.name.is_empty() => (member.id, response.members.clone()),
+        Some(member) => return Ok(Err(known(member, "has this node's peer URL", endpoints))),
         None => {
-            if let Some(fault) = unreachable(&answer.members, &config.initial_advertise_peer_urls) {
+            if let Some(fault) = unreachable(&response.members, &config.initial_advertise_peer_urls)
+            {
                 return Ok(Err(fault));
             }
-            if let Some(member) = answer.members.iter().find(|member| member.name == config.name) {
-                return Ok(Err(known(member, "has this name", endpoints)));
+            if let Some(member) = response.members.iter().find(|member| member.name == config.name)
+            {
+                return Ok(Err(known(member, "has this node's name", endpoints)));
             }
             let peer_urls = config.initial_advertise_peer_urls.clone();
             let request = MemberAddRequest { peer_urls, is_learner: false };
@@ -103,7 +101,7 @@ async fn attempt(
     };
     let spoken = client.status_and_protocol().await?.1;
     let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
-        return Ok(Err(Failure::error("that is not a trimaran cluster, so it cannot be joined")));
+        return Ok(Err(Failure::error("cannot join: the endpoint is not a trimaran cluster")));
     };
     tracing::info!(
         member = format!("{me:x}"),
@@ -117,9 +115,9 @@ async fn attempt(
 fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     let Member { id, name, .. } = member;
     Failure::error(format!(
-        "member {name:?} {what}, and was started before\n  \
-         try: trimaran --endpoints {endpoints} member remove {id:x}, if it is gone for good; else \
-         another --name and address for this node"
+        "member {name:?} {what} and has already been started\n  \
+         try: trimaran --endpoints {endpoints} member remove {id:x}, if it is permanently lost; otherwise another \
+         --name and address for this node"
     ))
 }
 

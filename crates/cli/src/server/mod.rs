@@ -3,7 +3,7 @@
 mod auto_tls;
 mod banner;
 mod config;
-mod flags;
+pub(crate) mod flags;
 mod guard;
 mod join;
 mod log;
@@ -11,7 +11,7 @@ mod serve;
 
 use crate::args::env;
 use crate::failure::Failure;
-use clap::Parser;
+use crate::help;
 pub(crate) use config::restored;
 use diagnosis::address::is_loopback;
 use flags::{ServerArgs, unsupported};
@@ -22,7 +22,7 @@ use std::io::Write;
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let words = unsupported::with_two_dashes(words);
     unsupported::refuse_flags(&words)?;
-    let args = ServerArgs::try_parse_from(std::iter::once("trimaran server".into()).chain(words))?;
+    let args = help::parse::<ServerArgs>(&words)?;
     unsupported::refuse_variables(&env::ProcessEnv)?;
     let resolved = config::resolve(&args, &env::ProcessEnv)?;
     // Before certificates are written there, and before a cluster is asked to add this node.

@@ -5,13 +5,9 @@ use crate::os::signals::Stop;
 use server::config::ServerConfig;
 use server::error::ServerError;
 
-/// Runs the node; SIGTERM and SIGINT end it in good order.
+/// Runs the node; SIGTERM and SIGINT stop it cleanly.
 pub(super) fn serve(config: ServerConfig) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io("start the runtime", &error))?;
-    runtime.block_on(async {
+    crate::os::block_on(async {
         // Before anything runs, so that no signal is missed.
         let mut stop = Stop::listen()?;
         let asked = async move {
@@ -19,7 +15,7 @@ pub(super) fn serve(config: ServerConfig) -> Result<(), Failure> {
             tracing::info!("stopping");
         };
         match server::run(config, asked).await {
-            // It has ended as it should: a service manager that restarts what fails leaves it alone.
+            // Exit successfully, so that a service manager does not restart a removed member.
             Err(error @ ServerError::Removed) => {
                 tracing::warn!("{error}");
                 Ok(())
@@ -32,7 +28,7 @@ pub(super) fn serve(config: ServerConfig) -> Result<(), Failure> {
 fn failure(error: ServerError) -> Failure {
     let help = match &error {
         ServerError::Listen { address, .. } => format!(
-            "\n  try: stop what listens there (`ss -ltnp 'sport = :{}'` names it), or another \
+            "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{}'`), or choose other \
              --listen-client-urls and --listen-peer-urls",
             address.port()
         ),

@@ -9,29 +9,17 @@ use sim_view::picture::Window;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// Run the server code in a deterministic simulation
 #[derive(Parser, Debug)]
-#[command(
-    name = "trimaran sim",
-    args_override_self = true,
-    about = "Run the server code in a deterministic simulation",
-    disable_help_subcommand = true
-)]
-pub(super) struct SimArgs {
+#[command(name = "trimaran sim", args_override_self = true)]
+pub(crate) struct SimArgs {
     #[command(subcommand)]
-    pub(super) verb: SimVerb,
+    pub(super) command: SimCommand,
 }
 
 #[derive(Subcommand, Debug)]
-pub(super) enum SimVerb {
+pub(super) enum SimCommand {
     /// Run one seed or many, with random faults or a scenario
-    #[command(before_help = "Examples:
-  trimaran sim run --seed 7                     run seed 7 and check every guarantee
-  trimaran sim run --seed 7 --html seven.html   the same, with an interactive diagram
-  trimaran sim run minority-leader              a scenario; `trimaran sim ls` names them
-  trimaran sim run minority-leader --protocol raft,paxos,zab --html three.html
-                                                the same under each protocol, one below the other
-  trimaran sim run --seeds 1..1001 --jobs 2     a thousand seeds, one summary
-  trimaran sim run --seed 7 --theme elections --lying-disk")]
     Run(RunArgs),
     /// Print the events of one seed
     Replay(ReplayArgs),
@@ -41,44 +29,43 @@ pub(super) enum SimVerb {
     Shrink(ShrinkArgs),
 }
 
-/// The simulation parameters that all verbs share.
+/// The simulation parameters that all subcommands share.
 #[derive(Args, Clone, Debug)]
 pub(super) struct WorldArgs {
-    /// The kind of workload and faults [default: drawn from the seed]
+    /// Kind of workload and faults [default: chosen by the seed]
     #[arg(long, value_enum)]
     pub(super) theme: Option<ThemeName>,
-    /// The replication protocol: raft, paxos or zab; `sim run` of one seed
-    /// takes several, as in raft,paxos,zab, and compares them
+    /// Consensus protocol: raft, paxos or zab; `sim run` with one seed compares several, such as raft,zab
     #[arg(long, default_value = "raft", value_parser = protocols)]
     pub(super) protocol: Protocols,
-    /// With paxos: draw the election and commit quorums from the seed too
+    /// Let the seed choose the election and commit quorums (paxos only)
     #[arg(long)]
     pub(super) flexible: bool,
-    /// The network model [default: drawn from the seed]
+    /// Network model [default: chosen by the seed]
     #[arg(long, value_enum)]
     pub(super) network: Option<NetworkName>,
-    /// The number of nodes, 1 to 7 [default: drawn from the seed]
+    /// Number of nodes, 1 to 7 [default: chosen by the seed]
     #[arg(long, value_name = "COUNT", value_parser = nodes)]
     pub(super) nodes: Option<usize>,
-    /// How long faults are injected
+    /// Simulated time during which faults are injected
     #[arg(long, value_name = "DURATION", value_parser = time)]
     pub(super) time: Option<Duration>,
-    /// Disks acknowledge syncs too early; the checkers should notice the lost writes
+    /// Let disks acknowledge syncs too early, to test the checkers
     #[arg(long)]
     pub(super) lying_disk: bool,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct RunArgs {
-    /// One of `trimaran sim ls`, or a file of your own
+    /// Name of a scenario (see `trimaran sim ls`), or path of a scenario file
     pub(super) scenario: Option<String>,
-    /// Decides everything that happens; the same seed is the same run [a scenario's default: 1]
+    /// Seed that determines the whole run [default with a scenario: 1]
     #[arg(long, value_parser = seed, required_unless_present_any = ["seeds", "scenario"])]
     pub(super) seed: Option<u64>,
-    /// Seeds A, A+1 … up to and without B; or so many from --seed on
+    /// Run the seeds from A up to but excluding B, or this many starting at --seed
     #[arg(long, value_name = "A..B")]
     pub(super) seeds: Option<String>,
-    /// How many seeds run in parallel
+    /// Number of seeds to run in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=256))]
     pub(super) jobs: u64,
     #[command(flatten)]
@@ -89,50 +76,50 @@ pub(super) struct RunArgs {
     /// Print JSON
     #[arg(long, conflicts_with = "story")]
     pub(super) json: bool,
-    /// Draw what happened: one page that needs nothing else
+    /// Write an interactive diagram of the run as a self-contained HTML page
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) html: Option<PathBuf>,
-    /// Draw the first election, or --window, as an SVG image
+    /// Write a diagram of the first election, or of --window, as SVG
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) svg: Option<PathBuf>,
-    /// The part of the run that the picture shows at first, as in 1500ms..1600ms
+    /// Time span that the diagram shows, such as 1500ms..1600ms
     #[arg(long, value_name = "FROM..TO", value_parser = window, conflicts_with = "seeds")]
     pub(super) window: Option<Window>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ReplayArgs {
-    /// The seed
+    /// Seed to replay
     #[arg(value_parser = seed)]
     pub(super) seed: u64,
-    /// One of `trimaran sim ls`, or a file of your own
+    /// Name of a scenario (see `trimaran sim ls`), or path of a scenario file
     pub(super) scenario: Option<String>,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// Also heartbeats, syncs and the metadata group
+    /// Also print heartbeats, syncs and the metadata group
     #[arg(long)]
     pub(super) all: bool,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct ShrinkArgs {
-    /// The seed
+    /// Seed that fails
     #[arg(value_parser = seed)]
     pub(super) seed: u64,
     #[command(flatten)]
     pub(super) world: WorldArgs,
-    /// The maximum number of runs
+    /// Maximum number of runs
     #[arg(long, default_value_t = 2_000)]
     pub(super) runs: usize,
-    /// Draw the reduced run
+    /// Write an interactive diagram of the reduced run
     #[arg(long, value_name = "FILE")]
     pub(super) html: Option<PathBuf>,
 }
 
-/// What carries messages between nodes.
+/// The values of `--network`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum NetworkName {
-    /// Connections: what is sent over one arrives once and in order, until it ends
+    /// Connections deliver messages once and in order, until they break
     Tcp,
     /// Single messages are lost, duplicated and reordered
     Lossy,
@@ -147,24 +134,24 @@ impl From<NetworkName> for Network {
     }
 }
 
-/// The themes that can be asked for by name.
+/// The values of `--theme`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum ThemeName {
-    /// A little of everything
+    /// All kinds of operations and faults
     Mixed,
     /// Leaders fail right after their election
     Elections,
-    /// Checkpoints all the time, and corrupted or lost disks
+    /// Frequent checkpoints, with corrupted or lost disks
     Checkpoints,
-    /// Many leases, and leaders who are cut off while they are renewed
+    /// Many leases, with leaders that are partitioned during renewals
     Leases,
-    /// A keyspace whose shards move all the time
+    /// A keyspace whose shards move constantly
     Shards,
-    /// A user whose permissions are granted and revoked all the time
+    /// A user whose permissions are constantly granted and revoked
     Users,
-    /// Nodes far apart, links of any width, disks that stay slow
+    /// High latency, varying bandwidth and slow disks
     Far,
-    /// The same in short runs with many faults, and with the user of `users`
+    /// Like `far`, in short runs with many faults and changing permissions
     Wan,
 }
 
@@ -183,17 +170,16 @@ impl From<ThemeName> for Theme {
     }
 }
 
-/// A seed, alone or behind the version that it is of.
+/// Parses `NUMBER` or `VERSION-NUMBER`.
 fn seed(text: &str) -> Result<u64, String> {
     let (version, number) = text.rsplit_once('-').unwrap_or((VERSION, text));
-    let number =
-        number.parse().map_err(|_| format!("{text:?} is no number and no VERSION-NUMBER"))?;
+    let number = number.parse().map_err(|_| format!("{text:?} is not NUMBER or VERSION-NUMBER"))?;
     if version == VERSION {
         return Ok(number);
     }
     Err(format!(
-        "seed {text} is of trimaran {version}, and this is {VERSION}, where the same number is another \
-         run; repeat it with {version}, or ask for {number} alone to see what it is here"
+        "seed {text} is from trimaran {version}, but this is {VERSION}, where it gives a different run; use version \
+         {version}, or pass only {number}"
     ))
 }
 
@@ -203,17 +189,17 @@ pub(super) fn seeds(text: &str, first: Option<u64>) -> Result<Range<u64>, String
         Some((from, to)) if first.is_none() => seed(from)?..seed(to)?,
         Some(_) => return Err(format!("--seeds {text} cannot be combined with --seed")),
         None => {
-            let count: u64 = text.parse().map_err(|_| format!("--seeds {text}: write A..B"))?;
+            let count: u64 = text.parse().map_err(|_| format!("--seeds {text}: expected A..B"))?;
             let from =
-                first.ok_or_else(|| format!("--seeds {text} needs --seed, or write A..B"))?;
-            let high = || format!("--seed {from} --seeds {count}: there are no seeds that high");
+                first.ok_or_else(|| format!("--seeds {text} needs --seed, or the form A..B"))?;
+            let high = || format!("--seed {from} --seeds {count}: the last seed is too large");
             from..from.checked_add(count).ok_or_else(high)?
         }
     };
-    if range.is_empty() { Err(format!("--seeds {text}: there are none")) } else { Ok(range) }
+    if range.is_empty() { Err(format!("--seeds {text}: the range is empty")) } else { Ok(range) }
 }
 
-/// One protocol, or several to be held against each other.
+/// One protocol, or several to compare.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Protocols(pub(super) Vec<ProtocolKind>);
 
@@ -245,15 +231,15 @@ fn protocols(text: &str) -> Result<Protocols, String> {
 fn protocol(name: &str) -> Result<ProtocolKind, String> {
     ProtocolKind::named(name).ok_or_else(|| {
         let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
-        format!("{name:?} is none; there are {}", names.join(", "))
+        format!("unknown protocol {name:?}; expected one of {}", names.join(", "))
     })
 }
 
 /// `FROM..TO`, both counted from the beginning of the run.
 fn window(text: &str) -> Result<Window, String> {
-    let (from, to) = text.split_once("..").ok_or("write FROM..TO, as in 1500ms..1600ms")?;
+    let (from, to) = text.split_once("..").ok_or("expected FROM..TO, such as 1500ms..1600ms")?;
     let (from, to) = (duration::parse(from)?, duration::parse(to)?);
-    if from >= to { Err("it ends before it begins".into()) } else { Ok(Window::between(from, to)) }
+    if from >= to { Err("FROM must be before TO".into()) } else { Ok(Window::between(from, to)) }
 }
 
 fn nodes(text: &str) -> Result<usize, String> {
@@ -265,7 +251,7 @@ fn nodes(text: &str) -> Result<usize, String> {
 fn time(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text)?;
     let most = Duration::from_secs(600);
-    if time > most { Err("600s is the longest".into()) } else { Ok(time) }
+    if time > most { Err("the maximum is 600s".into()) } else { Ok(time) }
 }
 
 #[cfg(test)]
@@ -277,7 +263,7 @@ mod tests {
         assert_eq!(seed("7"), Ok(7));
         assert_eq!(seed(&format!("{VERSION}-7")), Ok(7));
         let why = seed("99.0.0-7").expect_err("another version");
-        assert!(why.contains("is of trimaran 99.0.0, and this is"), "{why}");
+        assert!(why.contains("is from trimaran 99.0.0, but this is"), "{why}");
         assert!(seed("seven").is_err() && seed("-7").is_err());
     }
 
@@ -287,7 +273,7 @@ mod tests {
         assert_eq!(protocols("zab"), Ok(Protocols(vec![Zab])));
         assert_eq!(protocols("paxos,raft"), Ok(Protocols(vec![Paxos, Raft])));
         for (text, why) in
-            [("raft,", "there are raft, paxos, zab"), ("zab,raft,zab", "zab is listed twice")]
+            [("raft,", "expected one of raft, paxos, zab"), ("zab,raft,zab", "zab is listed twice")]
         {
             let output = protocols(text).expect_err(text);
             assert!(output.contains(why), "{output}");

@@ -1,13 +1,13 @@
 //! `sim`: runs the deterministic simulator. Uses `args`.
 
-mod args;
+pub(crate) mod args;
 mod progress;
 mod trace;
 
 use crate::failure::Failure;
+use crate::help;
 use crate::output::note;
-use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimVerb, WorldArgs};
-use clap::Parser;
+use args::{Protocols, ReplayArgs, RunArgs, ShrinkArgs, SimArgs, SimCommand, WorldArgs};
 use progress::{CpuTimer, Ticker};
 use sim::Options;
 use sim::faults::scenario;
@@ -24,17 +24,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::slice;
 
-const BROKEN: &str = "a promise was broken, see above";
+const BROKEN: &str = "a guarantee was violated; see above";
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let words = std::iter::once(OsString::from("trimaran sim")).chain(words.iter().cloned());
-    match SimArgs::try_parse_from(words)?.verb {
-        SimVerb::Run(args) if args.seeds.is_some() => many(&args),
-        SimVerb::Run(args) if args.world.protocol.0.len() > 1 && !args.story => several(&args),
-        SimVerb::Run(args) => one(&args),
-        SimVerb::Replay(args) => replay(&args),
-        SimVerb::Ls => ls(),
-        SimVerb::Shrink(args) => shrink(&args),
+    match help::parse::<SimArgs>(words)?.command {
+        SimCommand::Run(args) if args.seeds.is_some() => many(&args),
+        SimCommand::Run(args) if args.world.protocol.0.len() > 1 && !args.story => several(&args),
+        SimCommand::Run(args) => one(&args),
+        SimCommand::Replay(args) => replay(&args),
+        SimCommand::Ls => ls(),
+        SimCommand::Shrink(args) => shrink(&args),
     }
 }
 
@@ -70,7 +69,7 @@ fn read(name: &str) -> Result<Scenario, Failure> {
             let names: Vec<&str> = scenario::named().into_iter().map(|(name, _)| name).collect();
             let names = names.join(", ");
             return Err(Failure::arguments(format!(
-                "{name:?} is no file and no scenario; there are {names}"
+                "{name:?} is neither a file nor a scenario; the scenarios are {names}"
             )));
         }
     };
@@ -189,7 +188,7 @@ fn draw(page: Option<Page>, picture: impl FnOnce() -> String) -> Result<(), Fail
     let text = picture();
     file.write_all(text.as_bytes())
         .map_err(|error| Failure::io(&format!("write {}", path.display()), &error))?;
-    note!("{} is drawn: {} KiB", path.display(), text.len().div_ceil(1024));
+    note!("wrote {} ({} KiB)", path.display(), text.len().div_ceil(1024));
     Ok(())
 }
 

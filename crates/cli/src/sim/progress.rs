@@ -10,13 +10,13 @@ use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The processor time of this process, counted from a moment on.
+/// Measures the CPU time of this process.
 pub(super) struct CpuTimer(Duration);
 
 /// The work done and its CPU time.
 pub(super) struct Spent {
     operations: u64,
-    /// Operations that were answered with what was asked for, or with a true refusal.
+    /// Operations that succeeded or were correctly refused.
     ok: u64,
     steps: u64,
     faults: u64,
@@ -35,7 +35,7 @@ impl CpuTimer {
     }
 }
 
-/// Of all threads, user and system.
+/// The user and system time of all threads.
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let (s, ns) = (u64::try_from(time.tv_sec), u32::try_from(time.tv_nsec));

@@ -4,8 +4,7 @@ use sim::record::name;
 use sim::record::timeline::{EventKind, TimelineEvent, term_word};
 use sim::run::report::Report;
 
-/// Everything that can be seen, a line each; without `all`, the keyspace alone
-/// and no heartbeats and no syncs.
+/// One line per event. Without `all`, it omits the metadata group, heartbeats and syncs.
 pub(super) fn render(report: &Report, all: bool) -> String {
     let mut lines = vec![format!("seed {} of trimaran {}", report.seed, sim::run::report::VERSION)];
     lines.push(report.params.to_string());

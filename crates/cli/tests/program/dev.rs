@@ -14,7 +14,7 @@ fn a_cluster_in_the_background_is_broken_and_mended_from_another_terminal() {
     let leader = cluster.leader().name;
     let output = cluster.dev(&["kill", &leader]).ok();
     assert!(
-        output.starts_with(&format!("+0 ms     {leader} killed (SIGKILL); it led\n")),
+        output.starts_with(&format!("+0 ms     {leader} killed (SIGKILL); it was the leader\n")),
         "{output}"
     );
     assert!(output.contains("leads (term "), "{output}");
@@ -50,10 +50,10 @@ fn two_nodes_are_a_cluster() {
 fn what_makes_no_sense_is_refused_with_a_way_out() {
     let cluster = Cluster::up("dev-refused", 1);
     for (words, part) in [
-        (&["-d"][..], "already runs"),
-        (&["rm"], "already runs"),
-        (&["kill", "n9"], "there are n1"),
-        (&["start", "n1"], "runs already"),
+        (&["-d"][..], "is already running"),
+        (&["rm"], "is already running"),
+        (&["kill", "n9"], "the nodes are n1"),
+        (&["start", "n1"], "is already running"),
         (&["resume", "n1"], "is not paused"),
     ] {
         let output = cluster.dev(words);
@@ -61,7 +61,10 @@ fn what_makes_no_sense_is_refused_with_a_way_out() {
         assert!(output.err.contains(part), "{words:?}: {output:?}");
     }
     let output = cluster.dev(&["kill", "n1"]).ok();
-    assert!(output.contains("writes are out: 0 of 1 nodes run and 1 are needed"), "{output}");
+    assert!(
+        output.contains("writes are unavailable: 0 of 1 nodes are running and 1 are needed"),
+        "{output}"
+    );
     let output = cluster.dev(&["kill", "n1"]);
     assert!(output.err.contains("n1 is down"), "{output:?}");
     cluster.dev(&["start", "n1"]).ok();
@@ -114,7 +117,7 @@ fn a_taken_port_is_named() {
     let ports = format!("{taken},1");
     let output = run(&["dev", "-d", "-n", "1", "--dir", text(&dir), "--ports", &ports]);
     assert_eq!(output.code, Some(1));
-    let part = format!("port {taken}, where n1 would listen for clients, is taken");
+    let part = format!("port {taken}, which n1 needs for clients, is taken");
     assert!(output.err.contains(&part), "{output:?}");
 }
 

@@ -28,7 +28,10 @@ fn what_is_wrong_is_told_and_nothing_else() {
     at(&cluster, &["keyspace", "create", "orders", "--shards", "6"]).ok();
     wait_until("all is well", || found(&cluster).is_empty());
     let output = at(&cluster, &["doctor"]).ok();
-    assert!(output.contains("all nodes are on one machine, which is for development"), "{output}");
+    assert!(
+        output.contains("all nodes are on one machine, which suits only development"),
+        "{output}"
+    );
 
     let value = "x".repeat(100_000);
     let mut keys = 0;
@@ -40,14 +43,14 @@ fn what_is_wrong_is_told_and_nothing_else() {
         assert!(put(), "it is told before it is full");
     }
     let output = at(&cluster, &["doctor"]).ok();
-    assert!(output.contains("soon     default has used 8"), "{output}");
+    assert!(output.contains("warning  default has used 8"), "{output}");
     assert!(output.contains(" % of its quota of 2.0 MB: "), "{output}");
 
     while put() {}
     wait_until("the alarm is raised", || found(&cluster).contains(&"alarms".to_owned()));
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("now      the alarm NOSPACE of n"), "{output:?}");
+    assert!(output.out.starts_with("critical the alarm NOSPACE of n"), "{output:?}");
 }
 
 #[test]
@@ -57,7 +60,7 @@ fn a_node_that_is_gone_is_told_with_the_way_back() {
     cluster.dev(&["kill", "n2"]).ok();
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("now      n2 does not answer: no other node can be lost\n"));
+    assert!(output.out.starts_with("critical n2 is unreachable: no other node can be lost\n"));
     assert!(output.out.contains("trimaran member remove n2\n"), "{output:?}");
     cluster.dev(&["start", "n2"]).ok();
     wait_until("all is well again", || found(&cluster).is_empty());
@@ -68,6 +71,6 @@ fn a_node_that_is_gone_is_told_with_the_way_back() {
     assert!(taken.out.contains("a second node cannot start there"), "{taken:?}");
     let free = cluster.dir.join("free/node");
     let output = run(&["doctor", "--data-dir", text(&free)]).ok();
-    assert!(output.contains("; a sync takes "), "{output}");
+    assert!(output.contains("; sync latency is "), "{output}");
     assert!(!cluster.dir.join("free").exists(), "it only looked");
 }

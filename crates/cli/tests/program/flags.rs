@@ -18,7 +18,7 @@ fn a_flag_of_etcd_that_is_not_implemented_is_refused_by_name() {
         let output = run(&["server", flag]);
         assert_eq!(output.code, Some(4), "{output:?}");
         assert!(output.err.contains(&format!("{name} is a flag of etcd")), "{output:?}");
-        assert!(output.err.contains("known but not implemented yet"), "{output:?}");
+        assert!(output.err.contains("that is not implemented"), "{output:?}");
     }
 }
 

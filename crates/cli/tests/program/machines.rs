@@ -31,11 +31,9 @@ pub(crate) fn play(script: &str) -> String {
 
 /// The commands under "Examples:".
 fn examples(help: &str) -> Vec<String> {
-    let all = help.split("Examples:\n").nth(1).and_then(|rest| rest.split("\n\n").next());
-    let all = all.expect("there are examples");
-    all.split("\n  trimaran")
-        .map(|one| format!("trimaran{}", one.trim_start_matches("  trimaran")))
-        .collect()
+    let (_, all) = help.split_once("Examples:\n").expect("there are examples");
+    let command = |example: &str| Some(example.split_once('\n')?.1.trim().to_owned());
+    all.split("\n\n").filter_map(command).collect()
 }
 
 /// Members on three machines were made to tell everybody `localhost:2379`, and the fourth found nobody.
@@ -88,7 +86,7 @@ terminal n1 'trimaran status || true; trimaran endpoint health --cluster 2>&1 ||
     assert!(!output.contains("healthy: any"), "{output}");
     for name in ["n2", "n3"] {
         let told = format!(
-            "  {name} cannot be asked: from here, http://localhost:2379 leads to another member\n"
+            "  {name} cannot be queried: from here, http://localhost:2379 leads to another member\n"
         );
         assert!(output.contains(&told), "{output}");
     }

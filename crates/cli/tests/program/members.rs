@@ -31,7 +31,7 @@ fn a_cluster_outlives_all_its_first_nodes() {
             send(cluster.node(old).pid.expect("it runs"), Signal::KILL);
         }
         let output = cluster.dev(&["leave", old]).ok();
-        assert!(output.contains(&format!("{old} left; 3 nodes stay")), "{output}");
+        assert!(output.contains(&format!("{old} left; 3 nodes remain")), "{output}");
         endpoints = cluster.endpoints();
     }
     stop.store(true, Ordering::Relaxed);

@@ -91,7 +91,7 @@ fn quorums_that_could_miss_each_other_are_refused_before_anything_is_made() {
         (&["--protocol", "paxos", "--quorums", "3/1"], "on one disk"),
         (&["--protocol", "paxos", "--votes", "d=2"], "\"d\" has a vote"),
         (&["--protocol", "zab", "--quorums", "1/3"], "other quorums need paxos"),
-        (&["--quorums", "4"], "write ELECT/COMMIT"),
+        (&["--quorums", "4"], "expected ELECT/COMMIT"),
     ] {
         let mut words = vec!["server", "--name", "a", "--initial-cluster", members];
         words.extend(["--initial-advertise-peer-urls", "http://127.0.0.1:1"]);
@@ -112,6 +112,6 @@ fn a_protocol_that_there_is_not_is_refused_with_those_that_are() {
     {
         let output = run(words);
         assert_ne!(output.code, Some(0), "{output:?}");
-        assert!(output.err.contains("there are raft, paxos, zab"), "{output:?}");
+        assert!(output.err.contains("expected one of raft, paxos, zab"), "{output:?}");
     }
 }

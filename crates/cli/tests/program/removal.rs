@@ -60,7 +60,7 @@ fn two_members_are_removed_in_a_row_and_every_shard_keeps_its_copies() {
         });
         for name in ["n4", "n5"] {
             let output = at(staying, &["member", "remove", name]).ok();
-            assert!(output.contains(&format!("{name} gives up its shards first")), "{output}");
+            assert!(output.contains(&format!("draining the shards of {name} first")), "{output}");
             assert!(output.contains("removed from cluster"), "{output}");
         }
         // What a removal takes away is missing when the process has ended, not when the command has.
@@ -81,7 +81,7 @@ fn two_members_are_removed_in_a_row_and_every_shard_keeps_its_copies() {
     let output = cluster.dev(&["join"]).ok();
     assert!(output.contains("; 4 nodes now"), "{output}");
     let output = cluster.dev(&["leave", "n6"]).ok();
-    assert!(output.contains("; 3 nodes stay"), "{output}");
+    assert!(output.contains("; 3 nodes remain"), "{output}");
     let output = cluster.dev(&["kill", "n2"]).ok();
     assert!(output.contains("writes accepted again"), "{output}");
 }
@@ -98,7 +98,7 @@ fn what_is_called_off_ends_and_says_so() {
         draining.args(["--endpoints", &asked.join(",")]).args(words);
         draining.stderr(std::process::Stdio::null());
         let mut draining = Running::start(draining);
-        draining.until("still there");
+        draining.until("remaining");
         at(asked, &["node", "undrain", "n4"]).ok();
         assert_eq!(draining.wait(), Some(1), "{words:?}");
     }
@@ -110,5 +110,5 @@ fn a_dead_member_is_removed_at_once_and_named_as_dead() {
     let (cluster, endpoints) = sharded("dead", 4);
     send(cluster.node("n4").pid.expect("it runs"), Signal::KILL);
     let output = at(&endpoints[..3], &["member", "remove", "n4"]).ok();
-    assert!(output.contains("n4 did not answer and was removed at once"), "{output}");
+    assert!(output.contains("n4 was unreachable and was removed without draining"), "{output}");
 }

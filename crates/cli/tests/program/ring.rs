@@ -40,7 +40,7 @@ fn what_makes_no_sense_is_refused_with_a_way_out() {
     for (words, part) in [
         (&["ring"][..], "required"),
         (&["ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),
-        (&["ring", "n1", "n1", "--replicas", "1"], "\"n1\" is named twice"),
+        (&["ring", "n1", "n1", "--replicas", "1"], "\"n1\" is listed twice"),
         (&["ring", "n1:0"], "n1@east:2"),
         (&["ring", "n1", "--replicas", "0"], "at least one"),
         (&["ring", "n1", "--replicas", "1", "--shards", "0"], "a keyspace has 1 to 4096"),

@@ -32,9 +32,10 @@ impl Servers {
         wait_until("all vote, and one leads", || {
             let status = servers.ask_all(&["status"]).out;
             let leads = |node: &usize| {
-                status
-                    .lines()
-                    .any(|it| it.starts_with(&format!("n{node} ")) && it.contains(" leads "))
+                status.lines().any(|it| {
+                    it.starts_with(&format!("n{node} "))
+                        && it.split_whitespace().nth(2) == Some("leader")
+                })
             };
             leader = (0..3).find(leads).filter(|_| status.starts_with("healthy: any one"));
             leader.is_some()
@@ -232,7 +233,7 @@ fn a_member_whose_writes_are_contradicted_stops_and_keeps_them() {
             "{doctor}"
         );
         assert!(!doctor.contains("member remove"), "{doctor}");
-        assert!(!doctor.contains("do not reach each other"), "{doctor}");
+        assert!(!doctor.contains("cannot reach each other"), "{doctor}");
         assert_eq!(servers.ask_all(&["get", "owner"]).ok(), "owner\nbob\n");
 
         servers.stop(leader, Signal::TERM);

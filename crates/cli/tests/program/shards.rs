@@ -48,7 +48,7 @@ fn shards_outlive_the_nodes_that_held_them() {
     cluster.dev(&["join"]).ok();
     wait_until("n4 holds shards", || holders(&cluster).contains("n4"));
     let output = at(&cluster, &["node", "drain", "n1"]).ok();
-    assert!(output.ends_with("n1 holds no shards any more\n"), "{output}");
+    assert!(output.ends_with("n1 is drained\n"), "{output}");
     assert!(!holders(&cluster).contains("n1"));
     some(50);
     at(&cluster, &["node", "undrain", "n1"]).ok();

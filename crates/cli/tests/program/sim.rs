@@ -23,7 +23,7 @@ fn a_seed_must_be_named() {
 fn a_seed_of_another_version_is_refused() {
     let output = run(&["sim", "run", "--seed", "0.0.1-7"]);
     assert_eq!(output.code, Some(1));
-    assert!(output.err.contains("seed 0.0.1-7 is of trimaran 0.0.1, and this is "), "{output:?}");
+    assert!(output.err.contains("seed 0.0.1-7 is from trimaran 0.0.1, but this is "), "{output:?}");
 }
 
 #[test]
@@ -88,7 +88,10 @@ fn a_fault_in_a_scenario_is_found_by_line_and_word() {
         "{output:?}"
     );
     let output = run(&["sim", "run", "no-such"]);
-    assert!(output.err.contains("is no file and no scenario; there are "), "{output:?}");
+    assert!(
+        output.err.contains("is neither a file nor a scenario; the scenarios are "),
+        "{output:?}"
+    );
     fs::remove_dir_all(&folder).expect("it is gone");
 }
 
@@ -159,12 +162,16 @@ fn several_protocols_as_json_are_a_list_with_what_each_cost() {
 fn a_list_of_protocols_that_makes_no_sense_is_refused_before_the_run() {
     let nowhere = "no/such/folder/three.html";
     for (protocols, more, why) in [
-        ("raft,pigeons", &["--seed", "1"][..], "\"pigeons\" is none; there are raft, paxos, zab"),
+        (
+            "raft,pigeons",
+            &["--seed", "1"][..],
+            "unknown protocol \"pigeons\"; expected one of raft, paxos, zab",
+        ),
         ("raft,zab,raft", &["--seed", "1"], "raft is listed twice"),
         ("raft,zab", &["--seeds", "1..3"], "takes several"),
         ("raft,zab", &["--seed", "1", "--story"], "takes several"),
         ("raft,zab", &["--seed", "1", "--html", nowhere], "cannot write no/such/folder/three.html"),
-        ("raft", &["--seed", "1", "--window", "2s..1s"], "it ends before it begins"),
+        ("raft", &["--seed", "1", "--window", "2s..1s"], "FROM must be before TO"),
     ] {
         let output = run(&[&["sim", "run", "--protocol", protocols], more].concat());
         assert!(output.code != Some(0) && output.out.is_empty(), "{output:?}");

@@ -90,10 +90,13 @@ fn a_disk_that_hangs_is_told_to_whoever_asks() {
         output = out;
         code == Some(5)
     });
-    assert!(output.starts_with("no quorum: not everything can be written\n"), "{output}");
-    assert!(output.contains("  default: too few disks answer for a write\n"), "{output}");
+    assert!(output.starts_with("no quorum: some or all keys cannot be written\n"), "{output}");
+    assert!(
+        output.contains("  default: too many disks are stalled to commit a write\n"),
+        "{output}"
+    );
     let found = ask(&cluster, &["doctor"]).out;
-    assert!(found.contains(&format!("now      {}: {silent}", two.name)), "{found}");
+    assert!(found.contains(&format!("critical {}: {silent}", two.name)), "{found}");
     let ready = page(&cluster.node(&leader).endpoint, "/readyz");
     assert!(ready.contains("[-]disk_stall failed: the disks of "), "{ready}");
 

@@ -25,13 +25,13 @@ fn the_first_line_tells_how_much_more_can_be_lost() {
     let leader = cluster.leader().name;
     let row = output.lines().find(|line| line.starts_with(&leader)).expect("it has a line");
     let row: Vec<&str> = row.split_whitespace().collect();
-    assert_eq!(row[2..5], ["leads", "1", "1"], "it leads `default`: {output}");
+    assert_eq!(row[2..5], ["leader", "1", "1"], "it leads `default`: {output}");
     let others: Vec<_> = cluster.ps().into_iter().filter(|node| node.name != leader).collect();
 
     cluster.dev(&["kill", &others[0].name]).ok();
     let output = status(&cluster, &[]).ok();
     assert!(output.starts_with("degraded: no node can be lost\n"), "{output}");
-    assert!(output.contains(&format!("  {} does not answer\n", others[0].name)), "{output}");
+    assert!(output.contains(&format!("  {} is unreachable\n", others[0].name)), "{output}");
 
     send(others[1].pid.expect("it runs"), Signal::KILL);
     wait_until("two are gone", || cluster.pids().len() == 1);
@@ -157,7 +157,7 @@ fn an_old_majority_that_returns_after_unsafe_recover_is_named_as_a_second_cluste
     let _server = Running::start(server);
     let both = format!("{new},{old}");
     for (at, said) in
-        [(&old, "2 clusters answer"), (&both, "2 clusters answer"), (&new, "another cluster")]
+        [(&old, "2 clusters respond"), (&both, "2 clusters respond"), (&new, "another cluster")]
     {
         for verb in ["status", "doctor"] {
             wait_until(&format!("{verb} at {at} says so"), || {

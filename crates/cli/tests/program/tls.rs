@@ -64,7 +64,7 @@ fn certificates_are_made_for_their_owner_alone_and_never_written_over() {
     }
     let before = fs::read(dir.join("app.key")).expect("a key");
     let again = certs(&dir, &["client", "app"]);
-    assert!(again.code != Some(0) && again.err.contains("is there already"), "{again:?}");
+    assert!(again.code != Some(0) && again.err.contains("already exists"), "{again:?}");
     assert_eq!(fs::read(dir.join("app.key")).expect("a key"), before);
     let table = certs(&dir, &["ls"]).ok();
     let lines: Vec<Vec<&str>> = table.lines().map(|it| it.split_whitespace().collect()).collect();
@@ -73,7 +73,7 @@ fn certificates_are_made_for_their_owner_alone_and_never_written_over() {
     assert!(lines[3].contains(&"10.0.0.1,") && lines[3].contains(&"n1.example"), "{table}");
     certs(&dir, &["client", "app", "--force"]).ok();
     assert_ne!(fs::read(dir.join("app.key")).expect("a key"), before);
-    assert!(certs(&dir, &["client", "../app"]).err.contains("cannot be the name"));
+    assert!(certs(&dir, &["client", "../app"]).err.contains("is not a valid certificate name"));
 }
 
 #[test]
@@ -225,13 +225,13 @@ fn directory_of(name: &str) -> PathBuf {
 #[test]
 fn flags_that_would_not_be_secure_or_do_not_fit_are_refused() {
     for (flags, part) in [
-        (&["--peer-auto-tls"][..], "could say that it is a node"),
+        (&["--peer-auto-tls"][..], "could act as a node"),
         (&["--client-cert-auth"], "needs --trusted-ca-file"),
         (&["--cert-file=x"], "--cert-file needs --key-file"),
         (&["--listen-client-urls=https://127.0.0.1:0"], "needs --cert-file and --key-file"),
         (&["--listen-peer-urls=https://127.0.0.1:0"], "needs --peer-cert-file"),
         (&["--tls-min-version=TLS1.1"], "older versions are not secure"),
-        (&["--auto-tls", "--cert-file=x", "--key-file=y"], "leave one out"),
+        (&["--auto-tls", "--cert-file=x", "--key-file=y"], "mutually exclusive"),
     ] {
         let output = run(&[&["server"], flags].concat());
         assert!(output.code == Some(128) && output.err.contains(part), "{flags:?}: {output:?}");

@@ -7,12 +7,12 @@ use proto::etcdserverpb::{HashKvResponse, StatusResponse};
 use std::collections::BTreeMap;
 
 /// What each member reported. A member that is missing from a map did not respond.
-pub struct Cluster {
+pub struct ClusterFacts {
     /// What `status` reports.
-    pub cluster_health: ClusterHealth,
+    pub health: ClusterHealth,
     /// The metrics, by member id.
     pub metrics: BTreeMap<u64, MemberMetrics>,
-    /// Over `default` up to the same revision.
+    /// The hashes of `default` up to one revision, by member id.
     pub hashes: BTreeMap<u64, HashKvResponse>,
     /// Users without a role, if the caller may list them.
     pub without_roles: Option<Vec<String>>,
@@ -30,29 +30,29 @@ pub enum Obstacle {
     Tls(String),
 }
 
-impl Cluster {
+impl ClusterFacts {
     /// The responding members and their status.
     pub(super) fn responding(&self) -> impl Iterator<Item = (&NodeHealth, &StatusResponse)> {
-        self.cluster_health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
+        self.health.nodes.iter().filter_map(|node| Some((node, node.status.as_ref()?)))
     }
 
-    pub(super) fn silent(&self) -> impl Iterator<Item = &NodeHealth> {
-        self.cluster_health.nodes.iter().filter(|node| node.status.is_none())
+    pub(super) fn unreachable(&self) -> impl Iterator<Item = &NodeHealth> {
+        self.health.nodes.iter().filter(|node| node.status.is_none())
     }
 
     pub(super) fn voters(&self) -> impl Iterator<Item = &NodeHealth> {
-        self.cluster_health.nodes.iter().filter(|node| !node.member.is_learner)
+        self.health.nodes.iter().filter(|node| !node.member.is_learner)
     }
 
     /// The members that returned metrics.
     pub(super) fn with_metrics(&self) -> impl Iterator<Item = (&NodeHealth, &MemberMetrics)> {
-        let nodes = self.cluster_health.nodes.iter();
+        let nodes = self.health.nodes.iter();
         nodes.filter_map(|node| Some((node, self.metrics.get(&node.member.id)?)))
     }
 
-    /// What a member is called.
+    /// The display name of a member.
     pub(super) fn name(&self, id: u64) -> String {
-        let node = self.cluster_health.nodes.iter().find(|node| node.member.id == id);
+        let node = self.health.nodes.iter().find(|node| node.member.id == id);
         node.map_or_else(|| format!("{id:x}"), NodeHealth::name)
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
         url.trim_start_matches("http://").to_owned()
     }
 
-    /// How one more node joins.
+    /// The command that adds a node.
     pub(super) fn join(&self) -> String {
         let command = joining(&self.endpoint());
         if self.is_for_development() { command } else { format!("on another machine: {command}") }
@@ -80,11 +80,11 @@ impl Cluster {
     pub(super) fn is_for_development(&self) -> bool {
         let local =
             |node: &NodeHealth| node.member.peer_urls.first().is_some_and(|url| is_loopback(url));
-        self.cluster_health.nodes.iter().all(local)
+        self.health.nodes.iter().all(local)
     }
 }
 
-/// The machine on which others reach a member.
+/// The host of a member's first peer URL.
 pub(super) fn host(node: &NodeHealth) -> Option<&str> {
     let url = node.member.peer_urls.first()?;
     let address = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
@@ -99,7 +99,7 @@ pub(super) mod tests {
     use proto::etcdserverpb::{Member, ResponseHeader};
     use proto::trimaranpb::{Held, Keyspace, Shard};
 
-    /// So many members on machines of their own; all is well, and the first leads.
+    /// `count` healthy members on separate machines; the first leads.
     pub(in crate::doctor) fn nodes(count: u64) -> Vec<NodeHealth> {
         let node = |id: u64| NodeHealth {
             member: Member {
@@ -123,7 +123,7 @@ pub(super) mod tests {
         (1..=count).map(node).collect()
     }
 
-    /// The keyspace `orders`: for each shard who leads it, and who holds it.
+    /// The keyspace `orders`: the leader and the replicas of each shard.
     pub(in crate::doctor) fn cluster_status(
         nodes: &[NodeHealth],
         shards: &[(u64, &[u64])],
@@ -150,7 +150,7 @@ pub(super) mod tests {
     }
 
     /// These members, and one shard that the first three hold.
-    pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> Cluster {
+    pub(in crate::doctor) fn cluster(nodes: Vec<NodeHealth>) -> ClusterFacts {
         let cluster_status = cluster_status(&nodes, &[(1, &[1, 2, 3])]);
         holding(nodes, cluster_status)
     }
@@ -158,16 +158,16 @@ pub(super) mod tests {
     pub(in crate::doctor) fn holding(
         nodes: Vec<NodeHealth>,
         cluster_status: ClusterStatus,
-    ) -> Cluster {
+    ) -> ClusterFacts {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
-        let cluster_health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
+        let health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
         let (hashes, without_roles, authority, obstacles) = Default::default();
-        Cluster { cluster_health, metrics, hashes, without_roles, authority, obstacles }
+        ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles }
     }
 
     #[test]
-    fn a_machine_is_known_by_where_others_reach_it() {
+    fn a_machine_is_identified_by_its_peer_url() {
         let at = |url: &str| NodeHealth {
             member: Member { peer_urls: vec![url.into()], ..Member::default() },
             status: None,

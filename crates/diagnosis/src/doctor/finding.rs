@@ -2,40 +2,40 @@
 
 /// The urgency of a finding, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum When {
-    /// Something is wrong already.
-    Now,
-    /// It gets worse by itself.
-    Soon,
-    /// It takes a further loss or mistake.
-    OneDay,
+pub enum Severity {
+    /// The problem already affects the cluster.
+    Critical,
+    /// The problem will get worse without any further fault.
+    Warning,
+    /// The problem causes damage only after another fault or mistake.
+    Notice,
 }
 
 /// One problem that needs attention.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     /// Its urgency.
-    pub when: When,
+    pub severity: Severity,
     /// The observation.
-    pub what: String,
+    pub problem: String,
     /// Its consequence.
-    pub why: String,
+    pub impact: String,
     /// What to do about it; a command where there is one.
     pub remedy: String,
 }
 
 impl Finding {
     pub(super) fn new(
-        when: When,
-        what: impl Into<String>,
-        why: impl Into<String>,
+        severity: Severity,
+        problem: impl Into<String>,
+        impact: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Self {
-        Self { when, what: what.into(), why: why.into(), remedy: remedy.into() }
+        Self { severity, problem: problem.into(), impact: impact.into(), remedy: remedy.into() }
     }
 }
 
-/// What a check finds; `None` if too little is known to say anything.
+/// The findings of a check; `None` if it lacks the data.
 pub(super) type Found = Option<Vec<Finding>>;
 
 /// A check function and its name for scripts.
@@ -46,16 +46,16 @@ pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 pub struct DoctorReport {
     /// How many checks there are.
     pub checks: usize,
-    /// What they found, the worst first, each with the name of its check.
+    /// The findings, the worst first, each with the name of its check.
     pub findings: Vec<(&'static str, Finding)>,
-    /// Those for which too little is known.
+    /// The checks that lacked data.
     pub unknown: Vec<&'static str>,
     /// A remark for the summary line.
     pub remark: Option<String>,
 }
 
 impl DoctorReport {
-    /// Makes every check.
+    /// Runs every check.
     pub(super) fn new<F>(checks: &[Check<F>], facts: &F, remark: Option<String>) -> Self {
         let (mut findings, mut unknown) = (Vec::new(), Vec::new());
         for (name, judge) in checks {
@@ -64,7 +64,7 @@ impl DoctorReport {
                 None => unknown.push(*name),
             }
         }
-        findings.sort_by_key(|(_, finding)| finding.when);
+        findings.sort_by_key(|(_, finding)| finding.severity);
         Self { checks: checks.len(), findings, unknown, remark }
     }
 
@@ -76,9 +76,9 @@ impl DoctorReport {
         names.len()
     }
 
-    /// Whether something is wrong already.
+    /// Whether a finding is critical.
     pub fn has_urgent_finding(&self) -> bool {
-        self.findings.iter().any(|(_, finding)| finding.when == When::Now)
+        self.findings.iter().any(|(_, finding)| finding.severity == Severity::Critical)
     }
 }
 
@@ -86,21 +86,24 @@ impl DoctorReport {
 mod tests {
     use super::*;
 
-    fn found(when: When) -> Finding {
-        Finding::new(when, "what", "why", "cure")
+    fn found(severity: Severity) -> Finding {
+        Finding::new(severity, "what", "why", "cure")
     }
 
     #[test]
     fn the_worst_comes_first_and_what_is_unknown_is_no_finding() {
         let checks: &[Check<()>] = &[
-            ("calm", |()| Some(vec![found(When::OneDay), found(When::Soon)])),
+            ("calm", |()| Some(vec![found(Severity::Notice), found(Severity::Warning)])),
             ("well", |()| Some(Vec::new())),
             ("blind", |()| None),
-            ("bad", |()| Some(vec![found(When::Now)])),
+            ("bad", |()| Some(vec![found(Severity::Critical)])),
         ];
         let report = DoctorReport::new(checks, &(), None);
-        let order: Vec<_> = report.findings.iter().map(|(name, it)| (*name, it.when)).collect();
-        assert_eq!(order, [("bad", When::Now), ("calm", When::Soon), ("calm", When::OneDay)]);
+        let order: Vec<_> = report.findings.iter().map(|(name, it)| (*name, it.severity)).collect();
+        assert_eq!(
+            order,
+            [("bad", Severity::Critical), ("calm", Severity::Warning), ("calm", Severity::Notice)]
+        );
         assert_eq!((report.checks, report.failed(), report.has_urgent_finding()), (4, 2, true));
         assert_eq!(report.unknown, ["blind"]);
         assert!(!DoctorReport::new(&checks[..3], &(), None).has_urgent_finding());

@@ -15,13 +15,13 @@ pub struct MemberMetrics {
     pub history: Option<f64>,
     /// History retention in seconds; 0 if automatic compaction is off.
     pub history_kept: Option<f64>,
-    /// Open files and sockets, and how many there may be.
+    /// The number of open files and sockets, and its limit.
     pub files: Option<(f64, f64)>,
     /// The memory of its machine, or the limit of its control group.
     pub memory_limit: Option<f64>,
-    /// Free bytes of its disk, and all.
+    /// The free and the total bytes of its disk.
     pub disk: Option<(f64, f64)>,
-    /// For how many days its certificates hold, the one for clients and the one for peers, if it shows any.
+    /// The days until its client or peer certificate expires, whichever is first.
     pub certificate: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
     pub unloaded: Vec<(String, String)>,
@@ -39,7 +39,7 @@ pub struct Clock {
 }
 
 impl MemberMetrics {
-    /// Reads a page that was asked for and answered at these times, in seconds since 1970.
+    /// Parses a page that was requested and received at these times, in seconds since 1970.
     pub fn read(page: &str, asked: f64, answered: f64) -> Self {
         let number = |name: &str| value(page, name)?.parse::<f64>().ok();
         let now = number("trimaran_clock_seconds");
@@ -69,18 +69,18 @@ impl MemberMetrics {
     }
 }
 
-/// What stands behind a name that has no labels.
+/// The value of a metric without labels.
 fn value<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
 }
 
-/// The labels of the series that begin so and have the value 1, without the outer quotes.
+/// The labels of the series that start with `begins` and have the value 1, without the outer quotes.
 fn raised<'a>(page: &'a str, begins: &'a str) -> impl Iterator<Item = &'a str> {
     page.lines()
         .filter_map(move |line| line.strip_prefix(begins)?.strip_prefix('"')?.strip_suffix("\"} 1"))
 }
 
-/// The text in quotes behind `begins`.
+/// The quoted text after `begins`.
 fn quoted(page: &str, begins: &str) -> Option<String> {
     let rest = page.lines().find_map(|line| line.strip_prefix(begins)?.strip_prefix('"'))?;
     rest.split_once('"').map(|(text, _)| text.to_owned())
@@ -144,7 +144,7 @@ trimaran_disk_bytes 9
     }
 
     #[test]
-    fn what_is_not_there_is_not_made_up() {
+    fn missing_metrics_stay_unknown() {
         for page in ["", "trimaran_clock_seconds", "trimaran_clock_seconds x\n\u{0}", "{}\" 1"] {
             assert_eq!(MemberMetrics::read(page, 0.0, 0.0), MemberMetrics::default(), "{page:?}");
         }

@@ -13,9 +13,9 @@ const SEARCHED_MAX: usize = 14;
 /// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum HealthState {
-    /// Everything is as it should be.
+    /// No problem is known.
     Healthy,
-    /// Everything can be written, and something is wrong.
+    /// All shards are writable, but there is a problem.
     Degraded,
     /// It is unknown whether all shards are writable.
     Unknown,
@@ -42,7 +42,7 @@ pub struct KeyspaceHealth {
     pub led: usize,
     /// Shards that are moving to other members.
     pub moving: usize,
-    /// Those with fewer replicas than they should have.
+    /// Shards with fewer replicas than they should have.
     pub under_replicated: usize,
     /// Shards without a majority that can write.
     pub lost: usize,
@@ -54,9 +54,9 @@ pub struct KeyspaceHealth {
     pub behind: usize,
     /// Shards with a reachable replica whose disk is full.
     pub full: usize,
-    /// Those that tolerate fewer losses than their size allows, because replicas do not reach each other.
+    /// Shards that tolerate fewer losses than their size allows, because replicas do not reach each other.
     pub divided: usize,
-    /// Those that refuse writes that need space.
+    /// Shards that refuse writes that need space.
     pub read_only: usize,
     /// How many arbitrary nodes can fail with all shards still writable.
     pub spare: usize,
@@ -70,9 +70,9 @@ const fn majority(of: usize) -> usize {
 
 /// What is known of the replicas of a shard.
 struct Replicas {
-    /// How many there should be.
+    /// The planned number of replicas.
     wanted: usize,
-    /// How many have a vote now.
+    /// The current number of voters.
     voters: usize,
     /// Voters that are reachable and count towards a quorum.
     there: usize,
@@ -162,7 +162,7 @@ impl KeyspaceHealth {
         Self { name, protocol, spare: usize::MAX, ..Self::default() }
     }
 
-    /// One more shard.
+    /// Adds a shard to the counts.
     fn add(&mut self, it: &Replicas) {
         let (needed, perhaps) = (majority(it.voters), it.there + it.unknown);
         let (lost, unknown) = (perhaps < needed, it.there < needed && needed <= perhaps);
@@ -194,18 +194,18 @@ impl KeyspaceHealth {
             (some > 0).then_some(text)
         };
         [
-            of(self.lost - self.stalled, "no majority answers"),
-            of(self.stalled, "too few disks answer for a write"),
-            of(self.leaderless(), "nobody leads"),
+            of(self.lost - self.stalled, "no quorum is reachable"),
+            of(self.stalled, "too many disks are stalled to commit a write"),
+            of(self.leaderless(), "no leader"),
             of(self.read_only, "writes that need space are refused"),
-            of(self.unknown, "it is unknown whether a majority is there"),
+            of(self.unknown, "it is unknown whether a quorum is reachable"),
             of(
                 self.under_replicated.saturating_sub(self.lost - self.stalled),
                 "a replica is missing",
             ),
             of(self.behind, "a replica lacks recent writes"),
             of(self.full, "a replica has no disk space"),
-            of(self.divided, "some replicas do not reach each other, so fewer nodes can be lost"),
+            of(self.divided, "some replicas cannot reach each other, so fewer nodes can be lost"),
         ]
         .into_iter()
         .flatten()
@@ -240,32 +240,32 @@ fn tolerated_losses(replicas: &[u64], needed: usize, reaches: impl Fn(u64, u64) 
     fewest.unwrap_or_default().saturating_sub(1) as usize
 }
 
-/// `default`, which every member that votes holds.
+/// The health of `default`, which every voter holds.
 pub(super) fn default(
     nodes: &[NodeHealth],
     protocol: &str,
     cluster_status: Option<&ClusterStatus>,
 ) -> KeyspaceHealth {
-    let mut served = KeyspaceHealth::new("default", protocol);
+    let mut health = KeyspaceHealth::new("default", protocol);
     let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
     let voters: Vec<u64> = voters.collect();
-    served.add(&Replicas::of(DEFAULT, &voters, cluster_status, nodes));
+    health.add(&Replicas::of(DEFAULT, &voters, cluster_status, nodes));
     let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
-    served.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
-    served
+    health.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
+    health
 }
 
 /// The health of a keyspace other than `default`.
-pub(super) fn served(
+pub(super) fn sharded(
     keyspace: &Keyspace,
     cluster_status: &ClusterStatus,
     nodes: &[NodeHealth],
 ) -> KeyspaceHealth {
-    let mut served = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
+    let mut health = KeyspaceHealth::new(&keyspace.name, &keyspace.protocol);
     for Shard { group, nodes: planned, moving, .. } in &keyspace.shards {
-        served.add(&Replicas::of(*group, planned, Some(cluster_status), nodes));
-        served.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);
-        served.moving += usize::from(*moving);
+        health.add(&Replicas::of(*group, planned, Some(cluster_status), nodes));
+        health.bytes += cluster_status.of(*group).map_or(0, |held| held.bytes);
+        health.moving += usize::from(*moving);
     }
-    served
+    health
 }

@@ -7,7 +7,7 @@ mod node;
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
 pub use keyspace::{HealthState, KeyspaceHealth};
-use keyspace::{default, served};
+use keyspace::{default, sharded};
 use node::leader;
 pub use node::{NO_VOTE, NodeHealth};
 use proto::etcdserverpb::Member;
@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// What to do if the members of two clusters are mixed up.
-pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that is not to go on \
-     (after unsafe-recover: the old one), and take their addresses away from clients";
+pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
+ (after unsafe-recover: the old one), and remove their addresses from all clients";
 
 /// The health of a cluster.
 pub struct ClusterHealth {
@@ -25,9 +25,9 @@ pub struct ClusterHealth {
     pub state: HealthState,
     /// How many arbitrary nodes can fail with all shards still writable.
     pub spare: usize,
-    /// What is wrong, the worst first.
+    /// The problems, the worst first.
     pub problems: Vec<String>,
-    /// What to do about it.
+    /// The suggested remedy.
     pub hint: Option<String>,
     /// Whether authentication is enabled, if known.
     pub has_users: Option<bool>,
@@ -55,7 +55,7 @@ impl fmt::Display for Exposure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Anonymous(names) => {
-                write!(f, "whoever reaches {names} can read and change everything")
+                write!(f, "anyone who can reach {names} has full access")
             }
             Self::PlainClients(names) => {
                 write!(f, "clients of {names} send passwords and data without TLS")
@@ -76,7 +76,10 @@ impl ClusterHealth {
     ) -> Self {
         let mut keyspaces = vec![default(&nodes, protocol, cluster_status.as_ref())];
         let others = cluster_status.iter().flat_map(|cluster_status| {
-            cluster_status.keyspaces.iter().map(|keyspace| served(keyspace, cluster_status, &nodes))
+            cluster_status
+                .keyspaces
+                .iter()
+                .map(|keyspace| sharded(keyspace, cluster_status, &nodes))
         });
         keyspaces.extend(others);
         let mut problems: Vec<String> =
@@ -89,7 +92,7 @@ impl ClusterHealth {
         problems.extend(lagging.map(|node| format!("{} is more than 5 s behind", node.name())));
         problems.extend(errors(&nodes));
         if cluster_status.is_none() {
-            problems.push("it is unknown how other keyspaces are".into());
+            problems.push("the status of the other keyspaces is unknown".into());
         }
         let least = match (&cluster_status, problems.as_slice()) {
             (None, _) => HealthState::Unknown,
@@ -103,7 +106,7 @@ impl ClusterHealth {
         Self { state, spare, problems, hint, has_users, clusters, nodes, keyspaces, cluster_status }
     }
 
-    /// Adds which cluster answers at which addresses. More than one outweighs every other problem.
+    /// Adds the addresses at which each cluster responds. More than one outweighs every other problem.
     pub fn with_clusters(mut self, clusters: BTreeMap<u64, Vec<String>>) -> Self {
         if clusters.len() > 1 {
             (self.state, self.hint) = (HealthState::Split, Some(SPLIT_REMEDY.into()));
@@ -117,10 +120,10 @@ impl ClusterHealth {
     pub fn split(&self) -> Option<String> {
         let each = self.clusters.iter().map(|(id, at)| format!("{id:x} at {}", at.join(", ")));
         let (count, each) = (self.clusters.len(), each.collect::<Vec<_>>().join("; "));
-        (count > 1).then(|| format!("{count} clusters answer: {each}"))
+        (count > 1).then(|| format!("{count} clusters respond: {each}"))
     }
 
-    /// What other machines can do that they should not, as far as it is known.
+    /// The known ways in which members are exposed to the network.
     pub fn exposures(&self) -> Vec<Exposure> {
         let names = |is_open: fn(OpenPorts) -> bool| {
             let open = self
@@ -172,7 +175,7 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
         (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
         (HealthState::Degraded, [one, ..]) => format!(
-            "start {}; if it is gone for good: trimaran member remove {:x}",
+            "start {}; if it is permanently lost: trimaran member remove {:x}",
             one.name(),
             one.member.id
         ),
@@ -206,7 +209,7 @@ mod tests {
     use proto::etcdserverpb::StatusResponse;
     use proto::trimaranpb::{Held, Keyspace, Shard};
 
-    /// So many members, of which the first answer; n1 leads.
+    /// `count` members, of which the first `up` respond; n1 leads.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
         let node = |id: u64| NodeHealth {
             member: Member {
@@ -221,7 +224,7 @@ mod tests {
         (1..=count).map(node).collect()
     }
 
-    /// A keyspace of one shard that these are to hold.
+    /// A keyspace with one shard that is assigned to `holders`.
     fn planned(holders: &[u64]) -> ClusterStatus {
         let shard = Shard { group: 2, nodes: holders.to_vec(), ..Shard::default() };
         let keyspace =
@@ -229,7 +232,7 @@ mod tests {
         ClusterStatus::new(vec![keyspace], Vec::new(), Vec::new())
     }
 
-    /// The same, and they do; the first leads it.
+    /// The same, with all replicas reported; the first holder leads.
     fn cluster_status(holders: &[u64]) -> ClusterStatus {
         let mut cluster_status = planned(holders);
         for id in holders {
@@ -239,7 +242,7 @@ mod tests {
         cluster_status
     }
 
-    /// What the leader of a group says of those who have a vote, and whom of them it reaches.
+    /// A leader's report of the voters of a group, and of those that it reaches.
     fn led(group: u64, voters: &[u64], reached: &[u64]) -> Held {
         let (voters, reached) = (voters.to_vec(), reached.to_vec());
         Held { group, leader: reached[0], voters, reached, ..Held::default() }
@@ -249,12 +252,12 @@ mod tests {
         nodes: Vec<NodeHealth>,
         cluster_status: Option<ClusterStatus>,
     ) -> (HealthState, usize, Vec<String>) {
-        let cluster_health = ClusterHealth::new(nodes, "raft", cluster_status);
-        (cluster_health.state, cluster_health.spare, cluster_health.problems)
+        let health = ClusterHealth::new(nodes, "raft", cluster_status);
+        (health.state, health.spare, health.problems)
     }
 
     #[test]
-    fn who_is_whole_says_how_many_nodes_it_can_lose() {
+    fn a_healthy_cluster_reports_its_fault_tolerance() {
         for (count, spare) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)] {
             let all: Vec<u64> = (1..=count).collect();
             let judged = judged(nodes(count, count), Some(cluster_status(&all)));
@@ -280,15 +283,15 @@ mod tests {
     }
 
     #[test]
-    fn who_misses_a_node_is_degraded_until_a_majority_is_gone() {
+    fn a_cluster_is_degraded_until_it_loses_its_quorum() {
         let (state, spare, problems) = judged(nodes(5, 4), Some(cluster_status(&[1, 2, 5])));
         assert_eq!((state, spare), (HealthState::Degraded, 0));
         let expected =
-            ["default: a replica is missing", "orders: a replica is missing", "n5 does not answer"];
+            ["default: a replica is missing", "orders: a replica is missing", "n5 is unreachable"];
         assert_eq!(problems, expected);
         let (state, _, problems) = judged(nodes(3, 1), None);
         assert_eq!(state, HealthState::NoQuorum);
-        assert_eq!(problems[0], "default: no majority answers");
+        assert_eq!(problems[0], "default: no quorum is reachable");
         // The shard is lost, though most members are there.
         assert_eq!(judged(nodes(5, 3), Some(cluster_status(&[3, 4, 5]))).0, HealthState::NoQuorum);
     }
@@ -315,14 +318,14 @@ mod tests {
 
     /// Two nodes that joined were to hold a shard of which they had nothing yet: "no quorum".
     #[test]
-    fn a_shard_that_moves_is_judged_by_those_who_have_it() {
+    fn a_moving_shard_is_judged_by_its_current_voters() {
         let mut cluster_status = planned(&[1, 4, 5]);
         cluster_status.add(vec![led(2, &[1, 2, 3], &[1, 2, 3])], Some(1));
         assert_eq!(
             judged(nodes(5, 5), Some(cluster_status)),
             (HealthState::Healthy, 1, Vec::new())
         );
-        // Who was let in and has not started has no vote yet.
+        // A member that was added but has not started does not vote yet.
         let mut joining = nodes(5, 3);
         joining[3..].iter_mut().for_each(|node| node.member.name.clear());
         joining[3..].iter_mut().for_each(|node| node.member.client_urls.clear());
@@ -330,9 +333,9 @@ mod tests {
         assert_eq!((state, spare, problems.len()), (HealthState::Degraded, 1, 2), "{problems:?}");
     }
 
-    /// Members that had not said yet where they serve counted as lost.
+    /// Members that had not yet published their client URLs counted as lost.
     #[test]
-    fn who_cannot_be_asked_is_unknown_until_others_tell() {
+    fn a_member_without_a_url_is_unknown_until_others_report_it() {
         let mut young = nodes(3, 1);
         young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
         assert!(may_have_majority(&young) && !may_have_majority(&nodes(3, 1)));
@@ -345,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_forgotten_its_promises_does_not_count() {
+    fn a_non_voting_replica_does_not_count() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
         let non_voting = |non_voting| Held { non_voting, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![non_voting(false)], Some(1));
@@ -375,8 +378,8 @@ mod tests {
         // The others do without the disk of a leader.
         assert_eq!(with(&[1]), (HealthState::Degraded, 0, vec![format!("n1: {status}")]));
         let (state, _, problems) = with(&[2, 3]);
-        let stalled =
-            ["default", "orders"].map(|name| format!("{name}: too few disks answer for a write"));
+        let stalled = ["default", "orders"]
+            .map(|name| format!("{name}: too many disks are stalled to commit a write"));
         assert_eq!((state, &problems[..2]), (HealthState::NoQuorum, &stalled[..]));
         assert_eq!(problems[2..], [format!("n2, n3: {status}")]);
     }
@@ -415,13 +418,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_does_not_answer_leads_nobody() {
+    fn an_unreachable_leader_counts_as_no_leader() {
         let mut nodes = nodes(3, 3);
         nodes[0].status = None;
         let (state, _, problems) = judged(nodes, Some(cluster_status(&[1, 2, 3])));
         assert_eq!(state, HealthState::NoLeader);
-        assert_eq!(problems[0], "default: nobody leads");
-        assert!(problems.contains(&"orders: nobody leads".into()), "{problems:?}");
+        assert_eq!(problems[0], "default: no leader");
+        assert!(problems.contains(&"orders: no leader".into()), "{problems:?}");
     }
 
     #[test]
@@ -435,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_throws_data_away_is_no_advice() {
+    fn the_hint_never_discards_data() {
         for up in 0..=3 {
             let hint = ClusterHealth::new(nodes(3, up), "raft", None).hint.unwrap_or_default();
             assert!(!hint.contains("unsafe"), "{hint}");
@@ -450,16 +453,17 @@ mod tests {
         for node in &mut nodes[1..] {
             node.misrouted_url = Some("http://localhost:2379".into());
         }
-        let cluster_health = ClusterHealth::new(nodes, "raft", None);
-        assert_eq!(cluster_health.state, HealthState::Unknown);
-        let status = "n3 cannot be asked: from here, http://localhost:2379 leads to another member";
-        assert!(cluster_health.problems.contains(&status.into()), "{:?}", cluster_health.problems);
-        let hint = cluster_health.hint.unwrap_or_default();
+        let health = ClusterHealth::new(nodes, "raft", None);
+        assert_eq!(health.state, HealthState::Unknown);
+        let status =
+            "n3 cannot be queried: from here, http://localhost:2379 leads to another member";
+        assert!(health.problems.contains(&status.into()), "{:?}", health.problems);
+        let hint = health.hint.unwrap_or_default();
         assert!(hint.starts_with("start n2 with --advertise-client-urls"), "{hint}");
     }
 
     #[test]
-    fn what_several_members_say_is_output_once() {
+    fn an_error_of_several_members_is_listed_once() {
         let mut nodes = nodes(3, 3);
         for node in &mut nodes[..2] {
             let status = node.status.as_mut().expect("it answers");

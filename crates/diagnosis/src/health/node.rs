@@ -2,7 +2,7 @@
 
 use proto::etcdserverpb::{Member, StatusResponse};
 
-/// How a member begins its report that it counts for no quorum, because its data directory is new.
+/// The prefix of the error of a member that does not vote because its data directory is new.
 pub const NO_VOTE: &str = "this member has no vote";
 
 /// A member and the status that it reported.
@@ -10,9 +10,9 @@ pub const NO_VOTE: &str = "this member has no vote";
 pub struct NodeHealth {
     /// Its entry in the member list.
     pub member: Member,
-    /// Nothing if it does not answer.
+    /// `None` if it is unreachable.
     pub status: Option<StatusResponse>,
-    /// One of its addresses, if another member answers there and it does not answer at any.
+    /// If it is unreachable: one of its URLs at which another member responded.
     pub misrouted_url: Option<String>,
 }
 
@@ -30,13 +30,13 @@ impl NodeHealth {
         match &self.status {
             Some(_) => None,
             None if self.member.name.is_empty() => Some("has not started"),
-            None if self.misrouted_url.is_some() => Some("cannot be asked"),
+            None if self.misrouted_url.is_some() => Some("cannot be queried"),
             None if self.has_no_usable_url() => Some("has no known client URL"),
-            None => Some("does not answer"),
+            None => Some("is unreachable"),
         }
     }
 
-    /// The same as a sentence.
+    /// That reason as a sentence, with the member's name.
     pub fn trouble(&self) -> Option<String> {
         let silent = format!("{} {}", self.name(), self.silence()?);
         Some(match &self.misrouted_url {
@@ -48,7 +48,7 @@ impl NodeHealth {
     /// The remedy if its address leads to another member. The member itself may be running.
     pub fn misrouting_hint(&self) -> Option<String> {
         let name = self.name();
-        let remedy = "with --advertise-client-urls that lead to it from every machine";
+        let remedy = "with --advertise-client-urls that are valid on every machine";
         self.misrouted_url.as_ref().map(|_| format!("start {name} {remedy}"))
     }
 

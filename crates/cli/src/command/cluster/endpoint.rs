@@ -1,57 +1,54 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
-use crate::args::{EndpointArgs, EndpointVerb};
+use crate::args::{EndpointArgs, EndpointCommand};
 use crate::command::context::ClientContext;
 use crate::command::fan_out::{join_all, reach};
-use crate::command::write;
 use crate::failure::Failure;
-use crate::output::note;
-use crate::print::{self, EndpointStatus, Format, Hash, Health, Lines};
+use crate::output::{Out, note, write};
+use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::wire::RangeRequest;
 use client::{Client, Error};
-use std::io::Write;
 use std::time::Instant;
 
 pub(crate) async fn run(
     args: &EndpointArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let endpoints = endpoints(caller, args.cluster).await?;
-    match &args.verb {
-        EndpointVerb::Status(args) => status(args.protocol, caller, &endpoints, out).await,
-        EndpointVerb::Health => health(caller, &endpoints, out).await,
-        EndpointVerb::Hashkv(args) => hash_kv(args.rev, caller, &endpoints, out).await,
+    let endpoints = endpoints(context, args.cluster).await?;
+    match &args.command {
+        EndpointCommand::Status(args) => status(args.protocol, context, &endpoints, out).await,
+        EndpointCommand::Health => health(context, &endpoints, out).await,
+        EndpointCommand::Hashkv(args) => hash_kv(args.rev, context, &endpoints, out).await,
     }
 }
 
 /// The given endpoints or, with `cluster`, the client URLs of all members. A URL that leads to another member is an
 /// error, because the result would silently omit a member.
 pub(crate) async fn endpoints(
-    caller: &ClientContext,
+    context: &ClientContext,
     cluster: bool,
 ) -> Result<Vec<String>, Failure> {
     if !cluster {
-        return Ok(caller.endpoints.clone());
+        return Ok(context.endpoints.clone());
     }
-    let members = caller.client.members().await?.members;
-    let answers = join_all(members.iter().map(|member| reach(caller, member))).await;
-    for (member, answer) in members.iter().zip(answers) {
-        if let Some(Err(Some(url))) = answer {
+    let members = context.client.members().await?.members;
+    let responses = join_all(members.iter().map(|member| reach(context, member))).await;
+    for (member, response) in members.iter().zip(responses) {
+        if let Some(Err(Some(url))) = response {
             let (name, id) = (&member.name, member.id);
             return Err(Failure::error(format!(
-                "member {name} ({id:x}) cannot be asked: from here, {url} leads to another member\n  \
-                 try: start {name} with --advertise-client-urls that lead to it from every machine"
+                "member {name} ({id:x}) cannot be queried: from here, {url} leads to another member\n  \
+                 try: start {name} with --advertise-client-urls that are valid on every machine"
             )));
         }
     }
     Ok(members.into_iter().flat_map(|member| member.client_urls).collect())
 }
 
-/// Asks every endpoint at the same time: a silent one must not keep the others
-/// waiting. The answers come in the order of the endpoints.
+/// Queries all endpoints concurrently, and returns the responses in their order.
 pub(crate) async fn query_endpoints<T, F>(
-    caller: &ClientContext,
+    context: &ClientContext,
     endpoints: &[String],
     query: impl Fn(Client) -> F,
 ) -> Result<Vec<(String, T)>, Failure>
@@ -61,31 +58,31 @@ where
 {
     let mut asked = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
-        asked.push((endpoint.clone(), tokio::spawn(query(caller.of(endpoint)?))));
+        asked.push((endpoint.clone(), tokio::spawn(query(context.of(endpoint)?))));
     }
-    let mut answers = Vec::with_capacity(asked.len());
-    for (endpoint, answer) in asked {
-        let answer = answer.await.map_err(|error| Failure::error(error.to_string()))?;
-        answers.push((endpoint, answer));
+    let mut responses = Vec::with_capacity(asked.len());
+    for (endpoint, response) in asked {
+        let response = response.await.map_err(|error| Failure::error(error.to_string()))?;
+        responses.push((endpoint, response));
     }
-    Ok(answers)
+    Ok(responses)
 }
 
 async fn status(
     protocol: bool,
-    caller: &ClientContext,
+    context: &ClientContext,
     endpoints: &[String],
-    out: &mut (dyn Write + Send),
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let query = |client: Client| async move { client.status_and_protocol().await };
-    let answers = query_endpoints(caller, endpoints, query).await?;
+    let responses = query_endpoints(context, endpoints, query).await?;
     let mut failed = false;
     let mut statuses = Vec::new();
-    for (endpoint, answer) in answers {
-        match answer {
-            Ok((answer, reported)) => {
+    for (endpoint, response) in responses {
+        match response {
+            Ok((response, reported)) => {
                 let reported = protocol.then(|| reported.unwrap_or_else(|| "unknown".into()));
-                statuses.push(EndpointStatus { endpoint, answer, protocol: reported });
+                statuses.push(EndpointStatus { endpoint, response, protocol: reported });
             }
             Err(error) => {
                 note!("Failed to get the status of endpoint {endpoint} ({error})");
@@ -93,47 +90,47 @@ async fn status(
             }
         }
     }
-    write(out, &print::statuses(caller.format, &statuses))?;
+    write(out, print::statuses(context.format, &statuses))?;
     if failed { Err(Failure::reported()) } else { Ok(()) }
 }
 
 async fn hash_kv(
     revision: i64,
-    caller: &ClientContext,
+    context: &ClientContext,
     endpoints: &[String],
-    out: &mut (dyn Write + Send),
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let query = move |client: Client| async move { client.hash_kv(revision).await };
     let mut last = None;
     let mut hashes = Vec::new();
-    for (endpoint, answer) in query_endpoints(caller, endpoints, query).await? {
-        match answer {
-            Ok(answer) => hashes.push(Hash { endpoint, answer }),
+    for (endpoint, response) in query_endpoints(context, endpoints, query).await? {
+        match response {
+            Ok(response) => hashes.push(EndpointHash { endpoint, response }),
             Err(error) => {
                 note!("Failed to get the hash of endpoint {endpoint} ({error})");
                 last = Some(error);
             }
         }
     }
-    write(out, &print::hashes(caller.format, &hashes))?;
+    write(out, print::hashes(context.format, &hashes))?;
     last.map_or(Ok(()), |error| Err(Failure::error(error.to_string())))
 }
 
 async fn health(
-    caller: &ClientContext,
+    context: &ClientContext,
     endpoints: &[String],
-    out: &mut (dyn Write + Send),
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let answers = query_endpoints(caller, endpoints, |client| async move {
+    let responses = query_endpoints(context, endpoints, |client| async move {
         let began = Instant::now();
         let error = trouble(&client).await;
         (began.elapsed(), error)
     });
-    let health = |(endpoint, (took, error))| Health { endpoint, took, error };
-    let all: Vec<Health> = answers.await?.into_iter().map(health).collect();
-    write(out, &print::health(caller.format, &all))?;
-    if caller.format == Format::Lines(Lines::Simple) {
-        for Health { endpoint, error, .. } in &all {
+    let health = |(endpoint, (took, error))| EndpointHealth { endpoint, took, error };
+    let all: Vec<EndpointHealth> = responses.await?.into_iter().map(health).collect();
+    write(out, print::health(context.format, &all))?;
+    if context.format == Format::Lines(Lines::Simple) {
+        for EndpointHealth { endpoint, error, .. } in &all {
             if let Some(error) = error {
                 note!("{endpoint} is unhealthy: failed to commit proposal: {error}");
             }
@@ -157,13 +154,13 @@ async fn trouble(client: &Client) -> Option<String> {
 
 async fn alarms(client: &Client) -> Option<String> {
     match client.alarms().await {
-        Ok(answer) if answer.alarms.is_empty() => None,
-        Ok(answer) => {
-            let names = answer.alarms.iter().map(|alarm| alarm.alarm().as_str_name());
+        Ok(response) if response.alarms.is_empty() => None,
+        Ok(response) => {
+            let names = response.alarms.iter().map(|alarm| alarm.alarm().as_str_name());
             let names: String = names.map(|name| format!("{name} ")).collect();
             Some(format!("Active Alarm(s): {names}"))
         }
-        // A member that knows no alarms has raised none.
+        // A server that does not implement alarms has none.
         Err(error) if error.unimplemented() => None,
         Err(error) => Some(format!("Unable to fetch the alarm list: {error}")),
     }

@@ -3,11 +3,10 @@
 use crate::args::EventsArgs;
 use crate::command::context::ClientContext;
 use crate::command::fan_out::{Reached, query_members};
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use crate::print::{self, MemberEvent};
 use client::wire::Member;
-use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -16,12 +15,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
     args: &EventsArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let mut printed: Vec<MemberEvent> = Vec::new();
     loop {
-        let all = events(caller).await?;
+        let all = events(context).await?;
         let news = all.iter().filter(|event| !printed.contains(event));
         let wanted =
             |event: &&MemberEvent| args.code.as_ref().is_none_or(|code| *code == event.code);
@@ -30,7 +29,7 @@ pub(crate) async fn run(
             let more = news.len().saturating_sub(args.limit);
             news.drain(..more);
         }
-        write(out, &print::events(caller.format, &news))?;
+        write(out, print::events(context.format, &news))?;
         if !args.follow {
             return Ok(());
         }
@@ -39,14 +38,13 @@ pub(crate) async fn run(
     }
 }
 
-/// Everything that members remember, in the order of their clocks. One that does not answer is
-/// left out.
-async fn events(caller: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
-    let members = caller.client.members().await?.members;
+/// The events of all reachable members, sorted by their timestamps.
+async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
+    let members = context.client.members().await?.members;
     let query = |it: Reached| async move { it.client.events().await.ok() };
-    let answers = query_members(caller, &members, query).await;
+    let responses = query_members(context, &members, query).await;
     let mut all = Vec::new();
-    for (member, events) in members.iter().zip(answers) {
+    for (member, events) in members.iter().zip(responses) {
         let events = events.unwrap_or_default();
         all.extend(events.into_iter().map(|event| MemberEvent {
             at_ms: event.at_ms,
@@ -59,7 +57,7 @@ async fn events(caller: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     Ok(all)
 }
 
-/// The text with the names of members instead of their numbers.
+/// Replaces member ids with names.
 fn with_names(text: &str, members: &[Member]) -> String {
     let known = members.iter().filter(|member| !member.name.is_empty());
     known.fold(text.to_owned(), |text, member| {

@@ -1,47 +1,43 @@
 //! `member`: lists and changes the cluster's membership.
 
 use super::removal::{Removed, remove};
-use crate::args::{MemberAddArgs, MemberUpdateArgs, MemberVerb};
+use crate::args::{MemberAddArgs, MemberCommand, MemberUpdateArgs};
 use crate::command::context::ClientContext;
-use crate::command::{number, write};
+use crate::command::number;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use crate::print::{self, MemberChange};
 use client::wire::{Member, MemberAddRequest, MemberUpdateRequest};
-use std::io::Write;
 
 pub(crate) async fn run(
-    verb: &MemberVerb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &MemberCommand,
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    match verb {
-        MemberVerb::List(_) => {
-            let answer = caller.client.members().await?;
-            write(out, &print::members(caller.format, &answer))
+    match command {
+        MemberCommand::List(_) => {
+            let response = context.client.members().await?;
+            write(out, print::members(context.format, &response))
         }
-        MemberVerb::Add(args) => add(args, caller, out).await,
-        MemberVerb::Remove(args) => {
-            let id = member(&args.words, caller).await?;
+        MemberCommand::Add(args) => add(args, context, out).await,
+        MemberCommand::Remove(args) => {
+            let id = member(&args.words, context).await?;
             let name = args.words.join(" ");
-            let Removed { header, members } = remove((id, &name), caller, out).await?;
+            let Removed { header, members } = remove((id, &name), context, out).await?;
             let change = MemberChange { verb: "removed from", id };
-            write(out, &print::changed(caller.format, change, header, members))
+            write(out, print::changed(context.format, change, header, members))
         }
-        MemberVerb::Update(args) => update(args, caller, out).await,
-        MemberVerb::Promote(args) => {
-            let id = member(&args.words, caller).await?;
-            let answer = caller.client.promote_member(id).await?;
+        MemberCommand::Update(args) => update(args, context, out).await,
+        MemberCommand::Promote(args) => {
+            let id = member(&args.words, context).await?;
+            let response = context.client.promote_member(id).await?;
             let change = MemberChange { verb: "promoted in", id };
-            write(out, &print::changed(caller.format, change, answer.header, answer.members))
+            write(out, print::changed(context.format, change, response.header, response.members))
         }
     }
 }
 
-async fn add(
-    args: &MemberAddArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+async fn add(args: &MemberAddArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let [name] = args.words.as_slice() else {
         return Err(Failure::arguments("member name not provided"));
     };
@@ -49,29 +45,29 @@ async fn add(
         return Err(Failure::arguments("member peer urls not provided"));
     }
     let request = MemberAddRequest { peer_urls: args.peer_urls.clone(), is_learner: args.learner };
-    let answer = caller.client.add_member(request).await?;
-    write(out, &print::added(caller.format, name, &answer))
+    let response = context.client.add_member(request).await?;
+    write(out, print::added(context.format, name, &response))
 }
 
 async fn update(
     args: &MemberUpdateArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     if args.peer_urls.is_empty() {
         return Err(Failure::arguments("member peer urls not provided"));
     }
-    let id = member(&args.words, caller).await?;
+    let id = member(&args.words, context).await?;
     let request = MemberUpdateRequest { id, peer_urls: args.peer_urls.clone() };
-    let answer = caller.client.update_member(request).await?;
+    let response = context.client.update_member(request).await?;
     let change = MemberChange { verb: "updated in", id };
-    write(out, &print::changed(caller.format, change, answer.header, answer.members))
+    write(out, print::changed(context.format, change, response.header, response.members))
 }
 
-/// The member that is meant: by its id, as etcdctl takes it, or by its name.
-pub(crate) async fn member(words: &[String], caller: &ClientContext) -> Result<u64, Failure> {
+/// Resolves a member argument: a hexadecimal id, as in etcdctl, or a name.
+pub(crate) async fn member(words: &[String], context: &ClientContext) -> Result<u64, Failure> {
     let [word] = words else { return Err(Failure::arguments("member ID is not provided")) };
-    find(word, &caller.client.members().await?.members)
+    find(word, &context.client.members().await?.members)
 }
 
 pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
@@ -80,11 +76,11 @@ pub(crate) fn find(word: &str, known: &[Member]) -> Result<u64, Failure> {
         return Ok(id);
     }
     let named = known.iter().find(|member| !word.is_empty() && member.name == word);
-    // An id that no member has is for the server to refuse.
+    // An unknown id is passed on, so that the server refuses it.
     named.map(|member| member.id).or(id).ok_or_else(|| {
         let names = known.iter().map(|it| it.name.as_str()).filter(|name| !name.is_empty());
         let names = names.collect::<Vec<_>>().join(", ");
-        Failure::arguments(format!("there is no member {word:?}; there are {names}"))
+        Failure::arguments(format!("member {word:?} does not exist; the members are {names}"))
     })
 }
 
@@ -101,7 +97,10 @@ mod tests {
         }
         for word in ["nope", ""] {
             let output = find(word, &known).expect_err("nobody is called that").words();
-            assert!(output.contains(&format!("no member {word:?}; there are n1, abc")), "{output}");
+            assert!(
+                output.contains(&format!("{word:?} does not exist; the members are n1, abc")),
+                "{output}"
+            );
         }
     }
 }

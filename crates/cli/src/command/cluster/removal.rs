@@ -2,14 +2,13 @@
 
 use super::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use crate::print::{Format, Lines};
 use client::Error;
 use client::own::{Keyspace, Shard};
 use client::wire::{Member, ResponseHeader};
 use std::collections::BTreeMap;
-use std::io::Write;
 use tokio::time::sleep;
 
 /// The cluster without the member.
@@ -22,20 +21,20 @@ pub(crate) struct Removed {
 /// continues to drain.
 pub(crate) async fn remove(
     (id, name): (u64, &str),
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<Removed, Failure> {
-    let before = holders(caller.client.keyspaces().await?.keyspaces);
-    let for_people = caller.format == Format::Lines(Lines::Simple);
+    let before = holders(context.client.keyspaces().await?.keyspaces);
+    let for_people = context.format == Format::Lines(Lines::Simple);
     if !for_people || !before.values().any(|nodes| nodes.contains(&id)) {
-        return ask_until_gone(id, caller).await;
+        return ask_until_gone(id, context).await;
     }
     let without = tokio::select! {
         biased;
-        without = ask_until_gone(id, caller) => without?,
-        Err(why) = report_progress(id, name, caller, out) => return Err(why),
+        without = ask_until_gone(id, context) => without?,
+        Err(why) = report_progress(id, name, context, out) => return Err(why),
     };
-    let after = holders(caller.client.keyspaces().await?.keyspaces);
+    let after = holders(context.client.keyspaces().await?.keyspaces);
     let fewer = |(group, nodes): &(&u64, &Vec<u64>)| {
         after.get(*group).is_some_and(|now| now.len() < nodes.len())
     };
@@ -43,10 +42,10 @@ pub(crate) async fn remove(
         0 => {}
         count => {
             let text = format!(
-                "{name} did not answer and was removed at once; shards with a copy less than before: \
-                 {count}\n  try: trimaran status --wait\n"
+                "{name} was unreachable and was removed without draining; shards that lost a replica: {count}\n  \
+                 try: trimaran status --wait\n"
             );
-            write(out, text.as_bytes())?;
+            write(out, text)?;
         }
     }
     Ok(without)
@@ -57,18 +56,18 @@ pub(crate) async fn remove(
 async fn report_progress(
     id: u64,
     name: &str,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    while !caller.client.keyspaces().await?.drained.contains(&id) {
+    while !context.client.keyspaces().await?.drained.contains(&id) {
         sleep(POLL_INTERVAL).await;
     }
-    let hint = format!("to call it off: trimaran node undrain {name}");
-    write(out, format!("{name} gives up its shards first; {hint}\n").as_bytes())?;
+    let hint = format!("to cancel: trimaran node undrain {name}");
+    write(out, format!("draining the shards of {name} first; {hint}\n"))?;
     let left = |cluster_status: &_| {
         Ok(Progress { line: shards_left(name, id, cluster_status), done: false })
     };
-    settle(caller, out, left).await
+    settle(context, out, left).await
 }
 
 /// The planned members of each shard, by group.
@@ -77,14 +76,16 @@ fn holders(keyspaces: Vec<Keyspace>) -> BTreeMap<u64, Vec<u64>> {
     shards.map(|Shard { group, nodes, .. }| (group, nodes)).collect()
 }
 
-async fn ask_until_gone(id: u64, caller: &ClientContext) -> Result<Removed, Failure> {
+async fn ask_until_gone(id: u64, context: &ClientContext) -> Result<Removed, Failure> {
     loop {
-        match caller.client.remove_member(id).await {
-            Ok(answer) => return Ok(Removed { header: answer.header, members: answer.members }),
+        match context.client.remove_member(id).await {
+            Ok(response) => {
+                return Ok(Removed { header: response.header, members: response.members });
+            }
             Err(why) if why.holds_shards() => {}
             // The removal may have succeeded: check the member list.
             Err(Error::UnknownOutcome { .. }) => {
-                let now = caller.client.members().await?;
+                let now = context.client.members().await?;
                 if now.members.iter().all(|member| member.id != id) {
                     return Ok(Removed { header: now.header, members: now.members });
                 }

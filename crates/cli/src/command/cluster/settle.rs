@@ -2,10 +2,9 @@
 
 use super::shards::cluster_status;
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use diagnosis::cluster_status::ClusterStatus;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -15,7 +14,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The progress of an operation.
 pub(crate) struct Progress {
-    /// For people; it is written whenever it changes.
+    /// The progress message, printed whenever it changes.
     pub(crate) line: String,
     /// Whether there is nothing more to wait for.
     pub(crate) done: bool,
@@ -25,35 +24,35 @@ impl Progress {
     /// `there` is (done, total), or `None` if `what` no longer exists.
     pub(crate) fn there(what: &str, there: Option<(usize, usize)>) -> Result<Self, Failure> {
         let (some, all) =
-            there.ok_or_else(|| Failure::error(format!("{what} is not there any more")))?;
-        Ok(Self { line: format!("{what}: {some} of {all} there"), done: some == all })
+            there.ok_or_else(|| Failure::error(format!("{what} no longer exists")))?;
+        Ok(Self { line: format!("{what}: {some} of {all} in place"), done: some == all })
     }
 }
 
-/// How many shards a member holds that is to hold none.
+/// The progress message for a draining member.
 pub(crate) fn shards_left(name: &str, id: u64, cluster_status: &ClusterStatus) -> String {
     match cluster_status.shards_at(id) {
-        0 => format!("{name} holds no shards any more"),
-        1 => format!("{name}: 1 shard is still there"),
-        left => format!("{name}: {left} shards are still there"),
+        0 => format!("{name} is drained"),
+        1 => format!("{name}: 1 shard remaining"),
+        left => format!("{name}: {left} shards remaining"),
     }
 }
 
 /// Polls until done, without a time limit. If the user interrupts the command, the cluster continues the operation.
 pub(crate) async fn settle(
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
     progress: impl Fn(&ClusterStatus) -> Result<Progress, Failure>,
 ) -> Result<(), Failure> {
     let (mut printed, mut since) = (String::new(), Some(Instant::now()));
     loop {
-        let cluster_status = cluster_status(caller).await?;
+        let cluster_status = cluster_status(context).await?;
         let Progress { line, done } = progress(&cluster_status)?;
         if line != printed {
-            write(out, format!("{line}\n").as_bytes())?;
+            write(out, format!("{line}\n"))?;
             (printed, since) = (line, Some(Instant::now()));
         } else if since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT) {
-            write(out, stuck(&cluster_status.leaderless()).as_bytes())?;
+            write(out, stuck(&cluster_status.leaderless()))?;
             since = None;
         }
         if done {
@@ -63,7 +62,7 @@ pub(crate) async fn settle(
     }
 }
 
-/// Nothing has changed for long; `leaderless` are the shards that nobody leads.
+/// The message for stalled progress, which names the shards without a leader.
 fn stuck(leaderless: &[String]) -> String {
     let seconds = STALL_TIMEOUT.as_secs();
     let (why, hint) = match leaderless {
@@ -71,7 +70,7 @@ fn stuck(leaderless: &[String]) -> String {
         [one] => (format!(": {one} has no leader"), "trimaran shard ls"),
         all => (format!(": {} have no leader", all.join(", ")), "trimaran shard ls"),
     };
-    format!("no change for {seconds} s{why}; waiting on\n  try: {hint}\n")
+    format!("no progress for {seconds} s{why}; still waiting\n  try: {hint}\n")
 }
 
 #[cfg(test)]
@@ -79,20 +78,20 @@ mod tests {
     use super::{Progress, stuck};
 
     #[test]
-    fn who_waits_for_long_is_told_why() {
+    fn a_stall_is_explained() {
         let output = stuck(&["orders 11".into()]);
         assert_eq!(
             output,
-            "no change for 30 s: orders 11 has no leader; waiting on\n  try: trimaran shard ls\n"
+            "no progress for 30 s: orders 11 has no leader; still waiting\n  try: trimaran shard ls\n"
         );
-        assert!(stuck(&[]).starts_with("no change for 30 s; waiting on"));
+        assert!(stuck(&[]).starts_with("no progress for 30 s; still waiting"));
         assert!(stuck(&["a 0".into(), "a 1".into()]).contains("a 0, a 1 have no leader"));
     }
 
     #[test]
-    fn what_is_gone_is_not_waited_for() {
+    fn waiting_ends_if_the_keyspace_is_deleted() {
         assert!(Progress::there("orders", None).is_err());
         let progress = Progress::there("orders", Some((2, 2))).expect("it is there");
-        assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 there", true));
+        assert_eq!((progress.line.as_str(), progress.done), ("orders: 2 of 2 in place", true));
     }
 }

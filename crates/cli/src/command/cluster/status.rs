@@ -5,38 +5,35 @@ use super::shards;
 use crate::args::ClusterStatusArgs;
 use crate::command::context::ClientContext;
 use crate::command::fan_out::{Reached, join_all, reach};
-use crate::command::write;
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print;
 use client::Client;
 use client::wire::{AuthStatusRequest, Member};
 use diagnosis::address::{address_of, is_loopback};
 use diagnosis::health::{ClusterHealth, HealthState, NodeHealth, may_have_majority};
 use std::collections::BTreeMap;
-use std::io::Write;
 use tokio::time::{sleep, timeout};
 
 pub(crate) async fn run(
     args: &ClusterStatusArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let cluster_health =
-        if args.wait { healthy(caller).await } else { collect_facts(caller).await? };
-    write(out, &print::cluster_health(caller.format, &cluster_health))?;
-    if cluster_health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
+    let health = if args.wait { healthy(context).await } else { collect_facts(context).await? };
+    write(out, print::cluster_health(context.format, &health))?;
+    if health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
 /// Polls until the cluster is healthy, without a time limit, and prints the remaining problems.
-async fn healthy(caller: &ClientContext) -> ClusterHealth {
+async fn healthy(context: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     loop {
-        let heard = match collect_facts(caller).await {
-            Ok(cluster_health) if cluster_health.state == HealthState::Healthy => {
-                return cluster_health;
+        let heard = match collect_facts(context).await {
+            Ok(health) if health.state == HealthState::Healthy => {
+                return health;
             }
-            Ok(cluster_health) => print::headline(&cluster_health),
+            Ok(health) => print::headline(&health),
             Err(failure) => failure.words(),
         };
         if heard != printed {
@@ -48,15 +45,15 @@ async fn healthy(caller: &ClientContext) -> ClusterHealth {
 }
 
 /// Requests the status of every member, each within the dial timeout.
-pub(crate) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealth, Failure> {
-    let mut members = members(caller).await?;
+pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
+    let mut members = members(context).await?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let time_limit = caller.timeouts.dial;
-    let answers = join_all(members.iter().map(|member| reach(caller, member)));
-    let (answers, clusters) = tokio::join!(answers, clusters(caller, &members));
+    let time_limit = context.timeouts.dial;
+    let responses = join_all(members.iter().map(|member| reach(context, member)));
+    let (responses, clusters) = tokio::join!(responses, clusters(context, &members));
     let (mut nodes, mut protocol) = (Vec::with_capacity(members.len()), None);
-    for (member, answer) in members.into_iter().zip(answers) {
-        let (status, misrouted_url) = match answer {
+    for (member, response) in members.into_iter().zip(responses) {
+        let (status, misrouted_url) = match response {
             Some(Ok(Reached { status, protocol: reported, .. })) => {
                 protocol = protocol.or(reported);
                 (Some(status), None)
@@ -70,27 +67,26 @@ pub(crate) async fn collect_facts(caller: &ClientContext) -> Result<ClusterHealt
         let there = nodes.iter().filter(|node| node.status.is_some());
         let there = there.map(|node| node.member.clone()).collect();
         // Each member has its time to be reached, to list the keyspaces, and to fall back to its own copy.
-        timeout(time_limit * 4, shards::of(caller, there)).await.ok().and_then(Result::ok)
+        timeout(time_limit * 4, shards::of(context, there)).await.ok().and_then(Result::ok)
     } else {
         None
     };
-    let has_users = if cluster_status.is_some() { has_users(&caller.client).await } else { None };
+    let has_users = if cluster_status.is_some() { has_users(&context.client).await } else { None };
     let protocol = protocol.as_deref().unwrap_or("unknown");
-    let cluster_health =
-        ClusterHealth::new(nodes, protocol, cluster_status).with_clusters(clusters);
-    Ok(ClusterHealth { has_users, ..cluster_health })
+    let health = ClusterHealth::new(nodes, protocol, cluster_status).with_clusters(clusters);
+    Ok(ClusterHealth { has_users, ..health })
 }
 
 /// The addresses that answer for each cluster id, of the endpoints and the members' client URLs. A member's loopback
 /// URL counts only if the endpoints are local too: it leads to whatever runs on this machine.
-async fn clusters(caller: &ClientContext, members: &[Member]) -> BTreeMap<u64, Vec<String>> {
-    let is_local = caller.endpoints.iter().all(|url| is_loopback(url));
+async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, Vec<String>> {
+    let is_local = context.endpoints.iter().all(|url| is_loopback(url));
     let advertised = members.iter().flat_map(|member| &member.client_urls);
     let urls =
-        caller.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
+        context.endpoints.iter().chain(advertised.filter(|url| is_local || !is_loopback(url)));
     let urls: BTreeMap<&str, &String> = urls.map(|url| (address_of(url), url)).collect();
     let ids = urls.values().map(|url| {
-        let (client, time_limit) = (caller.of(url).ok(), caller.timeouts.dial);
+        let (client, time_limit) = (context.of(url).ok(), context.timeouts.dial);
         async move { timeout(time_limit, client?.status_and_protocol()).await.ok()?.ok()?.0.header }
     });
     let mut clusters: BTreeMap<u64, Vec<String>> = BTreeMap::new();
@@ -106,17 +102,17 @@ async fn clusters(caller: &ClientContext, members: &[Member]) -> BTreeMap<u64, V
 ///
 /// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
 /// other endpoints: from their lists, and from which member answers at each.
-async fn members(caller: &ClientContext) -> Result<Vec<Member>, Failure> {
-    let mut members = caller.client.known_members().await?.members;
+async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
+    let mut members = context.client.known_members().await?.members;
     let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
     if !members.iter().any(lacks_url) {
         return Ok(members);
     }
-    let lists = caller.endpoints.iter().map(|endpoint| {
-        let (client, time_limit) = (caller.of(endpoint).ok(), caller.timeouts.dial);
+    let lists = context.endpoints.iter().map(|endpoint| {
+        let (client, time_limit) = (context.of(endpoint).ok(), context.timeouts.dial);
         async move { timeout(time_limit, client?.known_members()).await.ok()?.ok() }
     });
-    for (endpoint, list) in caller.endpoints.iter().zip(join_all(lists).await) {
+    for (endpoint, list) in context.endpoints.iter().zip(join_all(lists).await) {
         let Some(list) = list.flatten() else { continue };
         for member in members.iter_mut().filter(|member| lacks_url(member)) {
             if let Some(known) = list.members.iter().find(|known| known.id == member.id) {

@@ -1,27 +1,26 @@
 //! Acquires and holds the first position in a wait queue, for `lock` and `elect`.
 
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
+use crate::output::{Out, write};
 use client::wire::RangeRequest;
 use client::{Claim, Session};
 use std::ffi::OsStr;
-use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
-/// Waits until it is this caller's turn, or until `stopped`.
+/// Waits until this client is first in the queue, or until `stopped` completes.
 pub(crate) async fn claim(
     ttl: i64,
     (name, value): (&OsStr, &OsStr),
-    caller: &ClientContext,
+    context: &ClientContext,
     stopped: impl Future<Output = ()>,
 ) -> Result<(Session, Claim), Failure> {
-    let session = caller.client.session(ttl).await?;
+    let session = context.client.session(ttl).await?;
     let value = value.as_bytes().to_vec().into();
     let claim = tokio::select! {
         biased;
-        () = stopped => Err(Failure::interrupted("stopped while others were first")),
+        () = stopped => Err(Failure::interrupted("interrupted while waiting")),
         claim = session.claim(name.as_bytes(), value) => claim.map_err(Failure::from),
     };
     match claim {
@@ -38,13 +37,13 @@ pub(crate) async fn claim(
 pub(crate) async fn stay(
     session: &Session,
     claim: &Claim,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
     stop: &mut Stop,
 ) -> Result<(), Failure> {
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     let own = RangeRequest { key: claim.key.clone(), ..RangeRequest::default() };
-    write(out, &printer.range(&caller.client.range(own).await?, false))?;
+    write(out, printer.range(&context.client.range(own).await?, false))?;
     tokio::select! {
         () = session.claim_lost(claim) => Err(Failure::error("session expired, or its key was deleted")),
         () = stop.asked() => Ok(()),

@@ -3,12 +3,11 @@
 use super::claim::{claim, stay};
 use crate::args::ElectArgs;
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
+use crate::output::{Out, write};
 use client::wire::RangeResponse;
 use std::ffi::OsStr;
-use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 
 /// The TTL of the leader's session in seconds, as in etcdctl.
@@ -16,12 +15,12 @@ const TTL: i64 = 60;
 
 pub(crate) async fn run(
     args: &ElectArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     match (&args.words[..], args.listen) {
-        ([name], true) => listen(name, caller, out).await,
-        ([name, proposal], false) => campaign((name, proposal), caller, out).await,
+        ([name], true) => listen(name, context, out).await,
+        ([name, proposal], false) => campaign((name, proposal), context, out).await,
         ([_], false) => Err(Failure::arguments("no proposal argument but -l not set")),
         ([_, _], true) => Err(Failure::arguments("proposal given but -l is set")),
         _ => Err(Failure::arguments(
@@ -32,30 +31,26 @@ pub(crate) async fn run(
 
 async fn campaign(
     words: (&OsStr, &OsStr),
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let mut stop = Stop::listen_with_terminal()?;
-    let (session, claim) = claim(TTL, words, caller, stop.asked()).await?;
-    let outcome = stay(&session, &claim, caller, out, &mut stop).await;
+    let (session, claim) = claim(TTL, words, context, stop.asked()).await?;
+    let outcome = stay(&session, &claim, context, out, &mut stop).await;
     let freed = session.end().await;
     outcome?;
     freed.map(drop).map_err(|error| Failure::from(error).while_doing("resign"))
 }
 
-async fn listen(
-    name: &OsStr,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
-    let (printer, mut stop) = (caller.printer()?, Stop::listen()?);
-    let mut leaders = caller.client.leaders(name.as_bytes());
+async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
+    let (printer, mut stop) = (context.printer()?, Stop::listen()?);
+    let mut leaders = context.client.leaders(name.as_bytes());
     loop {
         let leader = tokio::select! {
             leader = leaders.next() => leader?,
             () = stop.asked() => return Ok(()),
         };
         let found = RangeResponse { kvs: vec![leader], count: 1, ..RangeResponse::default() };
-        write(out, &printer.range(&found, false))?;
+        write(out, printer.range(&found, false))?;
     }
 }

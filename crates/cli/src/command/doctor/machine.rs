@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// The number of syncs to measure, within the time limit.
 const SYNCS: u64 = 400;
 const SYNCS_TIME_MAX: Duration = Duration::from_secs(2);
-/// A page, which is what a small write to the log comes to.
+/// One page, the size of a small write to the log.
 const WRITE: [u8; 4096] = [b'x'; 4096];
 
 /// File systems that are not a local disk, by Linux magic number.
@@ -29,7 +29,7 @@ const FILE_SYSTEMS: &[(u64, FileSystem)] = &[
     (0x794c_7630, FileSystem::Layer),
 ];
 
-/// Looks at a directory that a node has, or is to have.
+/// Inspects an existing or future data directory.
 pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
     let existing = nearest(dir);
     let (syncs, trouble) = match measure(&existing) {
@@ -53,7 +53,7 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
     }
 }
 
-/// The directory, or the one in which a node would make it.
+/// The directory, or its nearest existing ancestor.
 fn nearest(dir: &Path) -> PathBuf {
     let existing = dir.ancestors().find(|it| it.exists()).unwrap_or(dir);
     if existing.as_os_str().is_empty() { PathBuf::from(".") } else { existing.to_owned() }
@@ -97,7 +97,7 @@ fn space(dir: &Path) -> Option<u64> {
     Some(about.f_bavail.saturating_mul(about.f_frsize))
 }
 
-/// Bytes of the files that are in it.
+/// The total size of the files in a directory.
 fn taken(dir: &Path) -> u64 {
     let files = fs::read_dir(dir).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|about| about.len()).sum()
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_directory_is_told() {
+    fn a_file_is_not_accepted_as_a_directory() {
         let file = std::env::current_exe().unwrap();
         assert!(collect_facts(&file).trouble.is_some());
     }

@@ -4,14 +4,12 @@ mod cluster;
 mod machine;
 mod page;
 
-use super::write;
 use crate::args::DoctorArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print;
 use diagnosis::doctor::checks;
-use std::io::Write;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -20,14 +18,14 @@ const QUIET: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     args: &DoctorArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let report = match &args.data_dir {
         Some(dir) => checks::machine(&machine::collect_facts(dir)),
-        None => checks::cluster(&with_wait_notice(cluster::collect_facts(caller)).await?),
+        None => checks::cluster(&with_wait_notice(cluster::collect_facts(context)).await?),
     };
-    write(out, &print::report(caller.format, &report))?;
+    write(out, print::report(context.format, &report))?;
     if report.has_urgent_finding() { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
@@ -35,7 +33,7 @@ async fn with_wait_notice<T>(work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     tokio::select! {
         done = &mut work => return done,
-        () = sleep(QUIET) => note!("waiting for members that are slow to answer"),
+        () = sleep(QUIET) => note!("waiting for slow members"),
     }
     work.await
 }

@@ -16,10 +16,10 @@ pub(super) async fn page(security: Option<&Security>, url: &str, path: &str) -> 
     let mut socket = tls::dial(security, url).await.ok()?;
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     socket.write_all(request.as_bytes()).await.ok()?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A TLS connection may close without `close_notify`; the response is still complete.
-    let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut answer).await;
-    body(&String::from_utf8_lossy(&answer))
+    let _ = socket.take(PAGE_BYTES_MAX).read_to_end(&mut response).await;
+    body(&String::from_utf8_lossy(&response))
 }
 
 /// Why a URL cannot be used from here, if DNS or TLS is the cause.
@@ -43,8 +43,8 @@ pub(super) async fn obstacle(
     TlsFailure::of(&why).map(|why| Obstacle::Tls(why.to_string()))
 }
 
-fn body(answer: &str) -> Option<String> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
+fn body(response: &str) -> Option<String> {
+    let (head, body) = response.split_once("\r\n\r\n")?;
     (head.split(' ').nth(1) == Some("200")).then(|| body.to_owned())
 }
 

@@ -5,41 +5,38 @@ pub(crate) mod rebalance;
 use super::cluster::member::member;
 use super::cluster::settle::{POLL_INTERVAL, Progress, settle, shards_left};
 use super::cluster::shards::cluster_status;
-use super::write;
-use crate::args::{KeyspaceCreateArgs, KeyspaceRmArgs, KeyspaceVerb, NodeVerb, ShardVerb};
+use crate::args::{KeyspaceCommand, KeyspaceCreateArgs, KeyspaceRmArgs, NodeCommand, ShardCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use crate::print;
 use client::own::{CreateKeyspaceRequest, Partition, Shard};
 use diagnosis::cluster_status::ClusterStatus;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 /// How long `create` waits for one more shard to elect a leader. The keyspace exists even after a timeout.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-type Out<'a> = &'a mut (dyn Write + Send);
-
 pub(super) async fn run(
-    verb: &KeyspaceVerb,
-    caller: &ClientContext,
+    command: &KeyspaceCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    match verb {
-        KeyspaceVerb::Create(args) => create(args, caller, out).await,
-        KeyspaceVerb::Ls => {
-            let cluster_status = cluster_status(caller).await?;
-            write(out, &print::keyspaces(caller.format, &cluster_status))
+    match command {
+        KeyspaceCommand::Create(args) => create(args, context, out).await,
+        KeyspaceCommand::Ls => {
+            let cluster_status = cluster_status(context).await?;
+            write(out, print::keyspaces(context.format, &cluster_status))
         }
-        KeyspaceVerb::Rm(args) => remove(args, caller, out).await,
-        KeyspaceVerb::Show { name } => {
-            let cluster_status = only(cluster_status(caller).await?, name)?;
-            write(out, &print::keyspaces(caller.format, &cluster_status))?;
-            write(out, &print::shards(caller.format, &cluster_status))
+        KeyspaceCommand::Rm(args) => remove(args, context, out).await,
+        KeyspaceCommand::Show { name } => {
+            let cluster_status = only(cluster_status(context).await?, name)?;
+            write(out, print::keyspaces(context.format, &cluster_status))?;
+            write(out, print::shards(context.format, &cluster_status))
         }
-        KeyspaceVerb::Set { name, replicas } => {
-            caller.client.replicate(name, *replicas).await?;
+        KeyspaceCommand::Set { name, replicas } => {
+            context.client.replicate(name, *replicas).await?;
             let there = |cluster_status: &ClusterStatus| {
                 let keyspace = cluster_status.keyspace(name)?;
                 let held =
@@ -51,22 +48,22 @@ pub(super) async fn run(
                 now.filter(|now| ![0, *replicas].contains(now))
             };
             let progress = |cluster_status: &ClusterStatus| match called_off(cluster_status) {
-                Some(now) => {
-                    Err(Failure::error(format!("called off: {name} is to have {now} replicas now")))
-                }
+                Some(now) => Err(Failure::error(format!(
+                    "cancelled: the replica count of {name} was changed to {now}"
+                ))),
                 None => Progress::there(name, there(cluster_status)),
             };
-            settle(caller, out, progress).await
+            settle(context, out, progress).await
         }
     }
 }
 
-/// What is known of one keyspace.
+/// Restricts the status to one keyspace.
 fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, Failure> {
     cluster_status.keyspaces.retain(|it| it.name == name);
     if cluster_status.keyspaces.is_empty() {
         return Err(Failure::error(format!(
-            "there is no keyspace {name:?}\n  try: trimaran keyspace ls"
+            "keyspace {name:?} does not exist\n  try: trimaran keyspace ls"
         )));
     }
     Ok(cluster_status)
@@ -74,7 +71,7 @@ fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, 
 
 async fn create(
     args: &KeyspaceCreateArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let begun = Instant::now();
@@ -90,21 +87,21 @@ async fn create(
     if *replicas == Some(0) {
         return Err(Failure::arguments("--replicas 0: a keyspace needs at least one replica"));
     }
-    caller.client.create_keyspace(request).await?;
+    context.client.create_keyspace(request).await?;
     let count = *shards as usize;
     let mut last = (0, begun);
     loop {
-        let cluster_status = cluster_status(caller).await?;
+        let cluster_status = cluster_status(context).await?;
         let led = cluster_status.keyspace(name).map_or(0, |keyspace| cluster_status.led(keyspace));
         let took = begun.elapsed();
         if led == count {
             let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
             let seconds = took.as_secs_f64();
-            return write(out, format!("{name}: {shards}, ready in {seconds:.2} s\n").as_bytes());
+            return write(out, format!("{name}: {shards}, ready in {seconds:.2} s\n"));
         }
         if is_stuck(&mut last, led, Instant::now()) {
             return Err(Failure::error(format!(
-                "{name} was made, and only {led} of its {count} shards have a leader yet\n  \
+                "{name} was created, but only {led} of its {count} shards have a leader so far\n  \
                  try: trimaran shard ls {name}"
             )));
         }
@@ -122,63 +119,65 @@ fn is_stuck(last: &mut (usize, Instant), led: usize, now: Instant) -> bool {
 
 async fn remove(
     args: &KeyspaceRmArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let cluster_status = cluster_status(caller).await?;
+    let cluster_status = cluster_status(context).await?;
     let keys =
         cluster_status.keyspace(&args.name).map_or(0, |keyspace| cluster_status.keys(keyspace));
     if keys > 0 && !args.force {
         let (name, them) = (&args.name, if keys == 1 { "it" } else { "them" });
         let keys = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
         return Err(Failure::error(format!(
-            "{name} has {keys}\n  try: --force deletes {them} with it, for good"
+            "{name} has {keys}\n  try: --force to delete {them} permanently"
         )));
     }
     let shards = cluster_status.keyspace(&args.name).into_iter().flat_map(|it| &it.shards);
     let unknown = shards.filter(|shard| cluster_status.of(shard.group).is_none()).count();
     if unknown > 0 && !args.force {
         return Err(Failure::error(format!(
-            "{} may have keys: no member reports on {unknown} of its shards\n  try: --force deletes it anyway, for good",
+            "{} may have keys: no member reports on {unknown} of its shards\n  try: --force to delete it permanently",
             args.name
         )));
     }
-    caller.client.remove_keyspace(&args.name).await?;
-    write(out, format!("deleted {}\n", args.name).as_bytes())
+    context.client.remove_keyspace(&args.name).await?;
+    write(out, format!("deleted {}\n", args.name))
 }
 
 /// `shard`.
 pub(super) async fn shard(
-    verb: &ShardVerb,
-    caller: &ClientContext,
+    command: &ShardCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let all = cluster_status(caller).await?;
-    match verb {
-        ShardVerb::Ls { keyspace: None } => write(out, &print::shards(caller.format, &all)),
-        ShardVerb::Ls { keyspace: Some(name) } => {
-            write(out, &print::shards(caller.format, &only(all, name)?))
+    let all = cluster_status(context).await?;
+    match command {
+        ShardCommand::Ls { keyspace: None } => write(out, print::shards(context.format, &all)),
+        ShardCommand::Ls { keyspace: Some(name) } => {
+            write(out, print::shards(context.format, &only(all, name)?))
         }
-        ShardVerb::Rebalance { without, .. } => {
+        ShardCommand::Rebalance { without, .. } => {
             let mut drained = all.drained.clone();
             for it in without {
-                drained.push(member(std::slice::from_ref(it), caller).await?);
+                drained.push(member(std::slice::from_ref(it), context).await?);
             }
-            write(out, rebalance::describe_plan(&all, &drained)?.as_bytes())
+            write(out, rebalance::describe_plan(&all, &drained)?)
         }
-        ShardVerb::Move { keyspace: name, shard: number, members } => {
+        ShardCommand::Move { keyspace: name, shard: number, members } => {
             let cluster_status = only(all, name)?;
             let shards =
                 cluster_status.keyspace(name).map(|it| it.shards.as_slice()).unwrap_or_default();
             let Some(shard) = shards.get(*number) else {
                 let last = shards.len().saturating_sub(1);
-                return Err(Failure::error(format!("{name} has the shards 0 to {last}")));
+                return Err(Failure::error(format!(
+                    "{name} has no shard {number}; its shards are 0 to {last}"
+                )));
             };
             let mut to = Vec::with_capacity(members.len());
             for it in members {
-                to.push(member(std::slice::from_ref(it), caller).await?);
+                to.push(member(std::slice::from_ref(it), context).await?);
             }
-            caller.client.place(shard.group, &to).await?;
+            context.client.place(shard.group, &to).await?;
             let there = |cluster_status: &ClusterStatus| {
                 let shard = cluster_status.keyspace(name)?.shards.get(*number)?;
                 let holds = |id: &&u64| !shard.moving && cluster_status.holds(**id, shard.group);
@@ -191,35 +190,35 @@ pub(super) async fn shard(
             };
             let progress = |cluster_status: &ClusterStatus| match wanted(cluster_status) {
                 Some(false) => {
-                    Err(Failure::error(format!("called off: {what} is to be elsewhere now")))
+                    Err(Failure::error(format!("cancelled: {what} was assigned to other members")))
                 }
                 _ => Progress::there(&what, there(cluster_status)),
             };
-            settle(caller, out, progress).await
+            settle(context, out, progress).await
         }
     }
 }
 
 /// `node`.
 pub(super) async fn node(
-    verb: &NodeVerb,
-    caller: &ClientContext,
+    command: &NodeCommand,
+    context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    match verb {
-        NodeVerb::Ls => {
-            let cluster_status = cluster_status(caller).await?;
-            write(out, &print::nodes(caller.format, &cluster_status))
+    match command {
+        NodeCommand::Ls => {
+            let cluster_status = cluster_status(context).await?;
+            write(out, print::nodes(context.format, &cluster_status))
         }
-        NodeVerb::Undrain { node } => {
-            let id = member(std::slice::from_ref(node), caller).await?;
-            caller.client.drain(id, false).await?;
-            write(out, format!("{node} may hold shards again\n").as_bytes())
+        NodeCommand::Undrain { node } => {
+            let id = member(std::slice::from_ref(node), context).await?;
+            context.client.drain(id, false).await?;
+            write(out, format!("{node} may hold shards again\n"))
         }
-        NodeVerb::Drain { node } => {
-            let id = member(std::slice::from_ref(node), caller).await?;
-            caller.client.drain(id, true).await?;
-            settle(caller, out, |cluster_status| drained(node, id, cluster_status)).await
+        NodeCommand::Drain { node } => {
+            let id = member(std::slice::from_ref(node), context).await?;
+            context.client.drain(id, true).await?;
+            settle(context, out, |cluster_status| drained(node, id, cluster_status)).await
         }
     }
 }
@@ -229,7 +228,7 @@ fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progre
     let (line, done) = (shards_left(name, id, cluster_status), cluster_status.shards_at(id) == 0);
     let stays = cluster_status.members.iter().any(|member| member.id == id);
     if stays && !cluster_status.drained.contains(&id) {
-        return Err(Failure::error(format!("called off: {name} may hold shards again")));
+        return Err(Failure::error(format!("cancelled: {name} was undrained")));
     }
     Ok(Progress { line, done })
 }
@@ -238,8 +237,8 @@ fn drained(name: &str, id: u64, cluster_status: &ClusterStatus) -> Result<Progre
 fn partition(text: &str) -> Result<Partition, Failure> {
     let bad = || {
         Failure::arguments(format!(
-            "--partition {text:?}: write the sign that ends a part of a key, such as /, or /:2 for \
-             the second"
+            "--partition {text:?}: expected one character, such as /, optionally with a count from 1 to 255, such \
+             as /:2"
         ))
     };
     let (sign, depth) = match text.as_bytes() {
@@ -257,9 +256,9 @@ fn partition(text: &str) -> Result<Partition, Failure> {
 mod tests {
     use super::*;
 
-    /// A thousand shards on a busy machine were given up after half a minute, while they came.
+    /// On a busy machine the command gave up on a thousand shards after half a minute, although they made progress.
     #[test]
-    fn a_keyspace_is_waited_for_while_its_shards_come() {
+    fn create_waits_as_long_as_shards_make_progress() {
         let begun = Instant::now();
         let mut last = (0, begun);
         for more in 1..10 {
@@ -270,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_a_sign_and_how_many_of_them() {
+    fn a_partition_is_a_delimiter_and_a_depth() {
         let delimiter = u32::from(b'/');
         assert_eq!(partition("/").ok(), Some(Partition { delimiter, depth: 1 }));
         assert_eq!(partition("/:2").ok(), Some(Partition { delimiter, depth: 2 }));

@@ -8,11 +8,10 @@ use diagnosis::cluster_status::ClusterStatus;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// A shard with what it is called.
+/// A shard and its display name.
 type Named<'a> = (String, &'a Shard);
 
-/// Every shard that would go elsewhere, and how many replicas would be copied, if these members
-/// held none.
+/// Describes the moves that the planner would make if the `drained` members held no shards.
 pub(super) fn describe_plan(
     cluster_status: &ClusterStatus,
     drained: &[u64],
@@ -48,9 +47,9 @@ pub(super) fn describe_plan(
         }
     }
     let _ = match (copies, handovers) {
-        (0, 0) => writeln!(text, "everything is where it should be"),
+        (0, 0) => writeln!(text, "the shards are balanced; nothing to move"),
         _ => {
-            writeln!(text, "replicas to copy: {copies}; other leaders among the same: {handovers}")
+            writeln!(text, "replicas to copy: {copies}; leadership transfers: {handovers}")
         }
     };
     Ok(text)
@@ -88,15 +87,15 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_told_shard_by_shard() {
+    fn a_plan_lists_each_move() {
         let even = cluster_status(&[&[1, 2], &[2, 3], &[3, 4], &[4, 1]]);
         assert_eq!(
             describe_plan(&even, &[]).ok().as_deref(),
-            Some("everything is where it should be\n")
+            Some("the shards are balanced; nothing to move\n")
         );
         let without = describe_plan(&even, &[4]).ok().unwrap_or_default();
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
-        assert!(without.ends_with("same: 0\n") && without.contains("copy: 2"), "{without}");
+        assert!(without.ends_with("transfers: 0\n") && without.contains("copy: 2"), "{without}");
         assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
     }
 }

@@ -2,20 +2,20 @@
 
 use crate::args::CompactionArgs;
 use crate::command::context::ClientContext;
-use crate::command::{number, write};
+use crate::command::number;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::CompactionRequest;
-use std::io::Write;
 
 pub(crate) async fn run(
     args: &CompactionArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let [revision] = args.words.as_slice() else {
         return Err(Failure::arguments("compaction command needs 1 argument"));
     };
     let revision = number::decimal(revision).map_err(Failure::error)?;
-    caller.client.compact(CompactionRequest { revision, physical: args.physical }).await?;
-    write(out, format!("compacted revision {revision}\n").as_bytes())
+    context.client.compact(CompactionRequest { revision, physical: args.physical }).await?;
+    write(out, format!("compacted revision {revision}\n"))
 }

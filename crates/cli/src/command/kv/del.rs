@@ -3,19 +3,18 @@
 use crate::args::DelArgs;
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::DeleteRangeRequest;
-use std::io::Write;
 
 pub(crate) async fn run(
     args: &DelArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let printer = caller.printer()?;
-    let answer = caller.client.delete(request(args)?).await?;
-    write(out, &printer.delete(&answer))
+    let printer = context.printer()?;
+    let response = context.client.delete(request(args)?).await?;
+    write(out, printer.delete(&response))
 }
 
 /// Builds the request.

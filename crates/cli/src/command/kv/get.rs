@@ -3,19 +3,18 @@
 use crate::args::GetArgs;
 use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use crate::print::Lines;
 use client::wire::RangeRequest;
 use client::wire::range_request::{SortOrder, SortTarget};
-use std::io::Write;
 
 pub(crate) async fn run(
     args: &GetArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let (request, printer) = (request(args)?, caller.printer()?);
+    let (request, printer) = (request(args)?, context.printer()?);
     if args.keys_only && args.count_only {
         return Err(Failure::arguments(
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
@@ -27,8 +26,8 @@ pub(crate) async fn run(
     if args.print_value_only && printer.format != Lines::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
-    let answer = caller.client.range(request).await?;
-    write(out, &printer.range(&answer, args.print_value_only))
+    let response = context.client.range(request).await?;
+    write(out, printer.range(&response, args.print_value_only))
 }
 
 /// Builds the request.
@@ -58,8 +57,8 @@ fn serializable(consistency: &str) -> Result<bool, Failure> {
     }
 }
 
-/// A target without an order sorts upward. Ascending by key is how keys come
-/// anyway, so it is not asked for: the server can then stop at the limit.
+/// The default order is ascending. Keys already ascend, so that order is not requested, and the server can stop at the
+/// limit.
 fn sorting(order: &str, target: &str) -> Result<(SortOrder, SortTarget), Failure> {
     let sorted = !order.is_empty() || !target.is_empty();
     let order = match order.to_uppercase().as_str() {

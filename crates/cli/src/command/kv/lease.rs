@@ -1,11 +1,11 @@
 //! `lease`: grant, revoke, timetolive, list, keep-alive.
 
-use crate::args::{KeepAliveArgs, LeaseVerb, TimeToLiveArgs};
+use crate::args::{KeepAliveArgs, LeaseCommand, TimeToLiveArgs};
 use crate::command::context::ClientContext;
-use crate::command::{number, write};
+use crate::command::number;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::{LeaseGrantRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest};
-use std::io::Write;
 use std::time::Duration;
 
 /// etcd's client renews a lease three times per TTL, so that two renewals may be lost, and at most twice a second.
@@ -13,97 +13,89 @@ const RENEWALS_PER_TTL: u32 = 3;
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(
-    verb: &LeaseVerb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &LeaseCommand,
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    match verb {
-        LeaseVerb::Grant(args) => grant(&args.words, caller, out).await,
-        LeaseVerb::Revoke(args) => revoke(&args.words, caller, out).await,
-        LeaseVerb::Timetolive(args) => time_to_live(args, caller, out).await,
-        LeaseVerb::List => {
-            let printer = caller.printer()?;
-            write(out, &printer.leases(&caller.client.leases().await?))
+    match command {
+        LeaseCommand::Grant { words } => grant(words, context, out).await,
+        LeaseCommand::Revoke { words } => revoke(words, context, out).await,
+        LeaseCommand::Timetolive(args) => time_to_live(args, context, out).await,
+        LeaseCommand::List => {
+            let printer = context.printer()?;
+            write(out, printer.leases(&context.client.leases().await?))
         }
-        LeaseVerb::KeepAlive(args) if args.once => keep_alive_once(args, caller, out).await,
-        LeaseVerb::KeepAlive(args) => keep_alive(args, caller, out).await,
+        LeaseCommand::KeepAlive(args) if args.once => keep_alive_once(args, context, out).await,
+        LeaseCommand::KeepAlive(args) => keep_alive(args, context, out).await,
     }
 }
 
-async fn grant(
-    words: &[String],
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+async fn grant(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let [ttl] = words else {
         return Err(Failure::arguments("lease grant command needs TTL argument"));
     };
     let bad = |why| Failure::arguments(format!("bad TTL ({why})"));
     let ttl = number::decimal(ttl).map_err(bad)?;
-    let printer = caller.printer()?;
-    let answer = caller.client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
-    let answer = answer.map_err(|error| Failure::from(error).while_doing("grant lease"))?;
-    write(out, &printer.lease_grant(&answer))
+    let printer = context.printer()?;
+    let response = context.client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
+    let response = response.map_err(|error| Failure::from(error).while_doing("grant lease"))?;
+    write(out, printer.lease_grant(&response))
 }
 
-async fn revoke(
-    words: &[String],
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+async fn revoke(words: &[String], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let id = id_of(words, "lease revoke command needs 1 argument")?;
-    let printer = caller.printer()?;
-    let answer = caller.client.lease_revoke(id).await;
-    let answer = answer.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
-    write(out, &printer.lease_revoke(id, &answer))
+    let printer = context.printer()?;
+    let response = context.client.lease_revoke(id).await;
+    let response = response.map_err(|error| Failure::from(error).while_doing("revoke lease"))?;
+    write(out, printer.lease_revoke(id, &response))
 }
 
 async fn time_to_live(
     args: &TimeToLiveArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let id = id_of(&args.words, "lease timetolive command needs lease ID as argument")?;
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     let request = LeaseTimeToLiveRequest { id, keys: args.keys };
-    let answer = caller.client.lease_time_to_live(request).await?;
-    write(out, &printer.time_to_live(&answer, args.keys))
+    let response = context.client.lease_time_to_live(request).await?;
+    write(out, printer.time_to_live(&response, args.keys))
 }
 
 /// A missing lease exits with the connection error code, as in etcdctl.
 async fn keep_alive_once(
     args: &KeepAliveArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
-    let printer = caller.printer()?;
-    let answer = caller.client.lease_keep_alive(id).await?;
-    if answer.ttl <= 0 {
+    let printer = context.printer()?;
+    let response = context.client.lease_keep_alive(id).await?;
+    if response.ttl <= 0 {
         return Err(Failure::connection("etcdserver: requested lease not found"));
     }
-    write(out, &printer.lease_keep_alive(&answer))
+    write(out, printer.lease_keep_alive(&response))
 }
 
 async fn keep_alive(
     args: &KeepAliveArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let id = keep_alive_id(args)?;
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     loop {
-        let answer = caller.client.lease_keep_alive(id).await?;
-        if answer.ttl <= 0 {
-            return write(out, format!("lease {id:016x} expired or revoked.\n").as_bytes());
+        let response = context.client.lease_keep_alive(id).await?;
+        if response.ttl <= 0 {
+            return write(out, format!("lease {id:016x} expired or revoked.\n"));
         }
-        write(out, &printer.lease_keep_alive(&answer))?;
-        tokio::time::sleep(pause(&answer)).await;
+        write(out, printer.lease_keep_alive(&response))?;
+        tokio::time::sleep(pause(&response)).await;
     }
 }
 
-fn pause(answer: &LeaseKeepAliveResponse) -> Duration {
-    let ttl = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or_default());
+fn pause(response: &LeaseKeepAliveResponse) -> Duration {
+    let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or_default());
     (ttl / RENEWALS_PER_TTL).max(RENEWAL_PAUSE_MIN)
 }
 

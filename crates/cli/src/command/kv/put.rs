@@ -2,22 +2,23 @@
 
 use crate::args::PutArgs;
 use crate::command::context::ClientContext;
-use crate::command::{Stdin, number, write};
+use crate::command::{Stdin, number};
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::PutRequest;
 use std::ffi::OsString;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 
 pub(crate) async fn run(
     args: &PutArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
-    let (request, printer) = (request(args, stdin)?, caller.printer()?);
-    let answer = caller.client.put(request).await?;
-    write(out, &printer.put(&answer))
+    let (request, printer) = (request(args, stdin)?, context.printer()?);
+    let response = context.client.put(request).await?;
+    write(out, printer.put(&response))
 }
 
 /// Builds the request.
@@ -59,7 +60,7 @@ fn pair(
     }
 }
 
-/// All of stdin. An empty one is a forgotten value, as etcdctl sees it.
+/// Reads all of stdin. As in etcdctl, empty input counts as a missing value.
 fn from_stdin() -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     std::io::stdin()

@@ -1,16 +1,14 @@
 //! `bench`: measures the throughput and latency of puts or gets.
 
 use super::{LoadStats, Workload};
-use crate::args::{BenchArgs, BenchVerb};
+use crate::args::{BenchArgs, BenchCommand};
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print::{Format, Lines};
 use client::Client;
 use client::wire::{PutRequest, RangeRequest};
 use serde_json::json;
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,17 +19,17 @@ const CONNECTIONS: u64 = 16;
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
 
 pub(crate) async fn run(
-    verb: &BenchVerb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &BenchCommand,
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let (name, args) = match verb {
-        BenchVerb::Put(args) => ("put", args),
-        BenchVerb::Get { load, .. } => ("get", load),
+    let (name, args) = match command {
+        BenchCommand::Put(args) => ("put", args),
+        BenchCommand::Get { load, .. } => ("get", load),
     };
     // Report an unreachable cluster before measuring.
-    caller.client.status().await?;
-    let clients = clients(args, caller)?;
+    context.client.status().await?;
+    let clients = clients(args, context)?;
     let BenchArgs { keys, val_size, .. } = *args;
     let put = {
         let (clients, value) = (Arc::clone(&clients), bytes::Bytes::from(vec![b'x'; val_size]));
@@ -43,9 +41,9 @@ pub(crate) async fn run(
     };
     let time = Duration::from_secs(args.seconds);
     let load = Workload { clients: args.clients, rate: args.rate, time };
-    let stats = match verb {
-        BenchVerb::Put(_) => load.run(put).await?,
-        BenchVerb::Get { serializable, .. } => {
+    let stats = match command {
+        BenchCommand::Put(_) => load.run(put).await?,
+        BenchCommand::Get { serializable, .. } => {
             note!("writing {keys} keys to read");
             fill(args, put).await?;
             let serializable = *serializable;
@@ -58,12 +56,12 @@ pub(crate) async fn run(
             load.run(get).await?
         }
     };
-    let text = if caller.format == Format::Lines(Lines::Json) {
+    let text = if context.format == Format::Lines(Lines::Json) {
         json(name, &stats, time)
     } else {
         text(name, &stats, time)
     };
-    write(out, text.as_bytes())?;
+    write(out, text)?;
     match stats.failed.keys().next() {
         Some(why) if stats.took.is_empty() => {
             Err(Failure::error(format!("no request succeeded: {why}")))
@@ -97,17 +95,17 @@ where
 }
 
 /// Clients with separate connections, assigned to the endpoints round-robin.
-fn clients(args: &BenchArgs, caller: &ClientContext) -> Result<Arc<[Client]>, Failure> {
-    let endpoints = caller.endpoints.iter().cycle();
+fn clients(args: &BenchArgs, context: &ClientContext) -> Result<Arc<[Client]>, Failure> {
+    let endpoints = context.endpoints.iter().cycle();
     let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);
     let client = |endpoint: &String| {
-        let client = caller.of(endpoint)?;
-        Ok(match &caller.keyspace {
+        let client = context.of(endpoint)?;
+        Ok(match &context.keyspace {
             Some(name) => client.in_keyspace(name)?,
             None => client,
         })
     };
-    endpoints.take(count.max(caller.endpoints.len())).map(client).collect()
+    endpoints.take(count.max(context.endpoints.len())).map(client).collect()
 }
 
 fn pick(clients: &[Client], number: u64) -> Client {
@@ -129,7 +127,7 @@ fn text(name: &str, stats: &LoadStats, time: Duration) -> String {
     };
     let latency = QUANTILES.map(quantile).join(", ");
     let mut text = format!(
-        "{name} for {} s\n  throughput  {:.0} a second\n  latency     {latency}\n  errors      {}\n",
+        "{name} for {} s\n  throughput  {:.0} requests/s\n  latency     {latency}\n  errors      {}\n",
         time.as_secs(),
         per_second(stats, time),
         stats.errors()

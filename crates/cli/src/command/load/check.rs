@@ -2,13 +2,12 @@
 
 use super::{LoadStats, Workload};
 use crate::args::key_range::KeyRange;
-use crate::args::{CheckPerfArgs, CheckVerb};
+use crate::args::{CheckCommand, CheckPerfArgs};
 use crate::command::cluster::endpoint::endpoints;
 use crate::command::context::ClientContext;
-use crate::command::write;
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
-use std::io::Write;
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
@@ -18,16 +17,16 @@ const SLOWEST: f64 = 0.5;
 const SPREAD: f64 = 0.1;
 
 pub(crate) async fn run(
-    verb: &CheckVerb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &CheckCommand,
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let CheckVerb::Perf(args) = verb;
+    let CheckCommand::Perf(args) = command;
     let (rate, clients) = load(&args.load)?;
     let range = KeyRange::prefix(args.prefix.clone().into_bytes());
-    refuse_if_taken(&range, args, caller).await?;
+    refuse_if_taken(&range, args, context).await?;
     let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
-    let (client, prefix) = (caller.client.clone().plain(), args.prefix.clone());
+    let (client, prefix) = (context.client.clone().plain(), args.prefix.clone());
     let put = move |number| {
         let (key, value) =
             (format!("{prefix}{number:016x}").into(), vec![b'x'; VALUE_BYTES].into());
@@ -37,8 +36,8 @@ pub(crate) async fn run(
     };
     let stats = load.run(put).await?;
     let (text, passed) = judge(&stats, rate, args.seconds);
-    tidy_up(range, args, caller, out).await?;
-    write(out, text.as_bytes())?;
+    tidy_up(range, args, context, out).await?;
+    write(out, text)?;
     if passed { Ok(()) } else { Err(Failure::reported()) }
 }
 
@@ -56,7 +55,7 @@ fn load(name: &str) -> Result<(u64, u64), Failure> {
 async fn refuse_if_taken(
     range: &KeyRange,
     args: &CheckPerfArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
 ) -> Result<(), Failure> {
     let request = RangeRequest {
         key: range.key.clone().into(),
@@ -64,7 +63,7 @@ async fn refuse_if_taken(
         limit: 1,
         ..RangeRequest::default()
     };
-    if caller.client.range(request).await?.kvs.is_empty() {
+    if context.client.range(request).await?.kvs.is_empty() {
         return Ok(());
     }
     let prefix = &args.prefix;
@@ -111,21 +110,21 @@ fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
 async fn tidy_up(
     range: KeyRange,
     args: &CheckPerfArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let request =
         DeleteRangeRequest { key: range.key.into(), range_end: range.end.into(), prev_kv: false };
-    let answer = caller.client.delete(request).await?;
+    let response = context.client.delete(request).await?;
     if args.auto_compact {
-        let revision = answer.header.map_or(0, |header| header.revision);
-        caller.client.compact(CompactionRequest { revision, physical: true }).await?;
-        write(out, format!("Compacted with revision {revision}\n").as_bytes())?;
+        let revision = response.header.map_or(0, |header| header.revision);
+        context.client.compact(CompactionRequest { revision, physical: true }).await?;
+        write(out, format!("Compacted with revision {revision}\n"))?;
     }
     if args.auto_defrag {
-        for endpoint in endpoints(caller, false).await? {
-            caller.of(&endpoint)?.defragment().await?;
-            write(out, format!("Defragmented {endpoint:?}\n").as_bytes())?;
+        for endpoint in endpoints(context, false).await? {
+            context.of(&endpoint)?.defragment().await?;
+            write(out, format!("Defragmented {endpoint:?}\n"))?;
         }
     }
     Ok(())

@@ -12,15 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Digits of a latency that are kept.
+/// The significant digits of a recorded latency.
 const DIGITS: u8 = 4;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How many requests, and for how long.
+/// The concurrency, rate and duration of a load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Workload {
-    /// Requests that are under way at once, at most.
+    /// The maximum number of concurrent requests.
     pub(crate) clients: u64,
     /// Requests per second; `None` for a closed loop.
     pub(crate) rate: Option<u64>,
@@ -63,7 +63,7 @@ impl LoadStats {
 }
 
 impl Workload {
-    /// Makes requests, each with a number of its own, until the time is over.
+    /// Sends consecutively numbered requests until the time is over.
     pub(crate) async fn run<F>(
         self,
         request: impl Fn(u64) -> F + Clone + Send + 'static,

@@ -2,66 +2,56 @@
 
 mod save;
 
-use super::write;
 use crate::args::env;
-use crate::args::{RestoreArgs, SnapshotVerb};
+use crate::args::{RestoreArgs, SnapshotCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print::{self, SnapshotStatus};
 use crate::server as node;
 use server::backup::{self, Backup, BackupFault, BackupPart, Selection, ShardOf};
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::Path;
 
 pub(super) async fn run(
-    verb: &SnapshotVerb,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    command: &SnapshotCommand,
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    match verb {
-        SnapshotVerb::Save(args) => save(&args.words, caller, out).await,
-        SnapshotVerb::Status(args) => status(&args.words, caller, out),
-        SnapshotVerb::Restore(args) => restore(args, caller, out),
+    match command {
+        SnapshotCommand::Save(args) => save(&args.words, context, out).await,
+        SnapshotCommand::Status(args) => status(&args.words, context, out),
+        SnapshotCommand::Restore(args) => restore(args, context, out),
     }
 }
 
-async fn save(
-    words: &[OsString],
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+async fn save(words: &[OsString], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let [path] = words else {
         return Err(Failure::arguments("snapshot save expects one argument"));
     };
-    if caller.endpoints.len() != 1 {
-        let given = caller.endpoints.join(" ");
+    if context.endpoints.len() != 1 {
+        let given = context.endpoints.join(" ");
         return Err(Failure::arguments(format!(
             "snapshot must be requested to one selected node, not multiple [{given}]"
         )));
     }
-    let saved = save::save(caller, Path::new(path)).await?;
+    let saved = save::save(context, Path::new(path)).await?;
     let (kind, warning) = match saved.warning() {
         None => ("Snapshot", None),
         warning if saved.missing.is_empty() => ("Partial snapshot", warning),
         warning => ("Incomplete snapshot", warning),
     };
-    write(out, format!("{kind} saved at {}\n", saved.path.display()).as_bytes())?;
+    write(out, format!("{kind} saved at {}\n", saved.path.display()))?;
     warning.map_or(Ok(()), |warning| Err(Failure::interrupted(warning)))
 }
 
-fn status(
-    words: &[OsString],
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+fn status(words: &[OsString], context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let [path] = words else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
     let backup = backup::look(Path::new(path)).map_err(failure)?;
     let parts: Vec<SnapshotStatus> = backup.parts.iter().map(part_status).collect();
-    write(out, &print::snapshot_status(caller.format, &parts, backup.size))?;
+    write(out, print::snapshot_status(context.format, &parts, backup.size))?;
     if backup.missing.is_empty() {
         return Ok(());
     }
@@ -79,7 +69,7 @@ fn shard_names(shards: &[ShardOf]) -> String {
     keyspaces.filter_map(of_keyspace).collect::<Vec<_>>().join("; ")
 }
 
-/// The hash is the beginning of the sum that the file, or the part of it, ends with.
+/// The hash is the first four bytes of the checksum at the end of the part.
 fn part_status(part: &BackupPart) -> SnapshotStatus {
     let [a, b, c, d, ..] = part.totals.sum;
     SnapshotStatus {
@@ -94,18 +84,14 @@ fn part_status(part: &BackupPart) -> SnapshotStatus {
     }
 }
 
-fn restore(
-    args: &RestoreArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
+fn restore(args: &RestoreArgs, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
     let [path] = args.words.as_slice() else {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     };
     refuse_unknown(args)?;
     let config = node::restored(args, &env::ProcessEnv)?;
     let selection = Selection {
-        keyspace: caller.keyspace.as_deref(),
+        keyspace: context.keyspace.as_deref(),
         users: !args.without_users,
         allow_missing: args.allow_missing_shards,
     };
@@ -117,7 +103,7 @@ fn restore(
         config.data_dir.display(),
         config.name,
     );
-    write(out, text.as_bytes())?;
+    write(out, text)?;
     if parts.iter().any(|part| part.head.partial) {
         note!("The snapshot is partial: writes that were acknowledged after it may be missing.");
     }
@@ -126,7 +112,7 @@ fn restore(
     }
     if restored.lost_users {
         note!(
-            "The old cluster had users, and the new one has none: whoever reaches it may do everything.\n  \
+            "The old cluster had users, but the new one has none: anyone who can reach it has full access.\n  \
              try: --root-password-file at its first start"
         );
     }
@@ -142,7 +128,7 @@ fn refuse_unknown(args: &RestoreArgs) -> Result<(), Failure> {
     ];
     match given.into_iter().find(|(_, given)| *given) {
         Some((name, _)) => Err(Failure::feature(format!(
-            "--{name} of etcdutl is known but not implemented\n  try: leave it out"
+            "--{name} of etcdutl is not implemented\n  try: remove the flag"
         ))),
         None => Ok(()),
     }

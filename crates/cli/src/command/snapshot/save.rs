@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A member that could not be connected to so often is not asked for further shards.
+/// After this many failed connections, a member is skipped for further shards.
 const CONNECTS_MAX: u32 = 2;
 
 /// The group of the keyspace `default`.
@@ -34,19 +34,19 @@ pub(super) struct Saved {
     partial: Vec<Partial>,
     /// The shards that no member provided.
     pub(super) missing: Vec<ShardOf>,
-    /// What went wrong with the last member that was asked for one of them.
+    /// The last error for one of the missing shards.
     last_error: String,
 }
 
 /// Saves to a temporary file and renames it once it is complete and synced.
-pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Saved, Failure> {
+pub(super) async fn save(context: &ClientContext, path: &Path) -> Result<Saved, Failure> {
     // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
-        let why = format!("{} is no file: a backup needs a name of its own", path.display());
+        let why = format!("{} is not a regular file", path.display());
         return Err(Failure::arguments(why));
     }
     let part = beside(path, ".part");
-    let named = Saving::begin(caller, &part)?.run().await.and_then(|saved| {
+    let named = Saving::begin(context, &part)?.run().await.and_then(|saved| {
         // An older backup may be the only copy of the missing shards.
         let is_kept = !saved.missing.is_empty() && path.exists();
         let path = if is_kept { beside(path, ".incomplete") } else { path.to_owned() };
@@ -55,7 +55,7 @@ pub(super) async fn save(caller: &ClientContext, path: &Path) -> Result<Saved, F
         }
         match fs::rename(&part, &path).and_then(|()| sync_parent(&path)) {
             Ok(()) => Ok(Saved { path, ..saved }),
-            Err(why) => Err(Failure::io(&format!("name {}", path.display()), &why)),
+            Err(why) => Err(Failure::io(&format!("rename the backup to {}", path.display()), &why)),
         }
     });
     if named.is_err() {
@@ -83,8 +83,8 @@ impl Saved {
             let more = partial.len().saturating_sub(first.len());
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             lines.push(format!(
-                "no majority answers, so this is what single members have. Certain is {}{more}; writes \
-                 that were acknowledged after that may be missing",
+                "no quorum is reachable, so the backup was read from individual members. It contains {}{more}; \
+                 later acknowledged writes may be missing",
                 first.join(", ")
             ));
         }
@@ -106,7 +106,7 @@ fn refuse_other_file(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::error(format!(
-        "{} is in the way, and is no backup; it was not touched\n  try: move it away, or save under another name",
+        "{} exists and is not a backup; it was not changed\n  try: move it, or choose another name",
         path.display()
     )))
 }
@@ -117,7 +117,7 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
 
 /// A file that is being written.
 struct Saving<'a> {
-    caller: &'a ClientContext,
+    context: &'a ClientContext,
     path: &'a Path,
     file: File,
     partial: Vec<Partial>,
@@ -125,18 +125,18 @@ struct Saving<'a> {
     last_error: String,
     /// The revision of the list of keyspaces, if a later one may name more.
     partial_list: Option<u64>,
-    /// How many backups stand in it.
+    /// The number of parts in the file.
     count: u64,
-    /// The members that were asked, by where they are reached.
+    /// The clients of the members, by URL.
     members: BTreeMap<String, Client>,
-    /// Those that failed are asked last.
+    /// The members that have failed, which are tried last.
     silent: BTreeSet<String>,
-    /// How often each could not be connected to.
+    /// The number of failed connections to each member.
     unreachable: BTreeMap<String, u32>,
 }
 
 impl<'a> Saving<'a> {
-    fn begin(caller: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
+    fn begin(context: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
         refuse_other_file(path)?;
         // The file holds all data and the password hashes. A leftover of a killed process may be readable by others.
         let _ = fs::remove_file(path);
@@ -149,7 +149,7 @@ impl<'a> Saving<'a> {
         let (partial, partial_list, count, members, silent) = Default::default();
         let (missing, last_error, unreachable) = Default::default();
         Ok(Self {
-            caller,
+            context,
             path,
             file,
             partial,
@@ -164,11 +164,11 @@ impl<'a> Saving<'a> {
     }
 
     async fn run(mut self) -> Result<Saved, Failure> {
-        let only = self.caller.keyspace.as_deref();
+        let only = self.context.keyspace.as_deref();
         if only == Some(DEFAULT) || !self.shards(only).await? {
-            // The file of one keyspace is what etcdctl makes.
+            // A backup of only `default` has the form that etcdctl saves.
             self.back_to(0)?;
-            let client = self.caller.client.clone();
+            let client = self.context.client.clone();
             self.receive(&client, DEFAULT_GROUP, true, DEFAULT).await?;
         }
         self.file.sync_all().map_err(|why| self.fault(&why))?;
@@ -183,20 +183,20 @@ impl<'a> Saving<'a> {
     /// Saves the metadata group, then all keyspaces or only the requested one. Returns false if there is only
     /// `default` and no user.
     async fn shards(&mut self, only: Option<&str>) -> Result<bool, Failure> {
-        let client = self.caller.client.clone();
+        let client = self.context.client.clone();
         let head = self.receive(&client, DIRECTORY.0, true, "the directory").await?;
         let directory = head.filter(|head| head.keyspace == DIRECTORY);
         let partial = directory.as_ref().filter(|head| head.partial && only != Some(DEFAULT));
         self.partial_list = partial.map(|head| head.revision.0);
         let (mut shards, has_users) = match directory {
             Some(_) => backup::shards(self.path).map_err(super::failure)?,
-            // Another server than ours has sent what it has.
+            // The server is not Trimaran, and has sent its own format.
             None => (Vec::new(), false),
         };
         shards.retain(|shard| only.is_none_or(|only| shard.keyspace == only));
         match only {
             Some(name) if shards.is_empty() => {
-                return Err(Failure::error(format!("there is no keyspace {name:?}")));
+                return Err(Failure::error(format!("keyspace {name:?} does not exist")));
             }
             None if shards.is_empty() && !has_users => return Ok(false),
             Some(_) => {}
@@ -230,7 +230,7 @@ impl<'a> Saving<'a> {
             for holder in holders {
                 let client = match self.members.get(&holder) {
                     Some(client) => client.clone(),
-                    None => self.caller.of(&holder)?,
+                    None => self.context.of(&holder)?,
                 };
                 self.members.insert(holder.clone(), client.clone());
                 let Err(error) = self.try_receive(&client, shard.group.0, partial, &what).await?
@@ -246,8 +246,7 @@ impl<'a> Saving<'a> {
             }
         }
         if why.is_some() || self.missing.is_empty() {
-            self.last_error =
-                why.unwrap_or_else(|| "none of its holders can be reached".to_owned());
+            self.last_error = why.unwrap_or_else(|| "none of its replicas is reachable".to_owned());
         }
         self.missing.push(shard.clone());
         self.count += 1;
@@ -275,7 +274,7 @@ impl<'a> Saving<'a> {
         Ok(self.try_receive(client, group, partial, what).await??)
     }
 
-    /// The same. The inner error is the member's, so another one may succeed; the outer one is that of the file.
+    /// Like `receive`. The inner error is the member's, so another one may succeed; the outer one is that of the file.
     async fn try_receive(
         &mut self,
         client: &Client,

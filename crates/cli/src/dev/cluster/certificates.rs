@@ -10,7 +10,7 @@ use std::{fs, io};
 /// The file with the password of the user root.
 pub(crate) const PASSWORD: &str = "root.password";
 
-/// Certificates that last less are made anew.
+/// A certificate that expires sooner is replaced.
 const DAYS_LEFT_MIN: i64 = 7;
 
 /// Ensures that the CA, client and node certificates exist.
@@ -50,7 +50,7 @@ pub(crate) fn delete(dir: &Path) -> io::Result<()> {
 fn random_password() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)
-        .map_err(|why| Failure::error(format!("no random numbers: {why}")))?;
+        .map_err(|why| Failure::error(format!("cannot generate a password: {why}")))?;
     let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(text + "\n")
 }

@@ -12,12 +12,13 @@ use tls::Files;
 pub(crate) const CLIENT: &str = "root";
 
 /// The name, ports and certificates of a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
-    /// Where the certificates are, if it speaks TLS.
+    /// The directory of the certificates, if it uses TLS.
+    #[serde(skip)]
     pub(crate) certificates: Option<PathBuf>,
 }
 
@@ -32,12 +33,12 @@ impl DevNode {
         format!("127.0.0.1:{}", self.peer_port)
     }
 
-    /// How its URLs begin.
+    /// The scheme of its URLs.
     pub(crate) const fn scheme(&self) -> &'static str {
         if self.certificates.is_some() { "https" } else { "http" }
     }
 
-    /// With which certificates it is called.
+    /// The transport for a client of this node.
     pub(crate) fn transport(&self) -> Result<Transport, Failure> {
         let Some(dir) = &self.certificates else { return Ok(Transport::default()) };
         let own = Some(transport::pair_in(dir, CLIENT));

@@ -11,7 +11,7 @@ const NODES_MAX: usize = 7;
 pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Failure> {
     if !(1..=NODES_MAX).contains(&count) {
         return Err(Failure::arguments(format!(
-            "-n {count}: a cluster has 1 to {NODES_MAX} nodes; 3 survive one loss, 5 two"
+            "-n {count}: a cluster has 1 to {NODES_MAX} nodes; 3 nodes tolerate one failure, and 5 tolerate two"
         )));
     }
     let ports = match given {
@@ -29,7 +29,7 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Fa
     Ok(numbered.map(node).collect())
 }
 
-/// A node beside these: a name that none of them has, and the next ports.
+/// Plans one more node, with an unused name and the next ports.
 pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     let number = |node: &DevNode| node.name.strip_prefix('n')?.parse::<usize>().ok();
     let number = nodes.iter().filter_map(number).max().unwrap_or_default() + 1;
@@ -44,7 +44,7 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     Ok(DevNode { name: format!("n{number}"), client_port, peer_port, certificates })
 }
 
-/// The endpoints as clients want them.
+/// The client addresses, separated by commas.
 pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
     nodes.iter().map(DevNode::client).collect::<Vec<_>>().join(",")
 }
@@ -54,7 +54,7 @@ pub(crate) fn endpoints(nodes: &[DevNode]) -> String {
 pub(crate) struct QuorumSizes {
     /// To elect a leader.
     pub(crate) elect: usize,
-    /// To write as long as it leads.
+    /// To commit a write.
     pub(crate) commit: usize,
 }
 

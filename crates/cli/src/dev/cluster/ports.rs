@@ -11,8 +11,7 @@ pub(crate) type Pair = (u16, u16);
 /// All are below 32768, where Linux's ephemeral ports begin: any outgoing connection can occupy one of those, and
 /// keeps it for a minute after it has closed.
 const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
-/// Where free ports are looked for: below those that the system gives to
-/// outgoing connections, so that a node that comes back finds its own still free.
+/// The range for free ports. It is below the ephemeral ports, so that a restarted node finds its ports still free.
 const FREE_FROM: u16 = 11_000;
 const FREE_TO: u16 = 32_000;
 
@@ -23,7 +22,8 @@ pub(crate) fn usual(count: usize) -> Vec<Pair> {
 
 /// `C1,P1,C2,P2,…`.
 pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
-    let bad = || Failure::arguments(format!("--ports {list}: write `auto` or two per node"));
+    let bad =
+        || Failure::arguments(format!("--ports {list}: expected `auto` or two ports per node"));
     let ports: Vec<u16> =
         list.split(',').map(str::parse).collect::<Result<_, _>>().map_err(|_| bad())?;
     if ports.len() != 2 * count {
@@ -33,8 +33,7 @@ pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
     ports.chunks(2).map(pair).collect::<Option<_>>().ok_or_else(bad)
 }
 
-/// Ports that nobody listens on now. Where to begin differs per process, so that
-/// two clusters that start together seldom look at the same ones.
+/// Finds unused ports. Each process starts at another offset, so that concurrent clusters rarely collide.
 pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     let span = u32::from(FREE_TO - FREE_FROM);
     let start = std::process::id().wrapping_mul(37) % span;
@@ -58,8 +57,8 @@ pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
         for (port, what) in [(node.client_port, "clients"), (node.peer_port, "peers")] {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 return Err(Failure::error(format!(
-                    "port {port}, where {} would listen for {what}, is taken: {error}\n  \
-                     try: stop what listens there (`ss -ltnp 'sport = :{port}'` names it); if it is \
+                    "port {port}, which {} needs for {what}, is in use: {error}\n  \
+                     try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`); if it is \
                      another dev cluster, `trimaran dev stop`",
                     node.name
                 )));
@@ -89,10 +88,7 @@ mod tests {
         let (_, peer_port) = free(1).expect("ports").remove(0);
         let node = DevNode { name: "n1".into(), client_port: taken, peer_port, certificates: None };
         let output = check_free(&[node]).expect_err("it is taken").words();
-        assert!(
-            output.contains(&format!("port {taken}, where n1 would listen for clients")),
-            "{output}"
-        );
+        assert!(output.contains(&format!("port {taken}, which n1 needs for clients")), "{output}");
     }
 
     #[test]

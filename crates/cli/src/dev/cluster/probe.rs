@@ -44,16 +44,15 @@ impl Probe {
         }
     }
 
-    /// Whether it knows where clients reach every member, itself among them.
+    /// Whether it knows the client URLs of all members.
     pub(crate) async fn knows_all(&self) -> bool {
         let Some(client) = &self.client else { return false };
         let known = client.members().await;
         known.is_ok_and(|known| known.members.iter().all(|it| !it.client_urls.is_empty()))
     }
 
-    /// Whether a write is accepted through it. What is written goes through the
-    /// log like any write and changes nothing: a deletion of a key that nobody
-    /// has, in a transaction. No revision is used up and no watch hears of it.
+    /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates
+    /// no revision and no watch event.
     pub(crate) async fn writes(&self) -> bool {
         let delete =
             DeleteRangeRequest { key: PROBE_KEY.to_vec().into(), ..DeleteRangeRequest::default() };
@@ -77,7 +76,7 @@ pub(crate) struct LeaderInfo {
 /// responses.
 pub(crate) async fn leader(probes: &[Probe]) -> Option<LeaderInfo> {
     let all = statuses(probes).await;
-    // The highest term is the latest news.
+    // The highest term is the most recent.
     let (_, newest) = all.iter().filter(|(_, status)| status.leader != 0).max_by_key(term)?;
     let leads = |status: &StatusResponse| member_id(status) == newest.leader;
     let (name, _) = all.iter().find(|(_, status)| leads(status))?;
@@ -97,14 +96,14 @@ pub(crate) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> 
         })
         .collect();
     let mut all = Vec::new();
-    for answer in asked {
-        all.extend(answer.await.ok().flatten());
+    for response in asked {
+        all.extend(response.await.ok().flatten());
     }
     all
 }
 
-fn term(answer: &&(String, StatusResponse)) -> u64 {
-    answer.1.raft_term
+fn term(response: &&(String, StatusResponse)) -> u64 {
+    response.1.raft_term
 }
 
 fn member_id(status: &StatusResponse) -> u64 {

@@ -6,11 +6,11 @@ use crate::failure::Failure;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How often to ask.
+/// The polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long one answer may take.
+/// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// When to give up. Generous: a slow machine is not an error.
+/// The overall timeout. It is generous, because a slow machine is not an error.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each node serves a linearizable read and knows the client URLs of all members.
@@ -38,13 +38,13 @@ pub(crate) async fn wait(
 fn ended(home: &ClusterDir, member: &DevMember) -> Failure {
     let name = &member.node.name;
     let path = home.log(&member.node);
-    Failure::error(format!("{name} ended; the end of {}:\n{}", path.display(), tail(&path)))
+    Failure::error(format!("{name} exited; the last lines of {}:\n{}", path.display(), tail(&path)))
 }
 
 fn silent(home: &ClusterDir, member: &DevMember) -> Failure {
     let path = home.log(&member.node);
     Failure::error(format!(
-        "{} did not serve within {} s; the end of {}:\n{}",
+        "{} was not ready within {} s; the last lines of {}:\n{}",
         member.node.name,
         LIMIT.as_secs(),
         path.display(),

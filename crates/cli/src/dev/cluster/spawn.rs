@@ -10,8 +10,7 @@ use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-/// Starts a node. It ends with the foreground, if there is one; else it is on its
-/// own, in a session of its own.
+/// Starts a node. It exits with the foreground process if there is one, and otherwise runs in its own session.
 pub(crate) fn node(
     home: &ClusterDir,
     state: &DevState,
@@ -21,28 +20,27 @@ pub(crate) fn node(
         certificates::prepare(&home.certificates(), &node.name)?;
     }
     let program = std::env::current_exe()
-        .map_err(|error| Failure::io("find this program's own file", &error))?;
+        .map_err(|error| Failure::io("find the trimaran executable", &error))?;
     let path = home.log(node);
     let log = File::options()
         .append(true)
         .create(true)
         .open(&path)
         .map_err(|error| Failure::io(&format!("write to {}", path.display()), &error))?;
-    let copy = log.try_clone().map_err(|error| Failure::io("share the log", &error))?;
+    let copy = log.try_clone().map_err(|error| Failure::io("open the log file", &error))?;
     let mut command = Command::new(program);
     command.arg("server").args(words(home, state, node));
     command.stdin(Stdio::null()).stdout(copy).stderr(log);
     without_own_variables(&mut command);
     match state.foreground() {
-        // Out of the terminal's group: Ctrl-C is for the foreground, which then
-        // stops the nodes in good order.
+        // Use a separate process group: Ctrl-C must reach only the foreground, which stops the nodes cleanly.
         Some(foreground) => command.arg("--die-with").arg(foreground.to_string()).process_group(0),
         None => command.arg("--own-session"),
     };
     let mut child =
         command.spawn().map_err(|error| Failure::io(&format!("start {}", node.name), &error))?;
     let process = Process::of(child.id())
-        .ok_or_else(|| Failure::error(format!("{} ended at once", node.name)))?;
+        .ok_or_else(|| Failure::error(format!("{} exited immediately", node.name)))?;
     // Reap the child, or it stays a zombie.
     std::thread::spawn(move || child.wait());
     Ok(process)
@@ -51,7 +49,7 @@ pub(crate) fn node(
 /// Log segments are zero-filled before use. Small ones let several disposable nodes on one disk start faster.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// What is set for this command is not meant for its nodes.
+/// The nodes must not inherit the settings of this command.
 fn without_own_variables(command: &mut Command) {
     let names = std::env::vars_os().map(|(name, _)| name);
     let ours = |name: &std::ffi::OsString| {

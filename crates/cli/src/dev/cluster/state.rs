@@ -1,4 +1,4 @@
-//! Persists the state of a dev cluster between commands, in one small file.
+//! Persists the state of a dev cluster between commands, in one JSON file.
 //!
 //! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
 //! that a prompt and other terminals can act on the same cluster.
@@ -8,7 +8,7 @@ use super::plan::QuorumSizes;
 use crate::failure::Failure;
 use crate::offline::certs::CertStore;
 use crate::os::process::Process;
-use std::fmt::Write;
+use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "cluster";
 const LOCK: &str = "cluster.lock";
 const UP_LOCK: &str = "up.lock";
-const TITLE: &str = "trimaran dev 1";
 
 /// The directory of one dev cluster.
 #[derive(Clone, Debug)]
@@ -25,9 +24,9 @@ pub(crate) struct ClusterDir {
 }
 
 /// The cluster as it was last known.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DevState {
-    /// The foreground that the nodes end with, if there is one.
+    /// The foreground process, if any. The nodes exit with it.
     pub(crate) foreground: Option<Process>,
     /// Heartbeat and election, in milliseconds.
     pub(crate) times: (u64, u64),
@@ -35,13 +34,13 @@ pub(crate) struct DevState {
     pub(crate) more: Vec<String>,
     /// Whether nodes joined or left since the cluster began.
     pub(crate) changed: bool,
-    /// Whether TLS is spoken.
+    /// Whether the cluster uses TLS.
     pub(crate) secure: bool,
     pub(crate) nodes: Vec<DevMember>,
 }
 
 /// A node and its last process.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DevMember {
     pub(crate) node: DevNode,
     pub(crate) process: Option<Process>,
@@ -81,64 +80,16 @@ impl DevState {
         self.nodes.iter().find(|member| member.node.name == name).ok_or_else(|| {
             let names: Vec<&str> =
                 self.nodes.iter().map(|member| member.node.name.as_str()).collect();
-            Failure::arguments(format!("there is no node {name:?}; there are {}", names.join(" ")))
+            Failure::arguments(format!(
+                "node {name:?} does not exist; the nodes are {}",
+                names.join(" ")
+            ))
         })
-    }
-
-    fn text(&self) -> String {
-        let word = |process: Option<Process>| {
-            process.map_or_else(|| "-".to_owned(), |process| process.to_string())
-        };
-        let (heartbeat, election) = self.times;
-        let mut text = format!("{TITLE}\nforeground {}\n", word(self.foreground));
-        let _ = writeln!(text, "times {heartbeat} {election}");
-        for flag in &self.more {
-            let _ = writeln!(text, "with {flag}");
-        }
-        if self.changed {
-            text.push_str("changed\n");
-        }
-        if self.secure {
-            text.push_str("secure\n");
-        }
-        for DevMember { node, process } in &self.nodes {
-            let DevNode { name, client_port, peer_port, .. } = node;
-            let _ = writeln!(text, "node {name} {client_port} {peer_port} {}", word(*process));
-        }
-        text
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let mut lines = text.lines();
-        if lines.next()? != TITLE {
-            return None;
-        }
-        let mut state = Self::default();
-        for line in lines {
-            let words: Vec<&str> = line.split(' ').collect();
-            match words.as_slice() {
-                ["foreground", process] => state.foreground = Process::parse(process),
-                ["times", heartbeat, election] => {
-                    state.times = (heartbeat.parse().ok()?, election.parse().ok()?);
-                }
-                ["with", ..] => state.more.push(line.strip_prefix("with ")?.to_owned()),
-                ["changed"] => state.changed = true,
-                ["secure"] => state.secure = true,
-                ["node", name, client, peer, process] => {
-                    let (client_port, peer_port) = (client.parse().ok()?, peer.parse().ok()?);
-                    let (name, certificates) = ((*name).to_owned(), None);
-                    let node = DevNode { name, client_port, peer_port, certificates };
-                    state.nodes.push(DevMember { node, process: Process::parse(process) });
-                }
-                _ => return None,
-            }
-        }
-        Some(state)
     }
 }
 
 impl ClusterDir {
-    /// The directory that was named, or the one for a person's dev cluster.
+    /// Uses the given directory, or the user's default one.
     pub(crate) fn new(given: Option<&Path>) -> Result<Self, Failure> {
         let dir = given.map(Path::to_path_buf).or_else(usual_dir).ok_or_else(|| {
             Failure::arguments("neither HOME nor XDG_STATE_HOME is set\n  try: --dir DIR")
@@ -180,12 +131,13 @@ impl ClusterDir {
 
     pub(crate) fn occupied(path: &Path) -> Failure {
         Failure::error(format!(
-            "{} is there already, and this dev cluster has not made it\n  try: move it away, or --dir with another directory",
+            "{} already exists and does not belong to this dev cluster\n  \
+             try: move it, or --dir with another directory",
             path.display()
         ))
     }
 
-    /// What is known, if there ever was a cluster here.
+    /// Loads the state; `None` if the directory has no cluster.
     pub(crate) fn load(&self) -> Result<Option<DevState>, Failure> {
         let path = self.dir.join(FILE);
         let text = match fs::read_to_string(&path) {
@@ -193,13 +145,13 @@ impl ClusterDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Failure::io(&format!("read {}", path.display()), &error)),
         };
-        let mut state = DevState::parse(&text);
+        let mut state = serde_json::from_str::<DevState>(&text).ok();
         if let Some(state) = state.as_mut().filter(|state| state.secure) {
             self.secure(&mut state.nodes);
         }
         state.map(Some).ok_or_else(|| {
             Failure::error(format!(
-                "{} is not a state of `trimaran dev` that this version can read\n  \
+                "{} was not written by this version of `trimaran dev`\n  \
                  try: --dir with another directory",
                 path.display()
             ))
@@ -211,7 +163,7 @@ impl ClusterDir {
         CertStore { dir: self.dir.join("certs") }
     }
 
-    /// These nodes speak TLS.
+    /// Enables TLS for these nodes.
     pub(crate) fn secure(&self, nodes: &mut [DevMember]) {
         for member in nodes {
             member.node.certificates = Some(self.certificates().dir);
@@ -237,7 +189,7 @@ impl ClusterDir {
 
     /// Takes the lock of the one `dev` that starts or keeps this cluster.
     pub(crate) fn lock_up(&self) -> Result<File, Failure> {
-        fs::create_dir_all(&self.dir).map_err(|error| self.fault("make", &error))?;
+        fs::create_dir_all(&self.dir).map_err(|error| self.fault("create", &error))?;
         let file = self.lock_file(UP_LOCK)?;
         match file.try_lock() {
             Ok(()) => Ok(file),
@@ -248,7 +200,7 @@ impl ClusterDir {
 
     pub(crate) fn running(&self) -> Failure {
         Failure::error(format!(
-            "a dev cluster already runs in {}\n  \
+            "a dev cluster is already running in {}\n  \
              try: `{}`, `{}`, or --dir with another directory",
             self.dir.display(),
             self.command("ps"),
@@ -259,7 +211,7 @@ impl ClusterDir {
     /// Replaces the state as a whole. The lock must be held.
     pub(crate) fn store(&self, _lock: &File, state: &DevState) -> Result<(), Failure> {
         let fresh = self.dir.join(format!("{FILE}.new"));
-        fs::write(&fresh, state.text())
+        fs::write(&fresh, serde_json::json!(state).to_string())
             .and_then(|()| fs::rename(&fresh, self.dir.join(FILE)))
             .map_err(|error| self.fault("write to", &error))
     }
@@ -283,38 +235,4 @@ fn usual_dir() -> Option<PathBuf> {
     let named = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")))?;
     Some(state.join("trimaran/dev"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_is_read_as_it_was_written() {
-        let node = |number: u16| DevNode {
-            name: format!("n{number}"),
-            client_port: 2379 + number,
-            peer_port: 3379 + number,
-            certificates: None,
-        };
-        let state = DevState {
-            foreground: Process::parse("3:4"),
-            times: (50, 500),
-            more: vec!["log-level=debug".to_owned()],
-            changed: true,
-            secure: true,
-            nodes: vec![
-                DevMember { node: node(1), process: Process::parse("1:2") },
-                DevMember { node: node(2), process: None },
-            ],
-        };
-        assert_eq!(DevState::parse(&state.text()), Some(state));
-    }
-
-    #[test]
-    fn what_is_no_state_is_refused() {
-        for text in ["", "trimaran dev 2\n", "trimaran dev 1\nnode n1 1\n", "x\n"] {
-            assert_eq!(DevState::parse(text), None, "{text:?}");
-        }
-    }
 }

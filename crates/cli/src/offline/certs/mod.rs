@@ -1,13 +1,14 @@
 //! `certs`: manages a certificate authority (CA) and its certificates in one directory.
 
-mod args;
+pub(crate) mod args;
 mod store;
 
 use crate::failure::Failure;
-use args::{CertsArgs, CertsVerb};
-use clap::Parser;
+use crate::help;
+use crate::output::write;
+use args::{CertsArgs, CertsCommand};
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::stdout;
 use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) use store::CertStore;
 
@@ -16,11 +17,10 @@ const AUTHORITY_DAYS: u16 = 3650;
 pub(crate) const DAYS: u16 = 365;
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
-    let words = std::iter::once(OsString::from("trimaran certs")).chain(words.iter().cloned());
-    let args = CertsArgs::try_parse_from(words)?;
+    let args = help::parse::<CertsArgs>(words)?;
     let store = CertStore { dir: args.dir };
-    let text = match args.verb {
-        CertsVerb::Init { name, making } => {
+    let text = match args.command {
+        CertsCommand::Init { name, making } => {
             let name = name.unwrap_or_else(new_name);
             store.init(&name, making.days.unwrap_or(AUTHORITY_DAYS), making.force)?;
             let dir = store.dir.display();
@@ -30,22 +30,22 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
                  {dir}/crl.pem: the revocation list, empty so far. Copy it to every node\n"
             )
         }
-        CertsVerb::Node { name, hosts, making } => {
+        CertsCommand::Node { name, hosts, making } => {
             store.node(&name, hosts, making.days.unwrap_or(DAYS), making.force)?;
             made(&store, &name)
         }
-        CertsVerb::Client { name, making } => {
+        CertsCommand::Client { name, making } => {
             store.client(&name, making.days.unwrap_or(DAYS), making.force)?;
             made(&store, &name)
         }
-        CertsVerb::Ls => table(&store)?,
-        CertsVerb::Revoke { name, replaced } => {
+        CertsCommand::Ls => table(&store)?,
+        CertsCommand::Revoke { name, replaced } => {
             let list = store.revoke(&name, replaced)?;
             let which = if replaced { "the replaced certificates of " } else { "" };
             format!("revoked {which}{name}: copy {} to every node\n", list.display())
         }
     };
-    std::io::stdout().write_all(text.as_bytes()).map_err(|why| Failure::io("write", &why))
+    write(&mut stdout(), text)
 }
 
 /// A unique CA name, because a revocation list identifies its CA by name.

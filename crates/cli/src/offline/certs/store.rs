@@ -25,13 +25,13 @@ pub(crate) struct CertStore {
 }
 
 impl CertStore {
-    /// A new authority.
+    /// Creates a CA and an empty revocation list.
     pub(crate) fn init(&self, name: &str, days: u16, force: bool) -> Result<(), Failure> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.dir)
-            .map_err(|why| Failure::io(&format!("make {}", self.dir.display()), &why))?;
+            .map_err(|why| Failure::io(&format!("create {}", self.dir.display()), &why))?;
         let issued = Authority::create(name, lasting(days)).map_err(Failure::error)?;
         self.write(AUTHORITY, &issued, force)?;
         let list = Authority::load(&issued).and_then(|it| it.revoke_nothing());
@@ -112,7 +112,8 @@ impl CertStore {
         let left = u16::try_from(ends.unwrap_or_default().max(1)).unwrap_or(u16::MAX);
         if left < days {
             note!(
-                "the authority ends in {left} days, and so does this certificate: `trimaran certs init` in another directory makes the next one"
+                "the CA expires in {left} days, and so does this certificate; create a new CA with `trimaran certs \
+                 init` in another directory"
             );
         }
         let issued =
@@ -163,7 +164,7 @@ impl CertStore {
 /// Rejects the CA's own name, and names that are no plain file names.
 fn check_name(name: &str) -> Result<(), Failure> {
     if name.is_empty() || name == AUTHORITY || name.contains('/') || name.starts_with('.') {
-        return Err(Failure::arguments(format!("{name:?} cannot be the name of a certificate")));
+        return Err(Failure::arguments(format!("{name:?} is not a valid certificate name")));
     }
     Ok(())
 }

@@ -8,11 +8,11 @@ use cluster::place::{Node, NodeId, Placed};
 use cluster::plan::{Plan, plan};
 use std::collections::BTreeMap;
 
-/// A keyspace before and after nodes come or go.
+/// The placement of a keyspace before and after nodes join or leave.
 pub(super) struct RingChange {
     /// All old and new nodes, in command-line order.
     pub(super) nodes: Vec<RingMember>,
-    /// How many of them were there before.
+    /// The number of nodes before the change.
     pub(super) old: usize,
     pub(super) before: Plan,
     pub(super) map: ShardMap,
@@ -20,14 +20,14 @@ pub(super) struct RingChange {
     pub(super) after: Option<Plan>,
 }
 
-/// A node and its part in it.
+/// A node, and whether it joins.
 pub(super) struct RingMember {
     pub(super) spec: Spec,
     pub(super) node: Node,
     pub(super) comes: bool,
 }
 
-/// What a node has.
+/// The number of replicas and leaders on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct NodeLoad {
     pub(super) replicas: usize,
@@ -43,7 +43,7 @@ impl RingChange {
         let mut zones: BTreeMap<&str, u32> = BTreeMap::new();
         for (spec, comes) in specs {
             if nodes.iter().any(|known| known.spec.name == spec.name) {
-                return Err(refuse(format!("{:?} is named twice", spec.name)));
+                return Err(refuse(format!("{:?} is listed twice", spec.name)));
             }
             let next = number(zones.len());
             let domain = *zones.entry(&spec.zone).or_insert(next);
@@ -53,7 +53,7 @@ impl RingChange {
         }
         let known = |name: &&String| !nodes.iter().any(|it| it.spec.name == **name && !it.comes);
         if let Some(name) = args.leave.iter().find(known) {
-            return Err(refuse(format!("--leave {name}: no such node is there to go")));
+            return Err(refuse(format!("--leave {name}: no such node exists")));
         }
         let old: Vec<Node> = nodes.iter().filter(|it| !it.comes).map(|it| it.node).collect();
         let new = vec![Placed::default(); args.shards];
@@ -72,7 +72,7 @@ impl RingChange {
         Ok(Self { old: old.len(), nodes, before, map, after })
     }
 
-    /// How it will be, or is if nothing changes.
+    /// The final placement.
     pub(super) fn now(&self) -> &Plan {
         self.after.as_ref().unwrap_or(&self.before)
     }
@@ -88,7 +88,7 @@ impl RingChange {
     }
 }
 
-/// What each of these nodes has in a plan.
+/// The load of a node in a plan.
 pub(super) fn load(plan: &Plan, node: &Node) -> NodeLoad {
     let held = plan.shards.iter().filter(|shard| shard.replicas.contains(&node.id));
     let led = plan.shards.iter().filter(|shard| shard.leader == Some(node.id));

@@ -23,7 +23,7 @@ impl Spec {
                 Ok(Self { name: name.into(), zone: zone.into(), weight })
             }
             _ => Err(format!(
-                "write NAME, NAME@ZONE or NAME@ZONE:WEIGHT with a weight of 1 to {WEIGHT_MAX}, for \
+                "expected NAME, NAME@ZONE or NAME@ZONE:WEIGHT with a weight of 1 to {WEIGHT_MAX}, for \
                  example n1@east:2"
             )),
         }

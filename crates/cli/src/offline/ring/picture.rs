@@ -53,7 +53,7 @@ fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
     out.push('\n');
 }
 
-/// One panel. `old` is what it is held against.
+/// Draws one panel, and marks its differences from `old`.
 fn draw(
     out: &mut String,
     change: &RingChange,
@@ -126,7 +126,7 @@ fn mark(
     }
 }
 
-/// How much the node has, as a part of its share by weight.
+/// Draws the load of a node relative to its weighted share.
 fn bar(out: &mut String, change: &RingChange, plan: &Plan, member: &RingMember, y: f64) {
     let after = std::ptr::eq(plan, change.now()) && change.after.is_some();
     let counts = |it: &RingMember| if after { it.node.stays } else { !it.comes };

@@ -67,14 +67,13 @@ fn moves(change: &RingChange, after: &Plan) -> String {
     let leaders = after.shards.iter().zip(&change.before.shards);
     let leaders = leaders.filter(|(new, old)| new.leader != old.leader).count();
     format!(
-        "{who}: {} of {replicas} replicas are copied, the fewest that keep the balance; {} with \
-         another leader",
+        "{who}: {} of {replicas} replicas are copied, the fewest that keep the balance; {} with a new leader",
         after.copies.len(),
         count(leaders, "shard")
     )
 }
 
-/// Only where zones and weights allow no better.
+/// Reports an imbalance that zones and weights make unavoidable.
 fn excess(out: &mut String, change: &RingChange) {
     let plan = change.now();
     let all: usize = plan.shards.iter().map(|shard| shard.replicas.len()).sum();
@@ -96,7 +95,7 @@ fn excess(out: &mut String, change: &RingChange) {
             line(
                 out,
                 &format!(
-                    "{name} has {times:.1} times its share of {what}: zones and weights allow no better"
+                    "{name} has {times:.1} times its share of {what}: zones and weights allow no better balance"
                 ),
             );
         }

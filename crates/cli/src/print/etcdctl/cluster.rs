@@ -2,7 +2,7 @@
 
 use super::{fields, go, json};
 use crate::print::format::{Format, Lines};
-use crate::print::object::Object;
+use crate::print::object::{Json, Object};
 use crate::print::table::table;
 use client::wire::{AlarmResponse, HashKvResponse, Member, MemberListResponse, StatusResponse};
 use diagnosis::size::size;
@@ -11,49 +11,47 @@ use std::time::Duration;
 /// The status of one endpoint.
 pub(crate) struct EndpointStatus {
     pub(crate) endpoint: String,
-    pub(crate) answer: StatusResponse,
+    pub(crate) response: StatusResponse,
     /// The consensus protocol, if requested. etcdctl has no such field.
     pub(crate) protocol: Option<String>,
 }
 
-/// The sum over one member's history.
-pub(crate) struct Hash {
+/// The hash of one endpoint's history.
+pub(crate) struct EndpointHash {
     pub(crate) endpoint: String,
-    pub(crate) answer: HashKvResponse,
+    pub(crate) response: HashKvResponse,
 }
 
-/// Whether one member commits.
-pub(crate) struct Health {
+/// The result of one endpoint's health check.
+pub(crate) struct EndpointHealth {
     pub(crate) endpoint: String,
     pub(crate) took: Duration,
-    /// What is wrong with it.
+    /// Why it is unhealthy.
     pub(crate) error: Option<String>,
 }
 
-/// What a table of members says above them.
-pub(crate) const MEMBER_TITLES: [&str; 6] =
+const MEMBER_TITLES: [&str; 6] =
     ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"];
 
-pub(crate) fn members(format: Format, answer: &MemberListResponse) -> Vec<u8> {
-    let rows: Vec<[String; 6]> = answer.members.iter().map(member_row).collect();
+pub(crate) fn members(format: Format, response: &MemberListResponse) -> Vec<u8> {
+    let rows: Vec<[String; 6]> = response.members.iter().map(member_row).collect();
     match format {
         Format::Table => table(MEMBER_TITLES, &rows),
         Format::Lines(Lines::Simple) => comma_lines(&rows),
         Format::Lines(Lines::Json) => {
-            let mut object = json::with_header(answer.header.as_ref());
-            object.list("members", answer.members.iter().map(member_json));
-            object.line()
+            let members = Json::list(response.members.iter().map(member_json));
+            json::with_header(response.header.as_ref()).omit_empty("members", members).line()
         }
         Format::Lines(Lines::Fields) => {
-            let mut out = fields::header(answer.header.as_ref());
-            answer.members.iter().for_each(|member| member_fields(&mut out, member));
+            let mut out = fields::header(response.header.as_ref());
+            response.members.iter().for_each(|member| member_fields(&mut out, member));
             out.into_bytes()
         }
     }
 }
 
-pub(crate) fn member_row(member: &Member) -> [String; 6] {
-    // A member that has never started has not said its name.
+fn member_row(member: &Member) -> [String; 6] {
+    // A member publishes its name at its first start.
     let status = if member.name.is_empty() { "unstarted" } else { "started" };
     [
         format!("{:x}", member.id),
@@ -65,20 +63,16 @@ pub(crate) fn member_row(member: &Member) -> [String; 6] {
     ]
 }
 
-pub(crate) fn member_json(member: &Member) -> String {
-    let strings = |urls: &[String]| -> Vec<String> {
-        urls.iter().map(|url| crate::print::object::escaped(url)).collect()
-    };
-    let mut object = Object::default();
-    object.number("ID", member.id);
-    object.string("name", &member.name);
-    object.list("peerURLs", strings(&member.peer_urls).into_iter());
-    object.list("clientURLs", strings(&member.client_urls).into_iter());
-    object.flag("isLearner", member.is_learner);
-    object.text()
+fn member_json(member: &Member) -> Object {
+    Object::default()
+        .omit_empty("ID", member.id)
+        .omit_empty("name", &member.name)
+        .omit_empty("peerURLs", Json::list(&member.peer_urls))
+        .omit_empty("clientURLs", Json::list(&member.client_urls))
+        .omit_empty("isLearner", member.is_learner)
 }
 
-pub(crate) fn member_fields(out: &mut String, member: &Member) {
+fn member_fields(out: &mut String, member: &Member) {
     let quoted = |text: &str| fields::quoted(text.as_bytes());
     fields::field(out, "ID", member.id);
     fields::field(out, "Name", quoted(&member.name));
@@ -106,24 +100,26 @@ pub(crate) fn statuses(format: Format, all: &[EndpointStatus]) -> Vec<u8> {
         "errors",
     ];
     let rows: Vec<[String; 10]> = all.iter().map(status_row).collect();
-    let spoken: Option<Vec<String>> = all.iter().map(|it| it.protocol.clone()).collect();
-    let spoken = spoken.filter(|all| !all.is_empty());
-    match (format, spoken) {
-        (Format::Table, Some(spoken)) => {
-            table(and_last(TITLES, "protocol"), &and_protocol(rows, spoken))
+    let protocols: Option<Vec<String>> = all.iter().map(|it| it.protocol.clone()).collect();
+    let protocols = protocols.filter(|all| !all.is_empty());
+    match (format, protocols) {
+        (Format::Table, Some(protocols)) => {
+            table(and_last(TITLES, "protocol"), &and_protocol(rows, protocols))
         }
         (Format::Table, None) => table(TITLES, &rows),
-        (Format::Lines(Lines::Simple), Some(spoken)) => comma_lines(&and_protocol(rows, spoken)),
+        (Format::Lines(Lines::Simple), Some(protocols)) => {
+            comma_lines(&and_protocol(rows, protocols))
+        }
         (Format::Lines(Lines::Simple), None) => comma_lines(&rows),
-        (Format::Lines(Lines::Json), _) => json_lines(all.iter().map(status_json)),
+        (Format::Lines(Lines::Json), _) => Json::list(all.iter().map(status_json)).line(),
         (Format::Lines(Lines::Fields), _) => {
             all.iter().map(status_fields).collect::<String>().into_bytes()
         }
     }
 }
 
-fn and_protocol(rows: Vec<[String; 10]>, spoken: Vec<String>) -> Vec<[String; 11]> {
-    rows.into_iter().zip(spoken).map(|(row, spoken)| and_last(row, spoken)).collect()
+fn and_protocol(rows: Vec<[String; 10]>, protocols: Vec<String>) -> Vec<[String; 11]> {
+    rows.into_iter().zip(protocols).map(|(row, protocols)| and_last(row, protocols)).collect()
 }
 
 fn and_last<T>([a, b, c, d, e, f, g, h, i, j]: [T; 10], last: T) -> [T; 11] {
@@ -131,54 +127,49 @@ fn and_last<T>([a, b, c, d, e, f, g, h, i, j]: [T; 10], last: T) -> [T; 11] {
 }
 
 fn status_row(status: &EndpointStatus) -> [String; 10] {
-    let answer = &status.answer;
-    let id = answer.header.as_ref().map_or(0, |header| header.member_id);
+    let response = &status.response;
+    let id = response.header.as_ref().map_or(0, |header| header.member_id);
     [
         status.endpoint.clone(),
         format!("{id:x}"),
-        answer.version.clone(),
-        size(u64::try_from(answer.db_size).unwrap_or_default()),
-        (answer.leader == id).to_string(),
-        answer.is_learner.to_string(),
-        answer.raft_term.to_string(),
-        answer.raft_index.to_string(),
-        answer.raft_applied_index.to_string(),
-        answer.errors.join(", "),
+        response.version.clone(),
+        size(u64::try_from(response.db_size).unwrap_or_default()),
+        (response.leader == id).to_string(),
+        response.is_learner.to_string(),
+        response.raft_term.to_string(),
+        response.raft_index.to_string(),
+        response.raft_applied_index.to_string(),
+        response.errors.join(", "),
     ]
 }
 
-fn status_json(status: &EndpointStatus) -> String {
-    let answer = &status.answer;
-    let mut inner = json::with_header(answer.header.as_ref());
-    inner.string("version", &answer.version);
-    inner.number("dbSize", answer.db_size);
-    inner.number("leader", answer.leader);
-    inner.number("raftIndex", answer.raft_index);
-    inner.number("raftTerm", answer.raft_term);
-    inner.number("raftAppliedIndex", answer.raft_applied_index);
-    inner.list("errors", answer.errors.iter().map(|error| crate::print::object::escaped(error)));
-    inner.number("dbSizeInUse", answer.db_size_in_use);
-    inner.flag("isLearner", answer.is_learner);
-    let mut object = Object::default();
-    object.raw("Endpoint", &crate::print::object::escaped(&status.endpoint));
-    object.raw("Status", &inner.text());
-    if let Some(protocol) = &status.protocol {
-        object.string("Protocol", protocol);
-    }
-    object.text()
+fn status_json(status: &EndpointStatus) -> Object {
+    let response = &status.response;
+    let inner = json::with_header(response.header.as_ref())
+        .omit_empty("version", &response.version)
+        .omit_empty("dbSize", response.db_size)
+        .omit_empty("leader", response.leader)
+        .omit_empty("raftIndex", response.raft_index)
+        .omit_empty("raftTerm", response.raft_term)
+        .omit_empty("raftAppliedIndex", response.raft_applied_index)
+        .omit_empty("errors", Json::list(&response.errors))
+        .omit_empty("dbSizeInUse", response.db_size_in_use)
+        .omit_empty("isLearner", response.is_learner);
+    let object = Object::default().with("Endpoint", &status.endpoint).with("Status", inner);
+    object.omit_empty("Protocol", status.protocol.as_ref())
 }
 
 fn status_fields(status: &EndpointStatus) -> String {
-    let answer = &status.answer;
-    let mut out = fields::header(answer.header.as_ref());
-    fields::field(&mut out, "Version", fields::quoted(answer.version.as_bytes()));
-    fields::field(&mut out, "DBSize", answer.db_size);
-    fields::field(&mut out, "Leader", answer.leader);
-    fields::field(&mut out, "IsLearner", answer.is_learner);
-    fields::field(&mut out, "RaftIndex", answer.raft_index);
-    fields::field(&mut out, "RaftTerm", answer.raft_term);
-    fields::field(&mut out, "RaftAppliedIndex", answer.raft_applied_index);
-    fields::field(&mut out, "Errors", format!("[{}]", answer.errors.join(" ")));
+    let response = &status.response;
+    let mut out = fields::header(response.header.as_ref());
+    fields::field(&mut out, "Version", fields::quoted(response.version.as_bytes()));
+    fields::field(&mut out, "DBSize", response.db_size);
+    fields::field(&mut out, "Leader", response.leader);
+    fields::field(&mut out, "IsLearner", response.is_learner);
+    fields::field(&mut out, "RaftIndex", response.raft_index);
+    fields::field(&mut out, "RaftTerm", response.raft_term);
+    fields::field(&mut out, "RaftAppliedIndex", response.raft_applied_index);
+    fields::field(&mut out, "Errors", format!("[{}]", response.errors.join(" ")));
     fields::field(&mut out, "Endpoint", fields::quoted(status.endpoint.as_bytes()));
     if let Some(protocol) = &status.protocol {
         fields::field(&mut out, "Protocol", fields::quoted(protocol.as_bytes()));
@@ -187,74 +178,69 @@ fn status_fields(status: &EndpointStatus) -> String {
     out
 }
 
-pub(crate) fn hashes(format: Format, all: &[Hash]) -> Vec<u8> {
-    let row = |hash: &Hash| [hash.endpoint.clone(), hash.answer.hash.to_string()];
+pub(crate) fn hashes(format: Format, all: &[EndpointHash]) -> Vec<u8> {
+    let row = |hash: &EndpointHash| [hash.endpoint.clone(), hash.response.hash.to_string()];
     let rows: Vec<[String; 2]> = all.iter().map(row).collect();
     match format {
         Format::Table => table(["endpoint", "hash"], &rows),
         Format::Lines(Lines::Simple) => comma_lines(&rows),
-        Format::Lines(Lines::Json) => json_lines(all.iter().map(hash_json)),
+        Format::Lines(Lines::Json) => Json::list(all.iter().map(hash_json)).line(),
         Format::Lines(Lines::Fields) => {
             all.iter().map(hash_fields).collect::<String>().into_bytes()
         }
     }
 }
 
-fn hash_json(hash: &Hash) -> String {
-    let mut inner = json::with_header(hash.answer.header.as_ref());
-    inner.number("hash", hash.answer.hash);
-    inner.number("compact_revision", hash.answer.compact_revision);
-    let mut object = Object::default();
-    object.raw("Endpoint", &crate::print::object::escaped(&hash.endpoint));
-    object.raw("HashKV", &inner.text());
-    object.text()
+fn hash_json(hash: &EndpointHash) -> Object {
+    let inner = json::with_header(hash.response.header.as_ref())
+        .omit_empty("hash", hash.response.hash)
+        .omit_empty("compact_revision", hash.response.compact_revision);
+    Object::default().with("Endpoint", &hash.endpoint).with("HashKV", inner)
 }
 
-fn hash_fields(hash: &Hash) -> String {
-    let mut out = fields::header(hash.answer.header.as_ref());
+fn hash_fields(hash: &EndpointHash) -> String {
+    let mut out = fields::header(hash.response.header.as_ref());
     fields::field(&mut out, "Endpoint", fields::quoted(hash.endpoint.as_bytes()));
-    fields::field(&mut out, "Hash", hash.answer.hash);
+    fields::field(&mut out, "Hash", hash.response.hash);
     out.push('\n');
     out
 }
 
 /// The `simple` format lists only healthy endpoints; the others go to stderr.
-pub(crate) fn health(format: Format, all: &[Health]) -> Vec<u8> {
+pub(crate) fn health(format: Format, all: &[EndpointHealth]) -> Vec<u8> {
     let rows: Vec<[String; 4]> = all.iter().map(health_row).collect();
     match format {
         Format::Table => table(["endpoint", "health", "took", "error"], &rows),
         Format::Lines(Lines::Simple) => {
             let well = all.iter().filter(|health| health.error.is_none());
-            let line = |health: &Health| {
+            let line = |health: &EndpointHealth| {
                 let (endpoint, took) = (&health.endpoint, go::duration(health.took));
                 format!("{endpoint} is healthy: successfully committed proposal: took = {took}\n")
             };
             well.map(line).collect::<String>().into_bytes()
         }
-        Format::Lines(Lines::Json) => json_lines(all.iter().map(health_json)),
+        Format::Lines(Lines::Json) => Json::list(all.iter().map(health_json)).line(),
         Format::Lines(Lines::Fields) => {
             all.iter().map(health_fields).collect::<String>().into_bytes()
         }
     }
 }
 
-fn health_row(health: &Health) -> [String; 4] {
+fn health_row(health: &EndpointHealth) -> [String; 4] {
     let well = health.error.is_none().to_string();
     let error = health.error.clone().unwrap_or_default();
     [health.endpoint.clone(), well, go::duration(health.took), error]
 }
 
-fn health_json(health: &Health) -> String {
-    let [endpoint, well, took, error] = health_row(health);
-    let mut object = Object::default();
-    object.raw("endpoint", &crate::print::object::escaped(&endpoint));
-    object.raw("health", &well);
-    object.string("took", &took);
-    object.string("error", &error);
-    object.text()
+fn health_json(health: &EndpointHealth) -> Object {
+    Object::default()
+        .with("endpoint", &health.endpoint)
+        .with("health", health.error.is_none())
+        .with("took", go::duration(health.took))
+        .omit_empty("error", health.error.as_ref())
 }
 
-fn health_fields(health: &Health) -> String {
+fn health_fields(health: &EndpointHealth) -> String {
     let [endpoint, well, took, error] = health_row(health);
     let mut out = String::new();
     fields::field(&mut out, "Endpoint", fields::quoted(endpoint.as_bytes()));
@@ -265,23 +251,22 @@ fn health_fields(health: &Health) -> String {
     out
 }
 
-pub(crate) fn alarms(format: Lines, answer: &AlarmResponse) -> Vec<u8> {
+pub(crate) fn alarms(format: Lines, response: &AlarmResponse) -> Vec<u8> {
     match format {
-        // With the space that ends the text of a message in Go.
+        // Go's text format of a message ends with a space.
         Lines::Simple => {
             let line = |alarm: &client::wire::AlarmMember| {
                 format!("memberID:{} alarm:{} \n", alarm.member_id, alarm.alarm().as_str_name())
             };
-            answer.alarms.iter().map(line).collect::<String>().into_bytes()
+            response.alarms.iter().map(line).collect::<String>().into_bytes()
         }
         Lines::Json => {
-            let mut object = json::with_header(answer.header.as_ref());
-            object.list("alarms", answer.alarms.iter().map(alarm_json));
-            object.line()
+            let alarms = Json::list(response.alarms.iter().map(alarm_json));
+            json::with_header(response.header.as_ref()).omit_empty("alarms", alarms).line()
         }
         Lines::Fields => {
-            let mut out = fields::header(answer.header.as_ref());
-            for alarm in &answer.alarms {
+            let mut out = fields::header(response.header.as_ref());
+            for alarm in &response.alarms {
                 fields::field(&mut out, "MemberID", alarm.member_id);
                 fields::field(&mut out, "AlarmType", alarm.alarm().as_str_name());
                 out.push('\n');
@@ -291,20 +276,13 @@ pub(crate) fn alarms(format: Lines, answer: &AlarmResponse) -> Vec<u8> {
     }
 }
 
-fn alarm_json(alarm: &client::wire::AlarmMember) -> String {
-    let mut object = Object::default();
-    object.number("memberID", alarm.member_id);
-    object.number("alarm", alarm.alarm);
-    object.text()
+fn alarm_json(alarm: &client::wire::AlarmMember) -> Object {
+    Object::default().omit_empty("memberID", alarm.member_id).omit_empty("alarm", alarm.alarm)
 }
 
 fn comma_lines<const N: usize>(rows: &[[String; N]]) -> Vec<u8> {
     let line = |row: &[String; N]| format!("{}\n", row.join(", "));
     rows.iter().map(line).collect::<String>().into_bytes()
-}
-
-fn json_lines(objects: impl Iterator<Item = String>) -> Vec<u8> {
-    format!("[{}]\n", objects.collect::<Vec<_>>().join(",")).into_bytes()
 }
 
 #[cfg(test)]
@@ -314,8 +292,8 @@ mod tests {
     #[test]
     fn the_protocol_is_the_last_word_and_only_if_asked_for() {
         let printed = |format, protocol: Option<&str>| {
-            let (endpoint, answer) = ("h:1".into(), StatusResponse::default());
-            let one = [EndpointStatus { endpoint, answer, protocol: protocol.map(String::from) }];
+            let (endpoint, response) = ("h:1".into(), StatusResponse::default());
+            let one = [EndpointStatus { endpoint, response, protocol: protocol.map(String::from) }];
             String::from_utf8_lossy(&statuses(format, &one)).into_owned()
         };
         for (format, part) in [
@@ -333,8 +311,8 @@ mod tests {
     #[test]
     fn the_errors_of_a_status_are_printed_as_etcdctl_prints_them() {
         let errors = vec!["etcdserver: no leader".into(), "memberID:5 alarm:NOSPACE".into()];
-        let answer = StatusResponse { errors, ..StatusResponse::default() };
-        let one = [EndpointStatus { endpoint: "h:1".into(), answer, protocol: None }];
+        let response = StatusResponse { errors, ..StatusResponse::default() };
+        let one = [EndpointStatus { endpoint: "h:1".into(), response, protocol: None }];
         let printed = |format| String::from_utf8_lossy(&statuses(format, &one)).into_owned();
         let together = "etcdserver: no leader, memberID:5 alarm:NOSPACE";
         for (format, part) in [

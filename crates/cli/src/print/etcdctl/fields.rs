@@ -8,36 +8,36 @@ use client::wire::{
 };
 use std::fmt::Display;
 
-pub(crate) fn put(answer: &PutResponse) -> Vec<u8> {
-    let mut out = header(answer.header.as_ref());
-    if let Some(kv) = &answer.prev_kv {
+pub(crate) fn put(response: &PutResponse) -> Vec<u8> {
+    let mut out = header(response.header.as_ref());
+    if let Some(kv) = &response.prev_kv {
         pair(&mut out, "Prev", kv);
     }
     out.into_bytes()
 }
 
-pub(crate) fn range(answer: &RangeResponse) -> Vec<u8> {
-    let mut out = header(answer.header.as_ref());
-    for kv in &answer.kvs {
+pub(crate) fn range(response: &RangeResponse) -> Vec<u8> {
+    let mut out = header(response.header.as_ref());
+    for kv in &response.kvs {
         pair(&mut out, "", kv);
     }
-    field(&mut out, "More", answer.more);
-    field(&mut out, "Count", answer.count);
+    field(&mut out, "More", response.more);
+    field(&mut out, "Count", response.count);
     out.into_bytes()
 }
 
-pub(crate) fn delete(answer: &DeleteRangeResponse) -> Vec<u8> {
-    let mut out = header(answer.header.as_ref());
-    field(&mut out, "Deleted", answer.deleted);
-    for kv in &answer.prev_kvs {
+pub(crate) fn delete(response: &DeleteRangeResponse) -> Vec<u8> {
+    let mut out = header(response.header.as_ref());
+    field(&mut out, "Deleted", response.deleted);
+    for kv in &response.prev_kvs {
         pair(&mut out, "Prev", kv);
     }
     out.into_bytes()
 }
 
-pub(crate) fn watch(answer: &WatchResponse) -> Vec<u8> {
-    let mut out = header(answer.header.as_ref());
-    for event in &answer.events {
+pub(crate) fn watch(response: &WatchResponse) -> Vec<u8> {
+    let mut out = header(response.header.as_ref());
+    for event in &response.events {
         field(&mut out, "Type", kind(event.r#type()));
         if let Some(kv) = &event.prev_kv {
             pair(&mut out, "Prev", kv);
@@ -73,7 +73,7 @@ pub(crate) fn field(out: &mut String, name: &str, value: impl Display) {
     out.push_str(&format!("\"{name}\" : {value}\n"));
 }
 
-/// As Go's `%q` writes bytes: what is not text is escaped byte by byte.
+/// Quotes bytes like Go's `%q`, which escapes invalid UTF-8 byte by byte.
 pub(crate) fn quoted(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {

@@ -25,7 +25,7 @@ fn seconds(nanos: u128) -> String {
     }
 }
 
-/// `nanos` in a unit of so many, without zeros at the end.
+/// `nanos` divided by `unit`, without trailing zeros.
 fn parts(nanos: u128, unit: u128) -> String {
     let digits = unit.ilog10() as usize;
     let text = format!("{}.{:0digits$}", nanos / unit, nanos % unit);

@@ -1,88 +1,66 @@
-//! `-w json`: one line per answer, as Go writes etcd's messages: bytes in
-//! base64, fields that hold nothing left out.
+//! `-w json`: one line per response, with the field names of etcd's Go messages.
 
-use crate::print::object::Object;
+use crate::print::object::{Json, Object};
 use client::mvccpb::{Event, KeyValue};
 use client::wire::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, WatchResponse,
 };
 
-pub(crate) fn put(answer: &PutResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    if let Some(kv) = &answer.prev_kv {
-        object.raw("prev_kv", &pair(kv));
-    }
-    object
+pub(in crate::print) fn put(response: &PutResponse) -> Object {
+    with_header(response.header.as_ref()).omit_empty("prev_kv", response.prev_kv.as_ref().map(pair))
 }
 
-pub(crate) fn range(answer: &RangeResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.list("kvs", answer.kvs.iter().map(pair));
-    if answer.more {
-        object.raw("more", "true");
-    }
-    object.number("count", answer.count);
-    object
+pub(in crate::print) fn range(response: &RangeResponse) -> Object {
+    with_header(response.header.as_ref())
+        .omit_empty("kvs", Json::list(response.kvs.iter().map(pair)))
+        .omit_empty("more", response.more)
+        .omit_empty("count", response.count)
 }
 
-pub(crate) fn delete(answer: &DeleteRangeResponse) -> Object {
-    let mut object = with_header(answer.header.as_ref());
-    object.number("deleted", answer.deleted);
-    object.list("prev_kvs", answer.prev_kvs.iter().map(pair));
-    object
+pub(in crate::print) fn delete(response: &DeleteRangeResponse) -> Object {
+    with_header(response.header.as_ref())
+        .omit_empty("deleted", response.deleted)
+        .omit_empty("prev_kvs", Json::list(response.prev_kvs.iter().map(pair)))
 }
 
-/// The odd one: it has the field names of Go's client, and leaves nothing out.
-pub(crate) fn watch(answer: &WatchResponse) -> Vec<u8> {
-    let mut object = Object::default();
-    object.raw("Header", &header(answer.header.as_ref()));
-    object.list("Events", answer.events.iter().map(event));
-    object.raw("CompactRevision", &answer.compact_revision.to_string());
-    object.raw("Canceled", &answer.canceled.to_string());
-    object.raw("Created", &answer.created.to_string());
-    object.line()
+/// Unlike the others, a watch response has the field names of the Go client.
+pub(in crate::print) fn watch(response: &WatchResponse) -> Object {
+    Object::default()
+        .with("Header", header(response.header.as_ref()))
+        .omit_empty("Events", Json::list(response.events.iter().map(event)))
+        .with("CompactRevision", response.compact_revision)
+        .with("Canceled", response.canceled)
+        .with("Created", response.created)
 }
 
-pub(crate) fn with_header(from: Option<&ResponseHeader>) -> Object {
-    let mut object = Object::default();
-    object.raw("header", &header(from));
-    object
+/// An object whose first field is the header.
+pub(super) fn with_header(from: Option<&ResponseHeader>) -> Object {
+    Object::default().with("header", header(from))
 }
 
-fn header(from: Option<&ResponseHeader>) -> String {
-    bare_header(from).text()
+/// The fields of a header. The Go client embeds them in lease responses.
+pub(super) fn header(from: Option<&ResponseHeader>) -> Object {
+    let from = from.copied().unwrap_or_default();
+    Object::default()
+        .omit_empty("cluster_id", from.cluster_id)
+        .omit_empty("member_id", from.member_id)
+        .omit_empty("revision", from.revision)
+        .omit_empty("raft_term", from.raft_term)
 }
 
-/// The fields of a header, where Go's client has them beside the others.
-pub(crate) fn bare_header(from: Option<&ResponseHeader>) -> Object {
-    let from = from.cloned().unwrap_or_default();
-    let mut object = Object::default();
-    object.number("cluster_id", from.cluster_id);
-    object.number("member_id", from.member_id);
-    object.number("revision", from.revision);
-    object.number("raft_term", from.raft_term);
-    object
+fn event(event: &Event) -> Object {
+    Object::default()
+        .omit_empty("type", event.r#type)
+        .omit_empty("kv", event.kv.as_ref().map(pair))
+        .omit_empty("prev_kv", event.prev_kv.as_ref().map(pair))
 }
 
-fn event(event: &Event) -> String {
-    let mut object = Object::default();
-    object.number("type", event.r#type);
-    if let Some(kv) = &event.kv {
-        object.raw("kv", &pair(kv));
-    }
-    if let Some(kv) = &event.prev_kv {
-        object.raw("prev_kv", &pair(kv));
-    }
-    object.text()
-}
-
-fn pair(pair: &KeyValue) -> String {
-    let mut object = Object::default();
-    object.bytes("key", &pair.key);
-    object.number("create_revision", pair.create_revision);
-    object.number("mod_revision", pair.mod_revision);
-    object.number("version", pair.version);
-    object.bytes("value", &pair.value);
-    object.number("lease", pair.lease);
-    object.text()
+fn pair(pair: &KeyValue) -> Object {
+    Object::default()
+        .omit_empty("key", &pair.key)
+        .omit_empty("create_revision", pair.create_revision)
+        .omit_empty("mod_revision", pair.mod_revision)
+        .omit_empty("version", pair.version)
+        .omit_empty("value", &pair.value)
+        .omit_empty("lease", pair.lease)
 }

@@ -1,35 +1,33 @@
 //! Formats the responses to membership changes.
 
-use super::cluster::{MEMBER_TITLES, member_fields, member_json, member_row};
-use super::{fields, json};
+use super::{cluster, fields};
 use crate::print::format::{Format, Lines};
-use crate::print::table::table;
-use client::wire::{Member, MemberAddResponse, ResponseHeader};
+use client::wire::{Member, MemberAddResponse, MemberListResponse, ResponseHeader};
 use std::fmt::Write;
 
-/// What happened to which member.
+/// A change to a member.
 #[derive(Clone, Copy)]
 pub(crate) struct MemberChange {
-    /// Between its id and the cluster's.
+    /// The words between the member id and the cluster id, such as `added to`.
     pub(crate) verb: &'static str,
     pub(crate) id: u64,
 }
 
-/// The new member, and what it is to be started with, as variables.
-pub(crate) fn added(format: Format, name: &str, answer: &MemberAddResponse) -> Vec<u8> {
-    let member = answer.member.clone().unwrap_or_default();
+/// The new member, and the environment variables to start it with.
+pub(crate) fn added(format: Format, name: &str, response: &MemberAddResponse) -> Vec<u8> {
+    let member = response.member.clone().unwrap_or_default();
     let verb = if member.is_learner { "added as learner to" } else { "added to" };
     let change = MemberChange { verb, id: member.id };
     if format != Format::Lines(Lines::Simple) {
-        return changed(format, change, answer.header, answer.members.clone());
+        return changed(format, change, response.header, response.members.clone());
     }
-    let mut out = sentence(change, answer.header.as_ref());
+    let mut out = sentence(change, response.header.as_ref());
     let called = |it: &Member| if it.id == member.id { name.to_owned() } else { it.name.clone() };
     let one = |it: &Member| {
         let name = called(it);
         it.peer_urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>()
     };
-    let cluster: Vec<String> = answer.members.iter().flat_map(one).collect();
+    let cluster: Vec<String> = response.members.iter().flat_map(one).collect();
     let variables = [
         ("NAME", name.to_owned()),
         ("INITIAL_CLUSTER", cluster.join(",")),
@@ -43,27 +41,17 @@ pub(crate) fn added(format: Format, name: &str, answer: &MemberAddResponse) -> V
     out.into_bytes()
 }
 
-/// One sentence, or all members.
+/// A confirmation in the simple format, otherwise the member list.
 pub(crate) fn changed(
     format: Format,
     change: MemberChange,
     header: Option<ResponseHeader>,
     members: Vec<Member>,
 ) -> Vec<u8> {
-    match format {
-        Format::Lines(Lines::Simple) => sentence(change, header.as_ref()).into_bytes(),
-        Format::Table => table(MEMBER_TITLES, &members.iter().map(member_row).collect::<Vec<_>>()),
-        Format::Lines(Lines::Json) => {
-            let mut object = json::with_header(header.as_ref());
-            object.list("members", members.iter().map(member_json));
-            object.line()
-        }
-        Format::Lines(Lines::Fields) => {
-            let mut out = fields::header(header.as_ref());
-            members.iter().for_each(|member| member_fields(&mut out, member));
-            out.into_bytes()
-        }
+    if format == Format::Lines(Lines::Simple) {
+        return sentence(change, header.as_ref()).into_bytes();
     }
+    cluster::members(format, &MemberListResponse { header, members })
 }
 
 fn sentence(change: MemberChange, header: Option<&ResponseHeader>) -> String {
@@ -76,14 +64,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_member_is_told_as_etcdctl_tells_it() {
+    fn a_new_member_is_printed_as_by_etcdctl() {
         let url = |port: u16| vec![format!("http://10.0.0.1:{port}")];
         let old = Member { id: 1, name: "a".into(), peer_urls: url(1), ..Member::default() };
         let new = Member { id: 0xabc, peer_urls: url(2), ..Member::default() };
         let header = Some(ResponseHeader { cluster_id: 0xdef, ..ResponseHeader::default() });
-        let answer =
+        let response =
             MemberAddResponse { header, member: Some(new.clone()), members: vec![old, new] };
-        let printed = added(Format::Lines(Lines::Simple), "b", &answer);
+        let printed = added(Format::Lines(Lines::Simple), "b", &response);
         assert_eq!(
             String::from_utf8_lossy(&printed),
             "Member              abc added to cluster              def\n\nETCD_NAME=\"b\"\n\

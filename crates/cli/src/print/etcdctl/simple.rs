@@ -4,18 +4,18 @@ use client::mvccpb::KeyValue;
 use client::mvccpb::event::EventType;
 use client::wire::{DeleteRangeResponse, PutResponse, RangeResponse, WatchResponse};
 
-pub(crate) fn put(answer: &PutResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn put(response: &PutResponse, hex: bool) -> Vec<u8> {
     let mut out = Vec::new();
     line(&mut out, b"OK");
-    if let Some(pair) = &answer.prev_kv {
+    if let Some(pair) = &response.prev_kv {
         push(&mut out, pair, hex);
     }
     out
 }
 
-pub(crate) fn range(answer: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
+pub(crate) fn range(response: &RangeResponse, hex: bool, value_only: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    for pair in &answer.kvs {
+    for pair in &response.kvs {
         match value_only {
             true => line(&mut out, &bytes(&pair.value, hex)),
             false => push(&mut out, pair, hex),
@@ -24,18 +24,18 @@ pub(crate) fn range(answer: &RangeResponse, hex: bool, value_only: bool) -> Vec<
     out
 }
 
-pub(crate) fn delete(answer: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn delete(response: &DeleteRangeResponse, hex: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    line(&mut out, answer.deleted.to_string().as_bytes());
-    for pair in &answer.prev_kvs {
+    line(&mut out, response.deleted.to_string().as_bytes());
+    for pair in &response.prev_kvs {
         push(&mut out, pair, hex);
     }
     out
 }
 
-pub(crate) fn watch(answer: &WatchResponse, hex: bool) -> Vec<u8> {
+pub(crate) fn watch(response: &WatchResponse, hex: bool) -> Vec<u8> {
     let mut out = Vec::new();
-    for event in &answer.events {
+    for event in &response.events {
         line(&mut out, kind(event.r#type()).as_bytes());
         for pair in event.prev_kv.iter().chain(&event.kv) {
             push(&mut out, pair, hex);
@@ -61,7 +61,7 @@ fn line(out: &mut Vec<u8>, text: &[u8]) {
     out.push(b'\n');
 }
 
-/// Bytes as they are, or `\x66\x6f\x6f`.
+/// The raw bytes, or their escapes, such as `\x66\x6f\x6f`.
 fn bytes(text: &[u8], hex: bool) -> Vec<u8> {
     if !hex {
         return text.to_vec();

@@ -6,13 +6,13 @@ use crate::print::object::Object;
 use crate::print::table::table;
 use diagnosis::size::size;
 
-/// What a backup holds of one shard.
+/// The summary of one shard in a backup.
 pub(crate) struct SnapshotStatus {
     pub(crate) keyspace: String,
-    /// Which shard of the keyspace it is, from 0 on.
+    /// The number of the shard within its keyspace.
     pub(crate) number: usize,
     pub(crate) hash: u32,
-    /// The moment of which it is: the newest revision, and the last entry of the shard's log.
+    /// The revision and the log index at which the backup was taken.
     pub(crate) revision: u64,
     pub(crate) index: u64,
     pub(crate) keys: u64,
@@ -21,10 +21,10 @@ pub(crate) struct SnapshotStatus {
     pub(crate) partial: bool,
 }
 
-/// What stands beside a revision after which there may be more.
+/// The remark on a partial backup.
 const PARTIAL: &str = "partial: may lack writes after this revision";
 
-/// What was restored, for people.
+/// A summary of the restored data.
 pub(crate) fn restored(parts: &[SnapshotStatus]) -> String {
     let keys: u64 = parts.iter().map(|part| part.keys).sum();
     match parts {
@@ -37,7 +37,7 @@ pub(crate) fn restored(parts: &[SnapshotStatus]) -> String {
     }
 }
 
-/// What a file of `bytes` holds.
+/// Formats the contents of a backup file of `bytes` bytes.
 pub(crate) fn status(format: Format, parts: &[SnapshotStatus], bytes: u64) -> Vec<u8> {
     match parts {
         [one] if one.keyspace == "default" => alone(format, one, bytes),
@@ -59,16 +59,13 @@ fn alone(format: Format, status: &SnapshotStatus, bytes: u64) -> Vec<u8> {
             format!("{}, {PARTIAL}\n", row.join(", ")).into_bytes()
         }
         Format::Lines(Lines::Simple) => format!("{}\n", row.join(", ")).into_bytes(),
-        Format::Lines(Lines::Json) => {
-            // Zeros are not left out here.
-            let mut object = Object::default();
-            object.raw("hash", &hash.to_string());
-            object.raw("revision", &revision.to_string());
-            object.raw("totalKey", &keys.to_string());
-            object.raw("totalSize", &bytes.to_string());
-            object.flag("partial", *partial);
-            object.line()
-        }
+        Format::Lines(Lines::Json) => Object::default()
+            .with("hash", *hash)
+            .with("revision", *revision)
+            .with("totalKey", *keys)
+            .with("totalSize", bytes)
+            .omit_empty("partial", *partial)
+            .line(),
         Format::Lines(Lines::Fields) => {
             let mut out = String::new();
             fields::field(&mut out, "Hash", hash);
@@ -114,16 +111,16 @@ fn several(format: Format, parts: &[SnapshotStatus]) -> Vec<u8> {
     }
 }
 
-/// A line for each shard.
+/// One line per shard.
 fn json(part: &SnapshotStatus) -> Vec<u8> {
-    let mut object = Object::default();
-    object.string("keyspace", &part.keyspace);
-    object.raw("shard", &part.number.to_string());
-    object.raw("hash", &part.hash.to_string());
-    object.raw("revision", &part.revision.to_string());
-    object.raw("index", &part.index.to_string());
-    object.raw("totalKey", &part.keys.to_string());
-    object.raw("totalSize", &part.bytes.to_string());
-    object.raw("partial", &part.partial.to_string());
-    object.line()
+    Object::default()
+        .with("keyspace", &part.keyspace)
+        .with("shard", part.number)
+        .with("hash", part.hash)
+        .with("revision", part.revision)
+        .with("index", part.index)
+        .with("totalKey", part.keys)
+        .with("totalSize", part.bytes)
+        .with("partial", part.partial)
+        .line()
 }

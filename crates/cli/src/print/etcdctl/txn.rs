@@ -1,14 +1,14 @@
 //! Formats the outcome of a transaction and the response to each operation.
 
 use super::{fields, json, simple};
-use crate::print::object::Object;
+use crate::print::object::{Json, Object};
 use client::wire::TxnResponse;
 use client::wire::response_op::Response;
 
-pub(crate) fn simple(answer: &TxnResponse, hex: bool) -> Vec<u8> {
-    let outcome = if answer.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
+pub(crate) fn simple(response: &TxnResponse, hex: bool) -> Vec<u8> {
+    let outcome = if response.succeeded { "SUCCESS\n" } else { "FAILURE\n" };
     let mut out = outcome.as_bytes().to_vec();
-    for response in answer.responses.iter().filter_map(|op| op.response.as_ref()) {
+    for response in response.responses.iter().filter_map(|op| op.response.as_ref()) {
         out.push(b'\n');
         out.extend(match response {
             Response::ResponsePut(put) => simple::put(put, hex),
@@ -20,30 +20,29 @@ pub(crate) fn simple(answer: &TxnResponse, hex: bool) -> Vec<u8> {
     out
 }
 
-pub(crate) fn json(answer: &TxnResponse) -> Object {
-    let mut object = json::with_header(answer.header.as_ref());
-    object.flag("succeeded", answer.succeeded);
-    let responses = answer.responses.iter().filter_map(|op| op.response.as_ref());
-    object.list("responses", responses.map(json_of));
-    object
+pub(in crate::print) fn json(response: &TxnResponse) -> Object {
+    let responses = response.responses.iter().filter_map(|op| op.response.as_ref());
+    json::with_header(response.header.as_ref())
+        .omit_empty("succeeded", response.succeeded)
+        .omit_empty("responses", Json::list(responses.map(json_of)))
 }
 
-/// Go wraps each answer twice: in the field, and in the case of the union.
-fn json_of(response: &Response) -> String {
-    let (case, answer) = match response {
+/// Go wraps each response twice: in the field, and in the variant of the union.
+fn json_of(op: &Response) -> Object {
+    let (variant, response) = match op {
         Response::ResponsePut(put) => ("response_put", json::put(put)),
         Response::ResponseRange(range) => ("response_range", json::range(range)),
         Response::ResponseDeleteRange(delete) => ("response_delete_range", json::delete(delete)),
         Response::ResponseTxn(inner) => ("response_txn", json(inner)),
     };
-    format!("{{\"Response\":{{\"{case}\":{}}}}}", answer.text())
+    Object::default().with("Response", Object::default().with(variant, response))
 }
 
-pub(crate) fn fields(answer: &TxnResponse) -> Vec<u8> {
-    let mut out = fields::header(answer.header.as_ref());
-    fields::field(&mut out, "Succeeded", answer.succeeded);
+pub(crate) fn fields(response: &TxnResponse) -> Vec<u8> {
+    let mut out = fields::header(response.header.as_ref());
+    fields::field(&mut out, "Succeeded", response.succeeded);
     let mut out = out.into_bytes();
-    for response in answer.responses.iter().filter_map(|op| op.response.as_ref()) {
+    for response in response.responses.iter().filter_map(|op| op.response.as_ref()) {
         out.extend(match response {
             Response::ResponsePut(put) => fields::put(put),
             Response::ResponseRange(range) => fields::range(range),

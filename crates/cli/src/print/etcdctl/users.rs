@@ -3,11 +3,11 @@
 use super::{fields, json};
 use crate::args::key_range::KeyRange;
 use crate::print::format::Lines;
-use crate::print::object::{Object, escaped};
+use crate::print::object::{Json, Object};
 use client::authpb::{Permission, permission::Type};
 use client::wire::{AuthRoleGetResponse, AuthStatusResponse, AuthUserGetResponse, ResponseHeader};
 
-/// A sentence, or the header of the answer.
+/// A confirmation: the sentence, or the response header.
 pub(crate) fn done(format: Lines, header: Option<&ResponseHeader>, sentence: &str) -> Vec<u8> {
     match format {
         Lines::Simple => format!("{sentence}\n").into_bytes(),
@@ -17,18 +17,16 @@ pub(crate) fn done(format: Lines, header: Option<&ResponseHeader>, sentence: &st
 }
 
 /// Whether authentication is enabled.
-pub(crate) fn status(format: Lines, answer: &AuthStatusResponse) -> Vec<u8> {
-    let AuthStatusResponse { header, enabled, auth_revision } = answer;
+pub(crate) fn status(format: Lines, response: &AuthStatusResponse) -> Vec<u8> {
+    let AuthStatusResponse { header, enabled, auth_revision } = response;
     match format {
         Lines::Simple => {
             format!("Authentication Status: {enabled}\nAuthRevision: {auth_revision}\n")
                 .into_bytes()
         }
         Lines::Json => {
-            let mut object = json::with_header(header.as_ref());
-            object.flag("enabled", *enabled);
-            object.number("authRevision", *auth_revision);
-            object.line()
+            let object = json::with_header(header.as_ref()).omit_empty("enabled", *enabled);
+            object.omit_empty("authRevision", *auth_revision).line()
         }
         Lines::Fields => {
             let mut out = fields::header(header.as_ref());
@@ -39,9 +37,9 @@ pub(crate) fn status(format: Lines, answer: &AuthStatusResponse) -> Vec<u8> {
     }
 }
 
-/// Names, a line each.
+/// A list of users or roles.
 pub(crate) struct NameList {
-    /// What they are, as fields of messages are called.
+    /// The field names for `-w json` and for `-w fields`.
     pub(crate) name: &'static str,
     pub(crate) field: &'static str,
     pub(crate) header: Option<ResponseHeader>,
@@ -55,7 +53,9 @@ impl NameList {
             Lines::Simple => {
                 names.iter().map(|name| format!("{name}\n")).collect::<String>().into()
             }
-            Lines::Json => with_names(name, header.as_ref(), names).line(),
+            Lines::Json => {
+                json::with_header(header.as_ref()).omit_empty(name, Json::list(names)).line()
+            }
             Lines::Fields => {
                 let mut out = fields::header(header.as_ref());
                 names
@@ -67,29 +67,23 @@ impl NameList {
     }
 }
 
-fn with_names(field: &str, header: Option<&ResponseHeader>, names: &[String]) -> Object {
-    let mut object = json::with_header(header);
-    object.list(field, names.iter().map(|name| escaped(name)));
-    object
-}
-
 /// The roles of a user.
-pub(crate) fn user(format: Lines, name: &str, answer: &AuthUserGetResponse) -> Vec<u8> {
+pub(crate) fn user(format: Lines, name: &str, response: &AuthUserGetResponse) -> Vec<u8> {
     match format {
         Lines::Simple => {
-            let roles: String = answer.roles.iter().map(|role| format!(" {role}")).collect();
+            let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
             format!("User: {name}\nRoles:{roles}\n").into_bytes()
         }
         format => {
-            let (header, names) = (answer.header, answer.roles.clone());
+            let (header, names) = (response.header, response.roles.clone());
             NameList { name: "roles", field: "Role", header, names }.lines(format)
         }
     }
 }
 
 /// What a role permits.
-pub(crate) fn role(format: Lines, name: &str, answer: &AuthRoleGetResponse) -> Vec<u8> {
-    let AuthRoleGetResponse { header, perm } = answer;
+pub(crate) fn role(format: Lines, name: &str, response: &AuthRoleGetResponse) -> Vec<u8> {
+    let AuthRoleGetResponse { header, perm } = response;
     match format {
         Lines::Simple => {
             let lines = |without: Type| -> String {
@@ -99,9 +93,8 @@ pub(crate) fn role(format: Lines, name: &str, answer: &AuthRoleGetResponse) -> V
             format!("Role {name}\nKV Read:\n{read}KV Write:\n{write}").into_bytes()
         }
         Lines::Json => {
-            let mut object = json::with_header(header.as_ref());
-            object.list("perm", perm.iter().map(permission));
-            object.line()
+            let permissions = Json::list(perm.iter().map(permission));
+            json::with_header(header.as_ref()).omit_empty("perm", permissions).line()
         }
         Lines::Fields => {
             let mut out = fields::header(header.as_ref());
@@ -128,10 +121,9 @@ fn line(permission: &Permission) -> String {
     format!("\t{range}{prefix}\n")
 }
 
-fn permission(permission: &Permission) -> String {
-    let mut object = Object::default();
-    object.number("permType", permission.perm_type);
-    object.bytes("key", &permission.key);
-    object.bytes("range_end", &permission.range_end);
-    object.text()
+fn permission(permission: &Permission) -> Object {
+    Object::default()
+        .omit_empty("permType", permission.perm_type)
+        .omit_empty("key", &permission.key)
+        .omit_empty("range_end", &permission.range_end)
 }

@@ -18,9 +18,9 @@ use tls::Options;
 
 /// The maximum election timeout (etcd's bound).
 const ELECTION_MAX: Duration = Duration::from_secs(50);
-/// An election takes at least so many heartbeats (etcd's bound).
+/// The minimum election timeout, in heartbeats (etcd's bound).
 const HEARTBEATS_PER_ELECTION: u32 = 5;
-/// Notices of progress do not come more often (etcd's bound).
+/// The minimum interval of progress notifications (etcd's bound).
 const NOTICES_MIN: Duration = Duration::from_millis(100);
 /// The default of gRPC servers.
 const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
@@ -36,7 +36,7 @@ pub(crate) struct Resolved {
     /// Members of the cluster to join.
     pub(crate) join: Option<String>,
     pub(crate) log_level: String,
-    /// How many years the certificate is valid that `--auto-tls` makes, if that is asked for.
+    /// The validity of the `--auto-tls` certificate in years, if that flag is set.
     pub(crate) auto_tls: Option<i64>,
 }
 
@@ -179,7 +179,7 @@ fn begin(
     is_existing(&settings.text(&args.initial_cluster_state, "initial-cluster-state", "new"))
 }
 
-/// etcd's reading: without a least pause between pings gRPC's own one holds.
+/// As in etcd, a minimum ping interval of 0 selects gRPC's default.
 fn keepalive(args: &ServerArgs, settings: &Settings<'_>) -> Result<Keepalive, String> {
     let time = |flag: &Option<String>, name: &str, default: Duration| {
         settings.of(flag, name).map_or(Ok(default), |text| duration_or_zero(name, &text))
@@ -199,21 +199,23 @@ fn duration_or_zero(flag: &str, text: &str) -> Result<Duration, String> {
     time.map_err(|why| format!("--{flag}: {why}"))
 }
 
-/// A time that is longer than a restart takes, or never.
+/// Parses a duration that is longer than a restart, or `off`.
 fn replace_after(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
         return Ok(None);
     }
     match duration::parse(text) {
         Ok(time) if time >= REPLACE_AFTER_MIN => Ok(Some(time)),
-        _ => Err(format!("--replace-after is {text:?}; write a time of 5s or more, or off")),
+        _ => {
+            Err(format!("--replace-after is {text:?}; expected a duration of at least 5s, or off"))
+        }
     }
 }
 
 fn protocol(text: &str) -> Result<ProtocolKind, String> {
     ProtocolKind::named(text).ok_or_else(|| {
         let names: Vec<&str> = ProtocolKind::ALL.iter().map(|kind| kind.name()).collect();
-        format!("--protocol is {text:?}; there are {}", names.join(", "))
+        format!("--protocol is {text:?}; expected one of {}", names.join(", "))
     })
 }
 
@@ -226,32 +228,36 @@ fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), Str
     };
     let (port, scheme) = (address.port(), if *secure { "https" } else { "http" });
     Err(format!(
-        "--{flag}: {scheme}://{address} can be reached from other machines, and nobody who does so is asked for a \
-         certificate or password over TLS: whoever reaches it may read and change everything\n  \
+        "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
+         who can reach it has full access\n  \
          try: --{flag} {scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
-         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if only friends are on that network"
+         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if the network is trusted"
     ))
 }
 
-/// etcd's reading: 0 is the default, and what is too short is raised.
+/// As in etcd, 0 selects the default, and a value below the minimum is raised to it.
 fn notice_interval(text: &str, default: Duration) -> Result<Duration, String> {
     let interval = duration_or_zero("watch-progress-notify-interval", text)?;
     Ok(if interval.is_zero() { default } else { interval.max(NOTICES_MIN) })
 }
 
-/// Files of the log hold the largest entry, and are not made all the time.
+/// Smaller segments would have to be created too often.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
 /// A number of bytes, not below `least`.
 fn bytes(flag: &str, text: &str, least: u64) -> Result<u64, String> {
     let bytes = text.parse().ok().filter(|bytes| *bytes >= least);
-    bytes.ok_or_else(|| format!("--{flag} is {text:?}; write bytes, at least {least}"))
+    bytes.ok_or_else(|| {
+        format!("--{flag} is {text:?}; expected a number of bytes, at least {least}")
+    })
 }
 
-/// etcd's reading: 0 is the default, a negative number is no limit.
+/// As in etcd, 0 selects the default, and a negative number means no limit.
 fn quota(text: &str, default: Option<u64>) -> Result<Option<u64>, String> {
     let bytes: i64 = text.parse().map_err(|_| {
-        format!("--quota-backend-bytes is {text:?}; write bytes, for example 8589934592")
+        format!(
+            "--quota-backend-bytes is {text:?}; expected a number of bytes, for example 8589934592"
+        )
     })?;
     Ok(if bytes == 0 { default } else { u64::try_from(bytes).ok() })
 }
@@ -263,7 +269,7 @@ fn only_periodic(mode: &str) -> Result<(), String> {
     Err(format!("--auto-compaction-mode {mode} is not implemented; only `periodic` is"))
 }
 
-/// A bare number is hours, as etcd has it.
+/// As in etcd, a bare number means hours.
 fn retention(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
         return Ok(None);
@@ -321,7 +327,7 @@ fn is_existing(state: &str) -> Result<bool, String> {
     match state {
         "new" => Ok(false),
         "existing" => Ok(true),
-        other => Err(format!("--initial-cluster-state is {other:?}; write new or existing")),
+        other => Err(format!("--initial-cluster-state is {other:?}; expected new or existing")),
     }
 }
 
@@ -351,19 +357,19 @@ fn check_times(config: &ServerConfig) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::Made;
+    use crate::args::env::tests::FakeEnv;
     use clap::Parser;
 
     fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
         let words = std::iter::once("server").chain(flags.iter().copied());
         let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
-        resolve(&args, &Made::of(variables))
+        resolve(&args, &FakeEnv::of(variables))
             .map(|resolved| resolved.config)
             .map_err(|failure| failure.words())
     }
 
     #[test]
-    fn room_and_history_are_read_as_etcd_reads_them() {
+    fn quota_and_retention_are_parsed_as_by_etcd() {
         assert_eq!(quota("0", Some(5)), Ok(Some(5)));
         assert_eq!(quota("-1", Some(5)), Ok(None));
         assert_eq!(quota("7", Some(5)), Ok(Some(7)));
@@ -380,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_word_it_is_one_durable_node_on_etcds_ports() {
+    fn the_default_is_one_durable_node_on_etcds_ports() {
         let Ok(config) = resolved(&[], &[]) else { panic!("defaults must do") };
         assert_eq!(config.name, "default");
         assert_eq!(config.data_dir.to_str(), Some("default.trimaran"));
@@ -404,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_are_told_as_to_etcd() {
+    fn keepalive_flags_are_parsed_as_by_etcd() {
         let resolved = |flags: &[&str]| resolved(flags, &[]).map(|config| config.keepalive);
         assert_eq!(resolved(&[]), Ok(Keepalive::default()));
         let [min, interval, timeout] =
@@ -421,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_notices_are_told_in_either_spelling() {
+    fn the_progress_interval_has_two_spellings() {
         let interval = |flags: &[&str], variables: &[(&str, &str)]| {
             resolved(flags, variables).map(|config| config.progress_notices)
         };
@@ -438,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_are_let_in_only_by_a_word() {
+    fn an_open_listener_needs_the_insecure_flag() {
         let (client, peer) = ("--listen-client-urls", "--listen-peer-urls");
         let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
         for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
@@ -482,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn one_place_is_listened_at_once_and_others_are_told_what_they_can_reach() {
+    fn an_address_is_bound_once_and_loopback_is_not_advertised() {
         let all = "http://localhost:2379,http://127.0.0.1:2379,http://10.0.0.1:2379";
         let config = resolved(&["--insecure", "--listen-client-urls", all], &[]);
         let Ok(config) = config else { panic!("{config:?}") };
@@ -491,12 +497,12 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_values_are_refused() {
         for (flags, part) in [
-            (["--initial-cluster-state", "old"], "write new or existing"),
+            (["--initial-cluster-state", "old"], "expected new or existing"),
             (["--election-timeout", "100"], "at least 5 times"),
             (["--election-timeout", "60000"], "too long"),
-            (["--heartbeat-interval", "x"], "write milliseconds"),
+            (["--heartbeat-interval", "x"], "expected milliseconds"),
             (["--listen-client-urls", "http://0.0.0.0:2379"], "--advertise-client-urls is needed"),
         ] {
             let settings = resolved(&flags, &[]).err().unwrap_or_default();

@@ -20,8 +20,8 @@ fn both(text: &str) -> Result<(u32, u32), String> {
     match parts {
         Some((Ok(elect), Ok(commit))) => Ok((elect, commit)),
         _ => Err(format!(
-            "--quorums is {text:?}; write ELECT/COMMIT, for example 4/2: of five nodes four elect \
-             a leader and two commit"
+            "--quorums is {text:?}; expected ELECT/COMMIT, for example 4/2: four votes elect a leader and two \
+             commit a write"
         )),
     }
 }
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_output_is_read_and_nothing_is_made_up() {
+    fn quorums_and_votes_are_parsed() {
         assert_eq!(read(None, None), Ok(None));
         let spec = |claim, commit, votes| Ok(Some(QuorumSpec { claim, commit, votes }));
         assert_eq!(read(Some("4/2"), None), spec(Some(4), Some(2), vec![]));
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_says_what_would() {
+    fn an_invalid_value_gets_an_example() {
         for text in ["4", "4/", "a/b", "4/-1", ""] {
             assert!(read(Some(text), None).is_err_and(|why| why.contains("4/2")), "{text}");
         }

@@ -1,18 +1,18 @@
 //! Resolves and validates the TLS flags.
 
 use super::settings::Settings;
-use crate::server::flags::tls::TlsArgs;
+use crate::server::flags::tls::ServerTlsArgs;
 use server::config::{Listen, PeerNames, ServerConfig};
 use std::path::PathBuf;
 use tls::{Files, KeyPair, Options, Role, Rules};
 
-/// Where a certificate is that was made for clients because of `--auto-tls`, in the data directory, as in etcd.
+/// The subdirectory of the data directory for the `--auto-tls` certificate, as in etcd.
 const AUTO_DIR: &str = "fixtures/client";
 
-/// Takes the certificates into the configuration, which knows already where to listen.
+/// Adds the TLS settings to a configuration whose listeners are already resolved.
 pub(crate) fn resolve(
     config: &mut ServerConfig,
-    args: &TlsArgs,
+    args: &ServerTlsArgs,
     settings: &Settings<'_>,
 ) -> Result<(), String> {
     let text = |flag: &Option<String>, name| settings.text(flag, name, "");
@@ -22,8 +22,8 @@ pub(crate) fn resolve(
         &text(&args.cipher_suites, "cipher-suites"),
     )?;
     if settings.is_set(&args.peer_auto_tls, "peer-auto-tls")? {
-        return Err("--peer-auto-tls is refused: nobody vouches for the certificates that it makes, so whoever \
-                    reaches the peer port could say that it is a node\n  \
+        return Err("--peer-auto-tls is refused: with self-signed certificates, anyone who can reach the peer port \
+         could act as a node\n  \
                     try: `trimaran certs init` and `trimaran certs node`, then --peer-cert-file, --peer-key-file \
                     and --peer-trusted-ca-file"
             .to_owned());
@@ -41,24 +41,24 @@ pub(crate) fn resolve(
     };
     if !config.peer_names.common_names.is_empty() && !config.peer_names.hosts.is_empty() {
         return Err(
-            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude each other".into()
+            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive".into(),
         );
     }
     Ok(())
 }
 
-/// How many years the certificate is valid that `--auto-tls` makes, if that is set.
-pub(crate) fn auto(args: &TlsArgs, settings: &Settings<'_>) -> Result<Option<i64>, String> {
+/// The validity of the `--auto-tls` certificate in years, if that flag is set.
+pub(crate) fn auto(args: &ServerTlsArgs, settings: &Settings<'_>) -> Result<Option<i64>, String> {
     let years = settings.text(&args.self_signed_cert_validity, "self-signed-cert-validity", "1");
     let years = years.parse().ok().filter(|years| (1..=100).contains(years)).ok_or_else(|| {
-        format!("--self-signed-cert-validity is {years:?}; write a number of years")
+        format!("--self-signed-cert-validity is {years:?}; expected 1 to 100 years")
     })?;
     Ok(settings.is_set(&args.auto_tls, "auto-tls")?.then_some(years))
 }
 
 fn client(
     config: &ServerConfig,
-    args: &TlsArgs,
+    args: &ServerTlsArgs,
     settings: &Settings<'_>,
     rules: &Rules,
 ) -> Result<Option<Options>, String> {
@@ -69,9 +69,7 @@ fn client(
     let auto = settings.is_set(&args.auto_tls, "auto-tls")?;
     let own = match (own, auto) {
         (Some(_), true) => {
-            return Err(
-                "--auto-tls makes a certificate and --cert-file names one: leave one out".into()
-            );
+            return Err("--auto-tls and --cert-file are mutually exclusive".into());
         }
         (None, true) => Some(auto_files(config)),
         (own, false) => own,
@@ -80,7 +78,7 @@ fn client(
     let wanted = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
     if wanted && authorities.is_none() {
         return Err(
-            "--client-cert-auth needs --trusted-ca-file: the authorities that sign for clients"
+            "--client-cert-auth needs --trusted-ca-file: the CAs that verify client certificates"
                 .into(),
         );
     }
@@ -94,7 +92,7 @@ fn client(
     let revoked = settings.of(&args.client_crl_file, "client-crl-file").map(PathBuf::from);
     if revoked.is_some() && authorities.is_none() {
         return Err(
-            "--client-crl-file needs --trusted-ca-file: without it no client shows a certificate"
+            "--client-crl-file needs --trusted-ca-file: without it, clients present no certificates"
                 .into(),
         );
     }
@@ -106,7 +104,7 @@ fn client(
 
 fn peer(
     config: &ServerConfig,
-    args: &TlsArgs,
+    args: &ServerTlsArgs,
     settings: &Settings<'_>,
     rules: Rules,
 ) -> Result<Option<Options>, String> {
@@ -120,7 +118,7 @@ fn peer(
         return match config.listen_peer.iter().any(|listen| listen.secure) {
             true => Err(missing(
                 "listen-peer-urls",
-                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file: nodes show each other certificates",
+                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file",
             )),
             false => Ok(None),
         };
@@ -133,7 +131,7 @@ fn peer(
 fn missing(flag: &str, needed: &str) -> String {
     format!(
         "--{flag} has an https URL, which needs {needed}\n  \
-         try: `trimaran certs --help` makes certificates"
+         try: create certificates with `trimaran certs`"
     )
 }
 
@@ -152,7 +150,7 @@ fn pair(
     }
 }
 
-/// Where `--auto-tls` keeps what it makes.
+/// The paths of the `--auto-tls` certificate and key.
 fn auto_files(config: &ServerConfig) -> KeyPair {
     let dir = config.data_dir.join(AUTO_DIR);
     KeyPair { certificate: dir.join("cert.pem"), key: dir.join("key.pem") }

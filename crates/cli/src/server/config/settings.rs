@@ -12,7 +12,7 @@ pub(crate) struct Listening {
     pub(crate) places: Vec<Listen>,
 }
 
-/// What the flags and the environment set, the flag first.
+/// Looks up settings in the flags, then in the environment.
 pub(crate) struct Settings<'a> {
     pub(crate) environment: &'a dyn Environment,
 }
@@ -31,7 +31,7 @@ impl Settings<'_> {
         match self.text(flag, name, "false").as_str() {
             "true" | "1" => Ok(true),
             "false" | "0" => Ok(false),
-            other => Err(format!("--{name} is {other:?}; write true or false")),
+            other => Err(format!("--{name} is {other:?}; expected true or false")),
         }
     }
 
@@ -67,8 +67,8 @@ impl Settings<'_> {
         }
         if listen.places.iter().any(|place| place.address.ip().is_unspecified()) {
             return Err(format!(
-                "--{name} is needed, because this node listens on every address and cannot know \
-                 by which one others reach it"
+                "--{name} is needed, because this node listens on all interfaces and cannot tell which address to \
+                 advertise"
             ));
         }
         let all = listen.urls.iter().zip(&listen.places);

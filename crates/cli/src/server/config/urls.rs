@@ -14,9 +14,9 @@ fn check(flag: &str, url: &str) -> Result<String, String> {
     match url.split_once("://") {
         Some(("http" | "https", rest)) if host_and_port(rest).is_some() => Ok(url.to_owned()),
         Some(("http" | "https", _)) => {
-            Err(bad("has no host and port; write scheme, host and port"))
+            Err(bad("has no host and port; expected SCHEME://HOST:PORT"))
         }
-        _ => Err(bad("is no URL; write scheme, host and port")),
+        _ => Err(bad("is not a URL; expected SCHEME://HOST:PORT")),
     }
 }
 
@@ -27,7 +27,7 @@ fn host_and_port(rest: &str) -> Option<(&str, u16)> {
     bare.then_some((host, port))
 }
 
-/// Where to listen, at an address or at `localhost` for the loopback, and whether with TLS.
+/// Parses a listen URL, whose host must be an IP address or `localhost`.
 pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
     let rest = address_of(url);
     let (host, port) = host_and_port(rest).ok_or_else(|| format!("--{flag}: {url:?}"))?;
@@ -36,8 +36,8 @@ pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
         "localhost" => Ipv4Addr::LOCALHOST.into(),
         other => other.parse().map_err(|_| {
             format!(
-                "--{flag}: {url:?} names a host; to listen, write its address, for example \
-                 http://0.0.0.0:{port} for all of them"
+                "--{flag}: {url:?} names a host; a listen URL needs an IP address, for example \
+                 http://0.0.0.0:{port} for all interfaces"
             )
         })?,
     };
@@ -64,8 +64,8 @@ mod tests {
         let secure = all("https://127.0.0.1:1").map(|all| all.iter().all(|listen| listen.secure));
         assert_eq!(secure, Ok(true));
         for (text, part) in [
-            ("ftp://127.0.0.1:1", "is no URL"),
-            ("127.0.0.1:1", "is no URL"),
+            ("ftp://127.0.0.1:1", "is not a URL"),
+            ("127.0.0.1:1", "is not a URL"),
             ("http://127.0.0.1", "no host and port"),
             ("http://example.org:1", "names a host"),
         ] {

@@ -7,7 +7,7 @@ use server::config::{AuditConfig, ServerConfig, TokenKind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Fewer steps are no obstacle, and more take minutes (bcrypt's own bounds).
+/// The costs that bcrypt supports.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
 pub(crate) fn resolve(
@@ -19,12 +19,13 @@ pub(crate) fn resolve(
         settings.of(&args.root_password_file, "root-password-file").map(PathBuf::from);
     let seconds = settings.text(&args.auth_token_ttl, "auth-token-ttl", "300");
     let ttl = seconds.parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs);
-    let ttl = ttl.ok_or(format!("--auth-token-ttl is {seconds:?}; write seconds"))?;
+    let ttl = ttl
+        .ok_or(format!("--auth-token-ttl is {seconds:?}; expected a positive number of seconds"))?;
     config.token_kind = token_kind(&settings.text(&args.auth_token, "auth-token", "simple"), ttl)?;
     let cost = settings.text(&args.bcrypt_cost, "bcrypt-cost", "10");
     let known = cost.parse().ok().filter(|cost| COSTS.contains(cost));
     config.password_cost =
-        known.ok_or(format!("--bcrypt-cost is {cost:?}; write a number from 4 to 31"))?;
+        known.ok_or(format!("--bcrypt-cost is {cost:?}; expected a number from 4 to 31"))?;
     config.audit = audit(args, settings)?;
     Ok(())
 }
@@ -34,7 +35,7 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
     match parts.next() {
         Some("simple" | "") => return Ok(TokenKind::Simple(simple_ttl)),
         Some("jwt") => {}
-        _ => return Err(format!("--auth-token is {text:?}; there are simple and jwt,…")),
+        _ => return Err(format!("--auth-token is {text:?}; expected simple or jwt,…")),
     }
     let (mut private_key, mut public_key, mut method) = (None, None, String::new());
     let mut ttl = Duration::from_secs(300);
@@ -48,7 +49,7 @@ fn token_kind(text: &str, simple_ttl: Duration) -> Result<TokenKind, String> {
             }
             _ => {
                 return Err(format!(
-                    "--auth-token has {part:?}; there are pub-key, priv-key, sign-method and ttl"
+                    "--auth-token has {part:?}; expected pub-key, priv-key, sign-method or ttl"
                 ));
             }
         }
@@ -66,7 +67,7 @@ fn audit(args: &UsersArgs, settings: &Settings<'_>) -> Result<Option<AuditConfig
         match kind {
             "reads" => reads = true,
             "writes" => writes = true,
-            _ => return Err(format!("--audit-also has {kind:?}; there are reads and writes")),
+            _ => return Err(format!("--audit-also has {kind:?}; expected reads or writes")),
         }
     }
     let Some(file) = settings.of(&args.audit_log, "audit-log") else {
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_told_as_with_etcd() {
+    fn token_options_are_parsed_as_by_etcd() {
         let minute = Duration::from_secs(60);
         assert_eq!(token_kind("simple", minute), Ok(TokenKind::Simple(minute)));
         let jwt = token_kind("jwt,pub-key=a,priv-key=b,sign-method=RS512,ttl=10m", minute);

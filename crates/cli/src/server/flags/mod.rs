@@ -7,144 +7,124 @@ pub(crate) mod users;
 use crate::args::duration;
 use clap::Parser;
 use std::time::Duration;
-use tls::TlsArgs;
+use tls::ServerTlsArgs;
 use users::UsersArgs;
 
-/// Every flag keeps what was said; `resolve` gives it meaning.
+/// Run a node
+///
+/// The flags are those of etcd. An etcd flag that is not implemented is refused, never ignored.
+///
+/// Each flag can also be set in the environment: --data-dir is TRIMARAN_DATA_DIR or ETCD_DATA_DIR. A flag takes
+/// precedence over TRIMARAN_*, and that over ETCD_*.
 #[derive(Parser, Debug, Default)]
-#[command(
-    name = "trimaran server",
-    args_override_self = true,
-    version,
-    about = "Run one node; accepts etcd's flags, and ETCD_… and TRIMARAN_… variables",
-    before_help = "Examples:
-  trimaran server                                # one durable node on 2379/2380
-  trimaran server --data-dir /var/lib/trimaran   # with its data there
-  trimaran server --name n1 --insecure \\
-      --listen-client-urls http://10.0.0.1:2379,http://127.0.0.1:2379 \\
-      --listen-peer-urls http://10.0.0.1:2380 \\
-      --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
-  trimaran server --name n4 --insecure --join 10.0.0.1:2379 \\
-      --listen-client-urls http://10.0.0.4:2379,http://127.0.0.1:2379 \\
-      --listen-peer-urls http://10.0.0.4:2380    # joins those three",
-    after_help = "Each flag is also a variable: --data-dir is TRIMARAN_DATA_DIR and ETCD_DATA_DIR.
-The flag wins over TRIMARAN_…, and that over ETCD_…. A flag of etcd that is not
-implemented yet is refused by name, never ignored."
-)]
+#[command(name = "trimaran server", args_override_self = true, version)]
 pub(crate) struct ServerArgs {
-    /// The name of this node in the cluster [default: default]
+    /// Name of this node in the cluster [default: default]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Where its data lives [default: NAME.trimaran]
+    /// Data directory [default: NAME.trimaran]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
-    /// Where to listen for clients [default: http://localhost:2379]
+    /// URLs to listen on for clients [default: http://localhost:2379]
     #[arg(long, value_name = "URL,…")]
     pub(crate) listen_client_urls: Option<String>,
-    /// Where clients and other machines are told to find this node [default: where it listens]
+    /// Client URLs to advertise [default: the listen URLs]
     #[arg(long, value_name = "URL,…")]
     pub(crate) advertise_client_urls: Option<String>,
-    /// Where to listen for other nodes [default: http://localhost:2380]
+    /// URLs to listen on for other nodes [default: http://localhost:2380]
     #[arg(long, value_name = "URL,…")]
     pub(crate) listen_peer_urls: Option<String>,
-    /// Where other nodes are told to find this node [default: where it listens]
+    /// Peer URLs to advertise [default: the listen URLs]
     #[arg(long, value_name = "URL,…")]
     pub(crate) initial_advertise_peer_urls: Option<String>,
-    /// Where to listen for those who ask for metrics and health alone; they show no certificate
+    /// Additional URLs that serve only metrics and health, without client certificates
     #[arg(long, value_name = "URL,…")]
     pub(crate) listen_metrics_urls: Option<String>,
-    /// The members of a new cluster [default: this node alone]
+    /// Members of a new cluster [default: only this node]
     #[arg(long, value_name = "NAME=URL,…")]
     pub(crate) initial_cluster: Option<String>,
-    /// Join the cluster that a member at this address serves: no other word of it is
-    /// needed. Not looked at once this node has data
+    /// Join the cluster that serves clients at these addresses; ignored once this node has data
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// `new`, or `existing` for a node that was let in or has data; see --join [default: new]
+    /// `new`, or `existing` for a node that joins a cluster (see --join) [default: new]
     #[arg(long, value_name = "STATE")]
     pub(crate) initial_cluster_state: Option<String>,
-    /// Sets apart clusters with the same members [default: etcd-cluster]
+    /// Token that distinguishes clusters with the same members [default: etcd-cluster]
     #[arg(long, value_name = "TEXT")]
     pub(crate) initial_cluster_token: Option<String>,
-    /// raft, paxos or zab; it is fixed when the data directory is made [default: what the
-    /// data directory has; raft for a new one]
+    /// Consensus protocol: raft, paxos or zab; fixed when the data directory is created [default: raft]
     #[arg(long, value_name = "NAME")]
     pub(crate) protocol: Option<String>,
-    /// Of paxos alone: what votes elect a leader and what votes commit a write; together
-    /// more than there are [default: a majority each]
+    /// Votes needed to elect a leader and to commit a write; their sum must exceed the total (paxos only) [default:
+    /// majorities]
     #[arg(long, value_name = "ELECT/COMMIT")]
     pub(crate) quorums: Option<String>,
-    /// Of paxos alone: what the votes of members weigh, 1 to 255 [default: 1 each]
+    /// Vote weights of members, 1 to 255 (paxos only) [default: 1 each]
     #[arg(long, value_name = "NAME=NUMBER,…")]
     pub(crate) votes: Option<String>,
-    /// How often a leader says that it is there, in milliseconds [default: 100]
+    /// Time between heartbeats, in milliseconds [default: 100]
     #[arg(long, value_name = "MS")]
     pub(crate) heartbeat_interval: Option<String>,
-    /// How long a follower hears nothing before it stands for leader, in milliseconds
-    /// [default: 1000]
+    /// Time without a leader before a follower starts an election, in milliseconds [default: 1000]
     #[arg(long, value_name = "MS")]
     pub(crate) election_timeout: Option<String>,
-    /// Bytes of data and history of each shard; 0 is the default, a negative number the
-    /// most that there can be, 8 GiB [default: 2147483648]
+    /// Size limit for the data and history of each shard; 0 means the default, a negative number the maximum of 8 GiB
+    /// [default: 2147483648]
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(crate) quota_backend_bytes: Option<String>,
-    /// `periodic`; etcd's `revision` is not implemented [default: periodic]
+    /// Compaction mode; only `periodic` is implemented [default: periodic]
     #[arg(long, value_name = "MODE")]
     pub(crate) auto_compaction_mode: Option<String>,
-    /// How long history is kept: hours, or a duration with its unit; 0 or `off`
-    /// keeps it until somebody compacts it [default: 1h]
+    /// History to keep, as hours or a duration; 0 or `off` disables automatic compaction [default: 1h]
     #[arg(long, value_name = "TIME")]
     pub(crate) auto_compaction_retention: Option<String>,
-    /// How often a watch that wants it hears how far it is, at least 100ms; 0 is the
-    /// default [default: 10m]
+    /// Time between progress notifications of watches, at least 100ms; 0 means the default [default: 10m]
     #[arg(long, value_name = "TIME")]
     pub(crate) watch_progress_notify_interval: Option<String>,
-    /// The same in the spelling of etcd 3.5.
+    /// The name of the previous flag in etcd 3.5.
     #[arg(long, hide = true)]
     pub(crate) experimental_watch_progress_notify_interval: Option<String>,
-    /// How often a client with calls under way may ask whether this node is there: one that asks more often is
-    /// told so and its connection closed; 0 is gRPC's own bound, 5m [default: 5s]
+    /// Minimum time between the pings of a client; a client that pings more often is disconnected; 0 means 5m [default:
+    /// 5s]
     #[arg(long, value_name = "TIME")]
     pub(crate) grpc_keepalive_min_time: Option<String>,
-    /// How often a client is asked whether it is there; 0: never [default: 2h]
+    /// Time between pings to a client; 0 disables them [default: 2h]
     #[arg(long, value_name = "TIME")]
     pub(crate) grpc_keepalive_interval: Option<String>,
-    /// How long a client may take to answer that; 0: it is never asked [default: 20s]
+    /// Time to wait for the response to a ping; 0 disables pings [default: 20s]
     #[arg(long, value_name = "TIME")]
     pub(crate) grpc_keepalive_timeout: Option<String>,
-    /// After so much silence the shards that a node holds get another home; `off`: never
-    /// [default: 10m]
+    /// Time after which the shards of an unreachable node move to other nodes, or `off` [default: 10m]
     #[arg(long, value_name = "TIME")]
     pub(crate) replace_after: Option<String>,
-    /// Let other machines in without asking them for certificates: whoever reaches this node
-    /// may read and change everything
+    /// Allow listeners that other machines can reach without authentication; anyone who reaches them has full access
     #[arg(long)]
     pub(crate) insecure: bool,
-    /// Bytes of the log that make a checkpoint due, if that is more than half of
-    /// the data: a restart reads about as much [default: 67108864]
+    /// Write a checkpoint when the log has grown by this much and by half the data size [default: 67108864]
     #[arg(long, value_name = "BYTES")]
     pub(crate) checkpoint_bytes: Option<String>,
-    /// Bytes of one file of the log, at least 65536 [default: 67108864]
+    /// Size of a log segment, at least 65536 [default: 67108864]
     #[arg(long, value_name = "BYTES")]
     pub(crate) segment_bytes: Option<String>,
-    /// debug, info, warn, error, panic or fatal [default: info]
+    /// Log level: debug, info, warn, error, panic or fatal [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
-    /// End when the process PID:BORN ends; `dev` uses it.
+    /// Exits when the process PID:START_TIME exits; for `dev`.
     #[arg(long, hide = true)]
     pub(crate) die_with: Option<String>,
-    /// Leave the session of the terminal; `dev -d` uses it.
+    /// Detaches from the terminal's session; for `dev -d`.
     #[arg(long, hide = true)]
     pub(crate) own_session: bool,
     #[command(flatten)]
-    pub(crate) tls: TlsArgs,
+    pub(crate) tls: ServerTlsArgs,
     #[command(flatten)]
     pub(crate) users: UsersArgs,
 }
 
-/// Milliseconds as etcd has them: a bare number. A duration with its unit will do.
+/// Parses milliseconds: a bare number, as in etcd, or a duration with a unit.
 pub(crate) fn milliseconds(flag: &str, text: &str) -> Result<Duration, String> {
     let bare = text.parse().map(Duration::from_millis).ok();
-    bare.map_or_else(|| duration::parse(text), Ok)
-        .map_err(|_| format!("--{flag} is {text:?}; write milliseconds, for example --{flag} 100"))
+    bare.map_or_else(|| duration::parse(text), Ok).map_err(|_| {
+        format!("--{flag} is {text:?}; expected milliseconds, for example --{flag} 100")
+    })
 }

@@ -84,7 +84,7 @@ const NOT_YET: &[&str] = &[
     "warning-unary-request-duration",
 ];
 
-/// The flags of etcd 3.5 that were on trial there and are implemented.
+/// The experimental flags of etcd 3.5 that are implemented.
 const TRIED: &[&str] = &["experimental-watch-progress-notify-interval"];
 
 /// Whether etcd knows a flag of this name that we do not implement.
@@ -94,7 +94,7 @@ fn not_yet(name: &str) -> bool {
     experimental || discovery || NOT_YET.binary_search(&name).is_ok()
 }
 
-/// etcd's flags may begin with one dash; from here on they have two.
+/// Normalizes flags to two dashes, because etcd also accepts one.
 pub(crate) fn with_two_dashes(words: &[OsString]) -> Vec<OsString> {
     words.iter().map(|word| two_dashes(word)).collect()
 }
@@ -124,7 +124,7 @@ pub(crate) fn refuse_flags(words: &[OsString]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Variables of etcd's that are no flag of any version; etcd warns of them too.
+/// The `ETCD_…` variables that match no flag of any version. etcd warns about them too.
 pub(crate) fn unknown_variables(environment: &dyn Environment) -> Vec<String> {
     let known = ServerArgs::command();
     let known: Vec<&str> = known.get_arguments().filter_map(clap::Arg::get_long).collect();
@@ -147,7 +147,7 @@ pub(crate) fn refuse_variables(environment: &dyn Environment) -> Result<(), Fail
             continue;
         };
         let flag = rest.to_lowercase().replace('_', "-");
-        // Only a name that leads back to itself is that flag's variable.
+        // Only the canonical spelling is that flag's variable.
         if not_yet(&flag) && name.ends_with(&variable("", &flag)) {
             return Err(refusal(&format!("{name}, which is --{flag},"), &flag));
         }
@@ -157,16 +157,15 @@ pub(crate) fn refuse_variables(environment: &dyn Environment) -> Result<(), Fail
 
 fn refusal(subject: &str, name: &str) -> Failure {
     Failure::feature(format!(
-        "{subject} is a flag of etcd that is known but not implemented yet; it is refused, because \
-         to ignore it could break what you rely on\n  \
-         try: leave {name} out; `trimaran server --help` lists what there is"
+        "{subject} is a flag of etcd that is not implemented; it is refused because ignoring it could be unsafe\n  \
+         try: remove {name}; `trimaran server --help` lists the supported flags"
     ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::Made;
+    use crate::args::env::tests::FakeEnv;
 
     fn words(of: &[&str]) -> Vec<OsString> {
         of.iter().map(OsString::from).collect()
@@ -191,17 +190,17 @@ mod tests {
     }
 
     #[test]
-    fn so_is_its_variable_of_either_family() {
+    fn an_unsupported_variable_is_refused_with_either_prefix() {
         for name in ["ETCD_CORS", "TRIMARAN_WAL_DIR", "ETCD_EXPERIMENTAL_PEER_X"] {
-            let subject = refuse_variables(&Made::of(&[(name, "x")])).err();
+            let subject = refuse_variables(&FakeEnv::of(&[(name, "x")])).err();
             assert!(subject.is_some_and(|failure| failure.words().contains(name)), "{name}");
         }
-        assert!(refuse_variables(&Made::of(&[("ETCD_NAME", "x"), ("ETCD_XYZ", "y")])).is_ok());
+        assert!(refuse_variables(&FakeEnv::of(&[("ETCD_NAME", "x"), ("ETCD_XYZ", "y")])).is_ok());
     }
 
     #[test]
-    fn a_variable_that_is_no_flag_of_anybody_is_told() {
-        let made = Made::of(&[("ETCD_NAME", "x"), ("ETCD_XYZ", "y"), ("ETCD_CERT_FILE", "z")]);
+    fn unknown_variables_are_listed() {
+        let made = FakeEnv::of(&[("ETCD_NAME", "x"), ("ETCD_XYZ", "y"), ("ETCD_CERT_FILE", "z")]);
         assert_eq!(unknown_variables(&made), ["ETCD_XYZ"]);
     }
 }

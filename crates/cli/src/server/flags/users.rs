@@ -2,35 +2,33 @@
 
 use clap::Args;
 
-/// Of users and their rights.
+/// The authentication and audit flags.
 #[derive(Args, Debug, Default)]
-#[command(next_help_heading = "Users")]
+#[command(next_help_heading = "Authentication and audit options")]
 pub(crate) struct UsersArgs {
-    /// The password of the user root. A cluster that never had users gets this user, and enables authentication; a
-    /// node needs it to join a cluster that has users
+    /// File with the password of `root`. A cluster that never had users creates this user and enables authentication.
+    /// Required to join a cluster with authentication
     #[arg(long, value_name = "FILE")]
     pub(crate) root_password_file: Option<String>,
-    /// What a client gets that has logged in: `simple`, or
-    /// `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]
+    /// Token type: `simple` or `jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m` [default: simple]
     #[arg(long, value_name = "KIND")]
     pub(crate) auth_token: Option<String>,
-    /// For so many seconds after its last use a simple token holds [default: 300]
+    /// Lifetime of a simple token after its last use [default: 300]
     #[arg(long, value_name = "SECONDS")]
     pub(crate) auth_token_ttl: Option<String>,
-    /// How much work it is to check a password, 4 to 31: each step doubles it [default: 10]
+    /// bcrypt cost of password hashes, 4 to 31 [default: 10]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) bcrypt_cost: Option<String>,
-    /// Write down logins, administration and what is refused, a line of JSON each: to this file, or `-` for standard
-    /// error
+    /// Log logins, administration and denied requests as JSON lines to this file; `-` means stderr
     #[arg(long, value_name = "FILE")]
     pub(crate) audit_log: Option<String>,
-    /// Write down these too: reads, writes
+    /// Also audit `reads`, `writes` or both
     #[arg(long, value_name = "KIND,…")]
     pub(crate) audit_also: Option<String>,
-    /// Of these only what is about keys that begin so
+    /// Limit --audit-also to keys with this prefix
     #[arg(long, value_name = "PREFIX")]
     pub(crate) audit_prefix: Option<String>,
-    /// Of these only what these users do
+    /// Limit --audit-also to these users
     #[arg(long, value_name = "NAME,…")]
     pub(crate) audit_users: Option<String>,
 }

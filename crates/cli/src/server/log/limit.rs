@@ -19,7 +19,7 @@ pub(super) struct Limit {
 struct CallSite {
     /// Lines that may be logged now.
     credit: u64,
-    /// Up to when credit was given.
+    /// The time of the last refill.
     credited: Instant,
     suppressed: u64,
 }
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_becomes_a_trickle_that_says_what_is_missing() {
+    fn a_flood_is_limited_and_suppressed_lines_are_counted() {
         let (limit, start) = (Limit::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let admit = |seconds| limit.admit(Identifier(&Here), at(seconds));

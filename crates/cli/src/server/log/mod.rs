@@ -20,12 +20,11 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Begins to log what is at least this important. The last lines are written when what
-/// this returns is dropped.
+/// Starts logging at `level`. Dropping the result flushes the last lines.
 pub(super) fn start(level: &str) -> Result<Flush, Failure> {
     let level = filter(level).ok_or_else(|| {
         Failure::arguments(format!(
-            "--log-level is {level:?}; write debug, info, warn, error, panic or fatal"
+            "--log-level is {level:?}; expected debug, info, warn, error, panic or fatal"
         ))
     })?;
     let sink = Sink::start(io::stderr()).map_err(|error| Failure::io("start a thread", &error))?;
@@ -57,10 +56,10 @@ struct LineWriterFactory {
     limit: Limit,
 }
 
-/// Takes the one line of an event; the library writes it at once.
+/// Receives the line of one event, which the library writes in one call.
 struct LineWriter<'a> {
     sink: &'a Sink,
-    /// How many lines like it were suppressed before; nothing if it is to be one of them.
+    /// The number of lines suppressed before this one; `None` if this one is suppressed.
     admitted: Option<u64>,
 }
 
@@ -96,7 +95,7 @@ impl io::Write for LineWriter<'_> {
 /// Their debug events are about single frames, so at most their warnings are logged.
 const LIBRARIES: [&str; 4] = ["h2", "hyper", "tonic", "tower"];
 
-/// The level with this name of etcd's.
+/// Maps etcd's level names to filters.
 fn filter(level: &str) -> Option<LevelFilter> {
     match level {
         "debug" => Some(LevelFilter::DEBUG),

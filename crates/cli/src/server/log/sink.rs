@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Lines that wait to be written; further ones are lost.
+/// The maximum number of queued lines; further ones are dropped.
 const LINES_WAITING_MAX: usize = 4096;
 
 /// How long the end of the process waits for its last lines.
@@ -17,7 +17,7 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 
 enum SinkMessage {
     Line(Vec<u8>),
-    /// Everything before it was tried once this is dropped.
+    /// The sender is dropped once all earlier lines have been handled.
     Flush(SyncSender<()>),
 }
 
@@ -40,14 +40,14 @@ impl Sink {
         Ok(Self { messages, lost })
     }
 
-    /// Hands over a line, which is lost if too many wait.
+    /// Queues a line, or drops it if the queue is full.
     pub(super) fn push(&self, line: Vec<u8>) {
         if self.messages.try_send(SinkMessage::Line(line)).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Waits until every line before was tried, but not for ever.
+    /// Waits until all queued lines have been handled, or for `FLUSH_TIMEOUT`.
     pub(super) fn flush(&self) {
         let until = Instant::now() + FLUSH_TIMEOUT;
         let (done, tried) = sync_channel(0);
@@ -63,8 +63,7 @@ impl Sink {
     }
 }
 
-/// Writes until nobody logs any more. A line that fails is counted, and the next one
-/// that can be written says how many are missing before it.
+/// Writes lines until the channel closes. Failed lines are counted, and the next written line carries the count.
 fn write_all(waiting: &Receiver<SinkMessage>, mut out: impl Write, lost: &AtomicU64) {
     let mut torn = false;
     while let Ok(message) = waiting.recv() {
@@ -90,7 +89,7 @@ fn write_all(waiting: &Receiver<SinkMessage>, mut out: impl Write, lost: &Atomic
     }
 }
 
-/// Writes as much as can be; says how many bytes are left.
+/// Writes as much as possible, and returns the number of unwritten bytes.
 fn write(out: &mut impl Write, mut line: &[u8]) -> usize {
     while !line.is_empty() {
         match out.write(line) {
@@ -103,8 +102,7 @@ fn write(out: &mut impl Write, mut line: &[u8]) -> usize {
     line.len()
 }
 
-/// The line with one more field, unless it is zero: a JSON object or a text with
-/// `name=value` at its end.
+/// Appends a count to a JSON or text line, unless the count is zero.
 pub(super) fn with_count(mut line: Vec<u8>, name: &str, count: u64) -> Vec<u8> {
     if count > 0 {
         let field = if line.ends_with(b"}\n") {

@@ -1,77 +1,78 @@
 //! Checks access control and certificate expiry.
 
-use crate::doctor::facts::Cluster;
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::Exposure;
 
-/// Certificates that end sooner should have been replaced.
+/// A certificate that expires sooner triggers a finding.
 const DAYS_LEFT_MIN: i64 = 14;
 
 /// Listeners that are exposed without authentication or without TLS.
-pub(super) fn open(cluster: &Cluster) -> Found {
+pub(super) fn open(cluster: &ClusterFacts) -> Found {
     let finding = |exposure: Exposure| {
-        let (why, remedy) = match exposure {
+        let (impact, remedy) = match exposure {
             Exposure::Anonymous(_) => (
-                "there are no users, and no certificate is asked for",
+                "authentication is disabled, and no client certificate is required",
                 "trimaran user add root, then: trimaran auth enable",
             ),
             Exposure::PlainClients(_) => (
-                "whoever can listen on the way can read them, and log in",
+                "anyone on the network path can read them and log in",
                 "--cert-file and --key-file, and https:// in --listen-client-urls",
             ),
             Exposure::PlainPeers(_) => (
-                "whoever reaches it can act as a node, and read and change everything",
+                "anyone who can reach it can act as a node, with full access",
                 "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
             ),
         };
-        Finding::new(When::OneDay, exposure.to_string(), why, remedy)
+        Finding::new(Severity::Notice, exposure.to_string(), impact, remedy)
     };
-    let found: Vec<_> = cluster.cluster_health.exposures().into_iter().map(finding).collect();
-    (cluster.cluster_health.has_users.is_some() || !found.is_empty()).then_some(found)
+    let found: Vec<_> = cluster.health.exposures().into_iter().map(finding).collect();
+    (cluster.health.has_users.is_some() || !found.is_empty()).then_some(found)
 }
 
-/// Users who can log in and do nothing.
-pub(super) fn without_roles(cluster: &Cluster) -> Found {
+/// Users who can log in but have no permissions.
+pub(super) fn without_roles(cluster: &ClusterFacts) -> Found {
     let idle = cluster.without_roles.as_ref()?;
     if idle.is_empty() {
         return Some(Vec::new());
     }
     let (names, many) = (idle.join(", "), if idle.len() == 1 { "has" } else { "have" });
-    let what = format!("{names} {many} no role, and may do nothing");
-    let why = "somebody may have been forgotten, or is not needed any more";
+    let problem = format!("{names} {many} no role and no permissions");
+    let impact = "a grant may be missing, or the user may be obsolete";
     let remedy = "trimaran user grant-role NAME ROLE, or: trimaran user delete NAME";
-    Some(vec![Finding::new(When::OneDay, what, why, remedy)])
+    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
 }
 
 /// Node and CA certificates that have expired or expire soon.
-pub(super) fn certificates(cluster: &Cluster) -> Found {
+pub(super) fn certificates(cluster: &ClusterFacts) -> Found {
     cluster.with_metrics().next()?;
     let known =
         cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.certificate?)));
     let ends = known.filter(|(_, days)| *days < DAYS_LEFT_MIN).map(|(name, days)| {
-        let what = format!("the certificate of {name} {}", end(days));
-        let why =
-            "then clients or other nodes refuse it; trimaran_certificate_expiry_seconds says which";
+        let problem = format!("the certificate of {name} {}", end(days));
+        let impact =
+            "clients or other nodes refuse an expired certificate; trimaran_certificate_expiry_seconds shows which \
+             one it is";
         let remedy = format!(
             "trimaran certs node {name} HOST --force, and copy it there: no restart is needed"
         );
-        Finding::new(urgency(days), what, why, remedy)
+        Finding::new(urgency(days), problem, impact, remedy)
     });
     let authority = cluster.authority.filter(|days| *days < DAYS_LEFT_MIN).map(|days| {
-        let what = format!("the certificate authority {}", end(days));
-        let why = "then clients refuse all certificates that it signed, also newer ones";
-        let remedy = "make the next authority, and trust both until all certificates are replaced";
-        Finding::new(urgency(days), what, why, remedy)
+        let problem = format!("the certificate authority {}", end(days));
+        let impact = "after that, clients refuse all certificates that it has signed";
+        let remedy = "create a new CA, and trust both until all certificates are replaced";
+        Finding::new(urgency(days), problem, impact, remedy)
     });
     Some(authority.into_iter().chain(ends).collect())
 }
 
 fn end(days: i64) -> String {
-    if days < 0 { "has expired".to_owned() } else { format!("ends in {days} days") }
+    if days < 0 { "has expired".to_owned() } else { format!("expires in {days} days") }
 }
 
-const fn urgency(days: i64) -> When {
-    if days < 2 { When::Now } else { When::Soon }
+const fn urgency(days: i64) -> Severity {
+    if days < 2 { Severity::Critical } else { Severity::Warning }
 }
 
 #[cfg(test)]
@@ -80,27 +81,27 @@ mod tests {
     use crate::doctor::facts::tests::{cluster, nodes};
 
     fn says(found: Found) -> String {
-        found.into_iter().flatten().map(|finding| finding.what).collect()
+        found.into_iter().flatten().map(|finding| finding.problem).collect()
     }
 
     #[test]
-    fn what_is_open_is_told() {
+    fn exposed_ports_are_reported() {
         let mut cluster = cluster(nodes(3));
-        for node in &mut cluster.cluster_health.nodes {
+        for node in &mut cluster.health.nodes {
             node.member.peer_urls = vec!["https://10.0.0.1:2380".into()];
         }
         assert_eq!(open(&cluster), None, "it is not known");
-        cluster.cluster_health.has_users = Some(false);
-        assert!(says(open(&cluster)).contains("whoever reaches n1, n2, n3"));
-        cluster.cluster_health.has_users = Some(true);
+        cluster.health.has_users = Some(false);
+        assert!(says(open(&cluster)).contains("anyone who can reach n1, n2, n3"));
+        cluster.health.has_users = Some(true);
         assert!(says(open(&cluster)).contains("without TLS"));
-        for node in &mut cluster.cluster_health.nodes {
+        for node in &mut cluster.health.nodes {
             node.member.client_urls =
                 vec!["https://10.0.0.1:2379".into(), "http://127.0.0.1:1".into()];
         }
         assert_eq!(open(&cluster), Some(Vec::new()));
         // TLS without users and client certificates, and a plain peer port, were called "all well".
-        let health = &mut cluster.cluster_health;
+        let health = &mut cluster.health;
         let mut status =
             crate::cluster_status::ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         let open_ports =
@@ -109,11 +110,11 @@ mod tests {
         (health.has_users, health.cluster_status) = (Some(false), Some(status));
         health.nodes[2].member.peer_urls = vec!["http://10.0.0.3:2380".into()];
         let found = says(open(&cluster));
-        assert!(found.contains("reaches n2 can") && found.contains("peer port of n3"), "{found}");
+        assert!(found.contains("reach n2 has") && found.contains("peer port of n3"), "{found}");
     }
 
     #[test]
-    fn users_without_roles_and_certificates_that_end_are_told() {
+    fn users_without_roles_and_expiring_certificates_are_reported() {
         let mut cluster = cluster(nodes(2));
         assert_eq!((without_roles(&cluster), certificates(&cluster)), (None, Some(Vec::new())));
         cluster.without_roles = Some(vec!["ann".into(), "bob".into()]);
@@ -121,10 +122,10 @@ mod tests {
         for (metrics, days) in cluster.metrics.values_mut().zip([99, 3]) {
             metrics.certificate = Some(days);
         }
-        assert!(says(certificates(&cluster)).contains("n2 ends in 3 days"));
+        assert!(says(certificates(&cluster)).contains("n2 expires in 3 days"));
         cluster.authority = Some(-1);
         let found = certificates(&cluster).unwrap();
-        assert_eq!((found.len(), found[0].when), (2, When::Now));
-        assert_eq!(found[0].what, "the certificate authority has expired");
+        assert_eq!((found.len(), found[0].severity), (2, Severity::Critical));
+        assert_eq!(found[0].problem, "the certificate authority has expired");
     }
 }

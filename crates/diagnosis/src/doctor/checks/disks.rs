@@ -1,12 +1,12 @@
 //! Checks sync latency, free disk space and file descriptor usage.
 
-use crate::doctor::facts::Cluster;
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::size::size;
 
 /// Slower syncs delay writes noticeably and, if frequent, disturb elections.
 pub(super) const SLOW_SECONDS: f64 = 0.032;
-/// As long as a leader may be silent, about: etcd's own alert begins here.
+/// Close to an election timeout; etcd's own alert has the same threshold.
 pub(super) const HALTING_SECONDS: f64 = 0.5;
 
 /// The minimum sample count for a 99th percentile.
@@ -20,19 +20,20 @@ const FREE_SHARE: f64 = 0.1;
 const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
 /// Members whose p99 sync latency since their start is high.
-pub(super) fn syncs(cluster: &Cluster) -> Found {
+pub(super) fn syncs(cluster: &ClusterFacts) -> Found {
     let mut known = cluster.with_metrics().filter(|(_, it)| !it.syncs.is_empty()).peekable();
     known.peek()?;
     let findings = known.filter_map(|(node, metrics)| {
         let seconds = hundredth(&metrics.syncs)?;
-        let when = if seconds >= HALTING_SECONDS { When::Soon } else { When::OneDay };
+        let severity =
+            if seconds >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
         let name = node.name();
-        let (what, why) = (
-            format!("1 of 100 syncs of {name}'s log takes longer than {:.0} ms", seconds * 1e3),
+        let (problem, impact) = (
+            format!("the p99 sync latency of {name} is above {:.0} ms", seconds * 1e3),
             "every write waits for the disks of a majority",
         );
-        let remedy = format!("give it a disk of its own, and measure that on {name}: {MEASURE}");
-        (seconds >= SLOW_SECONDS).then(|| Finding::new(when, what, why, remedy))
+        let remedy = format!("give it a dedicated disk, and measure it on {name}: {MEASURE}");
+        (seconds >= SLOW_SECONDS).then(|| Finding::new(severity, problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -46,23 +47,23 @@ fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
     slower.map(|(bound, _)| *bound).reduce(f64::max)
 }
 
-/// Members that have nearly all files open that they may.
-pub(super) fn files(cluster: &Cluster) -> Found {
+/// Members that are close to their limit of open files.
+pub(super) fn files(cluster: &ClusterFacts) -> Found {
     let mut known =
         cluster.with_metrics().filter_map(|(node, it)| Some((node, it.files?))).peekable();
     known.peek()?;
     let findings = known.filter(|(_, (open, most))| *open > most * FILES_SHARE);
     let findings = findings.map(|(node, (open, most))| {
-        let what =
-            format!("{} has {open} files and sockets open, and may have {most}", node.name());
-        let why = "after that it turns clients away, and cannot open its own files";
-        Finding::new(When::Soon, what, why, "ulimit -n 65536 before it starts")
+        let problem =
+            format!("{} has {open} files and sockets open, of a limit of {most}", node.name());
+        let impact = "at the limit it refuses clients and cannot open its own files";
+        Finding::new(Severity::Warning, problem, impact, "ulimit -n 65536 before it starts")
     });
     Some(findings.collect())
 }
 
 /// Members whose disks will soon be full.
-pub(super) fn space(cluster: &Cluster) -> Found {
+pub(super) fn space(cluster: &ClusterFacts) -> Found {
     let known = cluster.responding().filter_map(|(node, status)| {
         let (free, all) =
             cluster.metrics.get(&node.member.id)?.disk.filter(|(_, all)| *all > 0.0)?;
@@ -73,14 +74,14 @@ pub(super) fn space(cluster: &Cluster) -> Found {
     let findings = known.filter_map(|(name, free, all, data)| {
         // A new checkpoint is written beside the old one, and the log has files of its own.
         let needs = data + SPARE_BYTES;
-        let when = if free < needs { When::Soon } else { When::OneDay };
-        let what = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
-        let why = format!(
-            "it needs {} free for a checkpoint and the log; when a majority of disks is full, nobody can write",
+        let severity = if free < needs { Severity::Warning } else { Severity::Notice };
+        let problem = format!("{name}'s disk has {} of {} left", size(free as u64), size(all as u64));
+        let impact = format!(
+            "it needs {} free for a checkpoint and the log; writes stop when a majority of disks is full",
             size(needs as u64)
         );
-        let remedy = "make space there, or move the data directory to a larger disk";
-        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(when, what, why, remedy))
+        let remedy = "free space there, or move the data directory to a larger disk";
+        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(severity, problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -102,37 +103,37 @@ mod tests {
         assert_eq!(with(&[(0.032, 991.0), (0.064, 999.0), last]), Some(Vec::new()));
         let slow = with(&[(0.016, 10.0), (0.032, 900.0), (0.064, 980.0), (0.128, 999.0), last]);
         let slow = &slow.unwrap()[0];
-        assert_eq!(slow.what, "1 of 100 syncs of n2's log takes longer than 64 ms");
-        assert_eq!(slow.when, When::OneDay);
-        assert_eq!(with(&[(0.512, 900.0), last]).unwrap()[0].when, When::Soon);
+        assert_eq!(slow.problem, "the p99 sync latency of n2 is above 64 ms");
+        assert_eq!(slow.severity, Severity::Notice);
+        assert_eq!(with(&[(0.512, 900.0), last]).unwrap()[0].severity, Severity::Warning);
         assert_eq!(with(&[(0.512, 1.0), (f64::INFINITY, 9.0)]), Some(Vec::new()), "too few");
         assert_eq!(with(&[]), None);
     }
 
     #[test]
-    fn a_disk_that_will_be_full_is_told_before_it_is() {
+    fn a_nearly_full_disk_is_reported() {
         let mut cluster = cluster(nodes(3));
         assert_eq!(space(&cluster), None);
-        let mut told = |free, all| {
+        let mut reported = |free, all| {
             cluster.metrics.get_mut(&1).unwrap().disk = Some((free, all));
-            space(&cluster).unwrap().first().map(|it| (it.when, it.what.clone()))
+            space(&cluster).unwrap().first().map(|it| (it.severity, it.problem.clone()))
         };
-        assert_eq!(told(20e9, 100e9), None);
+        assert_eq!(reported(20e9, 100e9), None);
         assert_eq!(
-            told(9e9, 100e9),
-            Some((When::OneDay, "n1's disk has 9.0 GB of 100 GB left".into()))
+            reported(9e9, 100e9),
+            Some((Severity::Notice, "n1's disk has 9.0 GB of 100 GB left".into()))
         );
-        assert_eq!(told(0.2e9, 1e9).unwrap().0, When::Soon);
+        assert_eq!(reported(0.2e9, 1e9).unwrap().0, Severity::Warning);
     }
 
     #[test]
-    fn who_runs_out_of_files_is_told() {
+    fn a_member_near_its_file_limit_is_reported() {
         let mut cluster = cluster(nodes(3));
         assert_eq!(files(&cluster), None);
         cluster.metrics.get_mut(&1).unwrap().files = Some((800.0, 1000.0));
         assert_eq!(files(&cluster), Some(Vec::new()));
         cluster.metrics.get_mut(&1).unwrap().files = Some((801.0, 1000.0));
-        let what = &files(&cluster).unwrap()[0].what;
-        assert_eq!(what, "n1 has 801 files and sockets open, and may have 1000");
+        let problem = &files(&cluster).unwrap()[0].problem;
+        assert_eq!(problem, "n1 has 801 files and sockets open, of a limit of 1000");
     }
 }

@@ -1,19 +1,19 @@
 //! Checks that all members have the same data at the same revision.
 
-use crate::doctor::facts::Cluster;
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
 use std::collections::BTreeMap;
 
-/// Members whose `default` differs from that of most others. Only what was compacted alike and
-/// hashed up to the same revision can be compared.
-pub(super) fn differ(cluster: &Cluster) -> Found {
+/// Members whose `default` differs from that of most others. Hashes are comparable only at the same revision and
+/// compaction revision.
+pub(super) fn differ(cluster: &ClusterFacts) -> Found {
     let mut alike: BTreeMap<(i64, i64), BTreeMap<u32, Vec<u64>>> = BTreeMap::new();
     for (id, status) in &cluster.hashes {
         let place = alike.entry((status.hash_revision, status.compact_revision)).or_default();
         place.entry(status.hash).or_default().push(*id);
     }
     let compared = |same: &BTreeMap<u32, Vec<u64>>| same.values().map(Vec::len).sum::<usize>() > 1;
-    if cluster.cluster_health.nodes.len() > 1 && !alike.values().any(compared) {
+    if cluster.health.nodes.len() > 1 && !alike.values().any(compared) {
         return None;
     }
     let different = alike.iter().filter(|(_, hashes)| hashes.len() > 1);
@@ -25,11 +25,11 @@ pub(super) fn differ(cluster: &Cluster) -> Found {
         let mut sides: Vec<&Vec<u64>> = hashes.values().collect();
         sides.sort_by_key(|ids| std::cmp::Reverse(ids.len()));
         let labels: Vec<String> = sides.iter().map(|ids| names(ids)).collect();
-        let what = format!("at revision {revision} data differs between {}", labels.join(" and "));
-        let why = "what a reader gets depends on whom it asks";
+        let problem = format!("at revision {revision} data differs between {}", labels.join(" and "));
+        let impact = "reads return different results on different members";
         // The larger side need not be right: a single member may hold writes that the others have lost.
-        let remedy = "keep a copy of the data directory of each side before anything else (see docs/guides/damage.md)";
-        Finding::new(When::Now, what, why, remedy)
+        let remedy = "keep a copy of the data directory of each side before any other step (see docs/guides/damage.md)";
+        Finding::new(Severity::Critical, problem, impact, remedy)
     });
     Some(findings.collect())
 }
@@ -54,16 +54,16 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_from_most_is_named() {
+    fn members_with_different_hashes_are_named() {
         assert_eq!(hashed(&[(7, 5), (7, 5), (7, 5)]), Some(Vec::new()));
         let found = hashed(&[(7, 5), (8, 5), (7, 5)]).unwrap();
-        assert_eq!(found[0].what, "at revision 90 data differs between n1, n3 and n2");
+        assert_eq!(found[0].problem, "at revision 90 data differs between n1, n3 and n2");
         assert!(found[0].remedy.starts_with("keep a copy"), "n2 may have the only copy of a write");
-        assert_eq!(found[0].when, When::Now);
+        assert_eq!(found[0].severity, Severity::Critical);
     }
 
     #[test]
-    fn what_was_compacted_elsewhere_is_not_compared() {
+    fn hashes_after_different_compactions_are_not_compared() {
         assert_eq!(hashed(&[(7, 5), (8, 6), (7, 5)]), Some(Vec::new()));
         assert_eq!(hashed(&[(7, 5), (8, 6)]), None);
         assert_eq!(differ(&cluster(nodes(3))), None);

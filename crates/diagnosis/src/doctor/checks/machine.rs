@@ -1,18 +1,18 @@
 //! Checks whether a machine and a data directory are suitable for a node.
 
 use super::disks::{HALTING_SECONDS, SLOW_SECONDS};
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
 use std::time::Duration;
 
-/// A node is busy with its log, its sockets and its clients at the same time.
+/// A node writes its log while it serves clients and peers.
 const CPUS: usize = 2;
-/// Every client and every member is a socket, and every socket a file.
+/// Each connection of a client or peer needs a file descriptor.
 const FILES: u64 = 4096;
-/// The log writes one file while it makes the next, and keeps those that no checkpoint covers.
+/// The log has a current and a preallocated segment, and keeps those that no checkpoint covers.
 const SEGMENTS: u64 = 4;
-/// While a checkpoint is made there are two whole ones beside it.
+/// Two complete checkpoints exist while the next one is written.
 const CHECKPOINTS: u64 = 3;
 
 /// The input of the machine checks. `None` or an empty list means unknown.
@@ -20,7 +20,7 @@ const CHECKPOINTS: u64 = 3;
 pub struct MachineFacts {
     /// The directory, as it was named.
     pub dir: String,
-    /// Why nothing can be written there.
+    /// Why the directory is not writable.
     pub trouble: Option<String>,
     /// The process that has locked the directory.
     pub holder: Option<String>,
@@ -28,11 +28,11 @@ pub struct MachineFacts {
     pub home: FileSystem,
     /// The latencies of small synced writes, in ascending order.
     pub syncs: Vec<Duration>,
-    /// Bytes that are free there or belong to the node that is there.
+    /// The free bytes, plus those that the directory already uses.
     pub space: Option<u64>,
     /// The memory of the machine, or the limit of the control group.
     pub memory: Option<u64>,
-    /// Files that a process may open.
+    /// The limit of open files.
     pub files: Option<u64>,
     /// The number of usable CPUs.
     pub cpus: Option<usize>,
@@ -42,17 +42,17 @@ pub struct MachineFacts {
     pub quota: u64,
 }
 
-/// What the directory is on.
+/// The kind of file system that holds the directory.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum FileSystem {
-    /// A disk of this machine, as far as can be seen.
+    /// A local disk, or an unrecognized file system.
     #[default]
     Disk,
-    /// A disk of another machine, under this name.
+    /// A network file system, with its name.
     Network(&'static str),
     /// Memory.
     Memory,
-    /// What a container writes beside its image.
+    /// The writable layer of a container.
     Layer,
 }
 
@@ -63,10 +63,10 @@ impl MachineFacts {
         self.syncs.get(at).copied()
     }
 
-    /// How fast its disk is, for people.
+    /// A summary of the sync latency.
     pub fn sync_summary(&self) -> Option<String> {
         let (half, most) = (short(self.sync(50)?), short(self.sync(99)?));
-        Some(format!("a sync takes {half}, 99 of 100 at most {most}"))
+        Some(format!("sync latency is {half} (p50), {most} (p99)"))
     }
 }
 
@@ -77,99 +77,109 @@ fn one(finding: Option<Finding>) -> Found {
 pub(super) fn directory(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
     one(machine.trouble.as_ref().map(|trouble| {
-        let (what, why) = (format!("nothing can be written to {dir}: {trouble}"), "no node starts");
-        let remedy = format!("take another, or make it: sudo install -d -m 700 -o \"$USER\" {dir}");
-        Finding::new(When::Now, what, why, remedy)
+        let (problem, impact) =
+            (format!("cannot write to {dir}: {trouble}"), "a node cannot start there");
+        let remedy = format!(
+            "choose another directory, or create it: sudo install -d -m 700 -o \"$USER\" {dir}"
+        );
+        Finding::new(Severity::Critical, problem, impact, remedy)
     }))
 }
 
 pub(super) fn holder(machine: &MachineFacts) -> Found {
     one(machine.holder.as_ref().map(|holder| {
-        let what = format!("{holder} has {}", machine.dir);
-        let why = "a second node cannot start there";
-        Finding::new(When::Now, what, why, "if it is your node all is well; else take another DIR")
+        let problem = format!("{holder} has locked {}", machine.dir);
+        let impact = "a second node cannot start there";
+        Finding::new(
+            Severity::Critical,
+            problem,
+            impact,
+            "ignore this if it is your node; otherwise choose another directory",
+        )
     }))
 }
 
 pub(super) fn file_system(machine: &MachineFacts) -> Found {
     let dir = &machine.dir;
-    let (what, why, remedy) = match machine.home {
+    let (problem, impact, remedy) = match machine.home {
         FileSystem::Disk => return Some(Vec::new()),
         FileSystem::Network(name) => (
-            format!("{dir} is on another machine ({name})"),
-            "when the network halts the node does, and its syncs may promise too much",
-            "take a directory on a disk of this machine",
+            format!("{dir} is on a network file system ({name})"),
+            "a network outage stalls the node, and syncs may not be durable",
+            "choose a directory on a local disk",
         ),
         FileSystem::Memory => (
             format!("{dir} is in memory"),
-            "after a restart of the machine everything in it is gone",
-            "take a directory on a disk",
+            "a reboot loses all data",
+            "choose a directory on a local disk",
         ),
         FileSystem::Layer => (
-            format!("{dir} belongs to this container"),
-            "it goes when the container does",
+            format!("{dir} is in the container's writable layer"),
+            "removing the container loses all data",
             "mount a volume there",
         ),
     };
-    one(Some(Finding::new(When::Soon, what, why, remedy)))
+    one(Some(Finding::new(Severity::Warning, problem, impact, remedy)))
 }
 
 pub(super) fn syncs(machine: &MachineFacts) -> Found {
     let longest = machine.sync(99)?.as_secs_f64();
-    let when = if longest >= HALTING_SECONDS { When::Soon } else { When::OneDay };
+    let severity = if longest >= HALTING_SECONDS { Severity::Warning } else { Severity::Notice };
     one((longest >= SLOW_SECONDS).then(|| {
-        let what = format!("1 of 100 syncs takes {:.0} ms or longer", longest * 1e3);
-        let why = "every write waits for the disks of a majority";
-        Finding::new(when, what, why, "take a disk with flash memory that nobody else writes to")
+        let problem = format!("the p99 sync latency is {:.0} ms", longest * 1e3);
+        let impact = "every write waits for the disks of a majority";
+        Finding::new(severity, problem, impact, "use a dedicated SSD")
     }))
 }
 
 pub(super) fn space(machine: &MachineFacts) -> Found {
     let (space, MachineFacts { segment, quota, .. }) = (machine.space?, machine);
-    let what = format!("{} has room for {}", machine.dir, size(space));
+    let problem = format!("{} has {} available", machine.dir, size(space));
     if space < SEGMENTS * segment {
-        let why = format!("the log alone wants {}", size(SEGMENTS * segment));
+        let impact = format!("the log alone needs {}", size(SEGMENTS * segment));
         let remedy = "free some space, or start the node with a smaller --segment-bytes";
-        return one(Some(Finding::new(When::Now, what, why, remedy)));
+        return one(Some(Finding::new(Severity::Critical, problem, impact, remedy)));
     }
     let wanted = CHECKPOINTS * quota + SEGMENTS * segment;
     one((space < wanted).then(|| {
-        let why = format!("data that grows to its quota wants {}", size(wanted));
+        let impact = format!("a full quota needs {}", size(wanted));
         let most = (space - SEGMENTS * segment) / CHECKPOINTS;
         let remedy = format!("start every member with --quota-backend-bytes {}", round(most));
-        Finding::new(When::OneDay, what, why, remedy)
+        Finding::new(Severity::Notice, problem, impact, remedy)
     }))
 }
 
 pub(super) fn files(machine: &MachineFacts) -> Found {
     let files = machine.files?;
     one((files < FILES).then(|| {
-        let what = format!("a process may open {files} files here");
-        let why = "each client is one: those beyond are turned away";
+        let problem = format!("the limit of open files is {files}");
+        let impact = "each client connection needs one, and further clients are refused";
         let remedy = "ulimit -n 65536 before the node starts; for systemd: LimitNOFILE=65536";
-        Finding::new(When::OneDay, what, why, remedy)
+        Finding::new(Severity::Notice, problem, impact, remedy)
     }))
 }
 
 pub(super) fn memory(machine: &MachineFacts) -> Found {
     let (memory, quota) = (machine.memory?, machine.quota);
     one((memory < needed_for(quota)).then(|| {
-        let what = format!("there are {} of memory", size(memory));
-        let why = format!("data may grow to {}, and is held in memory", size(quota));
+        let problem = format!("only {} of memory is available", size(memory));
+        let impact = format!("a full quota of {} needs {}", size(quota), size(needed_for(quota)));
         let remedy = match quota_for(memory) {
             0 => "give it more memory".to_owned(),
             quota => format!("start every member with --quota-backend-bytes {quota}"),
         };
-        Finding::new(When::OneDay, what, why, remedy)
+        Finding::new(Severity::Notice, problem, impact, remedy)
     }))
 }
 
 pub(super) fn cpus(machine: &MachineFacts) -> Found {
     let cpus = machine.cpus?;
     one((cpus < CPUS).then(|| {
-        let (what, why) =
-            ("there is one CPU", "clients, log and other members wait for each other");
-        Finding::new(When::OneDay, what, why, "give it two or more")
+        let (problem, impact) = (
+            "only one CPU is available",
+            "client requests, log writes and replication compete for it",
+        );
+        Finding::new(Severity::Notice, problem, impact, "give the node at least two CPUs")
     }))
 }
 
@@ -205,62 +215,68 @@ mod tests {
         }
     }
 
-    /// What a check says of a good machine with one thing changed.
-    fn told(
+    /// The finding of a check after one change to a suitable machine.
+    fn reported(
         check: fn(&MachineFacts) -> Found,
         change: impl FnOnce(&mut MachineFacts),
-    ) -> (When, String) {
+    ) -> (Severity, String) {
         let mut machine = good();
         assert_eq!(check(&machine), Some(Vec::new()));
         change(&mut machine);
         let found = check(&machine).unwrap().remove(0);
-        (found.when, found.what)
+        (found.severity, found.problem)
     }
 
     #[test]
     fn a_directory_must_be_free_and_writable() {
-        let found = told(directory, |it| it.trouble = Some("it is a file".into()));
-        assert_eq!(found, (When::Now, "nothing can be written to data: it is a file".into()));
-        let found = told(holder, |it| it.holder = Some("process 7".into()));
-        assert_eq!(found, (When::Now, "process 7 has data".into()));
+        let found = reported(directory, |it| it.trouble = Some("it is a file".into()));
+        assert_eq!(found, (Severity::Critical, "cannot write to data: it is a file".into()));
+        let found = reported(holder, |it| it.holder = Some("process 7".into()));
+        assert_eq!(found, (Severity::Critical, "process 7 has locked data".into()));
     }
 
     #[test]
-    fn only_a_disk_of_ones_own_keeps_what_it_promises() {
-        let on = |home| told(file_system, |it| it.home = home);
-        assert_eq!(on(FileSystem::Network("NFS")).1, "data is on another machine (NFS)");
+    fn only_a_local_disk_is_suitable() {
+        let on = |home| reported(file_system, |it| it.home = home);
+        assert_eq!(on(FileSystem::Network("NFS")).1, "data is on a network file system (NFS)");
         assert_eq!(on(FileSystem::Memory).1, "data is in memory");
-        assert_eq!(on(FileSystem::Layer).1, "data belongs to this container");
+        assert_eq!(on(FileSystem::Layer).1, "data is in the container's writable layer");
     }
 
     #[test]
-    fn slow_syncs_are_told_by_the_hundredth() {
+    fn slow_syncs_are_judged_by_the_99th_percentile() {
         let with = |ms, times: usize| {
-            told(syncs, |it| it.syncs.extend(vec![Duration::from_millis(ms); times]))
+            reported(syncs, |it| it.syncs.extend(vec![Duration::from_millis(ms); times]))
         };
-        assert_eq!(with(40, 10), (When::OneDay, "1 of 100 syncs takes 40 ms or longer".into()));
-        assert_eq!(with(600, 10).0, When::Soon);
+        assert_eq!(with(40, 10), (Severity::Notice, "the p99 sync latency is 40 ms".into()));
+        assert_eq!(with(600, 10).0, Severity::Warning);
         let mut once = good();
         once.syncs.push(Duration::from_secs(9));
         assert_eq!(syncs(&once), Some(Vec::new()), "one is no rule");
         assert_eq!(syncs(&MachineFacts::default()), None);
         let sync_summary = good().sync_summary().unwrap();
-        assert_eq!(sync_summary, "a sync takes 1.0 ms, 99 of 100 at most 1.0 ms");
+        assert_eq!(sync_summary, "sync latency is 1.0 ms (p50), 1.0 ms (p99)");
         assert_eq!(short(Duration::from_nanos(90_400)), "90 µs");
     }
 
     #[test]
-    fn room_must_do_for_the_log_now_and_for_checkpoints_one_day() {
-        assert_eq!(told(space, |it| it.space = Some(100 << 20)).0, When::Now);
-        let (when, what) = told(space, |it| it.space = Some(4 << 30));
-        assert_eq!((when, what.as_str()), (When::OneDay, "data has room for 4.3 GB"));
+    fn space_must_suffice_for_the_log_and_for_checkpoints() {
+        assert_eq!(reported(space, |it| it.space = Some(100 << 20)).0, Severity::Critical);
+        let (severity, problem) = reported(space, |it| it.space = Some(4 << 30));
+        assert_eq!((severity, problem.as_str()), (Severity::Notice, "data has 4.3 GB available"));
     }
 
     #[test]
-    fn a_small_machine_is_told_what_it_lacks() {
-        assert_eq!(told(files, |it| it.files = Some(1024)).1, "a process may open 1024 files here");
-        assert_eq!(told(memory, |it| it.memory = Some(1 << 30)).1, "there are 1.1 GB of memory");
-        assert_eq!(told(cpus, |it| it.cpus = Some(1)).1, "there is one CPU");
+    fn a_small_machine_is_reported() {
+        assert_eq!(
+            reported(files, |it| it.files = Some(1024)).1,
+            "the limit of open files is 1024"
+        );
+        assert_eq!(
+            reported(memory, |it| it.memory = Some(1 << 30)).1,
+            "only 1.1 GB of memory is available"
+        );
+        assert_eq!(reported(cpus, |it| it.cpus = Some(1)).1, "only one CPU is available");
         for check in [space, files, memory, cpus] {
             assert_eq!(check(&MachineFacts::default()), None, "nobody knows");
         }

@@ -11,19 +11,19 @@ mod shards;
 mod skew;
 mod votes;
 
-use super::facts::Cluster;
+use super::facts::ClusterFacts;
 use super::finding::{Check, DoctorReport};
 use machine::MachineFacts;
 
-const CLUSTER: &[Check<Cluster>] = &[
+const CLUSTER: &[Check<ClusterFacts>] = &[
     ("clusters", members::clusters),
     ("leaders", shards::leaders),
     ("dns", connections::dns),
     ("tls", connections::tls),
-    ("members", members::silent),
-    ("links", members::without_leader),
-    ("mesh", members::unconnected),
-    ("troubles", members::troubles),
+    ("members", members::unreachable),
+    ("leader-links", members::without_leader),
+    ("peer-links", members::unconnected),
+    ("errors", members::errors),
     ("alarms", quota::alarms),
     ("data", divergence::differ),
     ("quota", quota::quota),
@@ -33,12 +33,12 @@ const CLUSTER: &[Check<Cluster>] = &[
     ("disks", disks::syncs),
     ("space", disks::space),
     ("files", disks::files),
-    ("copies", shards::copies),
-    ("homes", shards::hosts),
-    ("machines", votes::machines),
-    ("votes", votes::count),
+    ("replicas", shards::copies),
+    ("placement", shards::hosts),
+    ("hosts", votes::machines),
+    ("voters", votes::count),
     ("learners", votes::learners),
-    ("crowds", shards::leader_skew),
+    ("leader-balance", shards::leader_skew),
     ("clocks", skew::clocks),
     ("versions", skew::versions),
     ("certificates", access::certificates),
@@ -48,22 +48,22 @@ const CLUSTER: &[Check<Cluster>] = &[
 
 const MACHINE: &[Check<MachineFacts>] = &[
     ("directory", machine::directory),
-    ("holder", machine::holder),
+    ("lock", machine::holder),
     ("file-system", machine::file_system),
     ("syncs", machine::syncs),
-    ("room", machine::space),
+    ("space", machine::space),
     ("files", machine::files),
     ("memory", machine::memory),
     ("cpus", machine::cpus),
 ];
 
 /// Runs the cluster checks.
-pub fn cluster(facts: &Cluster) -> DoctorReport {
-    let remark = "all nodes are on one machine, which is for development";
+pub fn cluster(facts: &ClusterFacts) -> DoctorReport {
+    let remark = "all nodes are on one machine, which suits only development";
     DoctorReport::new(CLUSTER, facts, facts.is_for_development().then(|| remark.to_owned()))
 }
 
-/// Whether a machine can be a node.
+/// Runs the machine checks.
 pub fn machine(facts: &MachineFacts) -> DoctorReport {
     DoctorReport::new(MACHINE, facts, facts.sync_summary())
 }

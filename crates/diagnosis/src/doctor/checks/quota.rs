@@ -1,7 +1,7 @@
 //! Checks quota usage, history size and active alarms.
 
-use crate::doctor::facts::Cluster;
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
 use std::collections::BTreeSet;
@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 /// The percentage of the quota that triggers a finding.
 const NEARLY: u64 = 80;
 
-/// Without a quota, so much history is a lot.
+/// The history size that triggers a finding if there is no quota.
 const HISTORY_BYTES: u64 = 512 << 20;
 
 /// The space that `default` uses, in bytes.
 struct QuotaUsage {
     held: u64,
-    /// What of it a compaction would free.
+    /// The part that a compaction would free.
     history: u64,
     /// Whether automatic compaction is on; `None` if unknown.
     auto_compacts: Option<bool>,
@@ -24,7 +24,7 @@ struct QuotaUsage {
 }
 
 impl QuotaUsage {
-    fn of(cluster: &Cluster) -> Self {
+    fn of(cluster: &ClusterFacts) -> Self {
         let bytes = |bytes: i64| u64::try_from(bytes).unwrap_or_default();
         let held = cluster.responding().map(|(_, status)| bytes(status.db_size_in_use)).max();
         let quotas = cluster.responding().map(|(_, status)| bytes(status.db_size_quota));
@@ -39,7 +39,7 @@ impl QuotaUsage {
     }
 
     /// How to gain space.
-    fn remedy(&self, cluster: &Cluster) -> String {
+    fn remedy(&self, cluster: &ClusterFacts) -> String {
         let larger = self.quota.unwrap_or_default().saturating_mul(2);
         match 2 * self.history > self.held {
             true => format!("trimaran compaction {}", cluster.revision()),
@@ -49,7 +49,7 @@ impl QuotaUsage {
 }
 
 /// Active alarms. All members report the same ones.
-pub(super) fn alarms(cluster: &Cluster) -> Found {
+pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let errors = cluster.responding().flat_map(|(_, status)| &status.errors);
     let alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
     let full = |id: u64| {
@@ -59,39 +59,39 @@ pub(super) fn alarms(cluster: &Cluster) -> Found {
         })
     };
     let finding = |(id, kind): (u64, &str)| {
-        let (why, remedy) = match kind {
+        let (impact, remedy) = match kind {
             "NOSPACE" if full(id) => (
                 "too few disks have space, and writes are refused",
-                "free space on its disk; the alarm then clears itself".to_owned(),
+                "free space on its disk; the alarm then clears automatically".to_owned(),
             ),
             "NOSPACE" => (
-                "no member takes writes until it is called off",
+                "all members refuse writes until it is disarmed",
                 format!("{}; then: trimaran alarm disarm", QuotaUsage::of(cluster).remedy(cluster)),
             ),
             _ => (
-                "a member may have other data than the others",
-                "trimaran endpoint hashkv --cluster, and replace who differs".to_owned(),
+                "the data of a member may differ from that of the others",
+                "trimaran endpoint hashkv --cluster, and keep a copy of each data directory that differs".to_owned(),
             ),
         };
-        let what = format!("the alarm {kind} of {} stands", cluster.name(id));
-        Finding::new(When::Now, what, why, remedy)
+        let problem = format!("alarm {kind} is active on {}", cluster.name(id));
+        Finding::new(Severity::Critical, problem, impact, remedy)
     };
     Some(alarms.into_iter().map(finding).collect())
 }
 
-/// Whose it is and which: `memberID:7 alarm:NOSPACE`.
+/// Parses the member and the kind from `memberID:7 alarm:NOSPACE`.
 fn alarm(error: &str) -> Option<(u64, &str)> {
     let (id, kind) = error.strip_prefix("memberID:")?.split_once(" alarm:")?;
     Some((id.parse().ok()?, kind.trim()))
 }
 
 /// Keyspaces and shards near their quota. History does not count if it is compacted automatically.
-pub(super) fn quota(cluster: &Cluster) -> Found {
+pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let usage = QuotaUsage::of(cluster);
     let Some(quota) = usage.quota else { return Some(Vec::new()) };
     let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
     let mut all = vec![("default".to_owned(), usage.held.saturating_sub(gone))];
-    if let Some(cluster_status) = &cluster.cluster_health.cluster_status {
+    if let Some(cluster_status) = &cluster.health.cluster_status {
         for keyspace in &cluster_status.keyspaces {
             let held = keyspace.shards.iter().map(|shard| cluster_status.of(shard.group));
             let held = held.map(|held| held.map_or(0, |held| held.bytes));
@@ -103,29 +103,38 @@ pub(super) fn quota(cluster: &Cluster) -> Found {
     let full = all.into_iter().filter(|(_, held)| percent(*held) >= NEARLY);
     let findings = full.map(|(name, held)| {
         let of = size(quota);
-        let what = format!("{name} has used {} % of its quota of {of}", percent(held));
-        Finding::new(When::Soon, what, "when it is full, writes are refused", usage.remedy(cluster))
+        let problem = format!("{name} has used {} % of its quota of {of}", percent(held));
+        Finding::new(
+            Severity::Warning,
+            problem,
+            "writes are refused when the quota is reached",
+            usage.remedy(cluster),
+        )
     });
     Some(findings.collect())
 }
 
 /// Members whose machine or control group has too little memory for what they may hold: `default` at its quota, and
 /// their other shards as they are.
-pub(super) fn memory(cluster: &Cluster) -> Found {
+pub(super) fn memory(cluster: &ClusterFacts) -> Found {
     let mut findings = Vec::new();
     for (node, status) in cluster.responding() {
         let (id, name) = (node.member.id, node.name());
         let limit = cluster.metrics.get(&id)?.memory_limit? as u64;
-        let shards = cluster.cluster_health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
+        let shards = cluster.health.cluster_status.as_ref().map_or(0, |it| it.bytes_at(id));
         let needed = |bytes: i64| {
             needed_for(u64::try_from(bytes).unwrap_or_default().saturating_add(shards))
         };
         if limit >= needed(status.db_size_quota) {
             continue;
         }
-        let when = if limit < needed(status.db_size_in_use) { When::Soon } else { When::OneDay };
+        let severity = if limit < needed(status.db_size_in_use) {
+            Severity::Warning
+        } else {
+            Severity::Notice
+        };
         let (limit_text, needed) = (size(limit), size(needed(status.db_size_quota)));
-        let what =
+        let problem =
             format!("{name} may use {limit_text} of memory, and needs {needed} at its quota");
         let remedy = match quota_for(limit).saturating_sub(shards) {
             0 => "give it more memory".to_owned(),
@@ -134,8 +143,8 @@ pub(super) fn memory(cluster: &Cluster) -> Found {
             ),
         };
         findings.push(Finding::new(
-            when,
-            what,
+            severity,
+            problem,
             "it may be killed before writes are refused",
             remedy,
         ));
@@ -145,7 +154,7 @@ pub(super) fn memory(cluster: &Cluster) -> Found {
 
 /// History that is not compacted, or too slowly. Automatic compaction keeps it within half of the quota. If that is
 /// off, a client may compact instead, which leaves little history.
-pub(super) fn history(cluster: &Cluster) -> Found {
+pub(super) fn history(cluster: &ClusterFacts) -> Found {
     let QuotaUsage { history, auto_compacts, quota, .. } = QuotaUsage::of(cluster);
     let auto_compacts = auto_compacts?;
     let most = match quota {
@@ -158,19 +167,19 @@ pub(super) fn history(cluster: &Cluster) -> Found {
         return Some(Vec::new());
     }
     let (amount, now) = (size(history), format!("trimaran compaction {}", cluster.revision()));
-    let (what, why, remedy) = match auto_compacts {
+    let (problem, impact, remedy) = match auto_compacts {
         true => (
             format!("{amount} of history: compaction does not keep up"),
-            "it takes the room that data needs",
+            "history uses space that the data needs",
             now,
         ),
         false => (
             format!("{amount} of history, and automatic compaction is off"),
-            "one day history alone fills the quota, and writes are refused",
+            "history will fill the quota, and writes will be refused",
             format!("{now}; and start members with --auto-compaction-retention 1h"),
         ),
     };
-    Some(vec![Finding::new(When::Soon, what, why, remedy)])
+    Some(vec![Finding::new(Severity::Warning, problem, impact, remedy)])
 }
 
 #[cfg(test)]
@@ -179,7 +188,7 @@ mod tests {
     use crate::doctor::facts::tests::{cluster, nodes};
 
     /// Of a quota of 1000 bytes.
-    fn holding(held: i64, history: f64, kept: f64) -> Cluster {
+    fn holding(held: i64, history: f64, kept: f64) -> ClusterFacts {
         let mut some = nodes(3);
         for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
             status.db_size_in_use = held;
@@ -192,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn every_alarm_is_told_once_with_its_way_out() {
+    fn every_alarm_is_reported_once_with_a_remedy() {
         let mut some = nodes(3);
         for status in some.iter_mut().filter_map(|node| node.status.as_mut()) {
             status.errors = vec!["etcdserver: no leader".into()];
@@ -206,19 +215,19 @@ mod tests {
         full[1].status.as_mut().unwrap().errors.push("the disk of this member is full".into());
         assert!(alarms(&cluster(full)).unwrap()[0].remedy.starts_with("free space on its disk"));
         let found = alarms(&cluster(some)).unwrap();
-        let reported: Vec<&str> = found.iter().map(|finding| finding.what.as_str()).collect();
-        assert_eq!(reported, ["the alarm NOSPACE of n2 stands", "the alarm CORRUPT of n3 stands"]);
+        let reported: Vec<&str> = found.iter().map(|finding| finding.problem.as_str()).collect();
+        assert_eq!(reported, ["alarm NOSPACE is active on n2", "alarm CORRUPT is active on n3"]);
         assert!(
             found[0].remedy.ends_with("--quota-backend-bytes 2000; then: trimaran alarm disarm")
         );
     }
 
     #[test]
-    fn a_quota_is_nearly_used_by_what_does_not_go_by_itself() {
+    fn history_counts_towards_the_quota_only_without_automatic_compaction() {
         assert_eq!(quota(&holding(799, 0.0, 3600.0)), Some(Vec::new()));
         assert_eq!(quota(&holding(900, 400.0, 3600.0)), Some(Vec::new()));
         let found = quota(&holding(850, 0.0, 3600.0)).unwrap();
-        assert_eq!(found[0].what, "default has used 85 % of its quota of 1.0 kB");
+        assert_eq!(found[0].problem, "default has used 85 % of its quota of 1.0 kB");
         assert!(found[0].remedy.ends_with("--quota-backend-bytes 2000"));
         let found = quota(&holding(900, 600.0, 0.0)).unwrap();
         assert_eq!(found[0].remedy, "trimaran compaction 500");
@@ -236,20 +245,20 @@ mod tests {
         };
         assert_eq!(with(3 << 30, 0), None);
         let found = with(768 << 20, 0).unwrap();
-        assert_eq!(found.when, When::OneDay);
+        assert_eq!(found.severity, Severity::Notice);
         assert!(found.remedy.ends_with("--quota-backend-bytes 536870912"), "{found:?}");
-        assert_eq!(with(768 << 20, 600 << 20).unwrap().when, When::Soon);
+        assert_eq!(with(768 << 20, 600 << 20).unwrap().severity, Severity::Warning);
         assert_eq!(memory(&cluster(nodes(1))), None, "the limit is unknown");
     }
 
     #[test]
-    fn history_that_nobody_forgets_is_told_before_it_fills_the_quota() {
+    fn uncompacted_history_is_reported_before_it_fills_the_quota() {
         assert_eq!(history(&holding(900, 125.0, 0.0)), Some(Vec::new()));
         let found = history(&holding(900, 126.0, 0.0)).unwrap();
-        assert_eq!(found[0].what, "126 B of history, and automatic compaction is off");
+        assert_eq!(found[0].problem, "126 B of history, and automatic compaction is off");
         assert_eq!(history(&holding(900, 500.0, 3600.0)), Some(Vec::new()));
         let found = history(&holding(900, 700.0, 3600.0)).unwrap();
-        assert_eq!(found[0].what, "700 B of history: compaction does not keep up");
+        assert_eq!(found[0].problem, "700 B of history: compaction does not keep up");
         assert_eq!(history(&cluster(nodes(3))), None, "nobody says how much there is");
     }
 }

@@ -1,18 +1,18 @@
 //! Checks for clock skew and version skew between members.
 
-use crate::doctor::facts::Cluster;
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
 use crate::doctor::metrics::Clock;
 use std::collections::BTreeMap;
 
 /// Synchronized clocks differ by milliseconds.
 const APART_SECONDS: f64 = 1.0;
 
-/// Clocks that differ for certain, however long the answers took.
-pub(super) fn clocks(cluster: &Cluster) -> Found {
+/// Clocks that differ by more than the round-trip times can explain.
+pub(super) fn clocks(cluster: &ClusterFacts) -> Found {
     let clocks: Vec<(String, Clock)> =
         cluster.with_metrics().filter_map(|(node, it)| Some((node.name(), it.clock?))).collect();
-    if clocks.len() < 2 && cluster.cluster_health.nodes.len() > 1 {
+    if clocks.len() < 2 && cluster.health.nodes.len() > 1 {
         return None;
     }
     let most = |clock: &Clock| clock.ahead - clock.unsure;
@@ -21,15 +21,15 @@ pub(super) fn clocks(cluster: &Cluster) -> Found {
     let last = clocks.iter().min_by(|a, b| least(&a.1).total_cmp(&least(&b.1)))?;
     let apart = most(&first.1) - least(&last.1);
     let finding = (apart > APART_SECONDS).then(|| {
-        let what = format!("the clock of {} is {apart:.0} s ahead of that of {}", first.0, last.0);
-        let why = "what their logs and events tell cannot be put in order, and certificates expire at different times";
-        Finding::new(When::OneDay, what, why, "timedatectl set-ntp true on both machines")
+        let problem = format!("the clock of {} is {apart:.0} s ahead of that of {}", first.0, last.0);
+        let impact = "their logs and events cannot be ordered, and they disagree on when certificates expire";
+        Finding::new(Severity::Notice, problem, impact, "timedatectl set-ntp true on both machines")
     });
     Some(finding.into_iter().collect())
 }
 
 /// Members that run different versions.
-pub(super) fn versions(cluster: &Cluster) -> Found {
+pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, metrics) in cluster.with_metrics() {
         let version = metrics.version.as_deref().unwrap_or("an older version");
@@ -41,10 +41,10 @@ pub(super) fn versions(cluster: &Cluster) -> Found {
         _ => {}
     }
     let runs = |(version, names): (&&str, &Vec<String>)| format!("{}: {version}", names.join(", "));
-    let what = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
-    let why = "a mix is for the time of an update: only one version is tried for long";
-    let remedy = "update one node after another, between two: trimaran status --wait";
-    Some(vec![Finding::new(When::OneDay, what, why, remedy)])
+    let problem = versions.iter().map(runs).collect::<Vec<_>>().join("; ");
+    let impact = "mixed versions are meant only for the duration of an upgrade";
+    let remedy = "upgrade one node at a time, and after each run: trimaran status --wait";
+    Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
 }
 
 #[cfg(test)]
@@ -52,9 +52,9 @@ mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
 
-    fn with(told: &[(f64, f64)]) -> Found {
-        let mut cluster = cluster(nodes(told.len() as u64));
-        for (metrics, (ahead, unsure)) in cluster.metrics.values_mut().zip(told) {
+    fn with(reported: &[(f64, f64)]) -> Found {
+        let mut cluster = cluster(nodes(reported.len() as u64));
+        for (metrics, (ahead, unsure)) in cluster.metrics.values_mut().zip(reported) {
             metrics.clock = Some(Clock { ahead: *ahead, unsure: *unsure });
         }
         clocks(&cluster)
@@ -65,19 +65,19 @@ mod tests {
         assert_eq!(with(&[(7.0, 0.1), (7.2, 0.1), (6.9, 0.1)]), Some(Vec::new()));
         assert_eq!(with(&[(0.0, 0.1), (2.0, 1.5), (0.0, 0.1)]), Some(Vec::new()));
         let found = with(&[(0.3, 0.0), (0.0, 0.0), (-9.0, 0.0)]).unwrap();
-        assert_eq!(found[0].what, "the clock of n1 is 9 s ahead of that of n3");
+        assert_eq!(found[0].problem, "the clock of n1 is 9 s ahead of that of n3");
         assert_eq!(clocks(&cluster(nodes(3))), None, "nobody says what time it is");
     }
 
     #[test]
-    fn versions_are_told_by_who_runs_them() {
+    fn mixed_versions_are_reported_with_their_members() {
         let mut cluster = cluster(nodes(3));
         for metrics in cluster.metrics.values_mut() {
             metrics.version = Some("0.2.0".into());
         }
         assert_eq!(versions(&cluster), Some(Vec::new()));
         cluster.metrics.get_mut(&2).unwrap().version = Some("0.1.0".into());
-        assert_eq!(versions(&cluster).unwrap()[0].what, "n2: 0.1.0; n1, n3: 0.2.0");
+        assert_eq!(versions(&cluster).unwrap()[0].problem, "n2: 0.1.0; n1, n3: 0.2.0");
         cluster.metrics.clear();
         assert_eq!(versions(&cluster), None);
     }

@@ -1,34 +1,37 @@
 //! Checks the number and placement of voters, and finds learners to promote.
 
-use crate::doctor::facts::{Cluster, host};
-use crate::doctor::finding::{Finding, Found, When};
+use crate::doctor::facts::{ClusterFacts, host};
+use crate::doctor::finding::{Finding, Found, Severity};
 use std::collections::BTreeMap;
 
 /// A learner within this many entries counts as caught up.
 const NEAR: u64 = 1000;
 
 /// One voter, or an even number of them.
-pub(super) fn count(cluster: &Cluster) -> Found {
+pub(super) fn count(cluster: &ClusterFacts) -> Found {
     let (votes, join) = (cluster.voters().count(), cluster.join());
     let found = match votes {
         1 if cluster.is_for_development() => None,
         1 => Some(Finding::new(
-            When::OneDay,
-            "one node has everything",
-            "while it is down nothing works, and with its disk all is gone",
+            Severity::Notice,
+            "the cluster has only one voting node",
+            "its failure stops the cluster, and the loss of its disk loses all data",
             join,
         )),
         2 => Some(Finding::new(
-            When::Soon,
-            "2 nodes vote",
-            "if either is down nothing can be written: that is worse than one node",
+            Severity::Warning,
+            "the cluster has 2 voting nodes",
+            "the failure of either stops writes, so it is less available than one node",
             join,
         )),
         even if even % 2 == 0 => Some(Finding::new(
-            When::OneDay,
-            format!("{even} nodes vote"),
-            format!("no more can be lost than of {}, and each write asks one more", even - 1),
-            format!("trimaran member remove NAME, or one more: {join}"),
+            Severity::Notice,
+            format!("the cluster has {even} voting nodes"),
+            format!(
+                "it tolerates no more failures than {} nodes, and each write needs one more",
+                even - 1
+            ),
+            format!("trimaran member remove NAME, or add a node: {join}"),
         )),
         _ => None,
     };
@@ -36,7 +39,7 @@ pub(super) fn count(cluster: &Cluster) -> Found {
 }
 
 /// Voters that share a machine, except in a development cluster.
-pub(super) fn machines(cluster: &Cluster) -> Found {
+pub(super) fn machines(cluster: &ClusterFacts) -> Found {
     if cluster.is_for_development() {
         return Some(Vec::new());
     }
@@ -47,20 +50,22 @@ pub(super) fn machines(cluster: &Cluster) -> Found {
     let all = cluster.voters().count();
     let shared = homes.into_iter().filter(|(_, names)| names.len() > 1);
     let findings = shared.map(|(home, names)| {
-        let what = format!("{} are all at {home}", names.join(", "));
-        let (when, why) = match 2 * (all - names.len()) > all {
-            true => (When::OneDay, format!("it takes {} of {all} votes with it", names.len())),
-            false => (When::Soon, "if that machine is down nothing can be written".to_owned()),
+        let problem = format!("{} share the host {home}", names.join(", "));
+        let (severity, impact) = match 2 * (all - names.len()) > all {
+            true => {
+                (Severity::Notice, format!("its failure removes {} of {all} votes", names.len()))
+            }
+            false => (Severity::Warning, "its failure stops all writes".to_owned()),
         };
         let last = names.last().cloned().unwrap_or_default();
         let remedy = format!("{}; then: trimaran member remove {last}", cluster.join());
-        Finding::new(when, what, why, remedy)
+        Finding::new(severity, problem, impact, remedy)
     });
     Some(findings.collect())
 }
 
-/// Learners that have everything and were not given a vote.
-pub(super) fn learners(cluster: &Cluster) -> Found {
+/// Learners that have caught up but were not promoted.
+pub(super) fn learners(cluster: &ClusterFacts) -> Found {
     let newest =
         cluster.responding().map(|(_, status)| status.raft_index).max().unwrap_or_default();
     let ready = cluster.responding().filter(|(node, status)| {
@@ -68,9 +73,9 @@ pub(super) fn learners(cluster: &Cluster) -> Found {
     });
     let findings = ready.map(|(node, _)| {
         let name = node.name();
-        let what = format!("{name} has everything and no vote");
-        let why = "it is no help when another node is lost";
-        Finding::new(When::OneDay, what, why, format!("trimaran member promote {name}"))
+        let problem = format!("the learner {name} has caught up but was not promoted");
+        let impact = "it adds no fault tolerance";
+        Finding::new(Severity::Notice, problem, impact, format!("trimaran member promote {name}"))
     });
     Some(findings.collect())
 }
@@ -87,33 +92,39 @@ mod tests {
     }
 
     #[test]
-    fn odd_numbers_from_three_on_are_well() {
-        let told = |votes| {
+    fn an_odd_number_of_at_least_three_voters_passes() {
+        let reported = |votes| {
             let found = count(&cluster(nodes(votes))).unwrap();
-            found.first().map(|finding| (finding.when, finding.what.clone()))
+            found.first().map(|finding| (finding.severity, finding.problem.clone()))
         };
-        assert_eq!((told(3), told(5)), (None, None));
-        assert_eq!(told(1), Some((When::OneDay, "one node has everything".into())));
-        assert_eq!(told(2), Some((When::Soon, "2 nodes vote".into())));
-        assert_eq!(told(4), Some((When::OneDay, "4 nodes vote".into())));
+        assert_eq!((reported(3), reported(5)), (None, None));
+        assert_eq!(
+            reported(1),
+            Some((Severity::Notice, "the cluster has only one voting node".into()))
+        );
+        assert_eq!(reported(2), Some((Severity::Warning, "the cluster has 2 voting nodes".into())));
+        assert_eq!(reported(4), Some((Severity::Notice, "the cluster has 4 voting nodes".into())));
         let mut alone = nodes(1);
         at(&mut alone, &["127.0.0.1"]);
         assert_eq!(count(&cluster(alone)), Some(Vec::new()));
     }
 
     #[test]
-    fn voters_that_die_together_are_told() {
-        let told = |hosts: &[&str]| {
+    fn voters_on_one_host_are_reported() {
+        let reported = |hosts: &[&str]| {
             let mut some = nodes(hosts.len() as u64);
             at(&mut some, hosts);
             let found = machines(&cluster(some)).unwrap();
-            found.first().map(|finding| (finding.when, finding.what.clone()))
+            found.first().map(|finding| (finding.severity, finding.problem.clone()))
         };
-        assert_eq!(told(&["a", "b", "c"]), None);
-        assert_eq!(told(&["127.0.0.1"; 3]), None);
-        assert_eq!(told(&["a", "a", "c"]), Some((When::Soon, "n1, n2 are all at a".into())));
-        let five = told(&["a", "b", "c", "d", "d"]);
-        assert_eq!(five, Some((When::OneDay, "n4, n5 are all at d".into())));
+        assert_eq!(reported(&["a", "b", "c"]), None);
+        assert_eq!(reported(&["127.0.0.1"; 3]), None);
+        assert_eq!(
+            reported(&["a", "a", "c"]),
+            Some((Severity::Warning, "n1, n2 share the host a".into()))
+        );
+        let five = reported(&["a", "b", "c", "d", "d"]);
+        assert_eq!(five, Some((Severity::Notice, "n4, n5 share the host d".into())));
     }
 
     #[test]

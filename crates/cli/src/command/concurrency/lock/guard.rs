@@ -59,7 +59,7 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
             () = stop.asked() => drop(kill_process(job.first(), Signal::TERM)),
         }
     };
-    // A holder that ends in good order leaves no process.
+    // Processes remain only if the holder did not exit cleanly.
     job.kill().await;
     match status.code() {
         Some(0) => Ok(()),
@@ -67,7 +67,7 @@ pub(crate) async fn run(words: &[OsString]) -> Result<(), Failure> {
         None => Err(Failure::ended(
             job::code(status),
             format!(
-                "the process that held the lock ended ({status}); the command does not run any more"
+                "the process that held the lock exited ({status}); the command is no longer running"
             ),
         )),
     }

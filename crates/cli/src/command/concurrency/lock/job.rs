@@ -26,10 +26,10 @@ pub(super) struct Job {
 impl Job {
     pub(super) fn start(command: &mut Command) -> Result<Self, Failure> {
         let own = Process::own().ok_or_else(|| {
-            Failure::error("cannot follow the processes of the command: /proc cannot be read")
+            Failure::error("cannot track the processes of the command: /proc cannot be read")
         })?;
         set_child_subreaper(Some(getpid()))
-            .map_err(|error| Failure::io("follow the processes of the command", &error.into()))?;
+            .map_err(|error| Failure::io("track the processes of the command", &error.into()))?;
         let others = own.descendants(&[]);
         let program = command.get_program().to_string_lossy().into_owned();
         let child =
@@ -42,7 +42,7 @@ impl Job {
         self.first
     }
 
-    /// Asks every process to end.
+    /// Sends SIGTERM to every process.
     pub(super) fn terminate(&self) {
         for process in self.own.descendants(&self.others) {
             process.signal(Signal::TERM);

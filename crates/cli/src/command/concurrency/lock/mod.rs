@@ -8,11 +8,10 @@ use crate::args::LockArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
-use crate::output::note;
+use crate::output::{Out, note};
 use client::{Claim, Session};
 use job::Job;
 use std::ffi::{OsStr, OsString};
-use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::time::Duration;
@@ -27,8 +26,8 @@ const GRACE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(
     args: &LockArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
     let Some(name) = &args.name else {
         let text = "lock takes a lock name argument and an optional command to execute";
@@ -41,18 +40,18 @@ pub(crate) async fn run(
             () = guard::died() => {}
         }
     };
-    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), caller, stopped).await?;
+    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), context, stopped).await?;
     let outcome = match args.command.split_first() {
         Some((program, rest)) => {
             let mut command = Command::new(program);
             command.args(rest).envs(variables(&claim)).env_remove(guard::VARIABLE);
             under((&session, &claim), command, &mut stop).await
         }
-        None => stay(&session, &claim, caller, out, &mut stop).await,
+        None => stay(&session, &claim, context, out, &mut stop).await,
     };
     let freed = session.end().await;
     outcome?;
-    freed.map(drop).map_err(|error| Failure::from(error).while_doing("give the lock back"))
+    freed.map(drop).map_err(|error| Failure::from(error).while_doing("release the lock"))
 }
 
 /// The environment variables for the command.
@@ -65,7 +64,7 @@ fn variables(claim: &Claim) -> [(&'static str, OsString); 3] {
     ]
 }
 
-/// Runs a command for as long as the lock is there. Returns when all its processes have ended.
+/// Runs a command while the lock is held. Returns when all its processes have ended.
 async fn under(
     (session, claim): (&Session, &Claim),
     mut command: Command,
@@ -85,7 +84,7 @@ async fn under(
         aborted = Some(why);
         job.terminate();
         // A full pipe must not hold up the signals.
-        let message = format!("{why}: {program} is asked to end");
+        let message = format!("{why}: sending SIGTERM to {program}");
         drop(std::thread::Builder::new().spawn(move || note!("{message}")));
         tokio::select! {
             () = sleep(GRACE) => {}
@@ -108,7 +107,7 @@ async fn under(
     };
     match (aborted, status) {
         (Some(why), _) => Err(Failure::error(format!("{why} while {program} ran"))),
-        (None, None) => Err(Failure::error(format!("it is unknown how {program} ended"))),
+        (None, None) => Err(Failure::error(format!("the exit status of {program} is unknown"))),
         (None, Some(status)) if status.success() => Ok(()),
         (None, Some(status)) => {
             Err(Failure::ended(job::code(status), status.to_string().replace(": ", " ")))

@@ -32,7 +32,7 @@ pub(super) fn parse(line: &str) -> Result<Compare, String> {
     })
 }
 
-/// What stands behind the parenthesis, as far as it could be read.
+/// The parts after the opening parenthesis, as far as they could be parsed.
 #[derive(Default)]
 struct CompareParts {
     key: Vec<u8>,
@@ -41,7 +41,7 @@ struct CompareParts {
 }
 
 impl CompareParts {
-    /// `"key") sign "value"`; the blanks must be there.
+    /// `"key") sign "value"`; the spaces are required.
     fn read(text: &str) -> Self {
         let mut got = Self::default();
         let Some((key, rest)) = quoted::leading(text) else { return got };
@@ -60,7 +60,7 @@ impl CompareParts {
     }
 }
 
-/// Without the blanks at the beginning; there must be one.
+/// Strips leading spaces; at least one is required.
 fn blanks(text: &str) -> Option<&str> {
     text.strip_prefix(' ').map(str::trim_start)
 }
@@ -75,7 +75,7 @@ fn result(sign: &str) -> Option<CompareResult> {
     }
 }
 
-/// None: there is no such target.
+/// `None` if the target is unknown.
 fn target_of(target: &str, value: &[u8]) -> Option<Result<(CompareTarget, TargetUnion), String>> {
     let text = String::from_utf8_lossy(value);
     let number = || number::decimal(&text);
@@ -114,9 +114,9 @@ mod tests {
         }
     }
 
-    /// The words are those of etcdctl 3.5, but for the sign that makes it panic.
+    /// The messages are those of etcdctl 3.5, except for the operator that makes it panic.
     #[test]
-    fn what_is_wrong_is_output() {
+    fn errors_match_those_of_etcdctl() {
         for (line, words) in [
             ("foo", "malformed comparison: foo"),
             ("foo(\"k\") = \"1\"", "malformed comparison: foo(\"k\") = \"1\" (unknown target foo)"),

@@ -20,11 +20,11 @@ use std::os::unix::ffi::OsStringExt;
 )]
 struct RequestLine {
     #[command(subcommand)]
-    verb: LineVerb,
+    command: LineCommand,
 }
 
 #[derive(Subcommand, Debug)]
-enum LineVerb {
+enum LineCommand {
     Put(PutArgs),
     Get(GetArgs),
     Del(DelArgs),
@@ -37,17 +37,16 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let words = words.ok_or_else(invalid)?;
     let parsed = RequestLine::try_parse_from(words);
     let invalid = |_| Failure::input(format!("invalid txn request: {line}"));
-    let request = match parsed.map_err(invalid)?.verb {
-        // stdin is where the lines come from.
-        LineVerb::Put(args) => Request::RequestPut(put::request(&args, Stdin::Taken)?),
-        LineVerb::Get(args) => Request::RequestRange(get::request(&args)?),
-        LineVerb::Del(args) => Request::RequestDeleteRange(del::request(&args)?),
+    let request = match parsed.map_err(invalid)?.command {
+        // The transaction itself is read from stdin.
+        LineCommand::Put(args) => Request::RequestPut(put::request(&args, Stdin::Taken)?),
+        LineCommand::Get(args) => Request::RequestRange(get::request(&args)?),
+        LineCommand::Del(args) => Request::RequestDeleteRange(del::request(&args)?),
     };
     Ok(RequestOp { request: Some(request) })
 }
 
-/// Words between blanks; those in double quotes as Go has them, those in single
-/// quotes as they are.
+/// Splits a line at whitespace. Double quotes use Go's escapes; single quotes are literal.
 pub(crate) fn split(line: &str) -> Option<Vec<OsString>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -81,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_those_of_the_verbs() {
+    fn options_are_those_of_the_commands() {
         let request = |line| parse(line).expect("it is well formed").request;
         let Some(Request::RequestPut(put)) = request("put k \"a\\nb\" --prev-kv --lease 1f") else {
             panic!("no put");
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_output() {
+    fn errors_match_those_of_etcdctl() {
         for (line, code, words) in [
             ("put", 3, "Error: invalid txn compare request: put"),
             ("txn x", 3, "Error: invalid txn request: txn x"),

@@ -7,39 +7,36 @@ mod quoted;
 pub(crate) use line::split;
 
 use crate::args::TxnArgs;
+use crate::command::Stdin;
 use crate::command::context::ClientContext;
-use crate::command::{Stdin, write};
 use crate::failure::Failure;
+use crate::output::{Out, write};
 use client::wire::TxnRequest;
-use std::io::{BufRead, Write};
+use std::io::BufRead;
 
 pub(crate) async fn run(
     args: &TxnArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
     if !args.words.is_empty() {
         return Err(Failure::arguments("txn command does not accept argument"));
     }
     if matches!(stdin, Stdin::Taken) {
-        return Err(Failure::arguments("txn reads stdin, which belongs to this prompt"));
+        return Err(Failure::arguments("txn reads stdin, so it cannot run at this prompt"));
     }
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     let request = read(&mut std::io::stdin().lock(), out, args.interactive)?;
-    let answer = caller.client.txn(request).await?;
-    write(out, &printer.txn(&answer))
+    let response = context.client.txn(request).await?;
+    write(out, printer.txn(&response))
 }
 
 /// Each part ends with an empty line.
-fn read(
-    from: &mut impl BufRead,
-    out: &mut (dyn Write + Send),
-    interactive: bool,
-) -> Result<TxnRequest, Failure> {
+fn read(from: &mut impl BufRead, out: Out<'_>, interactive: bool) -> Result<TxnRequest, Failure> {
     let mut part = |title: &str| {
         if interactive {
-            write(out, format!("{title}:\n").as_bytes())?;
+            write(out, format!("{title}:\n"))?;
         }
         lines(from)
     };
@@ -56,7 +53,7 @@ fn read(
     Ok(request)
 }
 
-/// Lines up to an empty one, which must come.
+/// Reads lines up to an empty one, which is required.
 fn lines(from: &mut impl BufRead) -> Result<Vec<String>, Failure> {
     let mut lines = Vec::new();
     loop {
@@ -94,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_before_its_time_is_refused() {
+    fn truncated_input_is_refused() {
         for text in ["", "\n", "\nput a b\n", "\n\n", "\n\nput a b"] {
             let failure = output(text, false).0.expect_err("a part is missing");
             assert_eq!((failure.code, failure.words().as_str()), (3, "Error: EOF"), "{text:?}");

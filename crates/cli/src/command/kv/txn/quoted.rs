@@ -19,7 +19,7 @@ pub(super) fn leading(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// What stands behind a backslash; returns what follows.
+/// Decodes the escape sequence after a backslash, and returns the rest.
 fn escape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
     let sign = text.chars().next()?;
     let rest = text.get(sign.len_utf8()..)?;
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_string_is_none() {
+    fn malformed_strings_are_refused() {
         for text in
             ["", "k", "'k'", "\"k", "\"\\", "\"\\q\"", "\"\\x4\"", "\"\\ud800\"", "\"\\x+1\""]
         {

@@ -10,11 +10,11 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
-/// Runs it once for each change, one after the other; a failure ends the watch.
-pub(super) fn run_for(answer: &WatchResponse, words: &[OsString]) -> Result<(), Failure> {
+/// Runs the command for each event in turn. A failure ends the watch.
+pub(super) fn run_for(response: &WatchResponse, words: &[OsString]) -> Result<(), Failure> {
     let Some((program, arguments)) = words.split_first() else { return Ok(()) };
-    let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-    for event in &answer.events {
+    let revision = response.header.as_ref().map_or(0, |header| header.revision);
+    for event in &response.events {
         let mut command = Command::new(program);
         command.args(arguments).envs(variables(revision, event));
         let why = match command.status() {

@@ -5,15 +5,14 @@ use crate::args::WatchArgs;
 use crate::args::env::ProcessEnv;
 use crate::command::context::ClientContext;
 use crate::command::kv::txn::split;
-use crate::command::write;
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print::Printer;
 use clap::Parser;
 use client::Watch;
 use client::wire::WatchResponse;
 use std::ffi::OsString;
-use std::io::{BufRead, Write};
+use std::io::BufRead;
 use tokio::sync::{broadcast, mpsc};
 
 #[derive(Parser, Debug)]
@@ -26,33 +25,32 @@ struct WatchLine {
 /// A watch response and the command to run for it.
 type WatchUpdate = Result<(WatchResponse, Vec<OsString>), client::Error>;
 
-/// Goes on until a watch fails or there are no more lines.
+/// Runs until a watch fails or the input ends.
 pub(super) async fn run(
     first: &WatchArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
 ) -> Result<(), Failure> {
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     let (mut lines, (updates, mut receiver)) = (lines(), mpsc::channel(16));
     let progress = broadcast::Sender::new(16);
     if !first.words.is_empty() {
-        start(first, caller, &progress, &updates).await?;
+        start(first, context, &progress, &updates).await?;
     }
     loop {
         tokio::select! {
             // Print pending responses before handling the end of the input.
             biased;
-            Some(answer) = receiver.recv() => show(answer, printer, out)?,
+            Some(response) = receiver.recv() => show(response, printer, out)?,
             line = lines.recv() => match line {
-                Some(line) => execute_line(&line, caller, &progress, &updates).await?,
+                Some(line) => execute_line(&line, context, &progress, &updates).await?,
                 None => return Err(Failure::input("error reading watch request line: EOF")),
             },
         }
     }
 }
 
-/// stdin, line by line, from a thread of its own: a read there cannot be waited
-/// for beside others.
+/// Reads stdin on a separate thread, because a blocking read cannot take part in `select!`.
 fn lines() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {
@@ -67,7 +65,7 @@ fn lines() -> mpsc::Receiver<String> {
 
 async fn execute_line(
     line: &str,
-    caller: &ClientContext,
+    context: &ClientContext,
     progress: &broadcast::Sender<()>,
     updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
@@ -77,7 +75,7 @@ async fn execute_line(
         // Sending fails if there is no watch yet.
         Some("progress") => drop(progress.send(())),
         Some("watch") => match WatchLine::try_parse_from(rest) {
-            Ok(line) => return start(&line.args, caller, progress, updates).await,
+            Ok(line) => return start(&line.args, context, progress, updates).await,
             Err(error) => note!("Invalid command {line} ({})", error.kind()),
         },
         _ => note!("Invalid command {line} (only support watch)"),
@@ -85,14 +83,14 @@ async fn execute_line(
     Ok(())
 }
 
-/// Returns when the watch is there, so that lines that follow find it.
+/// Returns once the watch is created, so that a following `progress` applies to it.
 async fn start(
     args: &WatchArgs,
-    caller: &ClientContext,
+    context: &ClientContext,
     progress: &broadcast::Sender<()>,
     updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
-    let mut watch = caller.client.watch(request(args, &ProcessEnv)?);
+    let mut watch = context.client.watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
     tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
     Ok(())
@@ -106,27 +104,23 @@ async fn follow(
     updates: mpsc::Sender<WatchUpdate>,
 ) {
     loop {
-        let answer = tokio::select! {
-            answer = watch.next() => answer,
+        let response = tokio::select! {
+            response = watch.next() => response,
             Ok(()) = progress.recv() => {
                 watch.ask_progress();
                 continue;
             }
         };
-        let over = answer.is_err();
-        let sent = updates.send(answer.map(|answer| (answer, command.clone()))).await;
+        let over = response.is_err();
+        let sent = updates.send(response.map(|response| (response, command.clone()))).await;
         if over || sent.is_err() {
             return;
         }
     }
 }
 
-fn show(
-    update: WatchUpdate,
-    printer: Printer,
-    out: &mut (dyn Write + Send),
-) -> Result<(), Failure> {
-    let (answer, words) = update.map_err(ended)?;
-    write(out, &text(&answer, printer))?;
-    command::run_for(&answer, &words)
+fn show(update: WatchUpdate, printer: Printer, out: Out<'_>) -> Result<(), Failure> {
+    let (response, words) = update.map_err(ended)?;
+    write(out, text(&response, printer))?;
+    command::run_for(&response, &words)
 }

@@ -6,35 +6,36 @@ mod interactive;
 use crate::args::WatchArgs;
 use crate::args::env::{Environment, ProcessEnv};
 use crate::args::key_range::{KeyRange, RangeFlags};
+use crate::command::Stdin;
 use crate::command::context::ClientContext;
-use crate::command::{Stdin, write};
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{Out, note, write};
 use crate::print::Printer;
 use client::Error;
 use client::wire::{WatchCreateRequest, WatchResponse};
 use std::ffi::OsString;
-use std::io::Write;
 
 pub(crate) async fn run(
     args: &WatchArgs,
-    caller: &ClientContext,
-    out: &mut (dyn Write + Send),
+    context: &ClientContext,
+    out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
-    let printer = caller.printer()?;
+    let printer = context.printer()?;
     match (args.interactive, stdin) {
-        (true, Stdin::Readable) => return interactive::run(args, caller, out).await,
+        (true, Stdin::Readable) => return interactive::run(args, context, out).await,
         (true, Stdin::Taken) => {
-            return Err(Failure::arguments("watch -i reads stdin, which belongs to this prompt"));
+            return Err(Failure::arguments(
+                "watch -i reads stdin, so it cannot run at this prompt",
+            ));
         }
         (false, _) => (),
     }
-    let mut watch = caller.client.watch(request(args, &ProcessEnv)?);
+    let mut watch = context.client.watch(request(args, &ProcessEnv)?);
     loop {
-        let answer = watch.next().await.map_err(ended)?;
-        write(out, &text(&answer, printer))?;
-        command::run_for(&answer, &args.command)?;
+        let response = watch.next().await.map_err(ended)?;
+        write(out, text(&response, printer))?;
+        command::run_for(&response, &args.command)?;
     }
 }
 
@@ -58,20 +59,20 @@ fn request(args: &WatchArgs, environment: &dyn Environment) -> Result<WatchCreat
 }
 
 /// Formats events or a progress notification. The creation response prints nothing.
-fn text(answer: &WatchResponse, printer: Printer) -> Vec<u8> {
-    if answer.created && answer.events.is_empty() {
+fn text(response: &WatchResponse, printer: Printer) -> Vec<u8> {
+    if response.created && response.events.is_empty() {
         return Vec::new();
     }
     let mut out = Vec::new();
-    if answer.events.is_empty() {
-        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+    if response.events.is_empty() {
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
         out.extend(format!("progress notify: {revision}\n").into_bytes());
     }
-    out.extend(printer.watch(answer));
+    out.extend(printer.watch(response));
     out
 }
 
-/// etcdctl says first why the server ended it, and then that it did.
+/// Like etcdctl, prints the reason for a cancellation before the error.
 fn ended(error: Error) -> Failure {
     match error {
         Error::Compacted { .. } | Error::Rejected { .. } => {
@@ -85,11 +86,11 @@ fn ended(error: Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::env::tests::Made;
+    use crate::args::env::tests::FakeEnv;
 
     #[test]
     fn a_variable_names_the_key_if_no_word_does() {
-        let made = Made::of(&[("ETCDCTL_WATCH_KEY", "a"), ("ETCDCTL_WATCH_RANGE_END", "c")]);
+        let made = FakeEnv::of(&[("ETCDCTL_WATCH_KEY", "a"), ("ETCDCTL_WATCH_RANGE_END", "c")]);
         let range = |words: &[&str]| {
             let words = words.iter().map(OsString::from).collect();
             let args = WatchArgs { words, ..WatchArgs::default() };

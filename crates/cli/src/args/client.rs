@@ -1,0 +1,57 @@
+//! Defines the options that all client commands share, as in etcdctl.
+
+use clap::Args;
+
+/// The endpoints, credentials and output format. Repeated `--endpoints` add up, as in etcdctl; for every other option
+/// the last value counts.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Client options")]
+pub(crate) struct ClientArgs {
+    /// Client addresses of members [default: 127.0.0.1:2379]
+    #[arg(long, global = true, value_name = "HOST:PORT,…")]
+    pub(crate) endpoints: Vec<String>,
+    /// Keyspace to use [default: default]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) keyspace: Option<String>,
+    /// User to authenticate as; prompts for a missing password
+    #[arg(long, global = true, value_name = "NAME[:PASSWORD]")]
+    pub(crate) user: Option<String>,
+    /// Password of --user
+    #[arg(long, global = true, value_name = "PASSWORD")]
+    pub(crate) password: Option<String>,
+    /// Timeout for a connection [default: 2s]
+    #[arg(long, global = true, value_name = "DURATION")]
+    pub(crate) dial_timeout: Option<String>,
+    /// Timeout for a short-running command [default: 5s]
+    #[arg(long, global = true, value_name = "DURATION")]
+    pub(crate) command_timeout: Option<String>,
+    /// Output format: simple, table, json or fields [default: simple]
+    #[arg(short, long, global = true, value_name = "FORMAT")]
+    pub(crate) write_out: Option<String>,
+    /// Print keys and values in hexadecimal
+    #[arg(long, global = true)]
+    pub(crate) hex: bool,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+}
+
+/// The TLS options of a client.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Client options")]
+pub(crate) struct TlsArgs {
+    /// CA certificates that verify servers [default: the system's]
+    #[arg(id = "tls-cacert", long = "cacert", global = true, value_name = "FILE")]
+    pub(crate) cacert: Option<String>,
+    /// Client certificate
+    #[arg(id = "tls-cert", long = "cert", global = true, value_name = "FILE")]
+    pub(crate) cert: Option<String>,
+    /// Private key of --cert
+    #[arg(id = "tls-key", long = "key", global = true, value_name = "FILE")]
+    pub(crate) key: Option<String>,
+    /// Accept any server certificate (insecure)
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) insecure_skip_tls_verify: Option<String>,
+    /// Use no TLS for endpoints without a scheme, unless another TLS option is given [default: true]
+    #[arg(long, global = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) insecure_transport: Option<String>,
+}

@@ -1,0 +1,184 @@
+//! Defines the arguments of the commands for keys, leases, locks and elections, as in etcdctl.
+
+use clap::{Args, Subcommand};
+use std::ffi::OsString;
+
+/// `put`.
+#[derive(Args, Debug)]
+pub(crate) struct PutArgs {
+    #[arg(hide = true, value_name = "KEY [VALUE]")]
+    pub(crate) words: Vec<OsString>,
+    /// Print the previous key and value
+    #[arg(long)]
+    pub(crate) prev_kv: bool,
+    /// Keep the current value
+    #[arg(long)]
+    pub(crate) ignore_value: bool,
+    /// Keep the current lease
+    #[arg(long)]
+    pub(crate) ignore_lease: bool,
+    /// Attach the key to the lease with this hexadecimal ID
+    #[arg(long, value_name = "ID")]
+    pub(crate) lease: Option<String>,
+}
+
+/// `get`.
+#[derive(Args, Debug)]
+pub(crate) struct GetArgs {
+    #[arg(hide = true, value_name = "KEY [RANGE_END]")]
+    pub(crate) words: Vec<OsString>,
+    /// Select all keys that begin with KEY
+    #[arg(long)]
+    pub(crate) prefix: bool,
+    /// Select all keys that are greater than or equal to KEY
+    #[arg(long)]
+    pub(crate) from_key: bool,
+    /// Maximum number of keys; 0 means no limit
+    #[arg(long, default_value_t = 0)]
+    pub(crate) limit: i64,
+    /// Read at this revision; 0 means the latest
+    #[arg(long, default_value_t = 0)]
+    pub(crate) rev: i64,
+    /// Print only the keys
+    #[arg(long)]
+    pub(crate) keys_only: bool,
+    /// Print only the values (requires -w simple)
+    #[arg(long)]
+    pub(crate) print_value_only: bool,
+    /// Print only the number of keys (requires -w fields)
+    #[arg(long)]
+    pub(crate) count_only: bool,
+    /// Sort order: ASCEND or DESCEND
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub(crate) order: String,
+    /// Sort by CREATE, KEY, MODIFY, VALUE or VERSION
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub(crate) sort_by: String,
+    /// Linearizable (l), or serializable (s), which may be stale
+    #[arg(long, default_value = "l")]
+    pub(crate) consistency: String,
+}
+
+/// `del`.
+#[derive(Args, Debug)]
+pub(crate) struct DelArgs {
+    #[arg(hide = true, value_name = "KEY [RANGE_END]")]
+    pub(crate) words: Vec<OsString>,
+    /// Select all keys that begin with KEY
+    #[arg(long)]
+    pub(crate) prefix: bool,
+    /// Select all keys that are greater than or equal to KEY
+    #[arg(long)]
+    pub(crate) from_key: bool,
+    /// Print the deleted keys and values
+    #[arg(long)]
+    pub(crate) prev_kv: bool,
+}
+
+/// `watch`.
+#[derive(Args, Debug, Default)]
+pub(crate) struct WatchArgs {
+    #[arg(hide = true, value_name = "KEY [RANGE_END] [-- COMMAND...]")]
+    pub(crate) words: Vec<OsString>,
+    #[arg(hide = true, last = true)]
+    pub(crate) command: Vec<OsString>,
+    /// Read `watch` and `progress` commands from stdin, one per line
+    #[arg(short, long)]
+    pub(crate) interactive: bool,
+    /// Watch all keys that begin with KEY
+    #[arg(long)]
+    pub(crate) prefix: bool,
+    /// Start at this revision; 0 means the next change
+    #[arg(long, default_value_t = 0)]
+    pub(crate) rev: i64,
+    /// Also print the previous key and value
+    #[arg(long)]
+    pub(crate) prev_kv: bool,
+    /// Periodically print the revision that the watch has reached
+    #[arg(long)]
+    pub(crate) progress_notify: bool,
+}
+
+/// `txn`.
+#[derive(Args, Debug)]
+pub(crate) struct TxnArgs {
+    /// Prompt for each part
+    #[arg(short, long)]
+    pub(crate) interactive: bool,
+    #[arg(hide = true)]
+    pub(crate) words: Vec<OsString>,
+}
+
+/// `lease`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum LeaseCommand {
+    /// Create a lease that expires after TTL seconds
+    Grant {
+        #[arg(hide = true, value_name = "TTL", allow_negative_numbers = true)]
+        words: Vec<String>,
+    },
+    /// Revoke a lease and delete its keys
+    Revoke {
+        #[arg(hide = true, value_name = "ID", allow_negative_numbers = true)]
+        words: Vec<String>,
+    },
+    /// Show the remaining time of a lease
+    Timetolive(TimeToLiveArgs),
+    /// List all active leases
+    List,
+    /// Renew a lease until interrupted
+    KeepAlive(KeepAliveArgs),
+}
+
+/// `lease timetolive`.
+#[derive(Args, Debug)]
+pub(crate) struct TimeToLiveArgs {
+    #[arg(hide = true, value_name = "ID")]
+    pub(crate) words: Vec<String>,
+    /// Also list the attached keys
+    #[arg(long)]
+    pub(crate) keys: bool,
+}
+
+/// `lease keep-alive`.
+#[derive(Args, Debug)]
+pub(crate) struct KeepAliveArgs {
+    #[arg(hide = true, value_name = "ID")]
+    pub(crate) words: Vec<String>,
+    /// Renew the lease once and exit
+    #[arg(long)]
+    pub(crate) once: bool,
+}
+
+/// `compaction`.
+#[derive(Args, Debug)]
+pub(crate) struct CompactionArgs {
+    #[arg(hide = true, value_name = "REVISION", allow_negative_numbers = true)]
+    pub(crate) words: Vec<String>,
+    /// Wait until the old revisions are removed
+    #[arg(long)]
+    pub(crate) physical: bool,
+}
+
+/// `lock`.
+#[derive(Args, Debug)]
+pub(crate) struct LockArgs {
+    /// Name of the lock
+    pub(crate) name: Option<OsString>,
+    /// Command to run while the lock is held, with its arguments
+    #[arg(trailing_var_arg = true)]
+    pub(crate) command: Vec<OsString>,
+    /// TTL of the lock's lease: the lock is released if it is not renewed for this long
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    pub(crate) ttl: i64,
+}
+
+/// `elect`.
+#[derive(Args, Debug)]
+pub(crate) struct ElectArgs {
+    #[arg(hide = true, value_name = "NAME [PROPOSAL]")]
+    pub(crate) words: Vec<OsString>,
+    /// Print each leader instead of campaigning
+    #[arg(short, long)]
+    pub(crate) listen: bool,
+}

@@ -1,0 +1,101 @@
+//! Parses command lines, and completes the help texts that clap derives from doc comments. Uses only `failure`.
+//!
+//! Each line of `examples.txt` is `ARGUMENTS # what they do`, with ` \ ` for a line break. A command's help shows the
+//! examples that begin with its name.
+
+#[cfg(test)]
+mod tests;
+
+use crate::failure::Failure;
+use clap::{Command, Parser};
+use std::ffi::{OsStr, OsString};
+use std::fmt::Write;
+
+const PROGRAM: &str = "trimaran";
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// The examples that `trimaran --help` shows.
+const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "status", "server"];
+
+/// The top-level commands, by heading.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Run", &["dev", "server"]),
+    ("Keys", &["put", "get", "del", "watch", "txn", "lease", "lock", "elect"]),
+    ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
+    ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),
+    ("Maintenance", &["snapshot", "compaction", "defrag", "unsafe-recover"]),
+    ("Security", &["auth", "user", "role", "certs"]),
+    ("Tools", &["bench", "check", "sim", "ring", "version"]),
+];
+
+/// Parses the arguments that follow the name of a command.
+pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure> {
+    let mut command = command::<P>();
+    let name = OsString::from(command.get_name());
+    let words = std::iter::once(name).chain(words.iter().map(OsString::from));
+    let mut matches = command.try_get_matches_from_mut(words)?;
+    Ok(P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?)
+}
+
+fn command<P: Parser>() -> Command {
+    let command = P::command().disable_help_subcommand(true);
+    let name = command.get_name().to_owned();
+    let command = with_examples(command, &name);
+    if name == PROGRAM { with_groups(command) } else { command }
+}
+
+/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran lease grant`.
+fn with_examples(mut command: Command, path: &str) -> Command {
+    let mut text = String::from("Examples:");
+    for (arguments, comment) in examples().filter(|(arguments, _)| is_example_of(path, arguments)) {
+        let arguments = arguments.replace(" \\ ", " \\\n    ");
+        let _ = write!(text, "\n  # {comment}\n  {PROGRAM} {arguments}\n");
+    }
+    let words = command.get_arguments().find(|argument| argument.get_id() == "words");
+    if let Some(words) = words {
+        // Clap would show these arguments as an optional list.
+        let names = words.get_value_names().into_iter().flatten().filter(|name| *name != "WORDS");
+        let names: String = names.map(|name| format!(" {name}")).collect();
+        command = command.override_usage(format!("{path} [OPTIONS]{names}"));
+    }
+    // With a long description of its own, `--help` would differ from `-h` and give each option three lines.
+    let description = command.get_long_about().or(command.get_about()).cloned().unwrap_or_default();
+    command
+        .long_about(None)
+        .before_help(description)
+        .after_help(text)
+        .help_template("{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}")
+        .mut_subcommands(|inner| {
+            let path = format!("{path} {}", inner.get_name());
+            with_examples(inner, &path)
+        })
+}
+
+/// The arguments and the comment of each example.
+fn examples() -> impl Iterator<Item = (&'static str, &'static str)> {
+    EXAMPLES.lines().filter_map(|line| line.split_once(" # "))
+}
+
+fn is_example_of(path: &str, arguments: &str) -> bool {
+    let Some((_, name)) = path.split_once(' ') else { return FIRST_STEPS.contains(&arguments) };
+    arguments.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
+/// Lists the top-level commands under their headings, which clap cannot do.
+fn with_groups(root: Command) -> Command {
+    let mut text = String::from("{before-help}{usage-heading} {usage}\n");
+    let style = root.get_styles().get_header();
+    for (heading, names) in GROUPS {
+        let _ = writeln!(text, "\n{style}{heading}:{style:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().cloned().unwrap_or_default();
+            let _ = writeln!(text, "  {:<16}{about}", command.get_name());
+        }
+    }
+    let _ = write!(
+        text,
+        "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\n\
+         Run `{PROGRAM} COMMAND --help` for the options and examples of a command."
+    );
+    root.help_template(text)
+}

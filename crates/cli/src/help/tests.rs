@@ -1,0 +1,103 @@
+//! Holds all help texts to the command reference, and all examples to the parsers.
+
+use super::{EXAMPLES, GROUPS, command, examples, parse};
+use crate::args::Root;
+use crate::dev::args::DevArgs;
+use crate::offline::{certs::args::CertsArgs, recover::args::RecoverArgs, ring::args::RingArgs};
+use crate::server::flags::ServerArgs;
+use crate::sim::args::SimArgs;
+use clap::{Command, Parser};
+
+const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
+const INTRODUCTION: &str = "# Command reference
+
+The help text of every command. The client options are listed once, under `trimaran`. Each of them can also be set in the
+environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`.
+
+This page is generated. After changing a help text, run `UPDATE_REFERENCE=1 cargo test --bin trimaran help`.
+";
+
+/// The parser of a top-level command.
+fn parser(name: &str) -> Command {
+    fn built<P: Parser>() -> Command {
+        let mut command = command::<P>().term_width(100);
+        command.build();
+        command
+    }
+    match name {
+        "server" => built::<ServerArgs>(),
+        "dev" => built::<DevArgs>(),
+        "sim" => built::<SimArgs>(),
+        "certs" => built::<CertsArgs>(),
+        "ring" => built::<RingArgs>(),
+        "unsafe-recover" => built::<RecoverArgs>(),
+        _ => built::<Root>(),
+    }
+}
+
+/// The full name and the help text of every command, as `--help` prints it.
+fn help_texts() -> Vec<(String, String)> {
+    fn add(texts: &mut Vec<(String, String)>, parser: &Command, path: &str) {
+        let words: Vec<&str> = path.split(' ').collect();
+        let below = words.iter().copied().skip(parser.get_name().split(' ').count());
+        let line = [parser.get_name()].into_iter().chain(below.clone()).chain(["--help"]);
+        let help = parser.clone().try_get_matches_from(line).unwrap_err().to_string();
+        texts.push((path.to_owned(), help));
+        let command = below.fold(parser, |command, name| command.find_subcommand(name).unwrap());
+        for inner in command.get_subcommands().filter(|_| words.len() > 1) {
+            add(texts, parser, &format!("{path} {}", inner.get_name()));
+        }
+    }
+    let mut texts = Vec::new();
+    add(&mut texts, &parser(""), "trimaran");
+    for name in GROUPS.iter().flat_map(|(_, names)| *names) {
+        add(&mut texts, &parser(name), &format!("trimaran {name}"));
+    }
+    texts
+}
+
+#[test]
+fn the_reference_holds_every_help_text() {
+    let mut page = INTRODUCTION.to_owned();
+    for (path, help) in help_texts() {
+        let is_shown = |part: &&str| path == "trimaran" || !part.starts_with("Client options:");
+        let help = help.split("\n\n").filter(is_shown).collect::<Vec<_>>().join("\n\n");
+        let help = help.trim_end().lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
+        let level = "#".repeat(path.split(' ').count().max(2));
+        page += &format!("\n{level} {path}\n\n```text\n{help}\n```\n");
+    }
+    if std::env::var_os("UPDATE_REFERENCE").is_some() {
+        std::fs::write(REFERENCE, &page).unwrap();
+    }
+    let stored = std::fs::read_to_string(REFERENCE).unwrap();
+    let first = page.lines().zip(stored.lines()).find(|(new, old)| new != old);
+    assert!(page == stored, "run this test with UPDATE_REFERENCE=1; first difference: {first:?}");
+}
+
+#[test]
+fn every_command_is_in_one_group_and_has_an_example() {
+    let root = parser("");
+    let mut defined: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+    defined.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(defined, grouped);
+    for (path, help) in help_texts() {
+        assert!(help.contains("Examples:\n  # "), "{path} has no example");
+    }
+}
+
+#[test]
+fn every_example_is_accepted() {
+    assert_eq!(examples().count(), EXAMPLES.lines().count(), "each line has a comment");
+    for (arguments, _) in examples() {
+        let line = arguments.split(" < ").next().unwrap().replace(" \\ ", " ");
+        let words = shlex::split(&line).unwrap();
+        let parser = parser(&words[0]);
+        let outcome = match parser.get_name() {
+            "trimaran" => parse::<Root>(&words).map(drop),
+            _ => parser.try_get_matches_from(&words).map(drop).map_err(Into::into),
+        };
+        assert_eq!(outcome.map_err(|failure| failure.words()), Ok(()), "{arguments}");
+    }
+}

@@ -1,18 +1,22 @@
 //! Relates the quota of a node to the memory that it needs.
+//!
+//! The peak is at a restart. The node then holds the checkpoint's state and the log since that checkpoint, which grows
+//! to half the size of the state. It holds the written values twice, in the log and in the state. With a nearly full
+//! quota the measured peak is 2.1 to 2.2 times the data (docs/reference/bounds.md).
 
-/// What a node needs beside its data, however little that is: the end of the log, requests, buffers and the program.
-const MARGIN_BYTES_MIN: u64 = 256 << 20;
+/// What a node needs even with no data: the end of the log, requests, buffers and the program.
+const FIXED_BYTES: u64 = 256 << 20;
 
-/// The memory that a node needs for so many bytes of data and history.
+/// The memory that a node needs for this much data and history: 2.5 times its size, plus 256 MiB.
 #[must_use]
-pub fn needed_for(data_bytes: u64) -> u64 {
-    data_bytes.saturating_add(MARGIN_BYTES_MIN.max(data_bytes / 2))
+pub const fn needed_for(data_bytes: u64) -> u64 {
+    (data_bytes.saturating_mul(5) / 2).saturating_add(FIXED_BYTES)
 }
 
 /// The largest quota, in whole mebibytes, for which this memory is enough. Zero if there is none.
 #[must_use]
-pub fn quota_for(memory_bytes: u64) -> u64 {
-    (memory_bytes / 3 * 2).min(memory_bytes.saturating_sub(MARGIN_BYTES_MIN)) >> 20 << 20
+pub const fn quota_for(memory_bytes: u64) -> u64 {
+    (memory_bytes.saturating_sub(FIXED_BYTES) / 5 * 2) >> 20 << 20
 }
 
 #[cfg(test)]
@@ -21,7 +25,7 @@ mod tests {
 
     #[test]
     fn the_quota_that_is_advised_fits() {
-        assert_eq!((needed_for(2 << 30), quota_for(3 << 30)), (3 << 30, 2 << 30));
+        assert_eq!((needed_for(2 << 30), quota_for(5376 << 20)), (5376 << 20, 2 << 30));
         for memory in [300 << 20, 768 << 20, 1_000_000_000] {
             assert!(needed_for(quota_for(memory)) <= memory, "{memory}");
         }

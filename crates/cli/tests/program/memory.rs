@@ -2,9 +2,13 @@
 
 use crate::harness::{Cluster, Running, command, run, send, wait_until};
 use client::wire::request_op::Request as Op;
-use client::wire::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use client::wire::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use client::{Client, Timeouts};
+use diagnosis::memory::needed_for;
 use rustix::process::Signal;
+use std::time::Duration;
 use tokio::runtime::Runtime;
 
 /// A field of `/proc/PID/status`, in KiB.
@@ -131,4 +135,42 @@ fn a_member_that_returns_does_not_hold_its_old_data_beside_the_new() {
     let most = kibibytes(returning.pid(), "VmHWM");
     println!("{most} KiB at most, and {before} with the old data");
     assert!(most < before + KEYS * VALUE_KIB / 2, "{most} KiB, and {before} with the old data");
+}
+
+/// The documented memory was 1.5 times the quota, but a restart also holds the log since the newest checkpoint.
+#[test]
+fn a_restart_with_a_full_quota_and_a_long_log_needs_no_more_than_the_documented_memory() {
+    const KEYS: u64 = 2000;
+    const VALUE_BYTES: u64 = 56 << 10;
+    const QUOTA: u64 = KEYS * VALUE_BYTES / 100 * 115;
+    // The only checkpoint begins just before the last key is written.
+    let checkpoint = format!("checkpoint-bytes={}", (KEYS - 20) * VALUE_BYTES);
+    let flags = ["--with", &checkpoint, "--with", &format!("quota-backend-bytes={QUOTA}")];
+    let cluster = Cluster::up_with("memory-restart", 1, &flags);
+    let node = cluster.node("n1");
+    let empty = kibibytes(node.pid.expect("it runs"), "VmRSS") << 10;
+    Runtime::new().expect("a runtime").block_on(async {
+        let timeouts = Timeouts { command: Duration::from_secs(60), ..Timeouts::default() };
+        let client = Client::connect(&[&node.endpoint], timeouts).expect("the endpoint is valid");
+        let value = bytes::Bytes::from(vec![b'x'; VALUE_BYTES as usize]);
+        for batch in (0..KEYS).chain(0..KEYS / 2).collect::<Vec<_>>().chunks(20) {
+            let put = |key: &u64| {
+                let (key, value) = (key.to_string().into(), value.clone());
+                Op::RequestPut(PutRequest { key, value, ..Default::default() })
+            };
+            let header = client.txn(txn(batch.iter().map(put))).await.expect("it fits").header;
+            let revision = header.expect("a header").revision;
+            client
+                .compact(CompactionRequest { revision, physical: true })
+                .await
+                .expect("it is done");
+        }
+    });
+    wait_until("it has a checkpoint", || cluster.dir.join("n1/state-1-a.manifest").exists());
+    cluster.dev(&["kill", "n1"]).ok();
+    cluster.dev(&["start", "n1"]).ok();
+    let peak = kibibytes(cluster.node("n1").pid.expect("it runs"), "VmHWM") << 10;
+    println!("{} MiB at most, and {} when it was empty", peak >> 20, empty >> 20);
+    // The fixed part of the figure would hide the part that grows with the quota.
+    assert!(peak - empty < needed_for(QUOTA) - needed_for(0), "{peak} bytes, and {empty} before");
 }

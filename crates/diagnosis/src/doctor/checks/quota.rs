@@ -235,18 +235,18 @@ mod tests {
 
     #[test]
     fn a_member_whose_memory_is_too_small_for_its_quota_is_reported() {
-        let with = |limit: u32, held: i64| {
+        let with = |limit: u64, held: i64| {
             let mut some = nodes(1);
             let status = some[0].status.as_mut().unwrap();
             (status.db_size_quota, status.db_size_in_use) = (2 << 30, held);
             let mut cluster = cluster(some);
-            cluster.metrics.get_mut(&1).unwrap().memory_limit = Some(limit.into());
+            cluster.metrics.get_mut(&1).unwrap().memory_limit = Some(limit as f64);
             memory(&cluster).unwrap().pop()
         };
-        assert_eq!(with(3 << 30, 0), None);
+        assert_eq!(with(6 << 30, 0), None);
         let found = with(768 << 20, 0).unwrap();
         assert_eq!(found.severity, Severity::Notice);
-        assert!(found.remedy.ends_with("--quota-backend-bytes 536870912"), "{found:?}");
+        assert!(found.remedy.ends_with("--quota-backend-bytes 213909504"), "{found:?}");
         assert_eq!(with(768 << 20, 600 << 20).unwrap().severity, Severity::Warning);
         assert_eq!(memory(&cluster(nodes(1))), None, "the limit is unknown");
     }

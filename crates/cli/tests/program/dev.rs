@@ -117,7 +117,7 @@ fn a_taken_port_is_named() {
     let ports = format!("{taken},1");
     let output = run(&["dev", "-d", "-n", "1", "--dir", text(&dir), "--ports", &ports]);
     assert_eq!(output.code, Some(1));
-    let part = format!("port {taken}, which n1 needs for clients, is taken");
+    let part = format!("port {taken}, which n1 needs for clients, is in use");
     assert!(output.err.contains(&part), "{output:?}");
 }
 
@@ -145,7 +145,7 @@ fn the_foreground_takes_commands_and_its_end_is_the_nodes_end() {
         ("kill n1", "writes accepted again"),
         ("start n1", "n1 serves"),
         ("del greeting", "1"),
-        ("help", "data is kept"),
+        ("help", "defrag, check, version"),
     ] {
         dev.tell(line);
         dev.until(answer);

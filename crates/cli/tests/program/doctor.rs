@@ -50,7 +50,7 @@ fn what_is_wrong_is_told_and_nothing_else() {
     wait_until("the alarm is raised", || found(&cluster).contains(&"alarms".to_owned()));
     let output = at(&cluster, &["doctor"]);
     assert_eq!(output.code, Some(5), "{output:?}");
-    assert!(output.out.starts_with("critical the alarm NOSPACE of n"), "{output:?}");
+    assert!(output.out.starts_with("critical alarm NOSPACE is active on n"), "{output:?}");
 }
 
 #[test]

@@ -168,3 +168,31 @@ fn an_old_majority_that_returns_after_unsafe_recover_is_named_as_a_second_cluste
     let output = run(&["--endpoints", &both, "--dial-timeout", "60s", "status"]);
     assert!(output.code == Some(5) && output.out.starts_with("split: "), "{output:?}");
 }
+
+/// It showed a cluster of one member without a leader, and did not say that the cluster may have grown since.
+#[test]
+fn the_view_through_a_sole_voter_that_has_stopped_serving_is_called_incomplete() {
+    let cluster = Cluster::up("status-diverged", 1);
+    let (at, pid) = (cluster.node("n1").endpoint, cluster.node("n1").pid.expect("it runs"));
+    let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("its command line");
+    cluster.dev(&["stop"]).ok();
+    // A node writes this file when a quorum contradicts its log.
+    std::fs::write(cluster.dir.join("n1/node.diverged"), "entry 7 differs").expect("it is written");
+    let mut server = command();
+    server.args(words.split_terminator('\0').skip(1)).stderr(Stdio::null());
+    let _server = Running::start(server);
+    for name in ["status", "doctor"] {
+        let mut output = String::new();
+        wait_until("it reports the member", || {
+            output = run(&["--endpoints", &at, "--command-timeout", "2s", name]).out;
+            output.contains("n1: this member has stopped serving")
+        });
+        println!("{output}");
+        let incomplete =
+            "may be incomplete: the member list comes from n1, which has stopped serving";
+        assert!(
+            output.contains(incomplete) && output.contains("--endpoints of another"),
+            "{output}"
+        );
+    }
+}

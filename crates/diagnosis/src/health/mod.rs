@@ -19,6 +19,9 @@ use std::fmt;
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
  (after unsafe-recover: the old one), and remove their addresses from all clients";
 
+/// What to do if the member list comes from a member that has stopped serving.
+pub const INCOMPLETE_REMEDY: &str = "repeat the command with --endpoints of another member";
+
 /// The health of a cluster.
 pub struct ClusterHealth {
     /// The overall state.
@@ -33,6 +36,8 @@ pub struct ClusterHealth {
     pub has_users: Option<bool>,
     /// The addresses that answer for each cluster id, if there is more than one.
     pub clusters: BTreeMap<u64, Vec<String>>,
+    /// The name of the member that provided the member list, if it has stopped serving.
+    pub stale_source: Option<String>,
     /// Every member.
     pub nodes: Vec<NodeHealth>,
     /// Every keyspace, `default` first.
@@ -102,8 +107,19 @@ impl ClusterHealth {
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = hint(state, &nodes);
-        let (has_users, clusters) = Default::default();
-        Self { state, spare, problems, hint, has_users, clusters, nodes, keyspaces, cluster_status }
+        let (has_users, clusters, stale_source) = Default::default();
+        Self {
+            state,
+            spare,
+            problems,
+            hint,
+            has_users,
+            clusters,
+            stale_source,
+            nodes,
+            keyspaces,
+            cluster_status,
+        }
     }
 
     /// Adds the addresses at which each cluster responds. More than one outweighs every other problem.
@@ -114,6 +130,26 @@ impl ClusterHealth {
             self.problems.insert(0, self.split().unwrap_or_default());
         }
         self
+    }
+
+    /// Records which member provided the member list. One that has stopped serving learns of no membership changes,
+    /// so the cluster may have members that were not queried.
+    pub fn with_member_list_from(mut self, id: u64) -> Self {
+        let source = self.nodes.iter().find(|node| node.member.id == id && node.has_diverged());
+        self.stale_source = source.map(NodeHealth::name);
+        if let Some(problem) = self.incomplete_view() {
+            self.problems.insert(0, problem);
+            self.hint = Some(INCOMPLETE_REMEDY.into());
+        }
+        self
+    }
+
+    /// Why the member list may be incomplete, if it may.
+    pub fn incomplete_view(&self) -> Option<String> {
+        let name = self.stale_source.as_ref()?;
+        Some(format!(
+            "this view may be incomplete: the member list comes from {name}, which has stopped serving"
+        ))
     }
 
     /// Names the clusters and their addresses, if there is more than one.

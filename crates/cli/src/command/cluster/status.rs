@@ -46,7 +46,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
 
 /// Requests the status of every member, each within the dial timeout.
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
-    let mut members = members(context).await?;
+    let (mut members, source) = members(context).await?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let time_limit = context.timeouts.dial;
     let responses = join_all(members.iter().map(|member| reach(context, member)));
@@ -73,7 +73,9 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     };
     let has_users = if cluster_status.is_some() { has_users(&context.client).await } else { None };
     let protocol = protocol.as_deref().unwrap_or("unknown");
-    let health = ClusterHealth::new(nodes, protocol, cluster_status).with_clusters(clusters);
+    let health = ClusterHealth::new(nodes, protocol, cluster_status)
+        .with_member_list_from(source)
+        .with_clusters(clusters);
     Ok(ClusterHealth { has_users, ..health })
 }
 
@@ -98,15 +100,16 @@ async fn clusters(context: &ClientContext, members: &[Member]) -> BTreeMap<u64, 
     clusters
 }
 
-/// The members, as far as they are known without a leader.
+/// The members, as far as they are known without a leader, and the id of the member that listed them.
 ///
 /// A node knows no client URLs before the first election, or after it has lost its log. Missing ones are taken from the
 /// other endpoints: from their lists, and from which member answers at each.
-async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
-    let mut members = context.client.known_members().await?.members;
+async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure> {
+    let list = context.client.known_members().await?;
+    let (mut members, source) = (list.members, list.header.map_or(0, |header| header.member_id));
     let lacks_url = |member: &Member| !member.name.is_empty() && member.client_urls.is_empty();
     if !members.iter().any(lacks_url) {
-        return Ok(members);
+        return Ok((members, source));
     }
     let lists = context.endpoints.iter().map(|endpoint| {
         let (client, time_limit) = (context.of(endpoint).ok(), context.timeouts.dial);
@@ -123,7 +126,7 @@ async fn members(context: &ClientContext) -> Result<Vec<Member>, Failure> {
             }
         }
     }
-    Ok(members)
+    Ok((members, source))
 }
 
 async fn has_users(client: &Client) -> Option<bool> {

@@ -2,12 +2,12 @@
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
-use crate::health::{HealthState, NO_VOTE, NodeHealth, SPLIT_REMEDY};
+use crate::health::{HealthState, INCOMPLETE_REMEDY, NO_VOTE, NodeHealth, SPLIT_REMEDY};
 
 /// A member that lags by more entries is not about to catch up.
 const LAG: u64 = 10_000;
 
-/// Members that are unreachable.
+/// Members that are unreachable, or that may be missing from the member list.
 pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
     let impact = match (cluster.health.state, cluster.health.spare) {
         (HealthState::Split, _) => "it may have joined the other cluster".to_owned(),
@@ -37,7 +37,11 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         };
         Finding::new(Severity::Critical, node.trouble().unwrap_or_default(), impact.clone(), remedy)
     };
-    Some(cluster.unreachable().map(finding).collect())
+    let incomplete = cluster.health.incomplete_view().map(|problem| {
+        let impact = "members that were added later are not checked";
+        Finding::new(Severity::Critical, problem, impact, INCOMPLETE_REMEDY)
+    });
+    Some(incomplete.into_iter().chain(cluster.unreachable().map(finding)).collect())
 }
 
 /// The prefix of the error of a member that refuses the nodes of another cluster.

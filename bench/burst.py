@@ -1,4 +1,4 @@
-"""Opens so many TLS connections as fast as it can, and keeps them: burst.py HOST:PORT COUNT CA CERT KEY."""
+"""Opens COUNT TLS connections as fast as possible and keeps them open: burst.py HOST:PORT COUNT CA CERT KEY."""
 
 import socket
 import ssl

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# What does TLS cost a server? Processor time for one put and one get, with and without TLS, beside etcd: medians of
-# five alternating rounds of one server each, in microseconds. Then, of five rounds each, the slowest of a hundred puts
-# of 16 clients while somebody opens 5,000 connections. That part needs python3.
+# Measures the server's CPU time per put and get, with and without TLS, for Trimaran and etcd: medians of five
+# alternating rounds, in microseconds. Then it measures the p99 of puts by 16 clients while another client opens 5,000
+# connections, which needs python3.
 #   bench/tls.sh target/dist/trimaran [ETCD]
 set -euo pipefail
 ulimit -n "$(ulimit -Hn)" # a connection is a file, and not every server asks for more itself

@@ -17,6 +17,7 @@ use tokio::net::TcpListener;
 async fn serve(listener: TcpListener, builder: Builder) {
     loop {
         let Ok((socket, _)) = listener.accept().await else { return };
+        socket.set_nodelay(true).expect("a TCP socket");
         let builder = builder.clone();
         drop(tokio::spawn(async move {
             let mut connection = builder.handshake::<_, Bytes>(socket).await.expect("a client");
@@ -126,6 +127,7 @@ fn dialling_fails_without_settings() {
         let silent = async { drop(listener.accept().await) };
         let (_, dialled) = tokio::join!(silent, Connection::dial(&address, None));
         assert_eq!(dialled.err(), Some(CallError::Connection));
+        tokio::time::pause(); // Nobody accepts this connection; skip to its timeout.
         assert_eq!(Connection::dial(&address, None).await.err(), Some(CallError::Connect));
     });
 }

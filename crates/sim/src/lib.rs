@@ -4,7 +4,7 @@
 //! leaves on disk, and what clients request. Time jumps from one event to the next. Nodes run the production lanes;
 //! only their environment is simulated.
 //!
-//! Each folder uses only those before it: [`record`], [`params`], [`hardware`], [`check`], [`world`], [`workload`],
+//! Each folder uses only those before it: [`record`], [`params`], [`hardware`], [`check`], [`world`], `workload`,
 //! [`faults`], [`mod@run`], [`mod@swarm`].
 
 pub mod check;
@@ -14,7 +14,7 @@ pub mod params;
 pub mod record;
 pub mod run;
 pub mod swarm;
-pub mod workload;
+mod workload;
 pub mod world;
 
 pub use run::{Options, run};

@@ -1,10 +1,14 @@
 //! One seed is one world; what once failed passes; and a disk that lies is found out.
 
+use base::prng::Prng;
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
 use sim::params::{Network, ProtocolKind, Theme};
 use sim::record::Violation;
+use sim::run::run_script;
+use sim::world::Capture;
 use sim::{Options, run};
+use std::time::Duration;
 
 fn trace(seed: u64) -> u64 {
     run(Options { seed, ..Options::default() }).trace
@@ -112,4 +116,39 @@ fn damage_on_a_majority_halts_the_group_and_lies_to_nobody() {
         halts.filter(|it| it.what.contains("has not repaired its log")).count() > 0,
         "none was halted"
     );
+}
+
+#[test]
+fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
+    let keep = Capture { evidence: true, ..Capture::default() };
+    let mut runs = (0..).map(|seed| Options { seed, keep, ..Options::default() });
+    let pipelines = |it: &Options| it.params(&mut Prng::new(it.seed)).load.pipeline.is_some();
+    let report = run(runs.find(pipelines).expect("some seed"));
+    assert!(report.passed() && report.counts.pipelined > 100, "{report}");
+    let ops = report.evidence.expect("it was captured").history.ops;
+    let nodes: Vec<usize> = ops.iter().filter(|op| op.client == 0).map(|op| op.node).collect();
+    let reconnects = nodes.windows(2).filter(|pair| pair[0] != pair[1]).count();
+    assert!((1..nodes.len() / 10).contains(&reconnects), "{reconnects} in {}", nodes.len());
+}
+
+/// Shrinking relies on this.
+#[test]
+fn a_recorded_script_gives_the_clients_the_same_outcomes() {
+    let keep = Capture { steps: true, evidence: true, ..Capture::default() };
+    for (seed, network) in (0..12).zip(Network::ALL.iter().copied().map(Some).cycle()) {
+        let time = Some(Duration::from_secs(1));
+        let first = run(Options { seed, network, time, keep, ..Options::default() });
+        let healed = first.steps.last().expect("some steps").at;
+        let second = run_script(seed, first.params.clone(), keep, first.steps.clone());
+        let [first, second] = [first, second].map(|report| {
+            let ops = report.evidence.expect("the run passes").history.ops.into_iter();
+            let sent = ops.filter(|op| {
+                op.complete.is_some_and(|at| op.invoke.time < at.time && at.time < healed)
+            });
+            sent.map(|op| (op.invoke.time, op.complete.map(|at| at.time), op.outcome))
+                .collect::<Vec<_>>()
+        });
+        let differs = first.iter().zip(&second).find(|(first, second)| first != second);
+        assert!(differs.is_none() && first.len() == second.len(), "seed {seed}: {differs:?}");
+    }
 }

@@ -29,6 +29,7 @@ fn swarm(options: &Options) -> SwarmReport {
     let report = swarm_with(parsed.unwrap_or(1_000..1_040), options, 2, &|_| ());
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
+    assert!(report.counts.other_entries > 1_000, "the logs of shards were not checked");
     report
 }
 

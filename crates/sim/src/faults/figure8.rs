@@ -15,7 +15,7 @@ enum Figure8Phase {
 
 /// A figure 8 sequence in progress.
 #[derive(Clone, Copy, Debug)]
-pub struct Figure8 {
+pub(crate) struct Figure8 {
     first: usize,
     cut: u64,
     phase: Figure8Phase,
@@ -23,12 +23,12 @@ pub struct Figure8 {
 
 impl Figure8 {
     /// A new leader is cut off, with everything that is written at it.
-    pub fn begin(first: usize, world: &mut World) -> Self {
+    pub(crate) fn begin(first: usize, world: &mut World) -> Self {
         Self { first, cut: world.cut(Cut::Isolate(first)), phase: Figure8Phase::Alone }
     }
 
     /// Handles a new leader and returns whether the last step is due.
-    pub fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
+    pub(crate) fn on_leader(&mut self, node: usize, world: &mut World) -> bool {
         match self.phase {
             Figure8Phase::Alone if node != self.first => {
                 world.mend(self.cut);
@@ -42,13 +42,13 @@ impl Figure8 {
     }
 
     /// The first leader falls again, the second one comes back.
-    pub fn turn(&mut self, world: &mut World) {
+    pub(crate) fn turn(&mut self, world: &mut World) {
         world.mend(self.cut);
         self.cut = world.cut(Cut::Isolate(self.first));
     }
 
     /// Ends the partition.
-    pub fn end(self, world: &mut World) {
+    pub(crate) fn end(self, world: &mut World) {
         world.mend(self.cut);
     }
 }

@@ -1,6 +1,8 @@
-//! Decides which faults happen and when: at random, or as a scenario says. Uses `workload` and the folders below it.
+//! Workloads that decide which faults happen and when: at random, or as a scenario or a recorded script says. Uses
+//! `workload` and the folders below it.
 
-pub mod figure8;
-pub mod random;
+mod figure8;
+pub(crate) mod playback;
+pub(crate) mod random;
 pub mod scenario;
-pub mod scenario_runner;
+pub(crate) mod scenario_runner;

@@ -6,15 +6,37 @@ use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::net::{Cut, Links};
 use crate::hardware::tcp::NotifiedEnds;
 use crate::params::FaultParams;
-use crate::world::script::{Intervention, ScriptAction};
-use crate::world::{Timer, World};
+use crate::workload::{Signal, Workload};
+use crate::world::script::Intervention;
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use core::time::Duration;
 use node::event::Class;
 
+#[derive(Clone, Copy)]
+enum FaultTimer {
+    /// The next fault is due.
+    Fault,
+    Restart(usize),
+    /// The cut with this id ends.
+    Mend(u64),
+    /// A full disk has free space again.
+    Free(usize),
+    /// A node is to crash in the middle of its next disk operation.
+    CrashInSync(usize),
+    Isolate(usize),
+    /// The first leader of figure 8 fails for the second time.
+    Figure8Turn,
+    Figure8End,
+    /// A node is to lose its disk.
+    Loss(usize),
+    /// A disk goes back to an older copy.
+    RollBack,
+}
+
 /// The random fault injector.
 #[derive(Debug)]
-pub struct RandomFaults {
+pub(crate) struct RandomFaults {
     params: FaultParams,
     prng: Prng,
     /// Decides which logs are corrupted. It is a separate stream, so that runs without log corruption are unaffected.
@@ -29,37 +51,65 @@ pub struct RandomFaults {
     copied: Option<usize>,
 }
 
+impl Workload for RandomFaults {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        match message.get().copied() {
+            Some(FaultTimer::Fault) => self.on_fault(world),
+            Some(FaultTimer::Restart(node)) => self.on_restart(node, world),
+            Some(FaultTimer::Mend(cut)) => world.mend(cut),
+            Some(FaultTimer::Free(node)) => world.free(node),
+            Some(FaultTimer::CrashInSync(node)) => self.crash_in_sync(node, world),
+            Some(FaultTimer::Isolate(node)) => self.isolate(node, world),
+            Some(FaultTimer::Figure8Turn) => self.figure8.iter_mut().for_each(|it| it.turn(world)),
+            Some(FaultTimer::Figure8End) => {
+                self.figure8.take().into_iter().for_each(|it| it.end(world))
+            }
+            Some(FaultTimer::Loss(node)) => self.on_loss(node, world),
+            Some(FaultTimer::RollBack) => self.on_roll_back(world),
+            None => match message.get() {
+                Some(Signal::ProgressSampled) => self.maybe_inject_fault(world),
+                Some(Signal::InjectFault) => self.inject_fault(world),
+                _ => {}
+            },
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match *observed {
+            Observed::Leads { node } => self.on_leader(node, world),
+            Observed::Behind { node } => self.on_behind(node, world),
+            Observed::Down { node } => self.on_node_down(node, world),
+            _ => {}
+        }
+    }
+
+    /// Also abandons a figure 8 sequence in progress.
+    fn stop(&mut self, _world: &mut World) {
+        (self.stopped, self.figure8) = (true, None);
+    }
+}
+
 impl RandomFaults {
-    /// Creates the injector and schedules the first fault.
-    pub fn new(params: FaultParams, prng: Prng, world: &mut World) -> Self {
+    /// Creates the injector and schedules the first fault. It does nothing if the faults are `scripted`.
+    pub(crate) fn new(prng: Prng, scripted: bool, world: &mut World) -> Self {
+        let params = if scripted { FaultParams::none() } else { world.params.faults.clone() };
         let log_corruption = prng.clone().fork();
-        let mut fault_time = Self {
+        let mut faults = Self {
             params,
             prng,
             log_corruption,
-            stopped: false,
+            stopped: scripted,
             figure8: None,
             leader: None,
             waits: None,
             copied: None,
         };
-        fault_time.schedule_next(world);
-        fault_time
-    }
-
-    /// A disabled injector, for runs whose faults come from a scenario or script.
-    pub fn none(world: &mut World) -> Self {
-        Self { stopped: true, ..Self::new(FaultParams::none(), Prng::new(0), world) }
-    }
-
-    /// Stops injecting faults, and abandons a figure 8 sequence in progress.
-    pub const fn stop(&mut self) {
-        self.stopped = true;
-        self.figure8 = None;
+        faults.schedule_next(world);
+        faults
     }
 
     /// The next fault is due.
-    pub fn on_fault(&mut self, world: &mut World) {
+    fn on_fault(&mut self, world: &mut World) {
         if self.params.after_commit > 0 && self.prng.chance(self.params.after_commit, 10_000) {
             self.waits = Some(world.applied());
         } else if !self.stopped {
@@ -70,7 +120,7 @@ impl RandomFaults {
 
     /// Injects the fault that has waited for a commit, if there was one. A cluster that is stuck gets no further
     /// fault, which would excuse it before the progress checker or free it.
-    pub fn maybe_inject_fault(&mut self, world: &mut World) {
+    fn maybe_inject_fault(&mut self, world: &mut World) {
         if self.waits.take_if(|applied| world.applied() > *applied).is_some() {
             self.inject_fault(world);
             self.schedule_next(world);
@@ -78,7 +128,7 @@ impl RandomFaults {
     }
 
     /// Injects one random fault now.
-    pub fn inject_fault(&mut self, world: &mut World) {
+    fn inject_fault(&mut self, world: &mut World) {
         if self.stopped || self.figure8.is_some() {
             return;
         }
@@ -88,7 +138,7 @@ impl RandomFaults {
                 self.copied = Some(node);
                 world.set_timer(
                     self.log_corruption.span(Duration::ZERO, self.params.election * 4),
-                    Timer::RollBack,
+                    FaultTimer::RollBack,
                 );
             }
         }
@@ -125,15 +175,15 @@ impl RandomFaults {
     }
 
     /// Puts the copied disk back if that is safe now, or else tries again soon.
-    pub fn on_roll_back(&mut self, world: &mut World) {
+    fn on_roll_back(&mut self, world: &mut World) {
         self.copied.take_if(|node| self.stopped || world.roll_back(*node));
         if self.copied.is_some() {
-            world.set_timer(self.params.election / 50, Timer::RollBack);
+            world.set_timer(self.params.election / 50, FaultTimer::RollBack);
         }
     }
 
     /// A node comes back; sometimes it crashes while it reads its log.
-    pub fn on_restart(&mut self, node: usize, world: &mut World) {
+    fn on_restart(&mut self, node: usize, world: &mut World) {
         if self.stopped || world.up().contains(&node) {
             return;
         }
@@ -141,16 +191,14 @@ impl RandomFaults {
             world.misread(node, self.prng.below(24));
         }
         let limit = self.prng.chance(1, 5).then(|| self.prng.between(1, 12));
-        world.counts.restarts += 1;
-        world.done(|| ScriptAction::Intervention(Intervention::Start { node, limit }));
-        world.start(node, limit);
+        world.act(&Intervention::Start { node, limit });
         if !world.up().contains(&node) {
-            self.on_gone(node, world);
+            self.on_node_down(node, world);
         }
     }
 
     /// Schedules the restart of a crashed node, and may corrupt its disk first.
-    pub fn on_gone(&mut self, node: usize, world: &mut World) {
+    fn on_node_down(&mut self, node: usize, world: &mut World) {
         if self.prng.chance(self.params.double_corruption, 10_000) {
             world.corrupt(node, Corruption::Both);
         } else if self.log_corruption.chance(self.params.log_corruption, 10_000) {
@@ -164,59 +212,46 @@ impl RandomFaults {
         }
         let most = if self.prng.chance(1, 3) { self.params.down / 50 } else { self.params.down };
         let wait = self.prng.span(Duration::from_millis(1), most);
-        world.set_timer(wait, Timer::Restart(node));
+        world.set_timer(wait, FaultTimer::Restart(node));
     }
 
     /// Records a new leader, and may isolate it right after its first messages.
-    pub fn on_leader(&mut self, node: usize, world: &mut World) {
+    fn on_leader(&mut self, node: usize, world: &mut World) {
         self.leader = Some(node);
         if let Some(figure8) = &mut self.figure8 {
             if figure8.on_leader(node, world) {
                 let soon = self.prng.span(Duration::ZERO, self.params.moment);
-                world.set_timer(soon, Timer::Figure8Turn);
+                world.set_timer(soon, FaultTimer::Figure8Turn);
             }
             return;
         }
         if !self.stopped && self.prng.chance(self.params.figure8, 10_000) {
             self.figure8 = Some(Figure8::begin(node, world));
-            return world.set_timer(self.params.election * 12, Timer::Figure8End);
+            return world.set_timer(self.params.election * 12, FaultTimer::Figure8End);
         }
         if !self.stopped && self.prng.chance(self.params.new_leader_isolations, 10_000) {
             world.counts.new_leader_isolations += 1;
             let soon = self.prng.span(Duration::ZERO, self.params.election / 4);
             let soon = if self.prng.chance(1, 2) { Duration::ZERO } else { soon };
-            world.set_timer(soon, Timer::Isolate(node));
-        }
-    }
-
-    /// Runs the last step of the figure 8 sequence.
-    pub fn on_figure8_turn(&mut self, world: &mut World) {
-        if let Some(figure8) = self.figure8.as_mut().filter(|_| !self.stopped) {
-            figure8.turn(world);
-        }
-    }
-
-    /// Figure 8 is over.
-    pub fn on_figure8_end(&mut self, world: &mut World) {
-        if let Some(figure8) = self.figure8.take() {
-            figure8.end(world);
+            world.set_timer(soon, FaultTimer::Isolate(node));
         }
     }
 
     /// A node is cut off for a while.
-    pub fn isolate(&mut self, node: usize, world: &mut World) {
+    fn isolate(&mut self, node: usize, world: &mut World) {
         if !self.stopped {
             world.counts.isolations += 1;
             let name = world.cut(Cut::Isolate(node));
             if self.leader == Some(node) && self.prng.chance(self.params.write_bursts, 10_000) {
-                world.set_timer(self.params.election / 2, Timer::WriteBurst(node));
+                world.set_timer(self.params.election / 2, Signal::WriteBurst(node));
             }
-            world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), Timer::Mend(name));
+            world
+                .set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
         }
     }
 
     /// May schedule a crash for the moment when `node` has installed a checkpoint.
-    pub fn on_behind(&mut self, node: usize, world: &mut World) {
+    fn on_behind(&mut self, node: usize, world: &mut World) {
         if !self.stopped && self.prng.chance(self.params.switch_crashes, 10_000) {
             world.crash(node, self.power_or_kill(), Moment::InCheckpointSwitch);
         }
@@ -224,7 +259,7 @@ impl RandomFaults {
 
     /// Destroys the disk of a node that followed while another was isolated, then isolates the leader. The next
     /// election must not lose the entries that the disk held.
-    pub fn on_loss(&mut self, node: usize, world: &mut World) {
+    fn on_loss(&mut self, node: usize, world: &mut World) {
         if !self.stopped && world.lose(node) {
             self.leader.into_iter().for_each(|leader| self.isolate(leader, world));
         }
@@ -243,12 +278,12 @@ impl RandomFaults {
         };
         world.counts.isolations += 1;
         let name = world.cut(Cut::Isolate(away));
-        world.set_timer(self.params.election, Timer::Mend(name));
-        world.set_timer(self.params.election * 9 / 10, Timer::Loss(node));
+        world.set_timer(self.params.election, FaultTimer::Mend(name));
+        world.set_timer(self.params.election * 9 / 10, FaultTimer::Loss(node));
     }
 
     /// A node crashes when it next writes, if enough others are up.
-    pub fn crash_in_sync(&mut self, node: usize, world: &mut World) {
+    fn crash_in_sync(&mut self, node: usize, world: &mut World) {
         if !self.stopped && world.up().len() * 2 > world.size() + 1 {
             world.crash(node, self.power_or_kill(), Moment::InSync);
         }
@@ -257,7 +292,7 @@ impl RandomFaults {
     fn schedule_next(&mut self, world: &mut World) {
         if self.params.every > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, self.params.every * 2);
-            world.set_timer(wait, Timer::Fault);
+            world.set_timer(wait, FaultTimer::Fault);
         }
     }
 
@@ -304,17 +339,17 @@ impl RandomFaults {
         let calm = self.prng.span(self.params.election, self.params.election * 3);
         for node in 0..world.size() {
             let name = world.cut(Cut::Isolate(node));
-            world.set_timer(calm, Timer::Mend(name));
+            world.set_timer(calm, FaultTimer::Mend(name));
         }
         for _ in 0..self.prng.below(world.size() as u64) {
             let node = self.prng.below(world.size() as u64) as usize;
-            world.set_timer(calm * 9 / 10, Timer::CrashInSync(node));
+            world.set_timer(calm * 9 / 10, FaultTimer::CrashInSync(node));
         }
         if self.prng.chance(1, 2) {
             let (one, other) = self.pair(world);
             for cut in [Cut::OneWay(one, other), Cut::OneWay(other, one)] {
                 let name = world.cut(cut);
-                world.set_timer(calm * 2, Timer::Mend(name));
+                world.set_timer(calm * 2, FaultTimer::Mend(name));
             }
         }
     }
@@ -327,7 +362,7 @@ impl RandomFaults {
         let span = self.params.election * 2;
         for node in up {
             world.fill(node, self.prng.below(24 << 10));
-            world.set_timer(self.prng.span(span / 2, span * 3), Timer::Free(node));
+            world.set_timer(self.prng.span(span / 2, span * 3), FaultTimer::Free(node));
         }
     }
 
@@ -407,7 +442,7 @@ impl RandomFaults {
             }
         };
         let name = world.cut(cut);
-        world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), Timer::Mend(name));
+        world.set_timer(self.prng.span(Duration::ZERO, self.params.cut), FaultTimer::Mend(name));
     }
 
     /// A random subset of the links, usually symmetric.

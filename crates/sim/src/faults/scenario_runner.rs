@@ -3,14 +3,13 @@
 use crate::faults::scenario::{NodeSelector, Scenario, ScenarioCommand, ScenarioStep};
 use crate::hardware::disk::{Crash, DiskFault, Moment};
 use crate::hardware::net::Cut;
-use crate::workload::operator::Operator;
+use crate::workload::{Signal, Workload};
 use crate::world::script::{Intervention, ScriptAction};
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 
 /// Executes a scenario.
 #[derive(Debug)]
-pub struct ScenarioRunner {
-    steps: Vec<ScenarioStep>,
+pub(crate) struct ScenarioRunner {
     over: bool,
     /// The node that most recently reported itself leader.
     leader: Option<usize>,
@@ -18,34 +17,38 @@ pub struct ScenarioRunner {
     cuts: Vec<(u64, Vec<usize>)>,
 }
 
-impl ScenarioRunner {
-    /// Schedules all steps of the scenario.
-    pub fn new(scenario: Scenario, world: &mut World) -> Self {
-        for (number, step) in scenario.steps.iter().enumerate() {
-            world.set_timer_at(base::Time::ZERO + step.at, Timer::ScenarioStep(number));
+impl Workload for ScenarioRunner {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(step) = message.get::<ScenarioStep>().filter(|_| !self.over) {
+            self.execute(step.clone(), world);
         }
-        Self { steps: scenario.steps, over: false, leader: None, cuts: Vec::new() }
     }
 
-    /// Nothing more is done.
-    pub const fn stop(&mut self) {
+    fn on_observed(&mut self, observed: &Observed, _world: &mut World) {
+        if let Observed::Leads { node } = observed {
+            self.leader = Some(*node);
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
         self.over = true;
     }
+}
 
-    /// Records a new leader.
-    pub const fn on_leader(&mut self, node: usize) {
-        self.leader = Some(node);
+impl ScenarioRunner {
+    /// Schedules all steps of the scenario.
+    pub(crate) fn new(scenario: Scenario, world: &mut World) -> Self {
+        for step in scenario.steps {
+            world.set_timer_at(base::Time::ZERO + step.at, step);
+        }
+        Self { over: false, leader: None, cuts: Vec::new() }
     }
 
-    /// Executes the step with this index.
-    pub fn on_step(&mut self, number: usize, world: &mut World, operator: &mut Operator) {
-        let Some(step) = self.steps.get(number).cloned().filter(|_| !self.over) else { return };
+    fn execute(&mut self, step: ScenarioStep, world: &mut World) {
         match step.order {
             ScenarioCommand::Kill(selector) => self.crash(&selector, Crash::Kill, world),
             ScenarioCommand::Power(selector) => self.crash(&selector, Crash::Power, world),
             ScenarioCommand::Start(selector) => self.each(&selector, world, |node, world| {
-                world
-                    .done(|| ScriptAction::Intervention(Intervention::Start { node, limit: None }));
                 world.act(&Intervention::Start { node, limit: None });
             }),
             ScenarioCommand::Pause(selector, span) => {
@@ -83,7 +86,10 @@ impl ScenarioRunner {
                 let from =
                     self.nodes(&NodeSelector::Leader, world).first().copied().unwrap_or_default();
                 let to = self.nodes(&selector, world).first().copied().unwrap_or_default();
-                operator.act(&Intervention::Move { node: from, to }, world);
+                world.signal(Signal::Perform(ScriptAction::Intervention(Intervention::Move {
+                    node: from,
+                    to,
+                })));
             }
         }
     }

@@ -39,8 +39,8 @@ pub(crate) struct Host {
     pub(crate) awake: bool,
     /// Until when it does not run.
     pub(crate) paused: Time,
-    /// The keyspace's applied index in this process.
-    pub(crate) applied: Index,
+    /// The index of each group up to which the entries that this process applied were checked.
+    checked: BTreeMap<GroupId, Index>,
     /// A crash that waits for its trigger.
     pub(crate) pending_crash: Option<(Crash, Moment)>,
     /// The last reported state of each group in this process.
@@ -109,7 +109,7 @@ impl Host {
             jobs: VecDeque::new(),
             awake: false,
             paused: Time::ZERO,
-            applied: Index::ZERO,
+            checked: BTreeMap::new(),
             pending_crash: None,
             shown: BTreeMap::new(),
             armed: None,
@@ -165,7 +165,7 @@ impl Host {
         self.awake = false;
         self.armed = None;
         self.pending_crash = None;
-        self.applied = Index::ZERO;
+        self.checked.clear();
         self.shown.clear();
         self.paused = Time::ZERO;
         self.halted = false;
@@ -204,22 +204,40 @@ impl Host {
     }
 
     /// Visits the entries applied since the last call, except those covered by an installed checkpoint.
-    pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(&Entry)) {
+    pub(crate) fn applied_entries(&mut self, mut visit: impl FnMut(GroupId, &Entry)) {
         let Some(lane) = &self.lane else { return };
-        let Some(applied) = lane.applied(GroupId::DEFAULT) else { return };
-        while self.applied < applied {
-            self.applied = self.applied.next();
-            if let Some(entry) = lane.entry(GroupId::DEFAULT, self.applied) {
-                visit(entry);
-            }
+        for group in groups(lane) {
+            let Some(applied) = lane.applied(group) else { continue };
+            let checked = self.checked.insert(group, applied).unwrap_or_default();
+            // A shard that has left the node and come back starts again.
+            let from = if checked <= applied { checked.0 } else { 0 };
+            let entries =
+                (from + 1..=applied.0).filter_map(|index| lane.entry(group, Index(index)));
+            entries.for_each(|entry| visit(group, entry));
         }
+    }
+
+    /// A group's applied index after the last turn of this process.
+    pub(crate) fn applied(&self, group: GroupId) -> Index {
+        self.checked.get(&group).copied().unwrap_or_default()
+    }
+
+    /// Whether it is up and has no unrepaired data loss.
+    pub(crate) fn is_repaired(&self) -> bool {
+        !self.checkpoints.lost_data && self.lane.as_ref().is_some_and(|lane| !lane.is_healing())
+    }
+
+    /// How far it applied the groups that every node has, and the hashes of their states.
+    pub(crate) fn states(&self) -> Vec<(GroupId, Option<(Index, u64)>)> {
+        let state = |group| (group, self.lane.as_ref().and_then(|lane| lane.state_hash(group)));
+        [GroupId::METADATA, GroupId::DEFAULT].map(state).to_vec()
     }
 
     /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
     /// cached, so it is hashed only when its applied index moves.
     pub(crate) fn new_states(&mut self, mut visit: impl FnMut(GroupId, (Index, u64))) {
         let Some(lane) = &self.lane else { return };
-        for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here()) {
+        for group in groups(lane) {
             let shown = self.shown.get(&group).copied();
             let applied = lane.applied(group);
             if group == GroupId::METADATA && shown.map(|(index, _)| index) == applied {
@@ -237,6 +255,10 @@ impl Host {
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.lane.as_ref()?.deadline()
     }
+}
+
+fn groups(lane: &Lane) -> impl Iterator<Item = GroupId> {
+    [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
 }
 
 /// Where other nodes reach the one on this machine.

@@ -1,5 +1,6 @@
 //! The parameters of a run, drawn from its seed: sizes, latencies and fault rates. Uses `record`.
 
+mod display;
 mod far;
 pub(crate) mod network;
 pub(crate) mod quorums;
@@ -8,9 +9,12 @@ mod theme;
 use base::prng::Prng;
 pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
-use core::fmt;
 use core::time::Duration;
 pub use network::{Network, ProgressDeadlines, TcpParams};
+
+/// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
+/// documented before clients could pipeline keep their runs.
+const PIPELINING_STREAM: u64 = 4_806 << 32;
 
 /// The focus of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -153,6 +157,9 @@ pub struct DiskParams {
 pub struct LoadParams {
     /// How many callers put, get and delete.
     pub clients: usize,
+    /// How many requests a client may have in flight on the connection that it keeps. `None`: it sends one at a time,
+    /// each on a new connection to any node.
+    pub pipeline: Option<usize>,
     /// How many watch.
     pub watchers: usize,
     /// How many hold leases.
@@ -286,6 +293,24 @@ impl Params {
         params
     }
 
+    /// Lets the clients of one run in four keep their connections and pipeline. There are then fewer of them.
+    ///
+    /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node.
+    pub(crate) fn draw_pipelining(&mut self, seed: u64) {
+        let mut prng = Prng::new(seed ^ PIPELINING_STREAM);
+        if prng.chance(1, 4) && self.tcp.is_some() && !self.is_far() {
+            let depth = one_of(&mut prng, &[2, 4, 8]);
+            self.load.pipeline = Some(depth);
+            self.load.clients = self.load.clients.div_ceil(depth).max(2);
+        }
+    }
+
+    /// Whether members are replaced.
+    #[must_use]
+    pub const fn changes_members(&self) -> bool {
+        !self.faults.members.is_zero()
+    }
+
     /// Whether authentication is enabled, and the rights of a user change.
     #[must_use]
     pub const fn has_users(&self) -> bool {
@@ -350,6 +375,7 @@ impl LoadParams {
     fn new(prng: &mut Prng, election: Duration) -> Self {
         Self {
             clients: one_of(prng, &[4, 8, 16]),
+            pipeline: None,
             watchers: one_of(prng, &[0, 1, 2]),
             holders: one_of(prng, &[0, 0, 1, 3]),
             numbered: one_of(prng, &[0, 5_000, 10_000]),
@@ -431,83 +457,5 @@ impl FaultParams {
             misreads: one_of(prng, &[0, 0, 1_000, 3_000]),
             notice: prng.pick(&[0, 5_000, 10_000]).copied().unwrap_or(5_000),
         }
-    }
-}
-
-impl fmt::Display for Params {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { theme, nodes, fault_time, heartbeat, election, segment_bytes, turn, .. } = self;
-        let Self { clocks, quota, keep_history, checkpoint_bytes, sweep_per_turn, .. } = self;
-        let protocol = self.protocol.name();
-        let weights: Vec<u32> = self.voters.votes().iter().map(|(_, weight)| *weight).collect();
-        writeln!(
-            f,
-            "  {theme:?}: {nodes} nodes running {protocol}, faults for {fault_time:.1?}, then recovery"
-        )?;
-        if !self.voters.is_majority() {
-            writeln!(f, "  {}; the votes of {nodes} nodes weigh {:?}", self.voters, weights)?;
-        }
-        writeln!(
-            f,
-            "  heartbeat {heartbeat:.1?}, election {election:.1?}, turn {turn:.1?}, segments of {segment_bytes} bytes"
-        )?;
-        writeln!(
-            f,
-            "  clocks off by {clocks} of 1000, quota {quota:?}, history kept for {keep_history:?}"
-        )?;
-        if self.churn > 0 {
-            writeln!(f, "  keyspaces of up to {} shards are created and deleted", self.churn)?;
-        }
-        let NetParams { delay_min, delay_max, loss, twice, reorder, corrupt } = self.net;
-        writeln!(
-            f,
-            "  net    delay {delay_min:.1?} to {delay_max:.1?}; of 10000 frames {loss} lost, {twice} duplicated, {reorder} reordered, {corrupt} corrupted"
-        )?;
-        if let Some(TcpParams { trip, rate, queue_bytes, late, timeout, .. }) = &self.tcp {
-            writeln!(
-                f,
-                "  tcp    round trips to {trip:.1?}, {rate} bytes/s, send queue of {queue_bytes} bytes, {late} of 10000 frames retransmitted by the kernel, timeout {timeout:.1?}"
-            )?;
-        }
-        let DiskParams { min, max, slow, fails, lies } = self.disk;
-        let honest = if lies { "lying" } else { "honest" };
-        writeln!(
-            f,
-            "  disk   {honest}, {min:.1?} to {max:.1?}; {slow} of 10000 slow, {fails} fail"
-        )?;
-        if let Some((node, sync)) = self.slower {
-            writeln!(f, "         that of {} takes {sync:.1?}", crate::record::name(node))?;
-        }
-        let LoadParams { clients, watchers, keys, large, think_time, timeout, .. } = self.load;
-        let LoadParams { holders, numbered, compactions, .. } = self.load;
-        writeln!(
-            f,
-            "  load   {clients} clients and {watchers} watchers on {keys} keys, {large} of 10000 values large, pause {think_time:.1?}, timeout {timeout:.1?}"
-        )?;
-        writeln!(
-            f,
-            "         {holders} hold leases; of 10000 clients {numbered} number their writes, of 10000 writes {compactions} compact"
-        )?;
-        let FaultParams { corruption, double_corruption, log_corruption, losses, operator, .. } =
-            self.faults;
-        writeln!(
-            f,
-            "  disks  of 10000 nodes that are down {corruption} find a damaged checkpoint, {double_corruption} two of them, {log_corruption} a damaged log, of 10000 faults {losses} lose a disk; checkpoints every {checkpoint_bytes} bytes, sweeps of {sweep_per_turn}; an admin request every {operator:.1?}"
-        )?;
-        let FaultParams { every, down, cut, pause, power, majority_crashes, .. } = self.faults;
-        let FaultParams {
-            total_partitions,
-            fills,
-            new_leader_isolations,
-            notice,
-            disk_fault,
-            jumps,
-            misreads,
-            ..
-        } = self.faults;
-        write!(
-            f,
-            "  fault  every {every:.1?}, down {down:.1?}, cut {cut:.1?}, pause {pause:.1?}; of 10000 crashes {power} cut the power, {majority_crashes} may hit a majority, {notice} are noticed; of 10000 faults {total_partitions} isolate all nodes, {fills} fill a disk, {disk_fault} make one slow or hang, {jumps} a clock jump; of 10000 starts {misreads} fail to read; of 10000 new leaders {new_leader_isolations} are isolated"
-        )
     }
 }

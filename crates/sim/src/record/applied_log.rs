@@ -1,4 +1,4 @@
-//! Records the default keyspace's log as nodes apply it, whether or not clients received a response.
+//! Records the log of every group as nodes apply it, whether or not clients received a response.
 //!
 //! An entry that any node has applied is committed for ever. Applying a different entry at the same index violates
 //! state machine safety (Raft, figure 3).
@@ -6,8 +6,9 @@
 use crate::record::Violation;
 use crate::record::history::Timestamp;
 use crate::record::name;
-use base::Index;
+use base::{GroupId, Index};
 use consensus::entry::Entry;
+use std::collections::BTreeMap;
 
 /// An entry and when a node applied it for the first time.
 #[derive(Clone, Debug)]
@@ -18,47 +19,52 @@ pub struct AppliedEntry {
     pub at: Timestamp,
 }
 
-/// All entries that any node has applied, in order.
+/// The entries that any node has applied, by group and in log order.
 #[derive(Clone, Debug, Default)]
-pub struct AppliedLog {
-    lines: Vec<AppliedEntry>,
+pub struct AppliedLogs {
+    groups: BTreeMap<GroupId, Vec<AppliedEntry>>,
 }
 
-impl AppliedLog {
+impl AppliedLogs {
     /// Records that `node` applied `entry`. A conflicting entry or a gap is a violation.
-    pub fn record(&mut self, node: usize, entry: &Entry, at: Timestamp) -> Option<Violation> {
-        let place = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
-        match self.lines.get(place) {
-            Some(line) if line.entry == *entry => None,
-            Some(line) => {
-                let (node, before) = (name(node), &line.entry);
-                let what = format!("{node} applied {entry:?} where {before:?} stood before");
-                Some(Violation::new("applied", what))
+    pub fn record(
+        &mut self,
+        node: usize,
+        group: GroupId,
+        entry: &Entry,
+        at: Timestamp,
+    ) -> Option<Violation> {
+        let log = self.groups.entry(group).or_default();
+        let position = usize::try_from(entry.index.prev().0).unwrap_or(usize::MAX);
+        let what = match log.get(position) {
+            Some(known) if known.entry == *entry => return None,
+            Some(known) => format!("applied {entry:?} instead of {:?}", known.entry),
+            None if position == log.len() => {
+                log.push(AppliedEntry { entry: entry.clone(), at });
+                return None;
             }
-            None if place == self.lines.len() => {
-                self.lines.push(AppliedEntry { entry: entry.clone(), at });
-                None
-            }
-            None => Some(Violation::new("applied", format!("{} skips to {entry:?}", name(node)))),
-        }
+            None => format!("skips to {entry:?}"),
+        };
+        Some(Violation::new("applied", format!("{group}: {} {what}", name(node))))
     }
 
-    /// The last index that any node has applied.
+    /// The entries of a group, from index 1 on.
     #[must_use]
-    pub const fn last(&self) -> Index {
-        Index(self.lines.len() as u64)
+    pub fn of(&self, group: GroupId) -> &[AppliedEntry] {
+        self.groups.get(&group).map_or(&[], Vec::as_slice)
     }
 
-    /// Removes and returns all entries.
+    /// The last index of a group that any node has applied.
     #[must_use]
-    pub fn take(&mut self) -> Vec<AppliedEntry> {
-        core::mem::take(&mut self.lines)
+    pub fn last(&self, group: GroupId) -> Index {
+        Index(self.of(group).len() as u64)
     }
 
-    /// All entries, in log order.
+    /// How many entries of other groups than the default keyspace were recorded.
     #[must_use]
-    pub const fn lines(&self) -> &[AppliedEntry] {
-        self.lines.as_slice()
+    pub fn beside_default(&self) -> u64 {
+        let others = self.groups.iter().filter(|(group, _)| **group != GroupId::DEFAULT);
+        others.map(|(_, log)| log.len() as u64).sum()
     }
 }
 
@@ -74,15 +80,20 @@ mod tests {
     }
 
     #[test]
-    fn what_was_applied_stays() {
-        let mut applied_log = AppliedLog::default();
-        let mut record =
-            |node, index, body| applied_log.record(node, &entry(index, body), Timestamp::default());
-        assert_eq!(record(0, 1, "a"), None);
-        assert_eq!(record(0, 2, "b"), None);
-        assert_eq!(record(1, 1, "a"), None);
-        assert!(record(1, 2, "c").unwrap().what.contains("stood before"));
-        assert!(record(1, 4, "d").unwrap().what.contains("skips"));
-        assert_eq!(applied_log.last(), Index(2));
+    fn a_conflicting_entry_or_a_gap_is_reported_in_every_group() {
+        let mut logs = AppliedLogs::default();
+        for (group, first) in [(GroupId::METADATA, "m"), (GroupId::DEFAULT, "d"), (GroupId(7), "s")]
+        {
+            let mut record = |node, index, body| {
+                logs.record(node, group, &entry(index, body), Timestamp::default())
+            };
+            assert_eq!(record(0, 1, first), None, "groups do not share a log");
+            assert_eq!(record(0, 2, "b"), None);
+            assert_eq!(record(1, 1, first), None);
+            assert!(record(1, 2, "c").unwrap().what.contains("instead of"));
+            assert!(record(2, 1, "b").unwrap().what.contains("instead of"), "another order");
+            assert!(record(1, 4, "d").unwrap().what.contains("skips"));
+            assert_eq!(logs.last(group), Index(2));
+        }
     }
 }

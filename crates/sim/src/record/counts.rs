@@ -166,12 +166,16 @@ counts! {
     failed "failed",
     /// Requests whose outcome is unknown.
     unknown "unknown",
+    /// Requests sent on a connection that had others in flight.
+    pipelined "pipelined requests",
     /// Event batches delivered to watchers.
     batches "watch batches",
     /// Terms that had a leader.
     elections "elections",
     /// States that were compared.
     states "states compared",
+    /// Applied entries of the metadata group and of shards that were checked.
+    other_entries "entries checked outside default",
     /// Checkpoints compared between nodes.
     checkpoints "checkpoints compared",
     /// Milliseconds of simulated time.

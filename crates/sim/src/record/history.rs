@@ -132,9 +132,9 @@ impl fmt::Debug for Op {
         let Self { client, node, process, what, invoke, complete, applied_then, outcome } = self;
         let mut out = f.debug_struct("Op");
         out.field("client", client).field("node", &format_args!("{}", name(*node)));
-        out.field("life", process).field("what", what).field("invoke", invoke);
+        out.field("process", process).field("what", what).field("invoke", invoke);
         out.field("complete", complete)
-            .field("top", applied_then)
+            .field("applied_then", applied_then)
             .field("outcome", outcome)
             .finish()
     }
@@ -144,12 +144,15 @@ impl Op {
     /// Whether it was a compaction that was done.
     #[must_use]
     pub fn compacted(&self) -> bool {
-        let Outcome::Ok(Response::Service(Answer::Kv(reply))) = &self.outcome else { return false };
-        matches!(self.what, Operation::Write(Command::Compact(_), _)) && reply.result.is_ok()
+        matches!(self.what, Operation::Write(Command::Compact(_), _)) && self.succeeded()
     }
-}
 
-impl Op {
+    /// Whether it got a reply that is no error.
+    #[must_use]
+    pub const fn succeeded(&self) -> bool {
+        matches!(&self.outcome, Outcome::Ok(Response::Service(Answer::Kv(reply))) if reply.result.is_ok())
+    }
+
     /// The completion time and response, if the request succeeded.
     #[must_use]
     pub const fn answered(&self) -> Option<(Timestamp, &Response)> {

@@ -3,8 +3,43 @@
 use base::Time;
 use base::checksum::hash64;
 
-/// The most numbers hashed per event, including its time and the previous hash.
+/// The most numbers hashed per event, including its time, its kind and the previous hash.
 const NUMBERS_MAX: usize = 8;
+
+/// The kind of a traced event. Its number is part of the hash.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Traced {
+    Request = 1,
+    Start,
+    CrashInRecovery,
+    Pause,
+    Cut,
+    Heal,
+    Turn,
+    Response,
+    Watch,
+    LossySend,
+    Note,
+    LogDiskDone,
+    Crash,
+    Halt,
+    JobDiskDone,
+    FillDisk,
+    FreeDiskOrLeave,
+    LoseDisk,
+    Corrupt,
+    BadChecksum,
+    ClockJump,
+    DegradeDisk,
+    ReadErrorAtStart,
+    NoSpaceAtStart,
+    Wipe,
+    Join,
+    HangUp,
+    TcpSend,
+    CopyDisk = 40,
+    RollBack,
+}
 
 /// The trace of a run. Identical runs have the same hash.
 #[derive(Clone, Debug, Default)]
@@ -21,10 +56,16 @@ impl Trace {
     }
 
     /// Hashes the numbers of an event, and stores its description if text is kept.
-    pub fn add(&mut self, now: Time, numbers: &[u64], describe: impl FnOnce() -> String) {
+    pub(crate) fn add(
+        &mut self,
+        now: Time,
+        kind: Traced,
+        numbers: &[u64],
+        describe: impl FnOnce() -> String,
+    ) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
-        debug_assert!(numbers.len() + 2 <= NUMBERS_MAX, "what does not fit is not in the hash");
-        let all = [self.hash, now.0].into_iter().chain(numbers.iter().copied());
+        debug_assert!(numbers.len() + 3 <= NUMBERS_MAX, "what does not fit is not in the hash");
+        let all = [self.hash, now.0, kind as u64].into_iter().chain(numbers.iter().copied());
         let mut used = 0;
         for (place, number) in bytes.chunks_exact_mut(8).zip(all) {
             place.copy_from_slice(&number.to_le_bytes());
@@ -77,7 +118,7 @@ mod tests {
     fn the_hash_is_of_the_numbers_and_their_order() {
         let tell = |numbers: &[u64]| {
             let mut trace = Trace::new(false);
-            numbers.iter().for_each(|it| trace.add(Time(1), &[*it], String::new));
+            numbers.iter().for_each(|it| trace.add(Time(1), Traced::Note, &[*it], String::new));
             trace.hash()
         };
         assert_eq!(tell(&[1, 2]), tell(&[1, 2]));

@@ -8,11 +8,13 @@
 //!
 //! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
 
+use super::pending::{Pending, Sent};
+use super::{Driver, Signal, Workload};
 use crate::check::deleted::{ExpectedContents, leftovers};
 use crate::record::Violation;
 use crate::record::name;
 use crate::workload::generate;
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
 use core::time::Duration;
@@ -22,7 +24,7 @@ use metadata::keyspace::{
 };
 use node::event::{self, Answer, Body, Query, Request, Response, StateQuery};
 use service::counter::Add;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// How the names of these keyspaces begin.
 const PREFIX: &str = "tenant-";
@@ -33,7 +35,7 @@ const TENANTS: usize = 2;
 const REQUESTS_MAX: u64 = 16;
 
 /// The deadline of the final checks, in election timeouts.
-pub(crate) const ELECTIONS_MAX: u32 = 400;
+const ELECTIONS_MAX: u32 = 400;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum ChurnRequest {
@@ -57,7 +59,7 @@ enum ChurnCheck {
     Create,
     /// and this node serves it.
     Serve(usize),
-    Nothing,
+    Done,
 }
 
 /// A client that repeatedly re-creates its keyspace.
@@ -76,19 +78,17 @@ struct Tenant {
     may_appear: bool,
 }
 
+/// The timer of an actor's next request.
+struct ActorDue(usize);
+
 /// The keyspace creation and deletion workload.
 #[derive(Debug)]
-pub struct ChurnWorkload {
+pub(crate) struct ChurnWorkload {
     prng: Prng,
-    /// An election timeout.
-    election_timeout: Duration,
-    /// The most shards of a keyspace.
-    shards_max: u64,
     /// Grows with every key and every name.
     last: u64,
     tenants: Vec<Tenant>,
-    /// The node, tenant and kind of each pending request.
-    waiting: BTreeMap<RequestId, (usize, usize, ChurnRequest)>,
+    pending: Pending<ChurnRequest>,
     /// Unused keyspaces that may still exist.
     abandoned: Vec<String>,
     final_check: Option<ChurnCheck>,
@@ -96,29 +96,69 @@ pub struct ChurnWorkload {
     living: BTreeSet<GroupId>,
 }
 
+impl Workload for ChurnWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActorDue(actor)) = message.get() {
+            self.on_timer(*actor, world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => self.on_response(*id, response, world),
+            Observed::Down { node } => {
+                for sent in self.pending.take_lost(*node) {
+                    self.on_unknown(sent.actor, &sent.kind);
+                    self.schedule_next(sent.actor, world);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.final_check = Some(ChurnCheck::Done);
+    }
+
+    /// Deletes all keyspaces, and requires that they leave nothing behind.
+    fn verify(&mut self, driver: &mut Driver) {
+        self.final_check = Some(ChurnCheck::Delete);
+        driver.world.set_timer(Duration::ZERO, ActorDue(0));
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        while driver.world.violations.is_empty() && self.final_check != Some(ChurnCheck::Done) {
+            if self.final_check == Some(ChurnCheck::Forget) {
+                driver.world.signal(Signal::FillLogs);
+                driver.deliver_signals(self);
+            }
+            if !driver.step(self, end) {
+                return driver.world.violations.extend(self.late(&driver.world));
+            }
+        }
+    }
+}
+
 impl ChurnWorkload {
     /// Creates tenants without keyspaces and schedules their first requests.
-    pub fn new(shards_max: u64, election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
-        (0..TENANTS)
-            .for_each(|tenant| world.set_timer(election_timeout, Timer::ChurnWorkload(tenant)));
-        let (tenants, waiting, abandoned, living) = Default::default();
-        let (last, final_check) = (0, None);
-        let mut churn = Self {
-            prng,
-            election_timeout,
-            shards_max,
-            last,
-            tenants,
-            waiting,
-            abandoned,
-            final_check,
-            living,
-        };
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        let (tenants, pending, abandoned, living) = Default::default();
+        let mut churn =
+            Self { prng, last: 0, tenants, pending, abandoned, final_check: None, living };
         for tenant in 0..TENANTS {
+            world.set_timer(world.params.election, ActorDue(tenant));
             let new = churn.tenant(tenant);
             churn.tenants.push(new);
         }
         churn
+    }
+
+    fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
+        let Some(Sent { node, actor, kind, .. }) = self.pending.take(id) else { return };
+        if let Some(what) = self.check_response(actor, &kind, response, world) {
+            let keyspace = self.tenants.get(actor).map_or("", |tenant| tenant.name.as_str());
+            let what = format!("{}, asked {keyspace} for {kind:?}: {what}", name(node));
+            world.violations.push(Violation::new("deleted", what));
+        }
+        self.schedule_next(actor, world);
     }
 
     /// A new tenant with a unique name.
@@ -129,35 +169,10 @@ impl ChurnWorkload {
         Tenant { name, service, shards: None, requests: 0, contents, may_appear: false }
     }
 
-    /// Nothing new is made or deleted.
-    pub const fn stop(&mut self) {
-        if self.final_check.is_none() {
-            self.final_check = Some(ChurnCheck::Nothing);
-        }
-    }
-
-    /// Starts the final checks, after healing.
-    pub fn finish(&mut self, world: &mut World) {
-        self.final_check = Some(ChurnCheck::Delete);
-        world.set_timer(Duration::ZERO, Timer::ChurnWorkload(0));
-    }
-
-    /// Whether the final checks have passed.
-    #[must_use]
-    pub fn is_done(&self) -> bool {
-        self.final_check == Some(ChurnCheck::Nothing)
-    }
-
-    /// Whether the current check needs writes, so that logs drop segments.
-    #[must_use]
-    pub fn wants_writes(&self) -> bool {
-        self.final_check == Some(ChurnCheck::Forget)
-    }
-
     /// Reports the final check that is unmet at the deadline.
-    pub fn late(&self, world: &World) -> Option<Violation> {
+    fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.final_check? {
-            ChurnCheck::Nothing => return None,
+            ChurnCheck::Done => return None,
             ChurnCheck::Forget => return self.leftovers(world),
             ChurnCheck::Delete => "keyspaces cannot be deleted".into(),
             ChurnCheck::Create => {
@@ -170,17 +185,18 @@ impl ChurnWorkload {
     }
 
     fn leftovers(&self, world: &World) -> Option<Violation> {
-        (0..world.size()).find_map(|node| leftovers(node, &world.held(node), &self.living))
+        (0..world.size())
+            .find_map(|node| leftovers(node, &world.host(node).disk.held(), &self.living))
     }
 
     /// Sends a tenant's next request.
-    pub fn on_timer(&mut self, tenant: usize, world: &mut World) {
-        if self.waiting.values().any(|(_, other, _)| *other == tenant) {
+    fn on_timer(&mut self, tenant: usize, world: &mut World) {
+        if self.pending.has(tenant) {
             return;
         }
         let any = self.prng.pick(&world.up()).copied();
         let (node, asked, request) = match (self.final_check, any) {
-            (Some(ChurnCheck::Nothing), _) => return,
+            (Some(ChurnCheck::Done), _) => return,
             (Some(_), _) if tenant > 0 => return,
             (Some(ChurnCheck::Forget), _) => {
                 if self.leftovers(world).is_none() {
@@ -207,15 +223,14 @@ impl ChurnWorkload {
                 (any, asked, request)
             }
         };
-        match world.ask(node, request) {
-            Some(id) => drop(self.waiting.insert(id, (node, tenant, asked))),
-            None => self.schedule_next(tenant, world),
+        if !self.pending.send(tenant, node, (asked, request), world) {
+            self.schedule_next(tenant, world);
         }
     }
 
     fn schedule_next(&mut self, tenant: usize, world: &mut World) {
-        let wait = self.prng.span(Duration::ZERO, self.election_timeout / 4);
-        world.set_timer(wait, Timer::ChurnWorkload(tenant));
+        let wait = self.prng.span(Duration::ZERO, world.params.election / 4);
+        world.set_timer(wait, ActorDue(tenant));
     }
 
     /// What a tenant asks next.
@@ -254,11 +269,11 @@ impl ChurnWorkload {
 
     fn create(&mut self, at: usize, world: &World) -> Request {
         // If members can leave, the remaining nodes must be able to hold all replicas.
-        let replicas_max = (world.size() - usize::from(world.changes_members())).min(3);
+        let replicas_max = (world.size() - usize::from(world.params.changes_members())).min(3);
         let new = NewKeyspace {
             name: self.tenants.get(at).map(|tenant| tenant.name.clone()).unwrap_or_default(),
             service: self.tenants.get(at).map(|tenant| tenant.service).unwrap_or_default(),
-            shards: self.prng.between(1, self.shards_max) as usize,
+            shards: self.prng.between(1, world.params.churn) as usize,
             replicas: Some(self.prng.between(1, replicas_max as u64) as usize),
             partition: Partition::default(),
             protocol: None,
@@ -274,31 +289,6 @@ impl ChurnWorkload {
                 generate::request(keyspace, Body::Read(Query::Count.into()))
             }
             _ => generate::keys_of(keyspace),
-        }
-    }
-
-    /// Handles a response and returns whether it belongs to this workload.
-    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
-        let Some((node, tenant, asked)) = self.waiting.remove(&id) else { return false };
-        if let Some(what) = self.check_response(tenant, &asked, answer, world) {
-            let keyspace = self.tenants.get(tenant).map(|tenant| tenant.name.as_str());
-            let keyspace = keyspace.unwrap_or_default();
-            let what = format!("{}, asked {keyspace} for {asked:?}: {what}", name(node));
-            world.violations.push(Violation::new("deleted", what));
-        }
-        self.schedule_next(tenant, world);
-        true
-    }
-
-    /// Handles a node crash: the outcomes of its pending requests stay unknown.
-    pub fn on_gone(&mut self, node: usize, world: &mut World) {
-        let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
-        let lost: Vec<RequestId> = lost.map(|(id, _)| *id).collect();
-        for (_, tenant, asked) in
-            lost.iter().filter_map(|id| self.waiting.remove(id)).collect::<Vec<_>>()
-        {
-            self.on_unknown(tenant, &asked);
-            self.schedule_next(tenant, world);
         }
     }
 
@@ -385,8 +375,7 @@ impl ChurnWorkload {
         if let Some(ChurnCheck::Serve(node)) = self.final_check {
             let next = node + 1;
             let all = next >= world.size();
-            self.final_check =
-                Some(if all { ChurnCheck::Nothing } else { ChurnCheck::Serve(next) });
+            self.final_check = Some(if all { ChurnCheck::Done } else { ChurnCheck::Serve(next) });
         }
     }
 
@@ -405,7 +394,7 @@ impl ChurnWorkload {
     fn on_list(&mut self, all: &[Keyspace]) {
         let names = all.iter().map(|keyspace| &keyspace.name);
         self.abandoned.extend(names.filter(|name| name.starts_with(PREFIX)).cloned());
-        if self.abandoned.is_empty() && self.waiting.is_empty() {
+        if self.abandoned.is_empty() && self.pending.is_empty() {
             let shards = all.iter().flat_map(|keyspace| &keyspace.shards).map(|shard| shard.group);
             self.living = shards.chain([GroupId::METADATA, GroupId::DEFAULT]).collect();
             self.final_check = Some(ChurnCheck::Forget);

@@ -10,42 +10,36 @@ use kv::command::{
 use node::event::{self, Body, Caller, Request, StateQuery};
 
 /// Every key that there can be.
-#[must_use]
-pub fn everything() -> KeyRange {
+pub(crate) fn everything() -> KeyRange {
     KeyRange::From(Bytes::from_static(b"\0"))
 }
 
 /// An anonymous request to a keyspace.
-#[must_use]
-pub const fn request(keyspace: KeyspaceId, body: Body) -> Request {
+pub(crate) const fn request(keyspace: KeyspaceId, body: Body) -> Request {
     Request::new(Caller::Anonymous, keyspace, body)
 }
 
 /// An anonymous cluster-level request.
-#[must_use]
-pub const fn of_cluster(body: Body) -> Request {
+pub(crate) const fn of_cluster(body: Body) -> Request {
     request(KeyspaceId::DEFAULT, body)
 }
 
 /// A read of all numeric keys, across all shards.
-#[must_use]
-pub fn keys_of(keyspace: KeyspaceId) -> Request {
+pub(crate) fn keys_of(keyspace: KeyspaceId) -> Request {
     let query =
         RangeQuery { keys_only: true, ..RangeQuery::of(KeyRange::From(Bytes::from_static(b"0"))) };
     request(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(Query::Range(query)))))
 }
 
 /// Parses the numeric keys of a reply.
-#[must_use]
-pub fn numbers(found: &RangeReply) -> Vec<u64> {
+pub(crate) fn numbers(found: &RangeReply) -> Vec<u64> {
     let number = |key: &Bytes| core::str::from_utf8(key).ok()?.parse().ok();
     found.kvs.iter().filter_map(|kv| number(&kv.key)).collect()
 }
 
 /// A random write. `value` is unique, so a read identifies its writer. Some keys are attached to one of the `leases`,
 /// which may have expired.
-#[must_use]
-pub fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Command {
+pub(crate) fn command(prng: &mut Prng, keys: u64, value: &str, leases: &[i64]) -> Command {
     let one = key(prng, keys);
     match prng.below(10) {
         0..=4 => {
@@ -69,8 +63,7 @@ fn vary(prng: &mut Prng, put: Put, leases: &[i64]) -> Put {
 }
 
 /// A random range query, sometimes at an old revision.
-#[must_use]
-pub fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
+pub(crate) fn range(prng: &mut Prng, keys: u64, known: Revision) -> RangeQuery {
     // A separate random stream keeps existing seeds unchanged.
     let mut beside = prng.clone().fork();
     let revision = prng.chance(1, 5).then(|| Revision(prng.between(1, known.0.max(1))));
@@ -120,8 +113,7 @@ fn bounds(prng: &mut Prng, known: Revision) -> (u64, u64) {
 }
 
 /// A random range query or read-only transaction.
-#[must_use]
-pub fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
+pub(crate) fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
     if prng.chance(1, 8) {
         let ranges = |prng: &mut Prng| vec![TxnOp::Range(RangeQuery::of(key_range(prng, keys)))];
         let one = key(prng, keys);
@@ -132,8 +124,7 @@ pub fn query(prng: &mut Prng, keys: u64, known: Revision) -> Query {
 }
 
 /// One key, a stretch of keys or all of them.
-#[must_use]
-pub fn key_range(prng: &mut Prng, keys: u64) -> KeyRange {
+pub(crate) fn key_range(prng: &mut Prng, keys: u64) -> KeyRange {
     match prng.below(6) {
         0 => everything(),
         1 => KeyRange::Span { start: key(prng, keys), end: key(prng, keys) },
@@ -147,8 +138,7 @@ fn key(prng: &mut Prng, keys: u64) -> Bytes {
 
 /// A write of one key. Some values are long, so that records cross sectors and
 /// segments fill.
-#[must_use]
-pub fn put(prng: &mut Prng, key: Bytes, value: &str) -> Put {
+pub(crate) fn put(prng: &mut Prng, key: Bytes, value: &str) -> Put {
     let filler = if prng.chance(1, 4) { prng.below(3_000) } else { 0 };
     let value = format!("{value}{}", ".".repeat(filler as usize));
     Put { key, value: Some(value.into()), lease: Some(0), want_previous: prng.chance(1, 4) }
@@ -182,8 +172,7 @@ fn txn(prng: &mut Prng, keys: u64, value: &str) -> Txn {
 
 /// Sometimes swaps a transaction's branches, so that only the failure branch needs space. Uses a separate random
 /// stream, and is called only under a tight quota.
-#[must_use]
-pub fn maybe_swap_branches(prng: &Prng, command: Command) -> Command {
+pub(crate) fn maybe_swap_branches(prng: &Prng, command: Command) -> Command {
     match command {
         Command::Txn(txn) if prng.clone().fork().chance(1, 8) => {
             Command::Txn(Txn { success: txn.failure, failure: txn.success, ..txn })

@@ -10,11 +10,12 @@
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
+use super::{Driver, Workload};
 use crate::hardware::host::peer_url;
 use crate::record::Violation;
 use crate::record::name;
 use crate::workload::generate;
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{NodeId, RequestId};
 use core::time::Duration;
@@ -22,7 +23,7 @@ use kv::command::{Level, RequestError};
 use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
 
 /// Within so many election timeouts the last change must be over when all is healed.
-pub(crate) const ELECTIONS_MAX: u32 = 200;
+const ELECTIONS_MAX: u32 = 200;
 
 /// What is being done.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,43 +38,62 @@ enum ReplacementStage {
     Empty { node: usize },
 }
 
+/// The timer of the next request.
+struct StepDue;
+
 /// The member replacement workload.
 #[derive(Debug)]
-pub struct MembershipWorkload {
+pub(crate) struct MembershipWorkload {
     prng: Prng,
-    /// The time between two changes, on average; zero: there are none.
-    every: Duration,
-    /// An election timeout.
-    election_timeout: Duration,
     stopped: bool,
     stage: ReplacementStage,
     /// What was asked last, of which node.
     waiting: Option<(RequestId, usize)>,
 }
 
+impl Workload for MembershipWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(StepDue) = message.get() {
+            self.on_timer(world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => self.on_response(*id, response, world),
+            Observed::Down { node } if self.waiting.is_some_and(|(_, at)| at == *node) => {
+                self.waiting = None;
+                self.schedule_next(world);
+            }
+            Observed::Removed { node } => self.on_removed(*node, world),
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.stopped = true;
+    }
+
+    /// Completes a replacement in progress, so that each machine has a member.
+    fn drain(&mut self, driver: &mut Driver) {
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, _| it.stage == ReplacementStage::Idle) {
+            driver.world.violations.extend(self.late(&driver.world));
+        }
+    }
+}
+
 impl MembershipWorkload {
-    /// Creates the workload and schedules the first change.
-    pub fn new(every: Duration, election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
-        let (stopped, stage, waiting) = (false, ReplacementStage::Idle, None);
-        let mut members = Self { prng, every, election_timeout, stopped, stage, waiting };
+    /// Creates the workload and schedules the first change, if the run has any.
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        let mut members =
+            Self { prng, stopped: false, stage: ReplacementStage::Idle, waiting: None };
         members.schedule_next(world);
         members
     }
 
-    /// No new change begins.
-    pub const fn stop(&mut self) {
-        self.stopped = true;
-    }
-
-    /// Whether each machine has its member.
-    #[must_use]
-    pub fn is_idle(&self) -> bool {
-        self.stage == ReplacementStage::Idle
-    }
-
     /// Reports the step that is unfinished at the deadline.
-    #[must_use]
-    pub fn late(&self, world: &World) -> Option<Violation> {
+    fn late(&self, world: &World) -> Option<Violation> {
         let what = match self.stage {
             ReplacementStage::Idle => return None,
             ReplacementStage::RemovalRejected { node, .. } => {
@@ -90,7 +110,7 @@ impl MembershipWorkload {
     }
 
     /// Sends the next request.
-    pub fn on_timer(&mut self, world: &mut World) {
+    fn on_timer(&mut self, world: &mut World) {
         if self.waiting.is_some() || (self.stopped && self.stage == ReplacementStage::Idle) {
             return;
         }
@@ -108,24 +128,24 @@ impl MembershipWorkload {
                 generate::of_cluster(Body::Read(StateQuery::Members)).with(Level::Linearizable),
             ),
         };
-        self.ask(request, world);
+        self.send(request, world);
     }
 
     /// Sends the request to a random node, or retries later if none is up.
-    fn ask(&mut self, request: Option<Request>, world: &mut World) {
+    fn send(&mut self, request: Option<Request>, world: &mut World) {
         let node = self.prng.pick(&world.up()).copied();
-        let asked =
-            request.zip(node).and_then(|(request, node)| Some((world.ask(node, request)?, node)));
+        let asked = request
+            .zip(node)
+            .and_then(|(request, node)| Some((world.request(node, request)?, node)));
         self.waiting = asked;
         if asked.is_none() {
             self.schedule_next(world);
         }
     }
 
-    /// Handles a response and returns whether it belongs to this workload.
-    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
+    fn on_response(&mut self, id: RequestId, answer: &Response, world: &mut World) {
         if self.waiting.take_if(|(asked, _)| *asked == id).is_none() {
-            return false;
+            return;
         }
         match (self.stage, answer) {
             // It stays: the others could not do without it.
@@ -158,14 +178,13 @@ impl MembershipWorkload {
                     self.join(node, id, members, world);
                 } else {
                     let add = MemberChange::Add { peer_urls: vec![peer_url(node)], learner: false };
-                    self.ask(Some(generate::of_cluster(Body::ChangeMembers(add))), world);
-                    return true;
+                    self.send(Some(generate::of_cluster(Body::ChangeMembers(add))), world);
+                    return;
                 }
             }
             _ => {}
         }
         self.schedule_next(world);
-        true
     }
 
     fn join(&mut self, node: usize, id: NodeId, members: &[Member], world: &mut World) {
@@ -174,7 +193,7 @@ impl MembershipWorkload {
     }
 
     /// A node heard that it is no member any more, and stopped: its machine is empty.
-    pub fn on_removed(&mut self, at: usize, world: &mut World) {
+    fn on_removed(&mut self, at: usize, world: &mut World) {
         let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
         if !goes(self.stage) {
             let what = format!("{} stopped like one that was removed", name(at));
@@ -183,22 +202,15 @@ impl MembershipWorkload {
         self.stage = ReplacementStage::Empty { node: at };
     }
 
-    /// Schedules a retry if the crashed node had the pending request.
-    pub fn on_gone(&mut self, node: usize, world: &mut World) {
-        if self.waiting.take_if(|(_, asked)| *asked == node).is_some() {
-            self.schedule_next(world);
-        }
-    }
-
     fn schedule_next(&mut self, world: &mut World) {
         let every = if self.stage == ReplacementStage::Idle {
-            self.every
+            world.params.faults.members
         } else {
-            self.election_timeout / 2
+            world.params.election / 2
         };
-        if self.every > Duration::ZERO {
+        if world.params.faults.members > Duration::ZERO {
             let wait = self.prng.span(Duration::ZERO, every * 2);
-            world.set_timer(wait, Timer::Members);
+            world.set_timer(wait, StepDue);
         }
     }
 }

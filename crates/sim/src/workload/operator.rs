@@ -1,23 +1,25 @@
 //! Simulates an operator that transfers leadership, stops nodes gracefully and takes backups during the run.
 
+use super::{Signal, Workload};
 use crate::check::etcd::backup;
 use crate::hardware::disk::{Crash, Moment};
 use crate::workload::etcd::wire::KEYSPACE;
 use crate::workload::generate;
 use crate::world::script::{Intervention, ScriptAction};
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
-use base::{RequestId, Revision};
+use base::{GroupId, RequestId, Revision};
 use core::time::Duration;
-use node::event::{Answer, Body, Request, Response, StateQuery};
+use node::event::{Body, Request, Response, StateQuery};
 use std::collections::BTreeMap;
+
+/// The timer of the next action.
+struct ActionDue;
 
 /// The operator.
 #[derive(Debug)]
-pub struct Operator {
+pub(crate) struct Operator {
     prng: Prng,
-    /// The mean time between actions; zero disables them.
-    every: Duration,
     stopped: bool,
     /// The node that most recently reported itself leader.
     leader: Option<usize>,
@@ -27,34 +29,46 @@ pub struct Operator {
     waiting: BTreeMap<RequestId, (usize, Revision)>,
 }
 
+impl Workload for Operator {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActionDue) = message.get() {
+            self.on_timer(world);
+        }
+        match message.get() {
+            Some(Signal::Perform(ScriptAction::Intervention(it))) => self.act(it, world),
+            Some(Signal::Revision(revision)) => self.newest = *revision,
+            _ => {}
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => self.on_response(*id, response, world),
+            Observed::Leads { node } => self.leader = Some(*node),
+            Observed::Left { node } if !self.stopped => {
+                world.counts.stops += 1;
+                world.crash(*node, Crash::Kill, Moment::Now);
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.stopped = true;
+    }
+}
+
 impl Operator {
-    /// Creates the operator and schedules its first action.
-    pub fn new(every: Duration, prng: Prng, world: &mut World) -> Self {
+    /// Creates the operator and schedules its first action. A `scripted` one acts only as signals say.
+    pub(crate) fn new(prng: Prng, scripted: bool, world: &mut World) -> Self {
         let (leader, newest, waiting) = (None, Revision::ZERO, BTreeMap::new());
-        let mut operator = Self { prng, every, stopped: false, leader, newest, waiting };
+        let mut operator = Self { prng, stopped: scripted, leader, newest, waiting };
         operator.schedule_next(world);
         operator
     }
 
-    /// Nothing more is done.
-    pub const fn stop(&mut self) {
-        self.stopped = true;
-    }
-
-    /// Records a new leader.
-    pub const fn on_leader(&mut self, node: usize) {
-        self.leader = Some(node);
-    }
-
-    /// Records the revision of a client response.
-    pub fn on_response(&mut self, answer: &Response) {
-        if let Response::Service(Answer::Kv(reply)) = answer {
-            self.newest = self.newest.max(reply.revision);
-        }
-    }
-
     /// Performs a random action.
-    pub fn on_timer(&mut self, world: &mut World) {
+    fn on_timer(&mut self, world: &mut World) {
         if self.stopped {
             return;
         }
@@ -66,27 +80,18 @@ impl Operator {
         self.schedule_next(world);
     }
 
-    /// Handles a response and returns whether it belongs to the operator.
-    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
-        let Some((node, acknowledged)) = self.waiting.remove(&id) else { return false };
+    fn on_response(&mut self, id: RequestId, answer: &Response, world: &mut World) {
+        let Some((node, acknowledged)) = self.waiting.remove(&id) else { return };
         if let Response::Snapshot(snapshot) = answer {
             world.violations.extend(backup::lacks(snapshot, acknowledged));
             match backup::restore(snapshot.clone(), KEYSPACE) {
                 Ok(state) => {
                     world.counts.backups += 1;
-                    world.compare(node, state);
+                    let agreement = &mut world.invariants.agreement;
+                    world.violations.extend(agreement.state(node, GroupId::DEFAULT, state));
                 }
                 Err(violation) => world.violations.push(violation),
             }
-        }
-        true
-    }
-
-    /// A node has handed over what it led, or waited long enough for that.
-    pub fn on_left(&mut self, node: usize, world: &mut World) {
-        if !self.stopped {
-            world.counts.stops += 1;
-            world.crash(node, Crash::Kill, Moment::Now);
         }
     }
 
@@ -101,17 +106,17 @@ impl Operator {
     }
 
     /// Performs a scripted action, if it is an operator action.
-    pub fn act(&mut self, intervention: &Intervention, world: &mut World) {
+    fn act(&mut self, intervention: &Intervention, world: &mut World) {
         match *intervention {
             Intervention::Move { node, to } => {
                 world.counts.moves += 1;
                 let to = world.id(to);
-                world.done(|| ScriptAction::Intervention(intervention.clone()));
-                self.ask(node, generate::of_cluster(Body::MoveLeader(to)), world);
+                world.record_step(|| ScriptAction::Intervention(intervention.clone()));
+                self.send(node, generate::of_cluster(Body::MoveLeader(to)), world);
             }
             Intervention::Backup { node } => {
-                world.done(|| ScriptAction::Intervention(intervention.clone()));
-                self.ask(
+                world.record_step(|| ScriptAction::Intervention(intervention.clone()));
+                self.send(
                     node,
                     generate::request(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: true })),
                     world,
@@ -135,16 +140,16 @@ impl Operator {
         }
     }
 
-    fn ask(&mut self, node: usize, request: Request, world: &mut World) {
-        if let Some(id) = world.ask(node, request) {
+    fn send(&mut self, node: usize, request: Request, world: &mut World) {
+        if let Some(id) = world.request(node, request) {
             self.waiting.insert(id, (node, self.newest));
         }
     }
 
     fn schedule_next(&mut self, world: &mut World) {
-        if self.every > Duration::ZERO {
-            let wait = self.prng.span(Duration::ZERO, self.every * 2);
-            world.set_timer(wait, Timer::Operator);
+        if world.params.faults.operator > Duration::ZERO {
+            let wait = self.prng.span(Duration::ZERO, world.params.faults.operator * 2);
+            world.set_timer(wait, ActionDue);
         }
     }
 }

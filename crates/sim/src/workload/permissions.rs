@@ -16,13 +16,15 @@
 //! Once authentication is enabled, an intruder without a user sends requests of all kinds, also to nodes that have
 //! just started. The administrator and the user give their writes the same numbers.
 
+use super::pending::{Pending, Sent};
+use super::{Driver, Workload};
 use crate::check::etcd::retries;
 use crate::check::permissions;
 use crate::check::permissions::ExpectedPermission;
 use crate::record::Violation;
 use crate::record::name;
 use crate::workload::generate;
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
@@ -43,7 +45,7 @@ const ACTORS: usize = 5;
 const INTRUDER: usize = ACTORS - 1;
 
 /// The deadline of the final checks, in election timeouts.
-pub(crate) const ELECTIONS_MAX: u32 = 200;
+const ELECTIONS_MAX: u32 = 200;
 
 /// What the administrator does, in this order and from `Role` on again and again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,11 +56,11 @@ enum AdminStep {
     Keyspace,
     User,
     Role,
-    Permit,
-    Give,
-    Take,
+    GrantPermission,
+    GrantRole,
+    DeleteRole,
     /// The keyspace is read so many times more.
-    Look(u64),
+    Read(u64),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,12 +77,13 @@ enum PermissionRequest {
     SameNumber,
 }
 
+/// The timer of an actor's next request.
+struct ActorDue(usize);
+
 /// The administrator and the user.
 #[derive(Debug)]
-pub struct PermissionWorkload {
+pub(crate) struct PermissionWorkload {
     prng: Prng,
-    /// An election timeout.
-    election_timeout: Duration,
     stage: AdminStep,
     /// The number of the role that is given or taken.
     role: u64,
@@ -89,8 +92,7 @@ pub struct PermissionWorkload {
     secured: Option<Time>,
     /// Grows with every key.
     last: u64,
-    /// The node, actor, kind and start time of each pending request.
-    waiting: BTreeMap<RequestId, (usize, usize, PermissionRequest, Time)>,
+    pending: Pending<PermissionRequest>,
     /// The node of each pending request of the intruder.
     intrusions: BTreeMap<RequestId, usize>,
     stopped: bool,
@@ -98,47 +100,66 @@ pub struct PermissionWorkload {
     served: Option<usize>,
 }
 
-impl PermissionWorkload {
-    /// Creates the workload and schedules its first requests.
-    pub fn new(election_timeout: Duration, prng: Prng, world: &mut World) -> Self {
-        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Rights(actor)));
-        let (permission, waiting, intrusions, secured) = Default::default();
-        let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
-        Self {
-            prng,
-            election_timeout,
-            stage,
-            role,
-            permission,
-            secured,
-            last,
-            waiting,
-            intrusions,
-            stopped,
-            served,
+impl Workload for PermissionWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActorDue(actor)) = message.get() {
+            self.on_timer(*actor, world);
         }
     }
 
-    /// Nothing more is asked.
-    pub const fn stop(&mut self) {
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => self.on_response(*id, response, world),
+            Observed::Down { node } => {
+                self.intrusions.retain(|_, at| at != node);
+                for sent in self.pending.take_lost(*node) {
+                    self.schedule_next(sent.actor, world);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
         self.stopped = true;
     }
 
-    /// Everything is healed: now each node serves the user once more.
-    pub fn finish(&mut self, world: &mut World) {
+    /// Requires every node to serve the user once more.
+    fn verify(&mut self, driver: &mut Driver) {
         (self.stopped, self.served) = (false, Some(0));
-        (0..ACTORS).for_each(|actor| world.set_timer(Duration::ZERO, Timer::Rights(actor)));
+        (0..ACTORS).for_each(|actor| driver.world.set_timer(Duration::ZERO, ActorDue(actor)));
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, world| it.served >= Some(world.size())) {
+            driver.world.violations.extend(self.late(&driver.world));
+        }
+        self.stopped = true;
+    }
+}
+
+impl PermissionWorkload {
+    /// Creates the workload and schedules its first requests.
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        (0..ACTORS).for_each(|actor| world.set_timer(world.params.election, ActorDue(actor)));
+        let (permission, pending, intrusions, secured) = Default::default();
+        let (stage, role, last, stopped, served) = (AdminStep::Begin, 0, 0, false, None);
+        Self { prng, stage, role, permission, secured, last, pending, intrusions, stopped, served }
     }
 
-    /// Whether all nodes have served the user.
-    #[must_use]
-    pub fn is_done(&self, world: &World) -> bool {
-        self.served.is_some_and(|served| served >= world.size())
+    fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
+        if let Some(node) = self.intrusions.remove(&id) {
+            world.counts.intrusions += 1;
+            world.violations.extend(permissions::check_anonymous(node, response));
+        }
+        let Some(Sent { node, actor, at, kind }) = self.pending.take(id) else { return };
+        if let Some(found) = self.check_response((node, at), kind, response, world) {
+            let what = format!("{}, asked for {kind:?}: {}", name(node), found.what);
+            world.violations.push(Violation::new("rights", what));
+        }
+        self.schedule_next(actor, world);
     }
 
     /// Reports the node that has not served the user by the deadline.
-    #[must_use]
-    pub fn late(&self, world: &World) -> Option<Violation> {
+    fn late(&self, world: &World) -> Option<Violation> {
         let node = self.served.filter(|node| *node < world.size())?;
         let (node, stage) = (name(node), self.stage);
         let what = format!(
@@ -149,8 +170,8 @@ impl PermissionWorkload {
     }
 
     /// Sends an actor's next request.
-    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
-        if self.stopped || self.waiting.values().any(|(_, other, ..)| *other == actor) {
+    fn on_timer(&mut self, actor: usize, world: &mut World) {
+        if self.stopped || self.pending.has(actor) {
             return;
         }
         let Some(any) = self.prng.pick(&world.up()).copied() else {
@@ -166,20 +187,19 @@ impl PermissionWorkload {
             }
             _ => self.next(),
         };
-        match world.ask(node, request) {
-            Some(id) => drop(self.waiting.insert(id, (node, actor, asked, world.now()))),
-            None => self.schedule_next(actor, world),
+        if !self.pending.send(actor, node, (asked, request), world) {
+            self.schedule_next(actor, world);
         }
     }
 
     fn schedule_next(&mut self, actor: usize, world: &mut World) {
-        let long = actor == 0 && self.stage == AdminStep::Take;
-        let most = if long { self.election_timeout * 4 } else { self.election_timeout / 4 };
+        let long = actor == 0 && self.stage == AdminStep::DeleteRole;
+        let most = if long { world.params.election * 4 } else { world.params.election / 4 };
         // Sometimes keep the permission revoked until even serializable reads must fail.
-        let looks = matches!(self.stage, AdminStep::Look(_)) && actor == 0;
+        let looks = matches!(self.stage, AdminStep::Read(_)) && actor == 0;
         let rest = if looks && self.prng.chance(1, 32) { Duration::from_secs(6) } else { most };
         let wait = self.prng.span(Duration::ZERO, rest);
-        world.set_timer(wait, Timer::Rights(actor));
+        world.set_timer(wait, ActorDue(actor));
     }
 
     fn role(&self) -> Bytes {
@@ -192,7 +212,7 @@ impl PermissionWorkload {
         let request = match self.stage {
             AdminStep::Keyspace => {
                 // If members can leave, the remaining nodes must be able to hold all replicas.
-                let most = (world.size() - usize::from(world.changes_members())).min(3);
+                let most = (world.size() - usize::from(world.params.changes_members())).min(3);
                 let new = NewKeyspace {
                     name: NAME.into(),
                     service: ServiceKind::Etcd,
@@ -213,18 +233,18 @@ impl PermissionWorkload {
                 self.role += 1;
                 change(UsersChange::AddRole(self.role()))
             }
-            AdminStep::Permit => {
+            AdminStep::GrantPermission => {
                 let (key, range_end) = (Bytes::from_static(b"0"), Bytes::from_static(b"a"));
                 let scope = Scope { keyspace: keyspace(), key, range_end };
                 let permission = Permission { scope, access: Access::ReadWrite };
                 change(UsersChange::GrantPermission { role: self.role(), permission })
             }
-            AdminStep::Give => {
+            AdminStep::GrantRole => {
                 self.permission.on_given();
                 change(UsersChange::GrantRole { user: NAME.into(), role: self.role() })
             }
-            AdminStep::Take => change(UsersChange::DeleteRole(self.role())),
-            AdminStep::Look(_) => generate::keys_of(keyspace()),
+            AdminStep::DeleteRole => change(UsersChange::DeleteRole(self.role())),
+            AdminStep::Read(_) => generate::keys_of(keyspace()),
         };
         (PermissionRequest::Step(self.stage), request)
     }
@@ -256,7 +276,7 @@ impl PermissionWorkload {
             10 => read(StateQuery::Service(Query::Alarms)),
             _ => Request { caller: Caller::Anonymous, ..self.same_number() },
         };
-        if let Some(id) = world.ask_as_it_is(node, request) {
+        if let Some(id) = world.request_unchanged(node, request) {
             self.intrusions.insert(id, node);
         }
     }
@@ -305,34 +325,6 @@ impl PermissionWorkload {
         (asked, Request { caller, ..request })
     }
 
-    /// Handles a response and returns whether it belongs to this workload.
-    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
-        if let Some(node) = self.intrusions.remove(&id) {
-            world.counts.intrusions += 1;
-            world.violations.extend(permissions::check_anonymous(node, answer));
-            return true;
-        }
-        let Some((node, actor, asked, at)) = self.waiting.remove(&id) else { return false };
-        if let Some(what) = self.check_response((node, at), asked, answer, world) {
-            let what = format!("{}, asked for {asked:?}: {}", name(node), what.what);
-            world.violations.push(Violation::new("rights", what));
-        }
-        self.schedule_next(actor, world);
-        true
-    }
-
-    /// Handles a node crash: the outcomes of its pending requests stay unknown.
-    pub fn on_gone(&mut self, node: usize, world: &mut World) {
-        self.intrusions.retain(|_, at| *at != node);
-        let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
-        let lost: Vec<(RequestId, usize)> =
-            lost.map(|(id, (_, actor, ..))| (*id, *actor)).collect();
-        for (id, actor) in lost {
-            self.waiting.remove(&id);
-            self.schedule_next(actor, world);
-        }
-    }
-
     fn check_response(
         &mut self,
         (node, at): (usize, Time),
@@ -364,16 +356,16 @@ impl PermissionWorkload {
             }
             // It may still be done.
             (_, Response::Error(_)) => None,
-            (PermissionRequest::Step(AdminStep::Look(left)), _) => {
+            (PermissionRequest::Step(AdminStep::Read(left)), _) => {
                 let Some(OpReply::Range(found)) = done else { return wrong(format!("{answer:?}")) };
-                self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Look);
+                self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Read);
                 self.permission.on_read(at, &generate::numbers(found))
             }
             (PermissionRequest::Step(stage), Response::Users(Ok(_)) | Response::Keyspaces(_))
             // An earlier attempt did it.
             | (PermissionRequest::Step(stage @ AdminStep::Keyspace), Response::KeyspaceUnchanged(KeyspaceError::Exists))
             | (PermissionRequest::Step(stage @ AdminStep::User), Response::Users(Err(UsersError::UserExists)))
-            | (PermissionRequest::Step(stage @ AdminStep::Take), Response::Users(Err(UsersError::RoleUnknown))) => {
+            | (PermissionRequest::Step(stage @ AdminStep::DeleteRole), Response::Users(Err(UsersError::RoleUnknown))) => {
                 self.on_step(stage, world);
                 None
             }
@@ -391,17 +383,17 @@ impl PermissionWorkload {
                 AdminStep::Keyspace
             }
             AdminStep::User => AdminStep::Role,
-            AdminStep::Role => AdminStep::Permit,
-            AdminStep::Permit => AdminStep::Give,
+            AdminStep::Role => AdminStep::GrantPermission,
+            AdminStep::GrantPermission => AdminStep::GrantRole,
             // In the end the user keeps its right.
-            AdminStep::Give if self.served.is_some() => AdminStep::Give,
-            AdminStep::Give => AdminStep::Take,
-            AdminStep::Take => {
+            AdminStep::GrantRole if self.served.is_some() => AdminStep::GrantRole,
+            AdminStep::GrantRole => AdminStep::DeleteRole,
+            AdminStep::DeleteRole => {
                 world.counts.revoked += 1;
                 self.permission.on_lost(world.now());
-                AdminStep::Look(self.prng.between(1, 4))
+                AdminStep::Read(self.prng.between(1, 4))
             }
-            AdminStep::Look(left) => AdminStep::Look(left),
+            AdminStep::Read(left) => AdminStep::Read(left),
         };
     }
 }

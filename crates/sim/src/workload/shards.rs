@@ -8,10 +8,12 @@
 //! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
 //! and must take effect exactly once.
 
+use super::pending::{Pending, Sent};
+use super::{Driver, Workload};
 use crate::record::Violation;
 use crate::record::name;
 use crate::workload::generate;
-use crate::world::{Timer, World};
+use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{KeyspaceId, NodeId, RequestId};
 use bytes::Bytes;
@@ -22,7 +24,7 @@ use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
 use node::event::{Answer, Body, Request, Response, StateQuery};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 const NAME: &str = "shared";
 
@@ -37,18 +39,18 @@ const COUNTER: usize = 1;
 const TTL_S: u64 = 1_000_000;
 
 /// The deadline of the final checks, in election timeouts.
-pub(crate) const ELECTIONS_MAX: u32 = 200;
+const ELECTIONS_MAX: u32 = 200;
 
 /// What was asked.
 #[derive(Clone, Debug)]
 enum ShardRequest {
-    Make,
+    Create,
     Grant,
     Put(u64),
     /// The nth write of the counted key.
     Count(u64),
     /// A read of all keys, with the numbers of keys and counted writes acknowledged before it.
-    Look {
+    ReadAll {
         known: usize,
         counted: u64,
     },
@@ -65,15 +67,18 @@ enum ShardCheck {
     /// The lease can be revoked.
     Revoke,
     /// Its keys go, and no others.
-    Gone,
+    LeaseKeysDeleted,
     /// All shards are where they should be.
     Stable,
-    Nothing,
+    Done,
 }
+
+/// The timer of an actor's next request.
+struct ActorDue(usize);
 
 /// The sharded keyspace workload.
 #[derive(Debug)]
-pub struct ShardWorkload {
+pub(crate) struct ShardWorkload {
     prng: Prng,
     protocol: ProtocolKind,
     /// An election timeout.
@@ -81,8 +86,8 @@ pub struct ShardWorkload {
     nodes: usize,
     /// The keyspace as last read from the metadata group.
     seen: Option<Keyspace>,
-    waiting: BTreeMap<RequestId, (usize, usize, ShardRequest)>,
-    asked: u64,
+    pending: Pending<ShardRequest>,
+    last_key: u64,
     /// What was acknowledged, in this order.
     known: Vec<u64>,
     /// How often the counted key was written, as far as that was acknowledged; it may be once more.
@@ -95,60 +100,84 @@ pub struct ShardWorkload {
     final_check: Option<ShardCheck>,
 }
 
+impl Workload for ShardWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(ActorDue(actor)) = message.get() {
+            self.on_timer(*actor, world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } => self.on_response(*id, response, world),
+            Observed::Down { node } => {
+                for sent in self.pending.take_lost(*node) {
+                    self.schedule_next(sent.actor, world);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.final_check = Some(ShardCheck::Done);
+    }
+
+    /// Requires every node to serve all keys, and all shard moves to finish.
+    fn verify(&mut self, driver: &mut Driver) {
+        if self.seen.is_none() {
+            return;
+        }
+        self.final_check = Some(ShardCheck::ReadAt(0));
+        driver.world.set_timer(Duration::ZERO, ActorDue(0));
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, _| it.final_check == Some(ShardCheck::Done)) {
+            driver.world.violations.extend(self.late(&driver.world));
+        }
+    }
+}
+
 impl ShardWorkload {
     /// Creates the workload and schedules its first requests.
-    pub fn new(election_timeout: Duration, mut prng: Prng, world: &mut World) -> Self {
-        let protocol = prng.pick(ProtocolKind::ALL).copied().unwrap_or_default();
-        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, Timer::Shards(actor)));
-        let (seen, waiting, known, leased) = Default::default();
-        let (lease, final_check, asked, nodes) = (None, None, 0, world.size());
-        let (counted, revokes) = (0, 0);
+    pub(crate) fn new(mut prng: Prng, world: &mut World) -> Self {
+        let election_timeout = world.params.election;
+        (0..ACTORS).for_each(|actor| world.set_timer(election_timeout, ActorDue(actor)));
         Self {
+            protocol: prng.pick(ProtocolKind::ALL).copied().unwrap_or_default(),
             prng,
-            protocol,
             election_timeout,
-            nodes,
-            seen,
-            waiting,
-            asked,
-            known,
-            counted,
-            lease,
-            leased,
-            revokes,
-            final_check,
+            nodes: world.size(),
+            seen: None,
+            pending: Pending::default(),
+            last_key: 0,
+            known: Vec::new(),
+            counted: 0,
+            lease: None,
+            leased: BTreeSet::new(),
+            revokes: 0,
+            final_check: None,
         }
     }
 
-    /// Nothing new is written or moved.
-    pub const fn stop(&mut self) {
-        if self.final_check.is_none() {
-            self.final_check = Some(ShardCheck::Nothing);
+    fn on_response(&mut self, id: RequestId, response: &Response, world: &mut World) {
+        let Some(Sent { node, actor, kind, .. }) = self.pending.take(id) else { return };
+        world.counts.shared += 1;
+        if let Some(what) = self.check_response(&kind, response, world) {
+            let what = format!("{}, asked for {kind:?}: {what}", name(node));
+            world.violations.push(Violation::new("shards", what));
         }
-    }
-
-    /// Starts the final checks, after healing.
-    pub fn finish(&mut self, world: &mut World) {
-        if self.seen.is_some() {
-            self.final_check = Some(ShardCheck::ReadAt(0));
-            world.set_timer(Duration::ZERO, Timer::Shards(0));
-        }
-    }
-
-    /// Whether the final checks have passed.
-    pub fn is_done(&self) -> bool {
-        self.final_check == Some(ShardCheck::Nothing)
+        self.schedule_next(actor, world);
     }
 
     /// Reports the final check that is unmet at the deadline.
-    pub fn late(&self, world: &World) -> Option<Violation> {
+    fn late(&self, world: &World) -> Option<Violation> {
         let final_check =
-            self.final_check.filter(|final_check| *final_check != ShardCheck::Nothing)?;
+            self.final_check.filter(|final_check| *final_check != ShardCheck::Done)?;
         let what = match final_check {
             ShardCheck::ReadAt(node) => format!("{} does not show all keys", name(node)),
             ShardCheck::Revoke => "the lease cannot be revoked".into(),
-            ShardCheck::Gone => "keys of the lease outlive it".into(),
-            ShardCheck::Stable | ShardCheck::Nothing => "shards are still on their way".into(),
+            ShardCheck::LeaseKeysDeleted => "keys of the lease outlive it".into(),
+            ShardCheck::Stable | ShardCheck::Done => "shards are still on their way".into(),
         };
         let shards = self.seen.iter().flat_map(|it| &it.shards);
         let wanted =
@@ -159,13 +188,13 @@ impl ShardWorkload {
     }
 
     /// Sends an actor's next request.
-    pub fn on_timer(&mut self, actor: usize, world: &mut World) {
-        if self.waiting.values().any(|(_, other, _)| *other == actor) {
+    fn on_timer(&mut self, actor: usize, world: &mut World) {
+        if self.pending.has(actor) {
             return;
         }
         let any = self.prng.pick(&world.up()).copied();
         let (node, asked, request) = match (self.final_check, any) {
-            (Some(ShardCheck::Nothing), _) => return,
+            (Some(ShardCheck::Done), _) => return,
             (Some(_), _) if actor > 0 => return,
             (Some(final_check), node) => self.final_check_request(final_check, node.unwrap_or(0)),
             (None, None) => return self.schedule_next(actor, world),
@@ -174,15 +203,14 @@ impl ShardWorkload {
                 None => return self.schedule_next(actor, world),
             },
         };
-        match world.ask(node, request) {
-            Some(id) => drop(self.waiting.insert(id, (node, actor, asked))),
-            None => self.schedule_next(actor, world),
+        if !self.pending.send(actor, node, (asked, request), world) {
+            self.schedule_next(actor, world);
         }
     }
 
     fn schedule_next(&mut self, actor: usize, world: &mut World) {
         let wait = self.prng.span(Duration::ZERO, self.election_timeout / 2);
-        world.set_timer(wait, Timer::Shards(actor));
+        world.set_timer(wait, ActorDue(actor));
     }
 
     /// What an actor asks next, if anything makes sense yet.
@@ -201,8 +229,8 @@ impl ShardWorkload {
         if actor == COUNTER && self.prng.chance(1, 2) {
             return Some((ShardRequest::Count(self.counted + 1), count(self.counted + 1)));
         }
-        self.asked += 1;
-        let (key, lease) = (self.asked, self.lease.filter(|_| self.prng.chance(1, 4)));
+        self.last_key += 1;
+        let (key, lease) = (self.last_key, self.lease.filter(|_| self.prng.chance(1, 4)));
         if lease.is_some() {
             self.leased.insert(key);
         }
@@ -228,7 +256,7 @@ impl ShardWorkload {
                 );
             }
             // If members can leave, the remaining nodes must be able to hold all replicas.
-            let most = (nodes - u64::from(world.changes_members())).min(3);
+            let most = (nodes - u64::from(world.params.changes_members())).min(3);
             let new = NewKeyspace {
                 name: NAME.into(),
                 service: ServiceKind::Etcd,
@@ -237,7 +265,7 @@ impl ShardWorkload {
                 partition: Partition::default(),
                 protocol: Some(self.protocol),
             };
-            return (ShardRequest::Make, change(KeyspaceChange::Create(new)));
+            return (ShardRequest::Create, change(KeyspaceChange::Create(new)));
         };
         let any = |prng: &mut Prng| world.id(prng.below(nodes) as usize);
         let placement = match self.prng.below(6) {
@@ -249,7 +277,7 @@ impl ShardWorkload {
             }
             1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
             2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
-            3 if !world.changes_members() => {
+            3 if !world.params.changes_members() => {
                 let replicas = self.prng.between(1, nodes.min(3)) as usize;
                 KeyspaceChange::Replicate { keyspace: id(), replicas }
             }
@@ -266,7 +294,7 @@ impl ShardWorkload {
     }
 
     fn pending_read(&self) -> ShardRequest {
-        ShardRequest::Look { known: self.known.len(), counted: self.counted }
+        ShardRequest::ReadAll { known: self.known.len(), counted: self.counted }
     }
 
     fn final_check_request(
@@ -276,37 +304,15 @@ impl ShardWorkload {
     ) -> (usize, ShardRequest, Request) {
         match final_check {
             ShardCheck::ReadAt(node) => (node, self.pending_read(), read_all()),
-            ShardCheck::Gone => (any, self.pending_read(), read_all()),
+            ShardCheck::LeaseKeysDeleted => (any, self.pending_read(), read_all()),
             ShardCheck::Revoke => {
                 let id = self.lease.unwrap_or_default();
                 self.revokes += 1;
                 (any, ShardRequest::Revoke, write(Command::LeaseRevoke { id }))
             }
-            ShardCheck::Stable | ShardCheck::Nothing => {
+            ShardCheck::Stable | ShardCheck::Done => {
                 (any, ShardRequest::Shards, generate::of_cluster(Body::Read(StateQuery::Keyspaces)))
             }
-        }
-    }
-
-    /// Handles a response and returns whether it belongs to this workload.
-    pub fn on_answer(&mut self, id: RequestId, answer: &Response, world: &mut World) -> bool {
-        let Some((node, actor, asked)) = self.waiting.remove(&id) else { return false };
-        world.counts.shared += 1;
-        if let Some(what) = self.check_response(&asked, answer, world) {
-            let what = format!("{}, asked for {asked:?}: {what}", name(node));
-            world.violations.push(Violation::new("shards", what));
-        }
-        self.schedule_next(actor, world);
-        true
-    }
-
-    /// Handles a node crash: the outcomes of its pending requests stay unknown.
-    pub fn on_gone(&mut self, node: usize, world: &mut World) {
-        let lost = self.waiting.iter().filter(|(_, (at, ..))| *at == node);
-        let lost: Vec<(RequestId, usize)> = lost.map(|(id, (_, actor, _))| (*id, *actor)).collect();
-        for (id, actor) in lost {
-            self.waiting.remove(&id);
-            self.schedule_next(actor, world);
         }
     }
 
@@ -330,12 +336,12 @@ impl ShardWorkload {
                 if self.final_check == Some(ShardCheck::Stable)
                     && self.seen.as_ref().is_some_and(is_stable)
                 {
-                    self.final_check = Some(ShardCheck::Nothing);
+                    self.final_check = Some(ShardCheck::Done);
                 }
                 None
             }
-            (ShardRequest::Make, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
-            (ShardRequest::Make | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
+            (ShardRequest::Create, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
+            (ShardRequest::Create | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
             (_, Response::Service(Answer::Kv(Reply { result: Ok(reply), .. }))) => {
                 self.check_reply(asked, reply)
             }
@@ -346,7 +352,7 @@ impl ShardWorkload {
                 })),
             ) if self.revokes > 1 => {
                 // An earlier attempt succeeded, but its response was lost.
-                self.final_check = Some(ShardCheck::Gone);
+                self.final_check = Some(ShardCheck::LeaseKeysDeleted);
                 None
             }
             // It was on its way for so long that its lease is over.
@@ -369,9 +375,9 @@ impl ShardWorkload {
             }
             (ShardRequest::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
             (ShardRequest::Revoke, OpReply::LeaseRevoke) => {
-                self.final_check = Some(ShardCheck::Gone)
+                self.final_check = Some(ShardCheck::LeaseKeysDeleted)
             }
-            (ShardRequest::Look { known, counted }, OpReply::Range(found)) => {
+            (ShardRequest::ReadAll { known, counted }, OpReply::Range(found)) => {
                 return self.compare((*known, *counted), found);
             }
             (_, other) => return Some(format!("{other:?}")),
@@ -388,7 +394,7 @@ impl ShardWorkload {
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Some(format!("keys twice, or out of order: {numbers:?}"));
         }
-        if let Some(unwritten) = numbers.last().filter(|last| **last > self.asked) {
+        if let Some(unwritten) = numbers.last().filter(|last| **last > self.last_key) {
             return Some(format!("key {unwritten}, which no client wrote"));
         }
         let times = found.kvs.first().filter(|_| numbers.first() == Some(&COUNTED));
@@ -397,7 +403,7 @@ impl ShardWorkload {
             let acknowledged = self.counted;
             return Some(format!("{times} times counted, {acknowledged} times acknowledged"));
         }
-        let ends = self.final_check == Some(ShardCheck::Gone);
+        let ends = self.final_check == Some(ShardCheck::LeaseKeysDeleted);
         let there = |key: &&u64| numbers.binary_search(key).is_ok();
         let must = |key: &&u64| !ends || !self.leased.contains(key);
         let lost = self.known.iter().take(known).filter(must).find(|key| !there(key));
@@ -406,7 +412,7 @@ impl ShardWorkload {
         }
         match self.final_check {
             Some(ShardCheck::ReadAt(node)) => self.final_check = Some(self.check_after(node)),
-            Some(ShardCheck::Gone) if !self.leased.iter().any(|key| there(&key)) => {
+            Some(ShardCheck::LeaseKeysDeleted) if !self.leased.iter().any(|key| there(&key)) => {
                 self.final_check = Some(ShardCheck::Stable);
             }
             _ => {}

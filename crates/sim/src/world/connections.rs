@@ -6,6 +6,7 @@ use crate::hardware::tcp::{
     ConnectionKey, NotifiedEnds, QueueEvent, SendResult, Tcp, TcpEvent, TcpFrame,
 };
 use crate::record::timeline::FrameEvents;
+use crate::record::trace::Traced;
 use crate::world::script::{Intervention, ScriptAction};
 use base::Time;
 use base::checksum::crc32c;
@@ -52,7 +53,7 @@ impl World {
             TcpFrame { route, frame: frame.clone(), frame_events: FrameEvents::default() };
         match self.tcp().push(tcp_frame) {
             SendResult::Queued => {
-                if let Some(retransmission) = &mut self.retransmission {
+                if let Some(retransmission) = &mut self.invariants.retransmission {
                     retransmission.on_sent((from, to), route.class, &frame);
                 }
                 self.pump((from, to));
@@ -121,7 +122,7 @@ impl World {
             self.counts.corrupted += 1;
             return self.end((route.from, route.to, route.class), NotifiedEnds::Both);
         }
-        if self.healed && route.sent < self.healed_at {
+        if self.healed_at.is_some_and(|healed| route.sent < healed) {
             self.late_arrivals.push(self.now);
         }
         let from = self.host(route.from).id;
@@ -148,20 +149,20 @@ impl World {
     }
 
     /// Connections between two nodes end, those of one class or all.
-    pub fn hang_up_between(
+    pub(crate) fn hang_up_between(
         &mut self,
         (one, other): (usize, usize),
         class: Option<Class>,
         notified: NotifiedEnds,
     ) {
-        self.done(|| {
+        self.record_step(|| {
             ScriptAction::Intervention(Intervention::HangUp { one, other, class, notified })
         });
         if self.tcp.is_none() {
             return;
         }
-        let trace_numbers = [27, one as u64, other as u64, notified as u64];
-        self.trace.add(self.now, &trace_numbers, || {
+        let trace_numbers = [one as u64, other as u64, notified as u64];
+        self.trace.add(self.now, Traced::HangUp, &trace_numbers, || {
             format!("end   {one} {other} {class:?} {notified:?}")
         });
         for class in Class::ALL.into_iter().filter(|it| class.is_none_or(|class| class == *it)) {
@@ -308,7 +309,7 @@ impl World {
         let peer = self.host(to).id;
         let event = match change {
             QueueEvent::Lost => {
-                self.retransmission.iter_mut().for_each(|it| it.on_lost((from, to)));
+                self.invariants.retransmission.iter_mut().for_each(|it| it.on_lost((from, to)));
                 Event::Lost { peer, class }
             }
             QueueEvent::Capacity(free) => Event::Capacity { peer, class, free },
@@ -346,7 +347,7 @@ impl World {
     pub(super) fn close_connections(&mut self, node: usize) {
         self.tcp().forget(node);
         for peer in (0..self.size()).filter(|peer| *peer != node) {
-            let notified = self.prng.chance(self.notice, 10_000);
+            let notified = self.prng.chance(self.params.faults.notice, 10_000);
             let notified = notified && self.net.passes(self.now, node, peer);
             for class in Class::ALL {
                 let soon = self.tcp().trip(node, peer) / 2;

@@ -9,17 +9,18 @@ use crate::params::quorums::voter;
 use crate::record::Violation;
 use crate::record::name;
 use crate::record::timeline::{EventKind, TimelineEvent};
+use crate::record::trace::Traced;
 use crate::world::script::{Intervention, ScriptAction};
 use base::{NodeId, Time};
 use consensus::quorum::Quorum;
 use core::time::Duration;
 use journal::memory::CrashLosses;
-use node::event::Member;
+use node::event::{Event, Member};
 
 impl World {
     /// A node starts on what its disk holds. With a limit it crashes again
     /// after so many disk operations, if it needs as many.
-    pub fn start(&mut self, node: usize, limit: Option<u64>) {
+    pub(crate) fn start(&mut self, node: usize, limit: Option<u64>) {
         let (now, seed) = (self.now, self.prng.next());
         let host = self.host_mut(node);
         if host.lane.is_some() || host.wiped {
@@ -41,7 +42,7 @@ impl World {
                 self.violations.extend(found);
                 self.nodes.insert(id, node);
                 self.record_event(EventKind::Start, node, || report.clone());
-                self.trace.add(now, &[2, node as u64, process], || {
+                self.trace.add(now, Traced::Start, &[node as u64, process], || {
                     format!("start {} incarnation {process}: {report}", name(node))
                 });
                 self.sockets(node, true);
@@ -55,20 +56,25 @@ impl World {
                 self.record_event(EventKind::Crash, node, || {
                     "crashes while it reads its log".into()
                 });
-                self.trace
-                    .add(now, &[3, node as u64], || format!("crash {} in recovery", name(node)));
+                self.trace.add(now, Traced::CrashInRecovery, &[node as u64], || {
+                    format!("crash {} in recovery", name(node))
+                });
             }
             // A later restart can read the disk.
             Err(StartError::Misread(why)) => {
                 self.counts.misreads += 1;
                 self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
-                self.trace.add(now, &[23, node as u64], || format!("start {node} not: {why}"));
+                self.trace.add(now, Traced::ReadErrorAtStart, &[node as u64], || {
+                    format!("start {node} not: {why}")
+                });
             }
             // A later restart succeeds once there is free space.
             Err(StartError::NoSpace(why)) => {
                 self.counts.no_start += 1;
                 self.record_event(EventKind::Disk, node, || format!("does not start: {why}"));
-                self.trace.add(now, &[24, node as u64], || format!("start {node} not: {why}"));
+                self.trace.add(now, Traced::NoSpaceAtStart, &[node as u64], || {
+                    format!("start {node} not: {why}")
+                });
             }
             Err(StartError::Error(why)) => {
                 self.violations
@@ -78,8 +84,10 @@ impl World {
     }
 
     /// A node crashes.
-    pub fn crash(&mut self, node: usize, crash: Crash, moment: Moment) {
-        self.done(|| ScriptAction::Intervention(Intervention::Crash { node, crash, moment }));
+    pub(crate) fn crash(&mut self, node: usize, crash: Crash, moment: Moment) {
+        self.record_step(|| {
+            ScriptAction::Intervention(Intervention::Crash { node, crash, moment })
+        });
         if moment == Moment::Now {
             self.crash_now(node, crash);
         } else {
@@ -88,8 +96,8 @@ impl World {
     }
 
     /// A process stops for a while, like one that swaps.
-    pub fn pause(&mut self, node: usize, span: Duration) {
-        self.done(|| ScriptAction::Intervention(Intervention::Pause { node, span }));
+    pub(crate) fn pause(&mut self, node: usize, span: Duration) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Pause { node, span }));
         self.counts.pauses += 1;
         let (now, until) = (self.now, self.now + span);
         self.timeline.add(|| TimelineEvent {
@@ -102,24 +110,35 @@ impl World {
             )
         });
         self.host_mut(node).paused = until;
-        self.trace.add(self.now, &[4, node as u64, until.0], || {
+        self.trace.add(self.now, Traced::Pause, &[node as u64, until.0], || {
             format!("pause {} for {span:.1?}", name(node))
         });
     }
 
+    /// Begins a graceful shutdown. The node reports when it may be stopped.
+    pub(crate) fn leave(&mut self, node: usize) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Leave { node }));
+        self.trace.add(self.now, Traced::FreeDiskOrLeave, &[node as u64], || {
+            format!("leave {}", name(node))
+        });
+        self.deliver(node, Event::Leave);
+    }
+
     /// A node's clock jumps ahead.
-    pub fn jump(&mut self, node: usize, span: Duration) {
-        self.done(|| ScriptAction::Intervention(Intervention::Jump { node, span }));
+    pub(crate) fn jump(&mut self, node: usize, span: Duration) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Jump { node, span }));
         self.counts.jumps += 1;
         self.host_mut(node).jump(span);
         self.record_event(EventKind::Note, node, || format!("its clock jumps ahead by {span:.1?}"));
-        self.trace.add(self.now, &[21, node as u64], || format!("jump  {node} by {span:.1?}"));
+        self.trace.add(self.now, Traced::ClockJump, &[node as u64], || {
+            format!("jump  {node} by {span:.1?}")
+        });
         self.arm(node);
     }
 
     /// A node's disk is slow or hangs for a while.
-    pub fn degrade_disk(&mut self, node: usize, disk_fault: DiskFault, span: Duration) {
-        self.done(|| {
+    pub(crate) fn degrade_disk(&mut self, node: usize, disk_fault: DiskFault, span: Duration) {
+        self.record_step(|| {
             ScriptAction::Intervention(Intervention::DegradeDisk { node, disk_fault, span })
         });
         let (now, until) = (self.now, self.now + span);
@@ -138,19 +157,21 @@ impl World {
             )
         });
         self.host_mut(node).disk.degrade_disk(disk_fault, until);
-        self.trace.add(now, &[22, node as u64, until.0], || format!("sick  {node} {content}"));
+        self.trace.add(now, Traced::DegradeDisk, &[node as u64, until.0], || {
+            format!("sick  {node} {content}")
+        });
     }
 
     /// A read fails when this node starts the next time.
-    pub fn misread(&mut self, node: usize, after: u64) {
-        self.done(|| ScriptAction::Intervention(Intervention::Misread { node, after }));
+    pub(crate) fn misread(&mut self, node: usize, after: u64) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Misread { node, after }));
         self.host_mut(node).disk.misread(after);
     }
 
     /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, only one
     /// node ever loses disks, only after the metadata group has recorded its first incarnation, and only while enough
     /// others are up.
-    pub fn lose(&mut self, node: usize) -> bool {
+    pub(crate) fn lose(&mut self, node: usize) -> bool {
         let others: Vec<usize> = self.up().into_iter().filter(|it| *it != node).collect();
         let id = self.host(node).id;
         let known = others.iter().any(|it| {
@@ -160,7 +181,7 @@ impl World {
         if !known || !free || !self.may_lose_data(node) || others.len() * 2 <= self.size() {
             return false;
         }
-        self.done(|| ScriptAction::Intervention(Intervention::Lose { node }));
+        self.record_step(|| ScriptAction::Intervention(Intervention::Lose { node }));
         self.lost = Some(node);
         self.counts.losses += 1;
         self.record_event(EventKind::Disk, node, || {
@@ -168,8 +189,9 @@ impl World {
         });
         self.crash_now(node, Crash::Power);
         self.host_mut(node).lose_disk();
-        self.trace
-            .add(self.now, &[18, node as u64], || format!("lose  the disk of {}", name(node)));
+        self.trace.add(self.now, Traced::LoseDisk, &[node as u64], || {
+            format!("lose  the disk of {}", name(node))
+        });
         true
     }
 
@@ -185,21 +207,25 @@ impl World {
         self.record_event(EventKind::Note, node, || {
             "is no member any more: its machine is wiped".into()
         });
-        self.trace.add(self.now, &[25, node as u64], || format!("wipe  {}", name(node)));
+        self.trace.add(self.now, Traced::Wipe, &[node as u64], || format!("wipe  {}", name(node)));
         self.observed.push(Observed::Removed { node });
     }
 
     /// A new node starts on an empty machine, let in under this id.
-    pub fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
+    pub(crate) fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
         let now = self.now;
         self.host_mut(node).join(now, id, members);
-        self.trace.add(now, &[26, node as u64, id.0], || format!("join  {} as {id}", name(node)));
+        self.trace.add(now, Traced::Join, &[node as u64, id.0], || {
+            format!("join  {} as {id}", name(node))
+        });
         self.start(node, None);
     }
 
     /// Corrupts the disk of a node that is down.
-    pub fn corrupt(&mut self, node: usize, corruption: Corruption) {
-        self.done(|| ScriptAction::Intervention(Intervention::Corruption { node, corruption }));
+    pub(crate) fn corrupt(&mut self, node: usize, corruption: Corruption) {
+        self.record_step(|| {
+            ScriptAction::Intervention(Intervention::Corruption { node, corruption })
+        });
         let mut prng = self.prng.fork();
         let allowed = matches!(corruption, Corruption::Newest | Corruption::Older)
             || self.may_lose_data(node);
@@ -225,7 +251,7 @@ impl World {
         } += 1;
         let content = || format!("rot   {} {corruption:?} {what}", name(node));
         self.record_event(EventKind::Disk, node, content);
-        self.trace.add(self.now, &[19, node as u64], content);
+        self.trace.add(self.now, Traced::Corrupt, &[node as u64], content);
     }
 
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
@@ -236,37 +262,42 @@ impl World {
         };
         let healthy: Vec<NodeId> =
             (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();
-        self.excess_corruption || self.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
+        self.params.faults.excess_corruption
+            || self.params.voters.are_enough(Quorum::Lead, |id| healthy.contains(&id))
     }
 
     /// A node's disk is full, up to so many bytes, until it is freed.
-    pub fn fill(&mut self, node: usize, rest: u64) {
-        self.done(|| ScriptAction::Intervention(Intervention::Fill { node, rest }));
+    pub(crate) fn fill(&mut self, node: usize, rest: u64) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Fill { node, rest }));
         self.counts.fills += 1;
         self.host_mut(node).disk.fill(rest);
         self.record_event(EventKind::Disk, node, || "its disk is full".into());
-        self.trace.add(self.now, &[16, node as u64, rest], || format!("full  {}", name(node)));
+        self.trace.add(self.now, Traced::FillDisk, &[node as u64, rest], || {
+            format!("full  {}", name(node))
+        });
     }
 
     /// Removes the space limit of a node's disk.
-    pub fn free(&mut self, node: usize) {
-        self.done(|| ScriptAction::Intervention(Intervention::Free { node }));
+    pub(crate) fn free(&mut self, node: usize) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Free { node }));
         self.host_mut(node).disk.free();
         self.record_event(EventKind::Disk, node, || "its disk has free space again".into());
-        self.trace.add(self.now, &[17, node as u64], || format!("free  {}", name(node)));
+        self.trace.add(self.now, Traced::FreeDiskOrLeave, &[node as u64], || {
+            format!("free  {}", name(node))
+        });
     }
 
     /// Starts a network fault and returns the id with which to end it.
-    pub fn cut(&mut self, cut: Cut) -> u64 {
+    pub(crate) fn cut(&mut self, cut: Cut) -> u64 {
         let name = self.number();
         self.cut_as(name, cut);
         name
     }
 
     fn cut_as(&mut self, name: u64, cut: Cut) {
-        assert!(!self.healed, "a partition after the faults ended: {cut:?}");
-        self.done(|| ScriptAction::Intervention(Intervention::Cut { name, cut }));
-        self.trace.add(self.now, &[5, name], || format!("cut   {cut:?}"));
+        assert!(self.healed_at.is_none(), "a partition after the faults ended: {cut:?}");
+        self.record_step(|| ScriptAction::Intervention(Intervention::Cut { name, cut }));
+        self.trace.add(self.now, Traced::Cut, &[name], || format!("cut   {cut:?}"));
         let now = self.now;
         self.timeline.add(|| {
             let (node, to, content) = match cut {
@@ -289,10 +320,11 @@ impl World {
     }
 
     /// Performs a scripted action. The operator handles those that are requests to a node.
-    pub fn act(&mut self, intervention: &Intervention) {
+    pub(crate) fn act(&mut self, intervention: &Intervention) {
         match *intervention {
             Intervention::Crash { node, crash, moment } => self.crash(node, crash, moment),
             Intervention::Start { node, limit } => {
+                self.record_step(|| ScriptAction::Intervention(intervention.clone()));
                 self.counts.restarts += 1;
                 self.start(node, limit);
             }
@@ -328,8 +360,8 @@ impl World {
     }
 
     /// Ends a cut.
-    pub fn mend(&mut self, name: u64) {
-        self.done(|| ScriptAction::Intervention(Intervention::Mend { name }));
+    pub(crate) fn mend(&mut self, name: u64) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Mend { name }));
         let now = self.now;
         self.timeline.add(|| TimelineEvent {
             term: name,
@@ -339,15 +371,15 @@ impl World {
     }
 
     /// No more faults: everything runs, everything arrives.
-    pub fn heal(&mut self) {
-        self.trace.add(self.now, &[6], || "heal".into());
+    pub(crate) fn heal(&mut self) {
+        self.trace.add(self.now, Traced::Heal, &[], || "heal".into());
         let now = self.now;
         self.timeline.add(|| {
             TimelineEvent::new(EventKind::Note, now, None, "no more faults: recovery begins".into())
         });
         self.net.heal();
-        self.notice = 10_000;
-        (self.healed, self.healed_at) = (true, now);
+        self.params.faults.notice = 10_000;
+        self.healed_at = Some(now);
         if self.tcp.is_some() {
             self.close_dead(|_| true);
             self.resume_all();
@@ -368,7 +400,7 @@ impl World {
     }
 
     /// A process is killed, and another one starts at once.
-    pub fn restart(&mut self, node: usize) {
+    pub(crate) fn restart(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
         self.start(node, None);
     }
@@ -377,7 +409,7 @@ impl World {
     /// does.
     pub(super) fn replace(&mut self, node: usize) {
         self.crash_now(node, Crash::Kill);
-        if self.healed {
+        if self.healed_at.is_some() {
             self.start(node, None);
         }
     }
@@ -398,8 +430,10 @@ impl World {
             Crash::Power => (EventKind::Power, "loses its power: what was not synced may be gone"),
         };
         self.record_event(kind, node, || content.into());
-        self.trace.add(self.now, &[13, node as u64], || format!("crash {} {crash:?}", name(node)));
-        self.observed.push(Observed::Gone { node });
+        self.trace.add(self.now, Traced::Crash, &[node as u64], || {
+            format!("crash {} {crash:?}", name(node))
+        });
+        self.observed.push(Observed::Down { node });
         self.sockets(node, false);
     }
 
@@ -407,7 +441,7 @@ impl World {
     pub(super) fn hang_up(&mut self, route: &FrameRoute) {
         self.net.end(self.now, route);
         for (node, peer) in [(route.from, route.to), (route.to, route.from)] {
-            if self.prng.chance(self.notice, 10_000) {
+            if self.prng.chance(self.params.faults.notice, 10_000) {
                 let wait = self.prng.span(Duration::ZERO, Duration::from_millis(5));
                 self.queue(wait, WorldEvent::Link { node, peer, up: false });
                 let again = wait + self.prng.span(Duration::ZERO, Duration::from_millis(20));
@@ -428,7 +462,7 @@ impl World {
             for (notified, of) in [(peer, node), (node, peer)] {
                 let there =
                     self.host(notified).lane.is_some() && (!up || self.host(of).lane.is_some());
-                if there && self.prng.chance(self.notice, 10_000) {
+                if there && self.prng.chance(self.params.faults.notice, 10_000) {
                     let wait = self.prng.span(Duration::ZERO, Duration::from_millis(5));
                     self.queue(wait, WorldEvent::Link { node: notified, peer: of, up });
                 }

@@ -2,39 +2,38 @@
 //! `params`, `hardware` and `check`.
 
 mod connections;
-pub(crate) mod event_queue;
+mod event_queue;
 mod faults;
+mod invariants;
+mod observed;
 mod query;
 mod rollback;
 pub mod script;
 mod turns;
 
-use crate::check::agree::AgreementChecker;
-use crate::check::replicas::ReplicaCountChecker;
-use crate::check::retransmission::RetransmissionChecker;
 use crate::hardware::disk::Crash;
 use crate::hardware::host::Host;
 use crate::hardware::net::{FrameRoute, SimNetwork};
 use crate::hardware::tcp::{Tcp, TcpEvent, TcpFrame};
 use crate::params::Params;
-use crate::record::Violation;
-use crate::record::applied_log::{AppliedEntry, AppliedLog};
 use crate::record::counts::Counts;
 use crate::record::history::Timestamp;
-use crate::record::name;
 use crate::record::timeline::{EventKind, FrameEvents, Timeline, TimelineEvent};
-use crate::record::trace::Trace;
-use crate::world::event_queue::EventQueue;
-use crate::world::script::{Intervention, ScriptAction, Step};
+use crate::record::trace::{Trace, Traced};
+use crate::record::{Violation, name};
 use base::prng::Prng;
-use base::{GroupId, Index, NodeId, RequestId, Time, WatchKey};
+use base::{NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::quorum::Voters;
+use core::any::Any;
 use core::time::Duration;
+use event_queue::EventQueue;
+use invariants::Invariants;
 use journal::memory::OpId;
 use metadata::users::ROOT;
-use node::event::{Action, Caller, Event, Request, Response, WatchEvent, WatchOpen};
-use std::collections::BTreeMap;
+use node::event::{Action, Caller, Event, Request};
+pub(crate) use observed::{Message, Observed};
+use script::{ScriptAction, Step};
+use std::collections::{BTreeMap, VecDeque};
 
 /// A scheduled event.
 #[derive(Debug)]
@@ -83,7 +82,7 @@ enum WorldEvent {
         node: usize,
         process: u64,
     },
-    Timer(Timer),
+    Timer(Message),
 }
 
 /// The issuer of a disk operation.
@@ -104,110 +103,6 @@ enum DiskOutcome {
     Failed,
 }
 
-/// A timer set by a workload, fault injector or checker.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Timer {
-    /// A caller's pause is over.
-    Caller(usize),
-    /// A caller has waited long enough for this answer.
-    ClientTimeout(RequestId),
-    /// A watcher looks after its watch.
-    Watcher(usize),
-    /// A rejected probe may be retried.
-    Again,
-    /// The next fault is due.
-    Fault,
-    /// A node comes back.
-    Restart(usize),
-    /// A cut ends.
-    Mend(u64),
-    /// A full disk has free space again.
-    Free(usize),
-    /// A node is to crash in the middle of its next disk operation.
-    CrashInSync(usize),
-    /// A node is to be cut off.
-    Isolate(usize),
-    /// The first leader of figure 8 falls for the second time.
-    Figure8Turn,
-    /// Figure 8 is over.
-    Figure8End,
-    /// The operator does something.
-    Operator,
-    /// A node is to lose its disk.
-    Loss(usize),
-    /// A disk goes back to an older copy.
-    RollBack,
-    /// An isolated node receives a burst of writes.
-    WriteBurst(usize),
-    /// The step of this number of a script is due.
-    Step(usize),
-    /// A step of a scenario is due.
-    ScenarioStep(usize),
-    /// The stability check sends its next probes.
-    StabilityCheck,
-    /// The progress checker takes its next sample.
-    SampleProgress,
-    /// An actor of the shard workload is due.
-    Shards(usize),
-    /// The membership workload is due.
-    Members,
-    /// A tenant of the churn workload is due.
-    ChurnWorkload(usize),
-    /// An actor of the permission workload is due.
-    Rights(usize),
-}
-
-/// An event that the world reports to the workloads.
-#[derive(Debug)]
-pub enum Observed {
-    /// An answer.
-    Answer {
-        /// The request id.
-        id: RequestId,
-        /// The response.
-        answer: Response,
-        /// Whether the node knew everything that its earlier processes had served.
-        whole: bool,
-    },
-    /// A watch event.
-    Watch {
-        /// Which watch.
-        key: WatchKey,
-        /// The event.
-        event: WatchEvent,
-    },
-    /// A node says that it leads the default group.
-    Leads {
-        /// Which node.
-        node: usize,
-    },
-    /// A node has replaced its state of the default group with a checkpoint.
-    Installed {
-        /// Which node.
-        node: usize,
-    },
-    /// A node takes over a checkpoint.
-    Behind {
-        /// Which node.
-        node: usize,
-    },
-    /// A node that was asked to leave may be stopped.
-    Left {
-        /// Which node.
-        node: usize,
-    },
-    /// A node is gone, with all its connections.
-    Gone {
-        /// Which node.
-        node: usize,
-    },
-    /// A node stopped because it is no member any more, and its machine is empty.
-    Removed {
-        /// Which node.
-        node: usize,
-    },
-}
-
 /// What is kept of a run beside its counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capture {
@@ -223,70 +118,47 @@ pub struct Capture {
 
 /// A simulated cluster and its environment.
 #[derive(Debug)]
-pub struct World {
+pub(crate) struct World {
+    pub(crate) params: Params,
     now: Time,
     /// The last unique number given to an event, request or timestamp.
     last: u64,
     queue: EventQueue<WorldEvent>,
-    hosts: Vec<Host>,
-    nodes: BTreeMap<NodeId, usize>,
-    net: SimNetwork,
-    /// The TCP connections, if the run simulates them.
-    tcp: Option<Tcp>,
-    /// The retransmission checker, if enabled.
-    pub(crate) retransmission: Option<RetransmissionChecker>,
     prng: Prng,
-    turn: Duration,
-    segment_bytes: u64,
-    notice: u64,
-    /// Whether disks may fail.
-    fails: bool,
-    /// Whether all groups change their members, and not only shards that move.
-    changes_members: bool,
-    /// The identity that replaces an anonymous caller.
-    caller: Caller,
-    /// No fault happens any more.
-    healed: bool,
-    /// When faults were healed. `late_arrivals` has the arrival times of messages that were in flight then.
-    healed_at: Time,
-    late_arrivals: Vec<Time>,
+    pub(crate) hosts: Vec<Host>,
+    nodes: BTreeMap<NodeId, usize>,
+    pub(crate) net: SimNetwork,
+    /// The TCP connections, if the run simulates them.
+    pub(crate) tcp: Option<Tcp>,
+    /// When the faults ended.
+    healed_at: Option<Time>,
+    /// The arrival times of the messages that were in flight then. A cut may have held them back.
+    pub(crate) late_arrivals: Vec<Time>,
     /// The node that has lost a disk.
     lost: Option<usize>,
-    /// Whether corruption may exceed the guarantees.
-    excess_corruption: bool,
-    /// How the nodes vote.
-    voters: Voters,
-    agree: AgreementChecker,
-    /// Checks the replica counts of shards whose replication factor is fixed.
-    copies: ReplicaCountChecker,
-    /// When the keyspace last had a new leader.
-    led: Time,
-    /// What the nodes applied.
-    applied_log: AppliedLog,
-    observed: Vec<Observed>,
     /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
-    /// Everything that was done to it before it was healed, if that is kept.
-    done: Option<Vec<Step>>,
-    /// The events for diagrams.
-    pub timeline: Timeline,
-    /// The event trace.
-    pub trace: Trace,
-    /// How much happened.
-    pub counts: Counts,
-    /// The violations found.
-    pub violations: Vec<Violation>,
+    /// The observations and signals that the workloads have not received yet.
+    pub(crate) observed: Vec<Observed>,
+    pub(crate) signals: VecDeque<Message>,
+    pub(crate) invariants: Invariants,
+    /// The faults and requests before healing, if they are captured.
+    pub(crate) script: Option<Vec<Step>>,
+    pub(crate) timeline: Timeline,
+    pub(crate) trace: Trace,
+    pub(crate) counts: Counts,
+    pub(crate) violations: Vec<Violation>,
 }
 
 impl World {
     /// A world where all nodes are off.
-    #[must_use]
-    pub fn new(params: &Params, mut prng: Prng, keep: Capture) -> Self {
+    pub(crate) fn new(params: &Params, mut prng: Prng, capture: Capture) -> Self {
         let hosts: Vec<Host> =
             (0..params.nodes).map(|node| Host::new(params, node, &mut prng)).collect();
-        let tcp = |wire| Tcp::new(wire, params.nodes, prng.clone().fork().fork());
+        let tcp = |tcp| Tcp::new(tcp, params.nodes, prng.clone().fork().fork());
         let tcp = params.tcp.clone().map(tcp);
         Self {
+            params: params.clone(),
             now: Time(1),
             last: 0,
             queue: EventQueue::default(),
@@ -294,155 +166,87 @@ impl World {
             nodes: BTreeMap::new(),
             net: SimNetwork::new(params.net.clone(), params.faults.cut, prng.fork()),
             tcp,
-            retransmission: params.is_far().then(RetransmissionChecker::default),
             prng,
-            turn: params.turn,
-            segment_bytes: params.segment_bytes,
-            notice: params.faults.notice,
-            fails: params.disk.fails > 0,
-            changes_members: params.faults.members > Duration::ZERO,
-            caller: if params.has_users() {
-                Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
-            } else {
-                Caller::Anonymous
-            },
-            healed: false,
-            healed_at: Time::ZERO,
+            healed_at: None,
             late_arrivals: Vec::new(),
             lost: None,
-            excess_corruption: params.faults.excess_corruption,
-            voters: params.voters.clone(),
-            agree: AgreementChecker::default(),
-            copies: ReplicaCountChecker::default(),
-            led: Time::ZERO,
-            applied_log: AppliedLog::default(),
-            observed: Vec::new(),
             actions: Vec::new(),
-            done: keep.steps.then(Vec::new),
-            timeline: Timeline::new(keep.timeline, params.protocol),
-            trace: Trace::new(keep.trace),
+            observed: Vec::new(),
+            signals: VecDeque::new(),
+            invariants: Invariants::new(params),
+            script: capture.steps.then(Vec::new),
+            timeline: Timeline::new(capture.timeline, params.protocol),
+            trace: Trace::new(capture.trace),
             counts: Counts::default(),
             violations: Vec::new(),
         }
     }
 
     /// Returns a timestamp that is ordered after all earlier ones.
-    pub fn at(&mut self) -> Timestamp {
+    pub(crate) fn at(&mut self) -> Timestamp {
         Timestamp { time: self.now, order: self.number() }
     }
 
-    /// Begins a graceful shutdown. The node reports when it may be stopped.
-    pub fn leave(&mut self, node: usize) {
-        self.done(|| ScriptAction::Intervention(Intervention::Leave { node }));
-        self.trace.add(self.now, &[17, node as u64], || format!("leave {}", name(node)));
-        self.deliver(node, Event::Leave);
-    }
-
-    /// Compares a node's state hash at a log index with those of the others.
-    pub fn compare(&mut self, node: usize, state: (Index, u64)) {
-        self.violations.extend(self.agree.state(node, GroupId::DEFAULT, state));
-    }
-
-    /// Takes the applied log. Nothing may be applied afterwards.
-    #[must_use]
-    pub fn take_applied_log(&mut self) -> Vec<AppliedEntry> {
-        self.applied_log.take()
+    /// The caller of requests and watches that name none: the administrator, if the run has users.
+    pub(crate) fn default_caller(&self) -> Caller {
+        if self.params.has_users() {
+            Caller::User { name: Bytes::from_static(ROOT), since: u64::MAX }
+        } else {
+            Caller::Anonymous
+        }
     }
 
     /// Sends a request to a node; `None` if it is down.
-    pub fn ask(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
+    pub(crate) fn request(&mut self, node: usize, mut request: Request) -> Option<RequestId> {
         if request.caller == Caller::Anonymous {
-            request.caller = self.caller.clone();
+            request.caller = self.default_caller();
         }
-        self.ask_as_it_is(node, request)
+        self.request_unchanged(node, request)
     }
 
-    /// Like [`World::ask`], but an anonymous request stays anonymous in a world with users.
-    pub fn ask_as_it_is(&mut self, node: usize, request: Request) -> Option<RequestId> {
+    /// Like [`World::request`], but an anonymous request stays anonymous in a world with users.
+    pub(crate) fn request_unchanged(&mut self, node: usize, request: Request) -> Option<RequestId> {
         self.host(node).lane.as_ref()?;
         let id = RequestId(self.number());
-        self.trace.add(self.now, &[1, node as u64, id.0], || {
+        self.trace.add(self.now, Traced::Request, &[node as u64, id.0], || {
             format!("ask   {} {id} {request:?}", name(node))
         });
         self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
     }
 
-    /// An answer is no longer wanted.
-    pub fn forget(&mut self, node: usize, id: RequestId) {
-        self.deliver(node, Event::Forget { id });
+    /// Sends a message to the workloads after a delay.
+    pub(crate) fn set_timer(&mut self, after: Duration, message: impl Any) {
+        self.queue(after, WorldEvent::Timer(Message::new(message)));
     }
 
-    /// A name for a watch; `None` if the node is down.
-    pub fn watch_key(&mut self, node: usize) -> Option<WatchKey> {
-        self.host(node).lane.as_ref()?;
-        Some(WatchKey(self.number()))
-    }
-
-    /// Opens a watch.
-    pub fn watch(&mut self, node: usize, key: WatchKey, open: WatchOpen) {
-        let open = WatchOpen { caller: self.caller.clone(), ..open };
-        self.deliver(node, Event::Watch { key, open });
-    }
-
-    /// Grants flow-control credit to a watch.
-    pub fn credit(&mut self, node: usize, key: WatchKey, batches: u32) {
-        self.deliver(node, Event::Credit { keys: vec![key], batches });
-    }
-
-    /// Asks how far a watch is.
-    pub fn progress(&mut self, node: usize, key: WatchKey) {
-        self.deliver(node, Event::Progress { key, all: vec![key] });
-    }
-
-    /// Closes a watch.
-    pub fn unwatch(&mut self, node: usize, key: WatchKey) {
-        self.deliver(node, Event::Unwatch { key });
-    }
-
-    /// Takes the events observed since the last call.
-    pub fn take_observed(&mut self) -> Vec<Observed> {
-        core::mem::take(&mut self.observed)
-    }
-
-    /// Sets a timer that fires after a delay.
-    pub fn set_timer(&mut self, after: Duration, timer: Timer) {
-        self.queue(after, WorldEvent::Timer(timer));
-    }
-
-    /// Sets a timer that fires at `at`, after all other events of that time.
-    pub fn set_timer_at(&mut self, at: Time, timer: Timer) {
+    /// Sends a message to the workloads at `at`, after all other events of that time.
+    pub(crate) fn set_timer_at(&mut self, at: Time, message: impl Any) {
         let last = (1 << 63) + self.number();
-        self.queue.add(at.max(self.now), last, WorldEvent::Timer(timer));
+        self.queue.add(at.max(self.now), last, WorldEvent::Timer(Message::new(message)));
+    }
+
+    /// Sends a message to the workloads before anything else happens.
+    pub(crate) fn signal(&mut self, message: impl Any) {
+        self.signals.push_back(Message::new(message));
     }
 
     /// Records an action for replay in a script.
-    pub fn done(&mut self, act: impl FnOnce() -> ScriptAction) {
-        if let Some(done) = self.done.as_mut().filter(|_| !self.healed) {
-            done.push(Step { at: self.now, place: done.len(), act: act() });
+    pub(crate) fn record_step(&mut self, act: impl FnOnce() -> ScriptAction) {
+        if let Some(steps) = self.script.as_mut().filter(|_| self.healed_at.is_none()) {
+            steps.push(Step { at: self.now, place: steps.len(), act: act() });
         }
     }
 
-    /// What was done before the healing, if it was kept.
-    pub fn take_done(&mut self) -> Vec<Step> {
-        self.done.take().unwrap_or_default()
-    }
-
     /// Records an event at a node for diagrams.
-    pub(crate) fn record_event(
-        &mut self,
-        kind: EventKind,
-        node: usize,
-        content: impl FnOnce() -> String,
-    ) {
+    fn record_event(&mut self, kind: EventKind, node: usize, content: impl FnOnce() -> String) {
         let now = self.now;
         self.timeline.add(|| TimelineEvent::new(kind, now, Some(node), content()));
     }
 
-    /// Processes the next event. Returns `None` if there is none up to `end`, and otherwise the timer that fired, if
-    /// any.
-    pub fn step(&mut self, end: Time) -> Option<Option<Timer>> {
-        let (at, world_event) = self.queue.next(end)?;
+    /// Processes the next event, if there is one up to `end`. Returns whether there was.
+    pub(crate) fn step(&mut self, end: Time) -> bool {
+        let Some((at, world_event)) = self.queue.next(end) else { return false };
         self.now = at;
         match world_event {
             WorldEvent::Turn { node, process } => self.on_turn(node, process),
@@ -463,7 +267,7 @@ impl World {
                 self.deliver(node, Event::Link { peer, up });
             }
             WorldEvent::Crash { node, process, crash } => {
-                if self.host(node).process == process && !self.healed {
+                if self.host(node).process == process && self.healed_at.is_none() {
                     self.crash_now(node, crash);
                 }
             }
@@ -477,12 +281,12 @@ impl World {
                     self.wipe(node);
                 }
             }
-            WorldEvent::Timer(timer) => return Some(Some(timer)),
+            WorldEvent::Timer(message) => self.signals.push_back(message),
         }
-        Some(None)
+        true
     }
 
-    fn host(&self, node: usize) -> &Host {
+    pub(crate) fn host(&self, node: usize) -> &Host {
         self.hosts.get(node).expect("the node exists")
     }
 
@@ -490,7 +294,8 @@ impl World {
         self.hosts.get_mut(node).expect("the node exists")
     }
 
-    const fn number(&mut self) -> u64 {
+    /// A number that is unique in the run.
+    pub(crate) const fn number(&mut self) -> u64 {
         self.last += 1;
         self.last
     }

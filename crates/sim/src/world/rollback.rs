@@ -2,24 +2,25 @@
 
 use super::World;
 use crate::hardware::disk::Crash;
-use crate::record::Violation;
 use crate::record::name;
 use crate::record::timeline::EventKind;
+use crate::record::trace::Traced;
 use crate::world::script::{Intervention, ScriptAction};
 use base::GroupId;
 use consensus::contract::Status;
 
 impl World {
     /// Copies a node's disk, as a snapshot of its volume does, and returns whether it did.
-    pub fn copy_disk(&mut self, node: usize) -> bool {
+    pub(crate) fn copy_disk(&mut self, node: usize) -> bool {
         let host = self.host_mut(node);
         if !host.disk.votes() || host.disk.is_limited() {
             return false;
         }
         host.copy = Some(Box::new((host.disk.clone(), host.checkpoints.clone())));
-        self.done(|| ScriptAction::Intervention(Intervention::CopyDisk { node }));
-        self.trace
-            .add(self.now, &[40, node as u64], || format!("copy  the disk of {}", name(node)));
+        self.record_step(|| ScriptAction::Intervention(Intervention::CopyDisk { node }));
+        self.trace.add(self.now, Traced::CopyDisk, &[node as u64], || {
+            format!("copy  the disk of {}", name(node))
+        });
         true
     }
 
@@ -27,14 +28,14 @@ impl World {
     ///
     /// The node votes until a leader notices, so what it forgets must be safe without it: it is a follower, and all
     /// other nodes have the same ballot and the same log on their disks.
-    pub fn roll_back(&mut self, node: usize) -> bool {
+    pub(crate) fn roll_back(&mut self, node: usize) -> bool {
         let is_settled = |group| self.is_settled(group, node);
         let allowed = [GroupId::METADATA, GroupId::DEFAULT].into_iter().all(is_settled)
-            && !self.excess_corruption
+            && !self.params.faults.excess_corruption
             && !self.host(node).disk.is_limited()
             && self.may_lose_data(node);
         let Some(copy) = self.host_mut(node).copy.take_if(|_| allowed) else { return false };
-        self.done(|| ScriptAction::Intervention(Intervention::RollBack { node }));
+        self.record_step(|| ScriptAction::Intervention(Intervention::RollBack { node }));
         self.counts.rollbacks += 1;
         self.record_event(EventKind::Disk, node, || "its disk goes back to an older copy".into());
         self.crash_now(node, Crash::Kill);
@@ -42,8 +43,9 @@ impl World {
         host.disk.restore(disk);
         host.checkpoints = checkpoints;
         host.checkpoints.rolled_back = true;
-        self.trace
-            .add(self.now, &[41, node as u64], || format!("back  the disk of {}", name(node)));
+        self.trace.add(self.now, Traced::RollBack, &[node as u64], || {
+            format!("back  the disk of {}", name(node))
+        });
         true
     }
 
@@ -60,15 +62,5 @@ impl World {
             };
             (0..self.size()).all(|node| status(node).is_some_and(has_all))
         })
-    }
-
-    /// A node says that it lacks what it has acknowledged.
-    pub(super) fn on_rolled_back(&mut self, node: usize, why: &str) {
-        let known = &mut self.host_mut(node).checkpoints;
-        known.lost_data = true;
-        if !known.rolled_back {
-            let what = format!("{} makes up a rollback: {why}", name(node));
-            self.violations.push(Violation::new("corruption", what));
-        }
     }
 }

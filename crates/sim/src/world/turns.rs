@@ -7,10 +7,10 @@ use crate::hardware::net::FrameRoute;
 use crate::record::Violation;
 use crate::record::name;
 use crate::record::timeline::{EventKind, FrameEvents, TimelineEvent};
+use crate::record::trace::Traced;
 use base::checksum::{crc32c, hash64};
 use base::{GroupId, Index, NodeId, Time};
 use bytes::Bytes;
-use consensus::kind::ProtocolKind;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskOp};
 use journal::memory::OpId;
@@ -22,7 +22,7 @@ const HUNG_POLL: Duration = Duration::from_millis(10);
 
 impl World {
     /// Queues an event for the node's next turn.
-    pub(super) fn deliver(&mut self, node: usize, event: Event) {
+    pub(crate) fn deliver(&mut self, node: usize, event: Event) {
         if self.host(node).lane.is_some() {
             self.host_mut(node).inbox.push(event);
             self.wake(node);
@@ -31,7 +31,7 @@ impl World {
 
     /// Schedules a turn after a short delay, so that events are batched.
     pub(super) fn wake(&mut self, node: usize) {
-        let wait = self.prng.span(Duration::ZERO, self.turn);
+        let wait = self.prng.span(Duration::ZERO, self.params.turn);
         let host = self.host_mut(node);
         if host.lane.is_some() && !host.awake {
             host.awake = true;
@@ -58,7 +58,7 @@ impl World {
         let pending_crash = host.pending_crash.take_if(|(_, moment)| *moment == Moment::InTurn);
         self.counts.turns += 1;
         self.counts.steps += steps;
-        self.trace.add(now, &[7, node as u64, actions.len() as u64], String::new);
+        self.trace.add(now, Traced::Turn, &[node as u64, actions.len() as u64], String::new);
         if pending_crash.is_some() {
             self.counts.mid_turn += 1;
             let kept = self.prng.below(actions.len() as u64 + 1);
@@ -80,12 +80,12 @@ impl World {
             Action::Send { to, class, frame } => self.send(node, to, class, &frame),
             Action::Reply { id, answer, .. } => {
                 let content = || format!("reply {} {id} {answer:?}", name(node));
-                self.trace.add(self.now, &[8, node as u64, id.0], content);
-                let whole = self.host(node).remembers;
-                self.observed.push(Observed::Answer { id, answer, whole });
+                self.trace.add(self.now, Traced::Response, &[node as u64, id.0], content);
+                let remembers = self.host(node).remembers;
+                self.observed.push(Observed::Response { id, response: answer, remembers });
             }
             Action::Watch { key, event, .. } => {
-                self.trace.add(self.now, &[9, node as u64, key.0], || {
+                self.trace.add(self.now, Traced::Watch, &[node as u64, key.0], || {
                     format!("watch {} {key} {event:?}", name(node))
                 });
                 self.observed.push(Observed::Watch { key, event });
@@ -104,11 +104,13 @@ impl World {
     /// Handles a halted lane. Halting after a disk failure is correct, and the process is restarted after a delay.
     fn on_halt(&mut self, node: usize, process: u64, why: &Halt) {
         self.record_event(EventKind::Disk, node, || format!("stops for good: {why:?}"));
-        self.trace.add(self.now, &[14, node as u64], || format!("halt  {} {why:?}", name(node)));
+        self.trace.add(self.now, Traced::Halt, &[node as u64], || {
+            format!("halt  {} {why:?}", name(node))
+        });
         if *why == Halt::Removed {
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(50));
             self.queue(wait, WorldEvent::Wipe { node, process });
-        } else if self.fails && matches!(why, Halt::Disk(_)) {
+        } else if self.params.disk.fails > 0 && matches!(why, Halt::Disk(_)) {
             self.counts.halts += 1;
             self.host_mut(node).halted = true;
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(500));
@@ -186,8 +188,8 @@ impl World {
         if self.tcp.is_some() {
             let corrupted_frame = self.net.corrupt(frame);
             let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
-            let trace_numbers = [28, from as u64, to as u64, class as u64, hash];
-            self.trace.add(self.now, &trace_numbers, || {
+            let trace_numbers = [from as u64, to as u64, class as u64, hash];
+            self.trace.add(self.now, Traced::TcpSend, &trace_numbers, || {
                 format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
             });
             let route = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
@@ -201,9 +203,12 @@ impl World {
             let corrupted_frame = self.net.corrupt(frame);
             let sum = corrupted_frame.as_ref().map(|_| crc32c(frame));
             let route = FrameRoute { from, to, class, sent: self.now, connection: 0, sum };
-            self.trace.add(self.now, &[10, from as u64, to as u64, at.0, hash], || {
-                format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len())
-            });
+            self.trace.add(
+                self.now,
+                Traced::LossySend,
+                &[from as u64, to as u64, at.0, hash],
+                || format!("send  {} to {} {class:?} {} bytes", name(from), name(to), frame.len()),
+            );
             let frame_events = self.timeline.sent((from, to), (self.now, Some(at)), frame);
             let frame = corrupted_frame.unwrap_or_else(|| frame.clone());
             self.queue_at(at, WorldEvent::Frame { route, frame, frame_events });
@@ -211,105 +216,36 @@ impl World {
     }
 
     fn on_note(&mut self, node: usize, note: &Note) {
-        self.trace.add(self.now, &[11, node as u64], || format!("note  {} {note:?}", name(node)));
-        let id = self.host(node).id;
-        self.record_note(node, id, note);
+        self.trace.add(self.now, Traced::Note, &[node as u64], || {
+            format!("note  {} {note:?}", name(node))
+        });
+        let Some(host) = self.hosts.get_mut(node) else { return };
+        self.timeline.note(self.now, (node, host.id), note, &self.nodes);
+        self.violations.extend(self.invariants.on_note(node, host, note, &self.nodes));
+        let known = &mut host.checkpoints;
         match note {
-            Note::Lead { group, term, leader: Some(leader) } => {
-                let protocol = self.host(node).lane.as_ref().and_then(|lane| lane.protocol(*group));
-                // Two nodes that know different members may have ballots of one round.
-                let moves = self.changes_members || *group > GroupId::DEFAULT;
-                let shared = moves && protocol == Some(ProtocolKind::Paxos);
-                if let Some(leader) = self.nodes.get(leader).filter(|_| !shared) {
-                    self.violations.extend(self.agree.leader(node, *group, *term, *leader));
-                }
-                if *leader == id && self.host(node).checkpoints.lost_data {
-                    let what = format!("{} leads {group} before its log is repaired", name(node));
-                    self.violations.push(Violation::new("repair", what));
-                }
-                if *leader == id && *group == GroupId::DEFAULT {
-                    self.led = self.now;
-                    self.observed.push(Observed::Leads { node });
-                }
+            Note::Lead { group: GroupId::DEFAULT, leader, .. } if *leader == Some(host.id) => {
+                self.observed.push(Observed::Leads { node });
             }
-            Note::Checkpoint { group, index, .. } | Note::Installed { group, index, .. } => {
-                let own = matches!(note, Note::Checkpoint { .. });
-                self.counts.installs += u64::from(!own);
-                if !own && *group == GroupId::DEFAULT {
+            Note::Checkpoint { group, index, .. } => {
+                known.on_current(*group, *index, true, &host.disk)
+            }
+            Note::Installed { group, index, .. } => {
+                self.counts.installs += 1;
+                known.on_current(*group, *index, false, &host.disk);
+                if *group == GroupId::DEFAULT {
                     self.observed.push(Observed::Installed { node });
-                }
-                let host = self.host_mut(node);
-                host.checkpoints.on_current(*group, *index, own, &host.disk);
-                let lane = host.lane.as_ref();
-                let hash = lane.and_then(|lane| lane.checkpoint_hash(*group));
-                let found = hash.map(|state| self.agree.checkpoint(node, *group, state));
-                self.violations.extend(found.flatten());
-            }
-            Note::GivenUp { node } => self.copies.on_given_up(*node),
-            Note::Members { group, members } if self.changes_members => {
-                let lane = self.host(node).lane.as_ref();
-                if lane.is_some_and(|lane| lane.leads(*group)) {
-                    self.violations.extend(self.copies.on_members(*group, members));
                 }
             }
             Note::Healed => {
                 self.counts.repairs += 1;
-                let known = &mut self.host_mut(node).checkpoints;
                 (known.lost_data, known.rolled_back) = (false, false);
             }
-            Note::RolledBack { why } => self.on_rolled_back(node, why),
-            Note::Contradicted { group, index, .. } => {
-                let what = format!("{} finds that {group} has diverged at {index}", name(node));
-                self.violations.push(Violation::new("agree", what));
-            }
+            Note::RolledBack { .. } => known.lost_data = true,
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),
-            Note::Unreadable { group, why } => {
-                let what = format!("{} cannot read a checkpoint of {group}: {why}", name(node));
-                self.violations.push(Violation::new("checkpoint", what));
-            }
             _ => {}
         }
-    }
-
-    fn record_note(&mut self, node: usize, id: NodeId, note: &Note) {
-        let (now, nodes, word) = (self.now, &self.nodes, self.timeline.term());
-        let known = |id: &NodeId| nodes.get(id).copied();
-        self.timeline.add(|| {
-            let at = |kind, content: String| TimelineEvent::new(kind, now, Some(node), content);
-            match note {
-                Note::Lead { group, term, leader } => {
-                    let (kind, content) = match leader {
-                        Some(leader) if *leader == id => {
-                            (EventKind::Lead, format!("leads {word} {term}"))
-                        }
-                        Some(leader) => {
-                            let leader = known(leader).map(name);
-                            let leader = leader.unwrap_or_default();
-                            (EventKind::Follow, format!("follows {leader} in {word} {term}"))
-                        }
-                        None => (EventKind::Follow, format!("knows no leader in {word} {term}")),
-                    };
-                    TimelineEvent { group: Some(*group), term: *term, ..at(kind, content) }
-                }
-                Note::Checkpoint { group, index, bytes, .. } => {
-                    let content = format!("has a checkpoint of index {}, {bytes} bytes", index.0);
-                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
-                }
-                Note::Installed { group, index, .. } => {
-                    let content = format!("has installed a checkpoint of index {}", index.0);
-                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
-                }
-                Note::Dropped { from, why } => {
-                    let from = known(from).map(name).unwrap_or_default();
-                    at(EventKind::Note, format!("drops a message of {from}: {why}"))
-                }
-                Note::Ready => {
-                    at(EventKind::Note, "every group has a leader: clients are served".into())
-                }
-                note => at(EventKind::Note, format!("{note:?}")),
-            }
-        });
     }
 
     /// Receives a frame. As in the real server, a checksum mismatch drops the frame and the connection.
@@ -325,12 +261,12 @@ impl World {
         } else if sum.is_some_and(|sum| crc32c(&frame) != sum) {
             self.timeline.lost(frame_events);
             self.counts.corrupted += 1;
-            self.trace.add(self.now, &[20, from as u64, to as u64], || {
+            self.trace.add(self.now, Traced::BadChecksum, &[from as u64, to as u64], || {
                 format!("spoil {from} to {to}: the checksum does not fit")
             });
             self.hang_up(&route);
         } else {
-            if self.healed && route.sent < self.healed_at {
+            if self.healed_at.is_some_and(|healed| route.sent < healed) {
                 self.late_arrivals.push(self.now);
             }
             let from = self.host(from).id;
@@ -351,7 +287,7 @@ impl World {
         }
         if self.host(node).process == process {
             // A slow operation that began before healing must not fail after it.
-            let disk_outcome = if self.healed && disk_outcome == DiskOutcome::Failed {
+            let disk_outcome = if self.healed_at.is_some() && disk_outcome == DiskOutcome::Failed {
                 DiskOutcome::Completed
             } else {
                 disk_outcome
@@ -364,11 +300,14 @@ impl World {
                 DiskOutcome::Failed => disk.fail(op_id),
             };
             if issuer == DiskIssuer::Log {
-                self.trace
-                    .add(self.now, &[12, node as u64], || format!("disk  {} {done:?}", name(node)));
+                self.trace.add(self.now, Traced::LogDiskDone, &[node as u64], || {
+                    format!("disk  {} {done:?}", name(node))
+                });
                 return self.deliver(node, Event::Disk(done));
             }
-            self.trace.add(self.now, &[15, node as u64], || format!("work  {}", name(node)));
+            self.trace.add(self.now, Traced::JobDiskDone, &[node as u64], || {
+                format!("work  {}", name(node))
+            });
             let jobs = &mut self.host_mut(node).jobs;
             if let Some(mut job) = jobs.pop_front() {
                 job.on_done(done);
@@ -432,13 +371,12 @@ impl World {
     /// Compares the entries and states that the turn produced with those of other nodes.
     fn check_state(&mut self, node: usize) {
         let at = self.at();
-        let Self { hosts, applied_log, timeline, violations: found, agree, .. } = self;
-        let Some(host) = hosts.get_mut(node) else { return };
-        let before = host.applied;
-        host.applied_entries(|entry| found.extend(applied_log.record(node, entry, at)));
-        let applied = host.applied;
+        let Some(host) = self.hosts.get_mut(node) else { return };
+        let before = host.applied(GroupId::DEFAULT);
+        self.violations.extend(self.invariants.after_turn(node, host, at));
+        let applied = host.applied(GroupId::DEFAULT);
         if applied > before {
-            timeline.add(|| TimelineEvent {
+            self.timeline.add(|| TimelineEvent {
                 group: Some(GroupId::DEFAULT),
                 ..TimelineEvent::new(
                     EventKind::Commit,
@@ -448,7 +386,6 @@ impl World {
                 )
             });
         }
-        host.new_states(|group, state| found.extend(agree.state(node, group, state)));
     }
 }
 

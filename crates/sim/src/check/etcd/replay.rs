@@ -114,8 +114,9 @@ impl Replay {
     }
 }
 
-/// The tag that links a log entry to its request: the history index plus 1, carried in the informational `wall_ms`
-/// field. It is 0 in the nodes' own proposals.
+/// The tag that links a log entry to its request: the history index plus 1, used as the request's wall time. No
+/// other field of an entry is free to differ between equal commands, and it is a valid clock that ticks once per
+/// request. It is 0 in the nodes' own proposals.
 #[must_use]
 pub const fn tag(place: usize) -> u64 {
     place as u64 + 1

@@ -6,12 +6,14 @@ mod zab;
 
 use crate::record::history;
 use crate::record::history::{History, Outcome};
-use base::{GroupId, Time};
+use crate::record::name;
+use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::message::ProtocolMessage;
-use node::event::{Answer, Response};
+use node::event::{Answer, Note, Response};
 use node::peer::summary::{MessageSummary, What, frame_summary};
+use std::collections::BTreeMap;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident $word:literal,)+) => {
@@ -197,17 +199,58 @@ impl Timeline {
         Self { events: enabled.then(Vec::new), protocol }
     }
 
-    /// What a leadership's number is called.
-    #[must_use]
-    pub const fn term(&self) -> &'static str {
-        term_word(self.protocol)
-    }
-
     /// Records an event.
     pub fn add(&mut self, event: impl FnOnce() -> TimelineEvent) {
         if let Some(events) = &mut self.events {
             events.push(event());
         }
+    }
+
+    /// Records a note of the node with this id. `nodes` maps ids to nodes.
+    pub fn note(
+        &mut self,
+        now: Time,
+        (node, id): (usize, NodeId),
+        note: &Note,
+        nodes: &BTreeMap<NodeId, usize>,
+    ) {
+        let word = term_word(self.protocol);
+        let known = |id: &NodeId| nodes.get(id).copied();
+        self.add(|| {
+            let at = |kind, content: String| TimelineEvent::new(kind, now, Some(node), content);
+            match note {
+                Note::Lead { group, term, leader } => {
+                    let (kind, content) = match leader {
+                        Some(leader) if *leader == id => {
+                            (EventKind::Lead, format!("leads {word} {term}"))
+                        }
+                        Some(leader) => {
+                            let leader = known(leader).map(name);
+                            let leader = leader.unwrap_or_default();
+                            (EventKind::Follow, format!("follows {leader} in {word} {term}"))
+                        }
+                        None => (EventKind::Follow, format!("knows no leader in {word} {term}")),
+                    };
+                    TimelineEvent { group: Some(*group), term: *term, ..at(kind, content) }
+                }
+                Note::Checkpoint { group, index, bytes, .. } => {
+                    let content = format!("has a checkpoint of index {}, {bytes} bytes", index.0);
+                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
+                }
+                Note::Installed { group, index, .. } => {
+                    let content = format!("has installed a checkpoint of index {}", index.0);
+                    TimelineEvent { group: Some(*group), ..at(EventKind::Checkpoint, content) }
+                }
+                Note::Dropped { from, why } => {
+                    let from = known(from).map(name).unwrap_or_default();
+                    at(EventKind::Note, format!("drops a message of {from}: {why}"))
+                }
+                Note::Ready => {
+                    at(EventKind::Note, "every group has a leader: clients are served".into())
+                }
+                note => at(EventKind::Note, format!("{note:?}")),
+            }
+        });
     }
 
     /// A frame leaves; `arrives` is `None` if it is lost at once.
@@ -241,10 +284,9 @@ impl Timeline {
         events.flatten().for_each(|event| event.lost = true);
     }
 
-    /// Returns all events, including client requests, in time order.
-    #[must_use]
-    pub fn into_events(self, history: &History) -> Vec<TimelineEvent> {
-        let Some(mut events) = self.events else { return Vec::new() };
+    /// Records the requests of clients.
+    pub fn add_calls(&mut self, history: &History) {
+        let Some(events) = &mut self.events else { return };
         events.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
                 Outcome::Ok(Response::Service(Answer::Kv(reply))) => match &reply.result {
@@ -267,6 +309,12 @@ impl Timeline {
                 ..TimelineEvent::new(EventKind::Call, op.invoke.time, Some(op.node), content)
             }
         }));
+    }
+
+    /// Returns all events in time order.
+    #[must_use]
+    pub fn into_events(self) -> Vec<TimelineEvent> {
+        let mut events = self.events.unwrap_or_default();
         events.sort_by_key(|event| event.at);
         events
     }
@@ -322,7 +370,7 @@ mod tests {
     fn no_recording_no_shots() {
         let mut timeline = Timeline::default();
         timeline.add(|| unreachable!("nobody looks"));
-        assert!(timeline.into_events(&History::default()).is_empty());
+        assert!(timeline.into_events().is_empty());
     }
 
     #[test]
@@ -344,8 +392,7 @@ mod tests {
         timeline.add(|| event("a"));
         timeline.add(|| event("b"));
         timeline.lost(FrameEvents { from: 1, to: 2 });
-        let lost: Vec<bool> =
-            timeline.into_events(&History::default()).iter().map(|event| event.lost).collect();
+        let lost: Vec<bool> = timeline.into_events().iter().map(|event| event.lost).collect();
         assert_eq!(lost, [false, true]);
     }
 }

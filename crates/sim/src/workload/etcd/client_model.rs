@@ -156,6 +156,11 @@ impl ClientModel {
         self.retry.is_some()
     }
 
+    /// Whether its next request depends on the outcome of its last one, so that it cannot pipeline now.
+    pub(crate) const fn is_sequential(&self) -> bool {
+        self.holder || self.needs_retry()
+    }
+
     pub(crate) fn next_request(&mut self, common: &mut SharedClientState) -> Operation {
         if let Some(retry) = &self.retry {
             return retry.clone();
@@ -221,7 +226,8 @@ impl ClientModel {
 
     /// What it learns from an answer to its last request.
     pub(crate) fn on_outcome(&mut self, op: &Op, common: &mut SharedClientState) {
-        if op.outcome == Outcome::Failed(RequestError::TooLarge) {
+        let numbered = matches!(&op.what, Operation::Write(_, Some(_)));
+        if numbered && op.outcome == Outcome::Failed(RequestError::TooLarge) {
             // No attempt was accepted, so a smaller write can reuse the sequence number.
             let free = self.retry.take().and(self.number.as_mut());
             free.into_iter().for_each(|(_, last)| *last -= 1);
@@ -231,7 +237,7 @@ impl ClientModel {
         // A write rejected because permissions changed does not consume its sequence number.
         let late = Err(KvError::RightsChanged);
         let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
-        if matches!(&op.what, Operation::Write(_, Some(_))) && !late {
+        if numbered && !late {
             self.retry = None;
         }
         match answer {

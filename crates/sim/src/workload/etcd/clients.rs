@@ -1,29 +1,39 @@
-//! Drives the simulated clients. Each sends one request at a time to a random node, and records the outcome in the
-//! history.
+//! Drives the simulated clients. Each sends requests on its connection, and records their outcomes in the history.
 
 use crate::check::etcd::replay;
 use crate::params::LoadParams;
 use crate::record::Violation;
 use crate::record::history::{History, Op, Operation, Outcome};
+use crate::workload::connection::Connection;
 use crate::workload::etcd::client_model::{ClientModel, SharedClientState};
 use crate::workload::etcd::wire;
-use crate::workload::etcd::wire::connection::ClientConnection;
+use crate::workload::etcd::wire::codec::Codec;
 use crate::workload::generate;
 use crate::world::script::ScriptAction;
-use crate::world::{Timer, World};
+use crate::world::{Message, World};
 use base::RequestId;
 use base::prng::Prng;
 use core::time::Duration;
 use kv::command::{Command, DeleteRange, KeyRange, Put};
-use node::event::{RequestError, Response};
+use node::event::{Event, RequestError, Response};
 use std::collections::BTreeMap;
+
+/// The client number of requests that belong to no client.
+const NO_CLIENT: usize = usize::MAX;
+
+enum ClientTimer {
+    /// A client's think time is over.
+    Next(usize),
+    /// A client has waited long enough for this response.
+    Timeout(RequestId),
+}
 
 /// All simulated clients.
 #[derive(Debug)]
-pub struct SimClients {
+pub(crate) struct SimClients {
     common: SharedClientState,
-    clients: Vec<ClientModel>,
-    connection: ClientConnection,
+    clients: Vec<(ClientModel, Connection)>,
+    codec: Codec,
     timeout: Duration,
     /// The history index of each pending request.
     waiting: BTreeMap<RequestId, usize>,
@@ -33,59 +43,94 @@ pub struct SimClients {
 
 impl SimClients {
     /// Creates the clients and schedules their first requests.
-    pub fn new(params: LoadParams, quota: bool, prng: Prng, world: &mut World) -> Self {
-        let (count, timeout) = (params.clients + params.holders, params.timeout);
-        let mut common = SharedClientState::new(params, prng, quota);
-        let clients: Vec<ClientModel> =
-            (0..count).map(|it| ClientModel::new(it, &mut common)).collect();
-        for (caller, client_model) in clients.iter().enumerate() {
-            world.set_timer(client_model.pause(&mut common), Timer::Caller(caller));
+    pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
+        let LoadParams { clients, holders, timeout, pipeline, .. } = world.params.load;
+        let quota = world.params.may_exceed_quota();
+        let mut common = SharedClientState::new(world.params.load.clone(), prng, quota);
+        let client = |it| (ClientModel::new(it, &mut common), Connection::new(pipeline));
+        let clients: Vec<_> = (0..clients + holders).map(client).collect();
+        for (client, (model, _)) in clients.iter().enumerate() {
+            world.set_timer(model.pause(&mut common), ClientTimer::Next(client));
         }
-        let (connection, waiting) = (ClientConnection::new(), BTreeMap::new());
-        Self { common, clients, connection, timeout, waiting, stopped: false }
+        Self {
+            common,
+            clients,
+            codec: Codec::new(),
+            timeout,
+            waiting: BTreeMap::new(),
+            stopped: false,
+        }
     }
 
     /// Stops starting new operations. Pending ones run to completion.
-    pub const fn stop(&mut self) {
+    pub(crate) const fn stop(&mut self) {
         self.stopped = true;
     }
 
     /// Makes future values distinct from those that a script writes.
-    pub(crate) const fn number_apart(&mut self) {
+    pub(crate) const fn separate_values(&mut self) {
         self.common.values = 1 << 40;
     }
 
     /// Whether no request is pending and no numbered write needs a retry.
-    #[must_use]
-    pub fn idle(&self) -> bool {
-        self.waiting.is_empty() && !self.clients.iter().any(ClientModel::needs_retry)
+    pub(crate) fn idle(&self) -> bool {
+        self.waiting.is_empty() && !self.clients.iter().any(|(model, _)| model.needs_retry())
     }
 
     /// Whether this request is under way.
-    #[must_use]
-    pub fn waits(&self, id: RequestId) -> bool {
+    pub(crate) fn waits(&self, id: RequestId) -> bool {
         self.waiting.contains_key(&id)
     }
 
-    /// Sends a client's next request after its think time.
-    pub fn on_timer(&mut self, caller: usize, world: &mut World, history: &mut History) {
-        let Self { common, clients, stopped, .. } = self;
-        let Some(client_model) = clients.get_mut(caller) else { return };
-        if *stopped && !client_model.needs_retry() {
-            return;
+    /// Handles the timers of the clients.
+    pub(crate) fn on_message(
+        &mut self,
+        message: &Message,
+        world: &mut World,
+        history: &mut History,
+    ) {
+        match message.get() {
+            Some(ClientTimer::Next(client)) => self.send_next(*client, world, history),
+            Some(ClientTimer::Timeout(id)) => self.give_up(*id, world, history),
+            None => {}
         }
-        let node = common.prng.pick(&world.up()).copied();
-        let what = client_model.next_request(common);
-        if node.and_then(|node| self.ask(caller, node, what, world, history)).is_none() {
-            self.schedule_with_backoff(caller, world);
+    }
+
+    /// Sends a client's next requests, as many as its connection takes.
+    fn send_next(&mut self, client: usize, world: &mut World, history: &mut History) {
+        while let Some((model, connection)) = self.clients.get_mut(client) {
+            let must_wait = connection.is_full() || !connection.is_idle() && model.is_sequential();
+            if must_wait || self.stopped && !model.needs_retry() {
+                return;
+            }
+            let node = connection.connect(&world.up(), &mut self.common.prng);
+            let what = model.next_request(&mut self.common);
+            if node.and_then(|node| self.send(client, node, what, world, history)).is_none() {
+                node.into_iter().for_each(|node| self.disconnect(client, node));
+                return self.schedule_with_backoff(client, world);
+            }
         }
+    }
+
+    fn disconnect(&mut self, client: usize, node: usize) {
+        if let Some((_, connection)) = self.clients.get_mut(client) {
+            connection.close(node);
+        }
+    }
+
+    /// Ends the wait for a request, and returns its history index.
+    fn complete(&mut self, id: RequestId, history: &History) -> Option<usize> {
+        let index = self.waiting.remove(&id)?;
+        if let Some((_, connection)) = self.clients.get_mut(history.ops.get(index)?.client) {
+            connection.on_completed();
+        }
+        Some(index)
     }
 
     /// Sends a probe write to `node`, independently of the workload. Under a quota it is a delete, which needs no
     /// space.
-    pub fn send_probe(
+    pub(crate) fn send_probe(
         &mut self,
-        caller: usize,
         node: usize,
         world: &mut World,
         history: &mut History,
@@ -97,11 +142,11 @@ impl SimClients {
             let value = self.common.value();
             Command::Put(generate::put(&mut self.common.prng, key, &value))
         };
-        self.ask(caller, node, Operation::Write(command, None), world, history)
+        self.send(NO_CLIENT, node, Operation::Write(command, None), world, history)
     }
 
     /// Asks a node for a write of several kilobytes.
-    pub fn fill_log(
+    pub(crate) fn fill_log(
         &mut self,
         node: usize,
         world: &mut World,
@@ -110,40 +155,40 @@ impl SimClients {
         let value = self.common.value() + &"-".repeat(5_000);
         let (key, lease) = ("k0".into(), Some(0));
         let put = Put { key, value: Some(value.into()), lease, want_previous: false };
-        self.ask(usize::MAX, node, Operation::Write(Command::Put(put), None), world, history)
+        self.send(NO_CLIENT, node, Operation::Write(Command::Put(put), None), world, history)
     }
 
     /// Handles a response and returns the history index of its request.
-    pub fn on_answer(
+    pub(crate) fn on_response(
         &mut self,
         id: RequestId,
-        (answer, whole): (Response, bool),
+        (answer, remembers): (&Response, bool),
         world: &mut World,
         history: &mut History,
     ) -> Option<usize> {
-        let place = self.waiting.remove(&id)?;
-        let op = history.ops.get_mut(place)?;
-        op.process = op.process.filter(|_| !whole);
+        let index = self.complete(id, history)?;
+        let op = history.ops.get_mut(index)?;
+        op.process = op.process.filter(|_| !remembers);
         let outcome =
-            wire::translate_response(&mut self.connection, &op.what, answer, world.id(op.node));
+            wire::translate_response(&mut self.codec, &op.what, answer.clone(), world.id(op.node));
         let client = op.client;
-        if self.record_outcome(place, outcome, world, history) {
+        if self.record_outcome(index, outcome, world, history) {
             self.schedule_with_backoff(client, world)
         } else {
             self.schedule_next(client, world)
         }
-        Some(place)
+        Some(index)
     }
 
     /// Records the outcome of a request and returns whether it failed.
     fn record_outcome(
         &mut self,
-        place: usize,
+        index: usize,
         outcome: Result<Outcome, String>,
         world: &mut World,
         history: &mut History,
     ) -> bool {
-        let Some(op) = history.ops.get_mut(place) else { return false };
+        let Some(op) = history.ops.get_mut(index) else { return false };
         op.outcome = outcome.unwrap_or_else(|what| {
             world.violations.push(Violation::new("api", what));
             Outcome::Unknown
@@ -158,55 +203,51 @@ impl SimClients {
             op.complete = Some(world.at());
             op.applied_then = world.applied();
         }
-        if let Some(client_model) = self.clients.get_mut(op.client) {
-            client_model.on_outcome(op, &mut self.common);
+        if let Some((model, _)) = self.clients.get_mut(op.client) {
+            model.on_outcome(op, &mut self.common);
         }
         matches!(op.outcome, Outcome::Failed(_))
     }
 
-    /// Handles a client timeout. The request may still take effect.
-    pub fn on_timeout(&mut self, id: RequestId, world: &mut World, history: &History) {
-        if let Some(op) = self.waiting.remove(&id).and_then(|place| history.ops.get(place)) {
+    /// Stops waiting for a response. The request may still take effect, and its client reconnects.
+    fn give_up(&mut self, id: RequestId, world: &mut World, history: &History) {
+        if let Some(op) = self.complete(id, history).and_then(|index| history.ops.get(index)) {
             world.counts.unknown += 1;
-            world.forget(op.node, id);
+            world.deliver(op.node, Event::Forget { id });
+            self.disconnect(op.client, op.node);
             self.schedule_next(op.client, world);
         }
     }
 
-    /// Handles a node crash: the outcomes of its pending requests stay unknown.
-    pub fn on_gone(&mut self, node: usize, world: &mut World, history: &History) {
-        let at_node = |place: &usize| history.ops.get(*place).is_some_and(|op| op.node == node);
-        let lost: Vec<(RequestId, usize)> = self
-            .waiting
-            .iter()
-            .filter(|(_, place)| at_node(place))
-            .map(|(id, place)| (*id, *place))
-            .collect();
-        for (id, place) in lost {
-            self.waiting.remove(&id);
-            world.counts.unknown += 1;
-            if let Some(op) = history.ops.get(place) {
+    /// Breaks the connections to a node that went down. The outcomes of their requests stay unknown.
+    pub(crate) fn on_node_down(&mut self, node: usize, world: &mut World, history: &History) {
+        self.clients.iter_mut().for_each(|(_, connection)| connection.close(node));
+        let at_node = |index: &usize| history.ops.get(*index).is_some_and(|op| op.node == node);
+        let lost = self.waiting.iter().filter(|(_, index)| at_node(index));
+        for id in lost.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(op) = self.complete(id, history).and_then(|index| history.ops.get(index)) {
+                world.counts.unknown += 1;
                 self.schedule_next(op.client, world);
             }
         }
     }
 
-    fn schedule_next(&mut self, caller: usize, world: &mut World) {
-        if let Some(client_model) = self.clients.get(caller) {
-            world.set_timer(client_model.pause(&mut self.common), Timer::Caller(caller));
+    fn schedule_next(&mut self, client: usize, world: &mut World) {
+        if let Some((model, _)) = self.clients.get(client) {
+            world.set_timer(model.pause(&mut self.common), ClientTimer::Next(client));
         }
     }
 
     /// Adds a backoff, so that immediate errors do not cause a busy loop.
-    fn schedule_with_backoff(&mut self, caller: usize, world: &mut World) {
-        if let Some(client_model) = self.clients.get(caller) {
+    fn schedule_with_backoff(&mut self, client: usize, world: &mut World) {
+        if let Some((model, _)) = self.clients.get(client) {
             let longer = self.common.prng.span(Duration::ZERO, self.timeout / 8);
-            world.set_timer(client_model.pause(&mut self.common) + longer, Timer::Caller(caller));
+            world.set_timer(model.pause(&mut self.common) + longer, ClientTimer::Next(client));
         }
     }
 
     /// Sends a request to `node`. Returns `None` if the node is down or the API layer rejects the request.
-    pub fn ask(
+    pub(crate) fn send(
         &mut self,
         client: usize,
         node: usize,
@@ -214,9 +255,10 @@ impl SimClients {
         world: &mut World,
         history: &mut History,
     ) -> Option<RequestId> {
-        let place = history.ops.len();
-        let asked = wire::translate_request(&mut self.connection, &what, replay::tag(place));
-        let (invoke, process, outcome) = (world.at(), Some(world.process(node)), Outcome::Unknown);
+        let index = history.ops.len();
+        let asked = wire::translate_request(&mut self.codec, &what, replay::tag(index));
+        let (invoke, process, outcome) =
+            (world.at(), Some(world.host(node).process), Outcome::Unknown);
         let op = |what| Op {
             client,
             node,
@@ -231,14 +273,18 @@ impl SimClients {
             Ok(request) => request,
             Err(why) => {
                 history.ops.push(op(what));
-                self.record_outcome(place, wire::refused(&why), world, history);
+                self.record_outcome(index, wire::refused(&why), world, history);
                 return None;
             }
         };
-        let id = world.ask(node, request)?;
-        world.done(|| ScriptAction::Call { client, node, what: what.clone() });
-        world.set_timer(self.timeout, Timer::ClientTimeout(id));
-        self.waiting.insert(id, place);
+        let id = world.request(node, request)?;
+        world.record_step(|| ScriptAction::Call { client, node, what: what.clone() });
+        world.set_timer(self.timeout, ClientTimer::Timeout(id));
+        self.waiting.insert(id, index);
+        if let Some((_, connection)) = self.clients.get_mut(client) {
+            world.counts.pipelined += u64::from(!connection.is_idle());
+            connection.on_sent();
+        }
         history.ops.push(op(what));
         Some(id)
     }

@@ -1,7 +1,314 @@
-//! Clients and watchers that use the default keyspace through etcd's API.
+//! Clients and watchers that use the default keyspace through etcd's API, and the checks of what they saw.
 
-pub(crate) mod client_model;
-pub mod clients;
-pub mod settle;
-pub mod watchers;
-pub(crate) mod wire;
+mod client_model;
+mod clients;
+pub(crate) mod settle;
+mod watchers;
+pub(super) mod wire;
+
+use super::{Driver, Signal, Workload};
+use crate::check::etcd::evidence::Evidence;
+use crate::check::etcd::lease::{self, ExpiryBounds};
+use crate::check::etcd::linear::Housekeeping;
+use crate::check::etcd::replay::Replay;
+use crate::check::live::{self, NodeRecovery, RecoveryTimes};
+use crate::hardware::host::{Host, local};
+use crate::record::history::History;
+use crate::world::script::ScriptAction;
+use crate::world::{Message, Observed, World};
+use base::prng::Prng;
+use base::{GroupId, RequestId, Revision, Time};
+use client_model::TTL_S_MAX;
+use clients::SimClients;
+use core::time::Duration;
+use node::event::{Answer, Response};
+use settle::StabilityCheck;
+use watchers::Watchers;
+
+/// The writes in a burst at an isolated leader: more than the other nodes commit meanwhile.
+const BURST_WRITES: usize = 80;
+
+/// The rate bound for a clock that jumps, in thousandths. It is effectively unlimited, because no timing guarantee
+/// applies.
+const ANY_RATE: u64 = 1 << 40;
+
+/// How often a node that rejects probes gets another one within an election timeout.
+const PROBES_PER_ELECTION: u32 = 16;
+
+/// How many times leases may begin anew because of a new leader before that is a fault of its own.
+const NEW_LEADERS_MAX: u32 = 4;
+
+/// Whether a node acknowledged a write after the healing.
+#[derive(Clone, Debug, Default)]
+struct WriteProbe {
+    pending: Option<RequestId>,
+    wrote: bool,
+    retry_at: Time,
+}
+
+/// The workload of the default keyspace. Every run has it.
+pub(crate) struct EtcdWorkload {
+    clients: SimClients,
+    watchers: Watchers,
+    history: History,
+    /// Checks that the cluster stabilizes under a partial partition, if a scenario demands that.
+    pub(crate) stability: Option<StabilityCheck>,
+    /// How much a new leader may delay the expiry of a lease, if a scenario demands a bound.
+    pub(crate) failover_delay: Option<Duration>,
+    /// The requests that were answered since `recover` last looked, and whether they succeeded.
+    completed: Vec<(RequestId, bool)>,
+    /// The last write that was sent to fill the logs.
+    filler: Option<RequestId>,
+    /// The newest revision in any response.
+    newest: Revision,
+    last_election: Time,
+    /// When the cluster had recovered and all clients were idle.
+    recovered: Time,
+}
+
+impl Workload for EtcdWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        let Self { clients, history, .. } = self;
+        clients.on_message(message, world, history);
+        self.watchers.on_message(message, world, history);
+        if let Some(stability) = &mut self.stability {
+            stability.on_message(message, clients, world, history);
+        }
+        match message.get() {
+            Some(Signal::Perform(ScriptAction::Call { client, node, what })) => {
+                clients.send(*client, *node, what.clone(), world, history);
+            }
+            Some(Signal::WriteBurst(node)) => {
+                for _ in 0..BURST_WRITES {
+                    clients.send_probe(*node, world, history);
+                }
+            }
+            Some(Signal::FillLogs) if !self.filler.is_some_and(|id| clients.waits(id)) => {
+                self.filler =
+                    world.up().first().and_then(|node| clients.fill_log(*node, world, history));
+            }
+            _ => {}
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, remembers } => {
+                self.on_response(*id, response, *remembers, world)
+            }
+            Observed::Watch { key, event } => {
+                self.watchers.on_event(*key, event, world, &mut self.history)
+            }
+            Observed::Leads { .. } => {
+                self.last_election = world.now();
+                self.stability.iter_mut().for_each(|it| it.on_leader(world.now()));
+            }
+            Observed::Installed { node } => self.watchers.on_installed(*node),
+            Observed::Down { node } => {
+                self.clients.on_node_down(*node, world, &self.history);
+                self.watchers.on_node_down(*node);
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, world: &mut World) {
+        self.clients.stop();
+        world.violations.extend(self.stability.as_mut().and_then(|it| it.end(world.now())));
+    }
+
+    /// Requires that every node acknowledges a write, and that all agree, in time.
+    fn recover(&mut self, driver: &mut Driver) {
+        let (election, begun) = (driver.world.params.election_budget(), driver.world.now());
+        let transfer = driver.world.transfer_time();
+        let limit = election * live::ELECTIONS_MAX + transfer;
+        let mut probes = vec![WriteProbe::default(); driver.world.size()];
+        loop {
+            let Driver { world, findings, .. } = driver;
+            self.send_probes(&mut probes, world);
+            let now = world.now();
+            let waited = RecoveryTimes::thousandths(now.since(begun), election);
+            if probes.iter().any(|probe| probe.wrote) {
+                findings.recovery.commit.get_or_insert(waited);
+            }
+            let wrote = probes.iter().all(|probe| probe.wrote);
+            if wrote && live::done(&recovery(&probes, world)) && self.clients.idle() {
+                (findings.recovery.all, self.recovered) = (Some(waited), now);
+                break;
+            }
+            self.completed.clear();
+            if !driver.step(self, begun + limit) {
+                let late = live::check(&recovery(&probes, &driver.world), limit);
+                driver.world.violations.extend(late);
+                break;
+            }
+            for (id, wrote) in self.completed.drain(..) {
+                for probe in probes.iter_mut().filter(|it| it.pending == Some(id)) {
+                    // Back off, so that immediate errors do not cause a busy loop. The timer only causes a step.
+                    let backoff = election / PROBES_PER_ELECTION;
+                    *probe = WriteProbe { pending: None, wrote, retry_at: now + backoff };
+                    driver.world.set_timer(backoff, ());
+                }
+            }
+        }
+        let transfer = RecoveryTimes::thousandths(transfer, election);
+        driver.world.violations.extend(driver.findings.recovery.late(transfer));
+    }
+
+    /// Lets the leases expire, watches the retained history on every node, and runs the checkers.
+    fn check_history(&mut self, driver: &mut Driver) {
+        self.await_lease_expiry(driver);
+        let complete_watches = self.watch_everything(driver);
+        let world = &mut driver.world;
+        let params = &world.params;
+        let evidence = Evidence {
+            applied_indexes: world
+                .hosts
+                .iter()
+                .map(|host| host.applied(GroupId::DEFAULT))
+                .collect(),
+            log: world.invariants.logs.of(GroupId::DEFAULT).to_vec(),
+            history: core::mem::take(&mut self.history),
+            complete_watches,
+            housekeeping: Housekeeping {
+                quota: params.may_exceed_quota(),
+                keeps: params.keep_history.is_some(),
+            },
+            clock_rate_max: if world.counts.jumps > 0 { ANY_RATE } else { 1_000 + params.clocks },
+            expiry: ExpiryBounds {
+                quiet: self.recovered.max(self.last_election),
+                late_arrivals: world.late_arrivals.clone(),
+                slow: 1_000 - params.clocks,
+                slack: params.election_budget() * lease::LATE_ELECTIONS_MAX,
+                failover: self.failover_delay,
+            },
+            disk_was_full: world.counts.fills > 0,
+        };
+        world.violations.extend(driver.findings.evidence.insert(evidence).check_all());
+    }
+
+    fn report(&mut self, driver: &mut Driver) {
+        let Driver { world, findings, .. } = driver;
+        findings.settled = self.stability.as_ref().and_then(StabilityCheck::percent);
+        world
+            .timeline
+            .add_calls(findings.evidence.as_ref().map_or(&self.history, |it| &it.history));
+    }
+}
+
+impl EtcdWorkload {
+    /// Creates the clients and watchers. `scripted` clients send only what signals say.
+    pub(crate) fn new(prng: &mut Prng, scripted: bool, world: &mut World) -> Self {
+        let mut history = History::default();
+        let mut clients = SimClients::new(prng.fork(), world);
+        if scripted {
+            clients.stop();
+            clients.separate_values();
+        }
+        let watchers = Watchers::new(prng.fork(), world, &mut history);
+        let (stability, failover_delay, completed, filler) = Default::default();
+        let (newest, last_election, recovered) = Default::default();
+        Self {
+            clients,
+            watchers,
+            history,
+            stability,
+            failover_delay,
+            completed,
+            filler,
+            newest,
+            last_election,
+            recovered,
+        }
+    }
+
+    fn on_response(
+        &mut self,
+        id: RequestId,
+        response: &Response,
+        remembers: bool,
+        world: &mut World,
+    ) {
+        let index = self.clients.on_response(id, (response, remembers), world, &mut self.history);
+        let Some(op) = index.and_then(|index| self.history.ops.get(index)) else { return };
+        world.counts.compactions += u64::from(op.compacted() && self.watchers.any_open());
+        self.completed.push((id, op.succeeded()));
+        self.stability.iter_mut().for_each(|it| it.on_completed(world.now(), id, op));
+        if let Response::Service(Answer::Kv(reply)) = response
+            && reply.revision > self.newest
+        {
+            self.newest = reply.revision;
+            world.signal(Signal::Revision(self.newest));
+        }
+    }
+
+    /// Sends a write to every node that has acknowledged none and has none pending.
+    fn send_probes(&mut self, probes: &mut [WriteProbe], world: &mut World) {
+        for (node, probe) in probes.iter_mut().enumerate() {
+            let due = !probe.wrote && probe.retry_at <= world.now();
+            if due && !probe.pending.is_some_and(|id| self.clients.waits(id)) {
+                probe.pending = self.clients.send_probe(node, world, &mut self.history);
+            }
+        }
+    }
+
+    /// Waits for all leases to expire. A new leader resets their TTLs, and a stalled connection can cause an election
+    /// even after healing.
+    fn await_lease_expiry(&mut self, driver: &mut Driver) {
+        let params = &driver.world.params;
+        if params.load.holders == 0 {
+            return;
+        }
+        let wait = lease::least(TTL_S_MAX, 1_000 - params.clocks)
+            + params.election_budget() * (live::ELECTIONS_MAX / 2);
+        let mut since = driver.world.now();
+        for _ in 0..NEW_LEADERS_MAX {
+            while driver.step(self, since + wait) {}
+            if self.last_election <= since {
+                return;
+            }
+            since = self.last_election;
+        }
+    }
+
+    /// Watches the retained history on every node. Returns the watch histories that must then be complete.
+    fn watch_everything(&mut self, driver: &mut Driver) -> Vec<usize> {
+        let params = &driver.world.params;
+        let (election, limit) = (params.election, params.election_budget() * live::ELECTIONS_MAX);
+        if params.has_users() {
+            // A node rejects watches until it has confirmed the users' permissions.
+            let end = driver.world.now() + limit;
+            driver
+                .run_until(self, end, |_, world| knows_permissions(world, world.now() + election));
+        }
+        let (Self { watchers, history, .. }, world) = (&mut *self, &mut driver.world);
+        let replay = Replay::new(world.invariants.logs.of(GroupId::DEFAULT));
+        let compacted = replay.ok().and_then(|replay| replay.end().compacted);
+        let from = compacted.unwrap_or_default().max(Revision(2));
+        let mut complete: Vec<usize> =
+            (0..world.size()).map(|node| watchers.watch_all(node, from, world, history)).collect();
+        let open = watchers.settle(world);
+        let end = world.now() + election * 2;
+        while driver.step(self, end) {}
+        // What a node itself proposed just now is on its way to the others.
+        driver.run_until(self, end + limit, |_, world| world.all_caught_up());
+        complete.extend(self.watchers.still_open(&open));
+        complete
+    }
+}
+
+/// Whether all nodes have confirmed their copy of the users, for the time up to `until`.
+fn knows_permissions(world: &World, until: Time) -> bool {
+    let knows =
+        |host: &Host| host.lane.as_ref().is_some_and(|it| it.knows_rights(local(until, host)));
+    world.hosts.iter().all(knows)
+}
+
+fn recovery(probes: &[WriteProbe], world: &World) -> Vec<NodeRecovery> {
+    let node = |(probe, host): (&WriteProbe, &Host)| NodeRecovery {
+        wrote: probe.wrote,
+        whole: host.is_repaired(),
+        states: host.states(),
+    };
+    probes.iter().zip(&world.hosts).map(node).collect()
+}

@@ -3,22 +3,23 @@
 //! The check is for partial partitions. A write sent after the last cut must be acknowledged within the given number
 //! of election timeouts. After that the leader must not change, and writes must still succeed at the end.
 
-use crate::faults::scenario::Scenario;
 use crate::record::Violation;
-use crate::record::history::{History, Outcome};
+use crate::record::history::{History, Op};
 use crate::workload::etcd::clients::SimClients;
-use crate::world::{Timer, World};
+use crate::world::{Message, World};
 use base::{RequestId, Time};
 use core::time::Duration;
-use node::event::{Answer, Response};
 use std::collections::BTreeMap;
 
 /// How often every node is asked, in an election timeout.
 const PROBES_PER_ELECTION: u32 = 4;
 
+/// The timer of the next probes.
+struct ProbesDue;
+
 /// Probes the cluster with writes and tracks leader changes.
 #[derive(Debug)]
-pub struct StabilityCheck {
+pub(crate) struct StabilityCheck {
     cut: Time,
     election: Duration,
     elections: u32,
@@ -35,45 +36,46 @@ pub struct StabilityCheck {
 }
 
 impl StabilityCheck {
-    /// Returns `None` unless the scenario requires the check and contains a cut.
-    pub fn new(scenario: &Scenario, election: Duration, world: &mut World) -> Option<Self> {
-        let (elections, cut) = (scenario.settle?, Time::ZERO + scenario.last_cut()?);
-        world.set_timer_at(cut, Timer::StabilityCheck);
-        let asked = BTreeMap::new();
-        let (first, last, led, over) = (None, None, None, false);
-        Some(Self { cut, election, elections, asked, first, last, led, over })
+    /// Requires stability within so many election timeouts after `cut`.
+    pub(crate) fn new(cut: Time, elections: u32, world: &mut World) -> Self {
+        world.set_timer_at(cut, ProbesDue);
+        let (election, asked) = (world.params.election, BTreeMap::new());
+        Self { cut, election, elections, asked, first: None, last: None, led: None, over: false }
     }
 
     /// Every node is asked for a write.
-    pub fn on_timer(&mut self, callers: &mut SimClients, world: &mut World, history: &mut History) {
-        if self.over {
+    pub(crate) fn on_message(
+        &mut self,
+        message: &Message,
+        clients: &mut SimClients,
+        world: &mut World,
+        history: &mut History,
+    ) {
+        if self.over || message.get::<ProbesDue>().is_none() {
             return;
         }
         for node in 0..world.size() {
-            let asked = callers.send_probe(usize::MAX, node, world, history);
+            let asked = clients.send_probe(node, world, history);
             self.asked.extend(asked.map(|id| (id, world.now())));
         }
-        world.set_timer(self.election / PROBES_PER_ELECTION, Timer::StabilityCheck);
+        world.set_timer(self.election / PROBES_PER_ELECTION, ProbesDue);
     }
 
-    /// An answer came.
-    pub fn on_answer(&mut self, now: Time, id: RequestId, history: &History, place: usize) {
-        let Some(asked) = self.asked.remove(&id) else { return };
-        let outcome = history.ops.get(place).map(|op| &op.outcome);
-        if matches!(outcome, Some(Outcome::Ok(Response::Service(Answer::Kv(reply)))) if reply.result.is_ok())
-        {
+    /// Records a completed request, if it is a probe.
+    pub(crate) fn on_completed(&mut self, now: Time, id: RequestId, op: &Op) {
+        if let Some(asked) = self.asked.remove(&id).filter(|_| op.succeeded() && !self.over) {
             self.first.get_or_insert(now);
             self.last = self.last.max(Some(asked));
         }
     }
 
     /// Records a leader change.
-    pub const fn on_leader(&mut self, now: Time) {
+    pub(crate) const fn on_leader(&mut self, now: Time) {
         self.led = Some(now);
     }
 
     /// Stops probing and reports an unmet requirement.
-    pub fn end(&mut self, end: Time) -> Option<Violation> {
+    pub(crate) fn end(&mut self, end: Time) -> Option<Violation> {
         self.over = true;
         self.check(end)
     }
@@ -98,8 +100,7 @@ impl StabilityCheck {
     }
 
     /// How long it took until a write was acknowledged, in hundredths of an election timeout.
-    #[must_use]
-    pub fn percent(&self) -> Option<u64> {
+    pub(crate) fn percent(&self) -> Option<u64> {
         let took = self.first?.since(self.cut).as_nanos() * 100;
         u64::try_from(took / self.election.as_nanos().max(1)).ok()
     }

@@ -1,24 +1,26 @@
 //! Simulates watch clients. Each follows a key range across crashes, and resumes after the last revision that it
 //! received.
 
-use crate::params::LoadParams;
 use crate::record::Violation;
 use crate::record::history::{History, WatchHistory};
-use crate::workload::etcd::wire::connection::ClientConnection;
+use crate::workload::etcd::wire::codec::Codec;
 use crate::workload::etcd::wire::stream::{WatchClient, WatchMessage};
 use crate::workload::generate;
-use crate::world::{Timer, World};
+use crate::world::{Message, World};
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use core::time::Duration;
 use kv::command::KeyRange;
-use node::event::WatchEvent;
+use node::event::{Event, WatchEvent, WatchOpen};
 
 /// How often a watcher looks after its watch.
 const ROUND: Duration = Duration::from_millis(200);
 
 /// An effectively unlimited flow-control credit, in batches.
 const UNLIMITED_CREDIT: u32 = 1 << 20;
+
+/// The timer of a watcher's periodic action.
+struct WatcherDue(usize);
 
 /// An open watch.
 #[derive(Debug)]
@@ -35,9 +37,9 @@ struct OpenWatch {
 
 /// All watchers.
 #[derive(Debug)]
-pub struct Watchers {
+pub(crate) struct Watchers {
     prng: Prng,
-    connection: ClientConnection,
+    codec: Codec,
     open: Vec<Option<OpenWatch>>,
     /// Where each watcher's present watch history stands in the history.
     watch_histories: Vec<usize>,
@@ -47,62 +49,61 @@ pub struct Watchers {
 
 impl Watchers {
     /// Creates the watchers and schedules their first actions.
-    pub fn new(
-        params: &LoadParams,
-        mut prng: Prng,
-        world: &mut World,
-        history: &mut History,
-    ) -> Self {
+    pub(crate) fn new(mut prng: Prng, world: &mut World, history: &mut History) -> Self {
+        let params = world.params.load.clone();
         for watcher in 0..params.watchers {
             history.watch_histories.push(watch_history(watcher, params.keys, &mut prng));
-            world.set_timer(prng.span(Duration::ZERO, ROUND), Timer::Watcher(watcher));
+            world.set_timer(prng.span(Duration::ZERO, ROUND), WatcherDue(watcher));
         }
         let watch_histories = (0..params.watchers).collect();
         let open = (0..params.watchers).map(|_| None).collect();
-        Self { prng, connection: ClientConnection::new(), open, watch_histories, draining: false }
+        Self { prng, codec: Codec::new(), open, watch_histories, draining: false }
     }
 
     /// Runs a watcher's periodic action: it opens or closes its watch, returns credit or requests progress.
-    pub fn on_timer(&mut self, watcher: usize, world: &mut World, history: &History) {
-        world.set_timer(ROUND, Timer::Watcher(watcher));
-        let connection = &mut self.connection;
+    pub(crate) fn on_message(&mut self, message: &Message, world: &mut World, history: &History) {
+        let Some(&WatcherDue(watcher)) = message.get() else { return };
+        world.set_timer(ROUND, WatcherDue(watcher));
+        let codec = &mut self.codec;
         let Some(slot) = self.open.get_mut(watcher) else { return };
         let watch_history =
             self.watch_histories.get(watcher).and_then(|place| history.watch_histories.get(*place));
         match slot {
             Some(open) if self.draining => {
-                world.credit(open.node, open.key, UNLIMITED_CREDIT);
+                grant(world, open.node, open.key, UNLIMITED_CREDIT);
                 open.owed = 0;
             }
             Some(_) if self.prng.chance(1, 8) => {
                 let closed = slot.take().into_iter();
                 closed.for_each(|OpenWatch { node, key, stream, .. }| {
                     stream
-                        .close(connection, key)
+                        .close(codec, key)
                         .into_iter()
-                        .for_each(|key| world.unwatch(node, key));
+                        .for_each(|key| world.deliver(node, Event::Unwatch { key }));
                 });
             }
             Some(open) if self.prng.chance(1, 4) => {
-                let keys = open.stream.request_progress(connection, open.key);
-                keys.into_iter().for_each(|key| world.progress(open.node, key));
+                let keys = open.stream.request_progress(codec, open.key);
+                keys.into_iter().for_each(|key| {
+                    world.deliver(open.node, Event::Progress { key, all: vec![key] })
+                });
             }
             Some(open) => {
-                world.credit(open.node, open.key, open.owed);
+                grant(world, open.node, open.key, open.owed);
                 open.owed = 0;
             }
             None => {
                 let node = self.prng.pick(&world.up()).copied();
                 let credit = u32::try_from(self.prng.between(1, 8)).unwrap_or(1);
                 *slot = node.zip(watch_history).and_then(|(node, watch_history)| {
-                    open(connection, watch_history, node, credit, world)
+                    open(codec, watch_history, node, credit, world)
                 });
             }
         }
     }
 
     /// Opens an extra watch of all keys from a revision on, with unlimited credit. Returns the index of its history.
-    pub fn watch_all(
+    pub(crate) fn watch_all(
         &mut self,
         node: usize,
         from: Revision,
@@ -111,22 +112,25 @@ impl Watchers {
     ) -> usize {
         let watcher = self.open.len();
         let watch_history = WatchHistory::new(watcher, generate::everything(), Some(from));
-        self.open.push(open(&mut self.connection, &watch_history, node, UNLIMITED_CREDIT, world));
+        self.open.push(open(&mut self.codec, &watch_history, node, UNLIMITED_CREDIT, world));
         self.watch_histories.push(history.watch_histories.len());
         history.watch_histories.push(watch_history);
         history.watch_histories.len() - 1
     }
 
     /// Stops closing watches and grants unlimited credit. Returns the open watches.
-    pub fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
+    pub(crate) fn settle(&mut self, world: &mut World) -> Vec<WatchKey> {
         self.draining = true;
         let open = self.open.iter().flatten();
-        open.clone().for_each(|it| world.credit(it.node, it.key, UNLIMITED_CREDIT));
+        open.clone().for_each(|it| grant(world, it.node, it.key, UNLIMITED_CREDIT));
         open.map(|it| it.key).collect()
     }
 
     /// The history indexes of those watches in `keys` that are still open.
-    pub fn still_open<'a>(&'a self, keys: &'a [WatchKey]) -> impl Iterator<Item = usize> + 'a {
+    pub(crate) fn still_open<'a>(
+        &'a self,
+        keys: &'a [WatchKey],
+    ) -> impl Iterator<Item = usize> + 'a {
         let open = self.open.iter().zip(&self.watch_histories);
         let ours =
             |open: &Option<OpenWatch>| open.as_ref().is_some_and(|it| keys.contains(&it.key));
@@ -134,16 +138,15 @@ impl Watchers {
     }
 
     /// Whether any watch is open.
-    #[must_use]
-    pub fn any_open(&self) -> bool {
+    pub(crate) fn any_open(&self) -> bool {
         self.open.iter().any(Option::is_some)
     }
 
     /// Handles a watch event from a lane.
-    pub fn on_event(
+    pub(crate) fn on_event(
         &mut self,
         key: WatchKey,
-        event: WatchEvent,
+        event: &WatchEvent,
         world: &mut World,
         history: &mut History,
     ) {
@@ -154,16 +157,16 @@ impl Watchers {
             world.counts.batches += 1;
             open.owed += 1;
         }
-        match open.stream.translate_response(&mut self.connection, key, event) {
-            Ok(received) => {
-                received.into_iter().for_each(|it| self.on_message(watcher, it, world, history))
-            }
+        match open.stream.translate_response(&mut self.codec, key, event.clone()) {
+            Ok(received) => received
+                .into_iter()
+                .for_each(|it| self.on_watch_message(watcher, it, world, history)),
             Err(what) => world.violations.push(Violation::new("api", what)),
         }
     }
 
     /// A watcher reads a message.
-    fn on_message(
+    fn on_watch_message(
         &mut self,
         watcher: usize,
         received: WatchMessage,
@@ -201,17 +204,22 @@ impl Watchers {
     }
 
     /// A node has skipped entries. Its watches lack their changes if these are compacted.
-    pub fn on_installed(&mut self, node: usize) {
+    pub(crate) fn on_installed(&mut self, node: usize) {
         let of_node = self.open.iter_mut().flatten().filter(|open| open.node == node);
         of_node.for_each(|open| open.caught_up = false);
     }
 
     /// A node is gone, and the watches at it.
-    pub fn on_gone(&mut self, node: usize) {
+    pub(crate) fn on_node_down(&mut self, node: usize) {
         for slot in &mut self.open {
             slot.take_if(|open| open.node == node);
         }
     }
+}
+
+/// Grants flow-control credit to a watch.
+fn grant(world: &mut World, node: usize, key: WatchKey, batches: u32) {
+    world.deliver(node, Event::Credit { keys: vec![key], batches });
 }
 
 fn watch_history(watcher: usize, keys: u64, prng: &mut Prng) -> WatchHistory {
@@ -234,16 +242,18 @@ fn some_keys(range: KeyRange) -> KeyRange {
 }
 
 fn open(
-    connection: &mut ClientConnection,
+    codec: &mut Codec,
     watch_history: &WatchHistory,
     node: usize,
     credit: u32,
     world: &mut World,
 ) -> Option<OpenWatch> {
-    let key = world.watch_key(node)?;
-    match WatchClient::open(connection, watch_history, world.id(node), key, credit) {
+    world.host(node).lane.as_ref()?;
+    let key = WatchKey(world.number());
+    match WatchClient::open(codec, watch_history, world.id(node), key, credit) {
         Ok((stream, open)) => {
-            world.watch(node, key, open);
+            let open = WatchOpen { caller: world.default_caller(), ..open };
+            world.deliver(node, Event::Watch { key, open });
             Some(OpenWatch { node, key, stream, owed: 0, caught_up: false })
         }
         Err(what) => {

@@ -9,14 +9,14 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// One in this many messages is really encoded.
 const ENCODE_EVERY: u64 = 8;
 
-/// A reliable client connection. The only simulated failure is that one end goes away.
+/// Passes messages between a client and a server, which loses or changes none.
 #[derive(Debug)]
-pub(crate) struct ClientConnection {
+pub(crate) struct Codec {
     buffer: BytesMut,
     sent: u64,
 }
 
-impl ClientConnection {
+impl Codec {
     pub(crate) fn new() -> Self {
         Self { buffer: BytesMut::with_capacity(BUFFER_BYTES), sent: 0 }
     }

@@ -7,7 +7,7 @@
 //! A write's sequence number and history index travel in the envelope, outside the message. Serializable transactions
 //! with compares, which etcd does not offer, bypass the API layer.
 
-pub(crate) mod connection;
+pub(crate) mod codec;
 mod errors;
 mod read;
 mod requests;
@@ -21,7 +21,7 @@ use api::etcd::kv::response;
 use api::etcd::maintenance::alarm;
 use api::etcd::{kv, lease};
 use base::{ClusterId, KeyspaceId, NodeId, Revision};
-use connection::ClientConnection;
+use codec::Codec;
 use errors::LaneError;
 use node::event::{self, Answer, Body, LeaseQuery, Request, Response, StateQuery};
 use proto::etcdserverpb as wire;
@@ -37,45 +37,40 @@ const NO_MIN_TTL_S: u64 = 0;
 
 /// Translates a client operation into a lane request through the API layer. `tag` is logged with a write.
 pub(crate) fn translate_request(
-    connection: &mut ClientConnection,
+    codec: &mut Codec,
     what: &Operation,
     tag: u64,
 ) -> Result<Request, Status> {
     let read = |query| request(Body::Read(query));
     Ok(match what {
-        Operation::Write(command, sequence) => {
-            lane_request(write(connection, command)?, tag, *sequence)
-        }
+        Operation::Write(command, sequence) => lane_request(write(codec, command)?, tag, *sequence),
         Operation::Read(query, level) if is_etcd_extension(query, *level) => {
             read(StateQuery::Service(event::Query::Kv(query.clone()))).with(*level)
         }
         Operation::Read(query, level) => {
             let serializable = *level == Level::Serializable;
             let ask = match query {
-                Query::Range(it) => {
-                    kv::range(connection.transmit(requests::range(it, serializable)))
-                }
-                Query::Txn(it) => kv::txn(connection.transmit(requests::txn(it, serializable))),
+                Query::Range(it) => kv::range(codec.transmit(requests::range(it, serializable))),
+                Query::Txn(it) => kv::txn(codec.transmit(requests::txn(it, serializable))),
             };
             lane_request(ask?, tag, None)
         }
         Operation::Lease(LeaseQuery { id, renew: true }) => {
-            let request = connection.transmit(wire::LeaseKeepAliveRequest { id: *id });
+            let request = codec.transmit(wire::LeaseKeepAliveRequest { id: *id });
             read(StateQuery::Service(event::Query::Lease(LeaseQuery {
                 id: request.id,
                 renew: true,
             })))
         }
         Operation::Lease(LeaseQuery { id, renew: false }) => {
-            let request = connection.transmit(time_to_live_request(*id));
+            let request = codec.transmit(time_to_live_request(*id));
             read(StateQuery::Service(event::Query::Lease(LeaseQuery {
                 id: request.id,
                 renew: false,
             })))
         }
         Operation::Leases => read(StateQuery::Service(event::Query::Leases)),
-        Operation::Alarms => match alarm::alarm(connection.transmit(wire::AlarmRequest::default()))
-        {
+        Operation::Alarms => match alarm::alarm(codec.transmit(wire::AlarmRequest::default())) {
             alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
             _ => return Err(Status::WRONG_RESPONSE),
         },
@@ -92,23 +87,23 @@ fn is_etcd_extension(query: &Query, level: Level) -> bool {
     compares && level == Level::Serializable
 }
 
-fn write(connection: &mut ClientConnection, command: &Command) -> Result<kv::KvRequest, Status> {
+fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> {
     match command {
-        Command::Put(it) => kv::put(connection.transmit(requests::put(it))),
-        Command::DeleteRange(it) => kv::delete_range(connection.transmit(requests::delete(it))),
-        Command::Txn(it) => kv::txn(connection.transmit(requests::txn(it, false))),
+        Command::Put(it) => kv::put(codec.transmit(requests::put(it))),
+        Command::DeleteRange(it) => kv::delete_range(codec.transmit(requests::delete(it))),
+        Command::Txn(it) => kv::txn(codec.transmit(requests::txn(it, false))),
         Command::Compact(it) => {
             let (revision, physical) = (signed(it.revision.0), it.physical);
-            kv::compact(connection.transmit(wire::CompactionRequest { revision, physical }))
+            kv::compact(codec.transmit(wire::CompactionRequest { revision, physical }))
         }
         Command::LeaseGrant(it) => {
             let request = wire::LeaseGrantRequest { id: it.id, ttl: signed(it.ttl_s) };
-            lease::grant(connection.transmit(request), NO_MIN_TTL_S)
+            lease::grant(codec.transmit(request), NO_MIN_TTL_S)
         }
         Command::LeaseRevoke { id } => {
-            Ok(lease::revoke(connection.transmit(wire::LeaseRevokeRequest { id: *id })))
+            Ok(lease::revoke(codec.transmit(wire::LeaseRevokeRequest { id: *id })))
         }
-        Command::Alarm(it) => match alarm::alarm(connection.transmit(change(it))) {
+        Command::Alarm(it) => match alarm::alarm(codec.transmit(change(it))) {
             alarm::AlarmOperation::Change(it) => Ok(kv::KvRequest::Write(Command::Alarm(it))),
             _ => Err(Status::WRONG_RESPONSE),
         },
@@ -138,7 +133,7 @@ fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) 
 
 /// Translates a response from `node` into the client's outcome. Fails if the wire message is malformed.
 pub(crate) fn translate_response(
-    connection: &mut ClientConnection,
+    codec: &mut Codec,
     what: &Operation,
     answer: Response,
     node: NodeId,
@@ -147,7 +142,7 @@ pub(crate) fn translate_response(
         return Ok(direct_outcome(answer));
     }
     let lane_error = LaneError::of(&answer);
-    match round_trip_response(connection, what, answer, response_header(node)) {
+    match round_trip_response(codec, what, answer, response_header(node)) {
         Ok(read) => read.map(Outcome::Ok),
         Err(why) => errors::read(&why, lane_error),
     }
@@ -160,7 +155,7 @@ const fn response_header(member_id: NodeId) -> Header {
 
 /// The lane's answer as the API translates it and as a client reads it.
 fn round_trip_response(
-    connection: &mut ClientConnection,
+    codec: &mut Codec,
     what: &Operation,
     answer: Response,
     from: Header,
@@ -168,21 +163,21 @@ fn round_trip_response(
     Ok(match (what, answer) {
         (_, Response::Error(why)) => return Err(why.into()),
         (Operation::Write(command, _), Response::Service(Answer::Kv(reply))) => {
-            return round_trip_write_reply(connection, command, reply, from);
+            return round_trip_write_reply(codec, command, reply, from);
         }
         (Operation::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
-            let mut it = connection.transmit(response::range(reply, from)?);
+            let mut it = codec.transmit(response::range(reply, from)?);
             read::reply(it.header.take(), from, read::range(it))
         }
         (Operation::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
-            read::txn(connection.transmit(response::txn(reply, from)?), from)
+            read::txn(codec.transmit(response::txn(reply, from)?), from)
         }
         (Operation::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
-            let it = connection.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
+            let it = codec.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
             read::head(it.header, from).map(|_| read::kept_alive(&it))
         }
         (Operation::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
-            let it = connection.transmit(lease::time_to_live(
+            let it = codec.transmit(lease::time_to_live(
                 time_to_live_request(ask.id),
                 status,
                 keys,
@@ -191,12 +186,12 @@ fn round_trip_response(
             read::head(it.header, from).map(|_| read::time_to_live(it))
         }
         (Operation::Leases, Response::Service(Answer::Leases(ids))) => {
-            let it = connection.transmit(lease::leases(ids, from));
+            let it = codec.transmit(lease::leases(ids, from));
             let ids = it.leases.iter().map(|it| it.id).collect();
             read::head(it.header, from).map(|_| Response::Service(Answer::Leases(ids)))
         }
         (Operation::Alarms, Response::Service(Answer::Alarms(alarms))) => {
-            let it = connection.transmit(alarm::listed(&alarms, None, from));
+            let it = codec.transmit(alarm::listed(&alarms, None, from));
             read::head(it.header, from)
                 .and_then(|_| read::alarms(it))
                 .map(|it| Response::Service(Answer::Alarms(it)))
@@ -206,7 +201,7 @@ fn round_trip_response(
 }
 
 fn round_trip_write_reply(
-    connection: &mut ClientConnection,
+    codec: &mut Codec,
     command: &Command,
     reply: Reply,
     from: Header,
@@ -214,29 +209,29 @@ fn round_trip_write_reply(
     use ::kv::command::OpReply;
     Ok(match command {
         Command::Put(_) => {
-            let mut it = connection.transmit(response::put(reply, from)?);
+            let mut it = codec.transmit(response::put(reply, from)?);
             read::reply(it.header.take(), from, read::put(it))
         }
         Command::DeleteRange(_) => {
-            let mut it = connection.transmit(response::delete_range(reply, from)?);
+            let mut it = codec.transmit(response::delete_range(reply, from)?);
             read::reply(it.header.take(), from, read::delete(it))
         }
-        Command::Txn(_) => read::txn(connection.transmit(response::txn(reply, from)?), from),
+        Command::Txn(_) => read::txn(codec.transmit(response::txn(reply, from)?), from),
         Command::Compact(_) => {
-            let it = connection.transmit(response::compact(reply, from)?);
+            let it = codec.transmit(response::compact(reply, from)?);
             read::reply(it.header, from, OpReply::Compact)
         }
         Command::LeaseGrant(_) => {
-            let it = connection.transmit(lease::granted(reply, from)?);
+            let it = codec.transmit(lease::granted(reply, from)?);
             let ttl_s = it.ttl.cast_unsigned();
             read::reply(it.header, from, OpReply::LeaseGrant { id: it.id, ttl_s })
         }
         Command::LeaseRevoke { .. } => {
-            let it = connection.transmit(lease::revoked(reply, from)?);
+            let it = codec.transmit(lease::revoked(reply, from)?);
             read::reply(it.header, from, OpReply::LeaseRevoke)
         }
         Command::Alarm(_) => {
-            let mut it = connection.transmit(alarm::changed(reply, from)?);
+            let mut it = codec.transmit(alarm::changed(reply, from)?);
             let header = it.header.take();
             read::alarms(it).and_then(|it| read::reply(header, from, OpReply::Alarm(it)))
         }

@@ -1,6 +1,6 @@
 //! Simulates the client of an etcd watch stream.
 
-use super::connection::ClientConnection;
+use super::codec::Codec;
 use super::read::{self, Read, head};
 use super::{requests, response_header};
 use crate::record::history::{Batch, WatchHistory};
@@ -49,18 +49,15 @@ pub(crate) enum WatchMessage {
 impl WatchClient {
     /// Creates a watch that resumes `watch_history`. Also returns the request for the lane.
     pub(crate) fn open(
-        connection: &mut ClientConnection,
+        codec: &mut Codec,
         watch_history: &WatchHistory,
         node: NodeId,
         key: WatchKey,
         credit: u32,
     ) -> Read<(Self, WatchOpen)> {
         let mut stream = Self { served: WatchStream::new(), node, id: None };
-        let asked = stream.send_request(
-            connection,
-            RequestUnion::CreateRequest(create(watch_history)),
-            key,
-        );
+        let asked =
+            stream.send_request(codec, RequestUnion::CreateRequest(create(watch_history)), key);
         match <[StreamOut; 1]>::try_from(asked) {
             Ok([StreamOut::Open { range, no_put, no_delete, want_previous, from, .. }]) => {
                 let keyspace = KEYSPACE;
@@ -78,49 +75,41 @@ impl WatchClient {
     }
 
     /// Sends a progress request and returns the watches that the lane must report on.
-    pub(crate) fn request_progress(
-        &mut self,
-        connection: &mut ClientConnection,
-        key: WatchKey,
-    ) -> Vec<WatchKey> {
+    pub(crate) fn request_progress(&mut self, codec: &mut Codec, key: WatchKey) -> Vec<WatchKey> {
         let asked = RequestUnion::ProgressRequest(wire::WatchProgressRequest {});
         let progress = |out| match out {
             StreamOut::Progress { keys } => keys,
             _ => Vec::new(),
         };
-        self.send_request(connection, asked, key).into_iter().flat_map(progress).collect()
+        self.send_request(codec, asked, key).into_iter().flat_map(progress).collect()
     }
 
     /// Cancels the watch and returns the watches that the lane must close. A client without a watch id closes the
     /// whole stream.
-    pub(crate) fn close(
-        mut self,
-        connection: &mut ClientConnection,
-        key: WatchKey,
-    ) -> Vec<WatchKey> {
+    pub(crate) fn close(mut self, codec: &mut Codec, key: WatchKey) -> Vec<WatchKey> {
         let Some(watch_id) = self.id else { return self.served.keys().collect() };
         let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id });
         let closed = |out| match out {
             StreamOut::Close { key } => Some(key),
             _ => None,
         };
-        self.send_request(connection, cancel, key).into_iter().filter_map(closed).collect()
+        self.send_request(codec, cancel, key).into_iter().filter_map(closed).collect()
     }
 
     fn send_request(
         &mut self,
-        connection: &mut ClientConnection,
+        codec: &mut Codec,
         request: RequestUnion,
         key: WatchKey,
     ) -> Vec<StreamOut> {
-        let request = connection.transmit(wire::WatchRequest { request_union: Some(request) });
+        let request = codec.transmit(wire::WatchRequest { request_union: Some(request) });
         self.served.on_request(request, response_header(self.node), || key)
     }
 
     /// Translates a watch event of the lane into what the client receives.
     pub(crate) fn translate_response(
         &mut self,
-        connection: &mut ClientConnection,
+        codec: &mut Codec,
         key: WatchKey,
         event: WatchEvent,
     ) -> Read<Vec<WatchMessage>> {
@@ -144,19 +133,19 @@ impl WatchClient {
         };
         let responses = self.served.on_event(key, event, response_header(self.node));
         let kept = whole.iter().flat_map(|it| it.changes.iter());
-        self.read(connection, responses, kept)
+        self.read(codec, responses, kept)
     }
 
     /// Decodes responses and reassembles fragments.
     fn read<'a>(
         &mut self,
-        connection: &mut ClientConnection,
+        codec: &mut Codec,
         responses: Vec<Response>,
         mut kept: impl Iterator<Item = &'a Change>,
     ) -> Read<Vec<WatchMessage>> {
         let (mut messages, mut parts) = (Vec::new(), Vec::new());
         for response in responses {
-            let bytes = connection.bytes(&response);
+            let bytes = codec.bytes(&response);
             let mut response = wire::WatchResponse::decode(bytes).map_err(|why| why.to_string())?;
             parts.append(&mut response.events);
             if response.fragment {

@@ -1,0 +1,61 @@
+//! Lists the workloads and says which runs have them. A new workload is added here, and nowhere else.
+
+use crate::faults::playback::Playback;
+use crate::faults::random::RandomFaults;
+use crate::faults::scenario::Scenario;
+use crate::faults::scenario_runner::ScenarioRunner;
+use crate::params::Theme;
+use crate::workload::Workload;
+use crate::workload::churn::ChurnWorkload;
+use crate::workload::etcd::EtcdWorkload;
+use crate::workload::etcd::settle::StabilityCheck;
+use crate::workload::members::MembershipWorkload;
+use crate::workload::operator::Operator;
+use crate::workload::permissions::PermissionWorkload;
+use crate::workload::progress::ProgressMonitor;
+use crate::workload::shards::ShardWorkload;
+use crate::world::World;
+use crate::world::script::Step;
+use base::Time;
+use base::prng::Prng;
+
+/// Creates the workloads of a run.
+///
+/// Each takes its generator from `prng` in this order. Add a new one at the end, and only for runs that ask for it:
+/// the stored seeds then keep their runs.
+pub(super) fn create(
+    scenario: Option<Scenario>,
+    script: Option<Vec<Step>>,
+    mut prng: Prng,
+    world: &mut World,
+) -> Vec<Box<dyn Workload>> {
+    let (params, scripted) = (world.params.clone(), script.is_some());
+    let mut etcd = EtcdWorkload::new(&mut prng, scripted, world);
+    let faults = RandomFaults::new(prng.fork(), scripted || scenario.is_some(), world);
+    let operator = Operator::new(prng.fork(), scripted, world);
+    let scenario = scenario.unwrap_or_default();
+    if let Some((cut, elections)) = scenario.last_cut().zip(scenario.settle) {
+        etcd.stability = Some(StabilityCheck::new(Time::ZERO + cut, elections, world));
+    }
+    etcd.failover_delay = scenario.leases.map(|elections| params.election * elections);
+    let runner = ScenarioRunner::new(scenario, world);
+    let mut all: Vec<Box<dyn Workload>> =
+        vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
+    if params.theme == Theme::Shards {
+        all.push(Box::new(ShardWorkload::new(prng.fork(), world)));
+    }
+    all.push(Box::new(MembershipWorkload::new(prng.fork(), world)));
+    if params.churn > 0 {
+        all.push(Box::new(ChurnWorkload::new(prng.fork(), world)));
+    }
+    if params.has_users() {
+        all.push(Box::new(PermissionWorkload::new(prng.fork(), world)));
+    }
+    if params.is_far() {
+        all.push(Box::new(ProgressMonitor::new(world)));
+    }
+    if let Some(steps) = script {
+        all.push(Box::new(Playback::new(steps, world)));
+    }
+    all
+}

@@ -1,0 +1,63 @@
+//! A client's connection to one node, on which it may pipeline requests. Nothing here depends on a client API.
+
+use base::prng::Prng;
+
+/// The connection of one client. The node receives its requests in the order in which they are sent.
+#[derive(Debug)]
+pub(super) struct Connection {
+    /// How many requests may be in flight. `None`: one, and the connection is closed after it.
+    pipeline: Option<usize>,
+    /// The other end, while the connection is open.
+    node: Option<usize>,
+    in_flight: usize,
+}
+
+impl Connection {
+    pub(super) const fn new(pipeline: Option<usize>) -> Self {
+        Self { pipeline, node: None, in_flight: 0 }
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        self.in_flight == 0
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.in_flight >= self.pipeline.unwrap_or(1)
+    }
+
+    /// The node for the next request. A closed connection is opened to one of the nodes that are `up`.
+    pub(super) fn connect(&mut self, up: &[usize], prng: &mut Prng) -> Option<usize> {
+        let node = self.node.or_else(|| prng.pick(up).copied());
+        self.node = self.pipeline.and(node);
+        node
+    }
+
+    pub(super) const fn on_sent(&mut self) {
+        self.in_flight += 1;
+    }
+
+    /// A request was answered or given up.
+    pub(super) const fn on_completed(&mut self) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+    }
+
+    /// Closes the connection if it leads to `node`, which has gone down or does not respond.
+    pub(super) fn close(&mut self, node: usize) {
+        self.node.take_if(|it| *it == node);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_stays_with_its_node_until_that_goes_down() {
+        let (mut connection, mut prng) = (Connection::new(Some(2)), Prng::new(1));
+        assert_eq!(connection.connect(&[1], &mut prng), Some(1));
+        connection.close(0);
+        assert_eq!(connection.connect(&[0, 2], &mut prng), Some(1));
+        connection.close(1);
+        assert_eq!(connection.connect(&[2], &mut prng), Some(2));
+    }
+}

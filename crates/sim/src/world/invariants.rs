@@ -1,0 +1,106 @@
+//! Runs the checkers that need no client: they compare what the nodes apply and report, turn by turn.
+
+use crate::check::agree::AgreementChecker;
+use crate::check::replicas::ReplicaCountChecker;
+use crate::check::retransmission::RetransmissionChecker;
+use crate::hardware::host::Host;
+use crate::params::Params;
+use crate::record::applied_log::AppliedLogs;
+use crate::record::counts::Counts;
+use crate::record::history::Timestamp;
+use crate::record::{Violation, name};
+use base::{GroupId, NodeId};
+use consensus::kind::ProtocolKind;
+use node::event::Note;
+use std::collections::BTreeMap;
+
+/// The checkers that run in every world, whatever its workloads.
+#[derive(Debug)]
+pub(crate) struct Invariants {
+    pub(crate) logs: AppliedLogs,
+    pub(crate) agreement: AgreementChecker,
+    /// Enabled in high-latency runs.
+    pub(crate) retransmission: Option<RetransmissionChecker>,
+    /// Checks the replica counts of shards whose replication factor is fixed.
+    replicas: ReplicaCountChecker,
+    /// Whether all groups change their members, and not only shards that move.
+    changes_members: bool,
+}
+
+impl Invariants {
+    pub(super) fn new(params: &Params) -> Self {
+        Self {
+            logs: AppliedLogs::default(),
+            agreement: AgreementChecker::default(),
+            retransmission: params.is_far().then(RetransmissionChecker::default),
+            replicas: ReplicaCountChecker::default(),
+            changes_members: params.changes_members(),
+        }
+    }
+
+    /// Compares the entries and states that a turn produced with those of other nodes.
+    pub(super) fn after_turn(
+        &mut self,
+        node: usize,
+        host: &mut Host,
+        at: Timestamp,
+    ) -> Vec<Violation> {
+        let mut found = Vec::new();
+        host.applied_entries(|group, entry| found.extend(self.logs.record(node, group, entry, at)));
+        host.new_states(|group, state| found.extend(self.agreement.state(node, group, state)));
+        found
+    }
+
+    /// Checks a node's note. `nodes` maps ids to nodes.
+    pub(super) fn on_note(
+        &mut self,
+        node: usize,
+        host: &Host,
+        note: &Note,
+        nodes: &BTreeMap<NodeId, usize>,
+    ) -> Option<Violation> {
+        let lane = host.lane.as_ref()?;
+        let wrong = |checker, what| Some(Violation::new(checker, format!("{} {what}", name(node))));
+        match note {
+            Note::Lead { group, leader, .. }
+                if *leader == Some(host.id) && host.checkpoints.lost_data =>
+            {
+                wrong("repair", format!("leads {group} before its log is repaired"))
+            }
+            Note::Lead { group, term, leader: Some(leader) } => {
+                // Two proposers that know different members may have ballots of one round.
+                let moves = self.changes_members || *group > GroupId::DEFAULT;
+                let shared = moves && lane.protocol(*group) == Some(ProtocolKind::Paxos);
+                self.agreement.leader(node, *group, *term, *nodes.get(leader).filter(|_| !shared)?)
+            }
+            Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
+                self.agreement.checkpoint(node, *group, lane.checkpoint_hash(*group)?)
+            }
+            Note::GivenUp { node } => {
+                self.replicas.on_given_up(*node);
+                None
+            }
+            Note::Members { group, members } if self.changes_members && lane.leads(*group) => {
+                self.replicas.on_members(*group, members)
+            }
+            Note::RolledBack { why } if !host.checkpoints.rolled_back => {
+                wrong("corruption", format!("reports a rollback that did not happen: {why}"))
+            }
+            Note::Contradicted { group, index, .. } => {
+                wrong("agree", format!("finds that {group} has diverged at {index}"))
+            }
+            Note::Unreadable { group, why } => {
+                wrong("checkpoint", format!("cannot read a checkpoint of {group}: {why}"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Sets the counts of what was compared.
+    pub(crate) fn count(&self, counts: &mut Counts) {
+        counts.elections = self.agreement.elections() as u64;
+        counts.states = self.agreement.states() as u64;
+        counts.checkpoints = self.agreement.checkpoints();
+        counts.other_entries = self.logs.beside_default();
+    }
+}

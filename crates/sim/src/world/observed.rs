@@ -1,0 +1,41 @@
+//! What the world passes to the workloads: its observations, and their own messages.
+
+use base::{RequestId, WatchKey};
+use core::any::Any;
+use node::event::{Response, WatchEvent};
+
+/// Something that happened in the cluster.
+#[derive(Debug)]
+pub(crate) enum Observed {
+    /// A node has responded to a request. `remembers`: it knew everything that its earlier processes had served.
+    Response { id: RequestId, response: Response, remembers: bool },
+    /// A node has sent a watch event.
+    Watch { key: WatchKey, event: WatchEvent },
+    /// A node reports that it leads the default group.
+    Leads { node: usize },
+    /// A node has replaced its state of the default group with a checkpoint.
+    Installed { node: usize },
+    /// A node begins to fetch a checkpoint.
+    Behind { node: usize },
+    /// A node that was asked to leave may be stopped.
+    Left { node: usize },
+    /// A node's process has ended, with all its connections.
+    Down { node: usize },
+    /// A node stopped because it is no member any more, and its machine is empty.
+    Removed { node: usize },
+}
+
+/// The value of a timer or signal. Workloads define the types, so the world needs no list of them.
+#[derive(Debug)]
+pub(crate) struct Message(Box<dyn Any>);
+
+impl Message {
+    pub(super) fn new(value: impl Any) -> Self {
+        Self(Box::new(value))
+    }
+
+    /// The value, if it has this type.
+    pub(crate) fn get<T: Any>(&self) -> Option<&T> {
+        self.0.downcast_ref()
+    }
+}

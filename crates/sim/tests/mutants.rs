@@ -135,7 +135,7 @@ fn what_a_mutant_breaks_is_made_small() {
             println!("{shrunk}");
             assert!(on, "nothing is wrong, and something was found");
             assert!(!shrunk.report.passed(), "what is left fails");
-            assert!(shrunk.steps.len() * 4 < shrunk.before, "most of it does not matter");
+            assert!(shrunk.steps.len() * 2 < shrunk.before, "most of it does not matter");
         }
         Err(why) => {
             assert_eq!(why, NotShrunk::Passes);

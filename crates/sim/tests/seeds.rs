@@ -131,20 +131,19 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
     assert!((1..nodes.len() / 10).contains(&reconnects), "{reconnects} in {}", nodes.len());
 }
 
-/// Shrinking relies on this.
+/// Shrinking relies on this. Scripts once lacked the time of the healing and the requests after it, so a violation
+/// that showed after the healing was not repeated.
 #[test]
 fn a_recorded_script_gives_the_clients_the_same_outcomes() {
     let keep = Capture { steps: true, evidence: true, ..Capture::default() };
-    for (seed, network) in (0..12).zip(Network::ALL.iter().copied().map(Some).cycle()) {
-        let time = Some(Duration::from_secs(1));
-        let first = run(Options { seed, network, time, keep, ..Options::default() });
-        let healed = first.steps.last().expect("some steps").at;
+    let (time, nodes, theme) = (Some(Duration::from_secs(1)), Some(3), Some(Theme::Mixed));
+    for (seed, network) in (110..122).zip(Network::ALL.iter().copied().map(Some).cycle()) {
+        let first = run(Options { seed, network, time, nodes, theme, keep, ..Options::default() });
         let second = run_script(seed, first.params.clone(), keep, first.steps.clone());
         let [first, second] = [first, second].map(|report| {
             let ops = report.evidence.expect("the run passes").history.ops.into_iter();
-            let sent = ops.filter(|op| {
-                op.complete.is_some_and(|at| op.invoke.time < at.time && at.time < healed)
-            });
+            // A script omits the requests that the API layer rejects at once.
+            let sent = ops.filter(|op| op.complete.is_none_or(|at| op.invoke.time < at.time));
             sent.map(|op| (op.invoke.time, op.complete.map(|at| at.time), op.outcome))
                 .collect::<Vec<_>>()
         });

@@ -1,19 +1,31 @@
 //! Plays a recorded script in place of random faults and requests.
 
-use crate::workload::{Signal, Workload};
+use crate::workload::{Driver, Signal, Workload};
 use crate::world::script::{ScriptAction, Step};
 use crate::world::{Message, World};
+use base::Time;
 
 /// The timer of a step.
 struct StepDue(ScriptAction);
 
 /// Performs the faults of a script, and signals its other steps.
-pub(crate) struct Playback;
+pub(crate) struct Playback {
+    /// The time of the last step.
+    end: Time,
+}
 
 impl Playback {
     pub(crate) fn new(steps: Vec<Step>, world: &mut World) -> Self {
-        steps.into_iter().for_each(|step| world.set_timer_at(step.at, StepDue(step.act)));
-        Self
+        let mut end = Time::ZERO;
+        for Step { at, act, .. } in steps {
+            if matches!(act, ScriptAction::Probe(_)) {
+                world.signal(Signal::Perform(act));
+            } else {
+                end = end.max(at);
+                world.set_timer_at(at, StepDue(act));
+            }
+        }
+        Self { end }
     }
 }
 
@@ -24,6 +36,14 @@ impl Workload for Playback {
                 world.act(intervention);
             }
             world.signal(Signal::Perform(action.clone()));
+        }
+    }
+
+    /// Plays the retries that clients sent after the healing, and lets them complete.
+    fn recover(&mut self, driver: &mut Driver) {
+        if self.end > driver.world.now() {
+            let end = self.end + driver.world.params.load.timeout;
+            while driver.step(self, end) {}
         }
     }
 }

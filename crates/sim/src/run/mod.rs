@@ -11,7 +11,7 @@ use crate::params::{Network, Params, ProtocolKind, Theme};
 use crate::record::Violation;
 use crate::record::counts::OPERATIONS_MIN;
 use crate::workload::{Driver, Signal};
-use crate::world::script::Step;
+use crate::world::script::{Intervention, ScriptAction, Step};
 use crate::world::{Capture, World};
 use base::Time;
 use base::prng::Prng;
@@ -117,8 +117,12 @@ pub fn run(options: Options) -> Report {
 
 /// Runs a script with previously drawn parameters. The script replaces the random faults and requests.
 #[must_use]
-pub fn run_script(seed: u64, params: Params, keep: Capture, script: Vec<Step>) -> Report {
+pub fn run_script(seed: u64, mut params: Params, keep: Capture, script: Vec<Step>) -> Report {
     let mut prng = Prng::new(seed);
+    let heal = ScriptAction::Intervention(Intervention::Heal);
+    if let Some(step) = script.iter().find(|step| step.act == heal) {
+        params.fault_time = step.at.since(World::START);
+    }
     // Advance the generator to the state that it had in the original run.
     drop(Params::new(&mut prng, Some(params.theme), params.disk.lies));
     play(seed, params, prng, RunPlan { keep, script: Some(script), ..RunPlan::default() })

@@ -31,7 +31,7 @@ pub struct Report {
     /// How long it took until a write was acknowledged after the last cut, in
     /// hundredths of an election timeout, if a scenario demands that.
     pub settled: Option<u64>,
-    /// The faults and requests before healing, if kept.
+    /// The faults and requests, if kept.
     pub steps: Vec<Step>,
     /// The events for diagrams, if kept.
     pub timeline: Vec<TimelineEvent>,

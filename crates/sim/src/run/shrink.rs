@@ -99,7 +99,7 @@ pub fn shrink(
 }
 
 fn is_call(unit: &Unit) -> bool {
-    unit.first().is_some_and(|step| matches!(step.act, ScriptAction::Call { .. }))
+    unit.first().is_some_and(|step| !matches!(step.act, ScriptAction::Intervention(_)))
 }
 
 /// Disables the parameters that the failure does not need, and returns whether any changed.
@@ -141,7 +141,8 @@ fn reaches(left: &[Unit], node: usize) -> bool {
         ScriptAction::Intervention(Intervention::Cut { cut, .. }) => {
             cut.nodes().iter().any(|it| *it >= node)
         }
-        ScriptAction::Intervention(Intervention::Mend { .. }) => false,
+        ScriptAction::Intervention(Intervention::Mend { .. } | Intervention::Heal)
+        | ScriptAction::Probe(_) => false,
         ScriptAction::Intervention(
             Intervention::Crash { node: it, .. }
             | Intervention::Start { node: it, .. }
@@ -196,7 +197,7 @@ pub fn minimise<T: Clone>(mut items: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool
 impl fmt::Display for NotShrunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Passes => f.write_str("this seed passes: there is nothing to make small"),
+            Self::Passes => f.write_str("this seed passes: there is nothing to shrink"),
             Self::NotRepeated(violation) => write!(
                 f,
                 "what was recorded does not fail in the same way when it is played again, so \
@@ -212,13 +213,13 @@ impl fmt::Display for Shrunk {
         let (nodes, count) = (report.params.nodes, steps.len());
         let (seed, left) = (report.seed, if count == 1 { "step is" } else { "steps are" });
         writeln!(f, "seed {seed}: of {before} steps {count} {left} left after {runs} runs")?;
-        writeln!(f, "A cluster of {nodes} nodes; whatever is not said goes well.")?;
+        writeln!(f, "A cluster of {nodes} nodes; only these steps happen.")?;
         for step in steps {
             let at = step.at.0 / 1_000;
             let text = step.act.to_string();
             writeln!(f, "  at {:>5}.{:03} ms  {text}", at / 1_000, at % 1_000)?;
         }
-        writeln!(f, "Then everything heals, and (checkers count from 0: their node 0 is n1):")?;
+        writeln!(f, "Then everything heals, and the checkers report:")?;
         report.violations.iter().try_for_each(|violation| writeln!(f, "  {violation}"))
     }
 }

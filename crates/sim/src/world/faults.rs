@@ -355,7 +355,7 @@ impl World {
             }
             Intervention::Corruption { node, corruption } => self.corrupt(node, corruption),
             Intervention::Leave { node } => self.leave(node),
-            Intervention::Move { .. } | Intervention::Backup { .. } => {}
+            Intervention::Move { .. } | Intervention::Backup { .. } | Intervention::Heal => {}
         }
     }
 
@@ -372,6 +372,7 @@ impl World {
 
     /// No more faults: everything runs, everything arrives.
     pub(crate) fn heal(&mut self) {
+        self.record_step(|| ScriptAction::Intervention(Intervention::Heal));
         self.trace.add(self.now, Traced::Heal, &[], || "heal".into());
         let now = self.now;
         self.timeline.add(|| {

@@ -142,7 +142,7 @@ pub(crate) struct World {
     pub(crate) observed: Vec<Observed>,
     pub(crate) signals: VecDeque<Message>,
     pub(crate) invariants: Invariants,
-    /// The faults and requests before healing, if they are captured.
+    /// The faults and requests, if they are captured.
     pub(crate) script: Option<Vec<Step>>,
     pub(crate) timeline: Timeline,
     pub(crate) trace: Trace,
@@ -151,6 +151,9 @@ pub(crate) struct World {
 }
 
 impl World {
+    /// The time at which every run begins.
+    pub(crate) const START: Time = Time(1);
+
     /// A world where all nodes are off.
     pub(crate) fn new(params: &Params, mut prng: Prng, capture: Capture) -> Self {
         let hosts: Vec<Host> =
@@ -159,7 +162,7 @@ impl World {
         let tcp = params.tcp.clone().map(tcp);
         Self {
             params: params.clone(),
-            now: Time(1),
+            now: Self::START,
             last: 0,
             queue: EventQueue::default(),
             hosts,
@@ -231,10 +234,12 @@ impl World {
         self.signals.push_back(Message::new(message));
     }
 
-    /// Records an action for replay in a script.
+    /// Records an action for replay in a script. Requests count after the healing too: they change what follows.
     pub(crate) fn record_step(&mut self, act: impl FnOnce() -> ScriptAction) {
-        if let Some(steps) = self.script.as_mut().filter(|_| self.healed_at.is_none()) {
-            steps.push(Step { at: self.now, place: steps.len(), act: act() });
+        let Some(steps) = &mut self.script else { return };
+        let act = act();
+        if self.healed_at.is_none() || !matches!(act, ScriptAction::Intervention(_)) {
+            steps.push(Step { at: self.now, place: steps.len(), act });
         }
     }
 

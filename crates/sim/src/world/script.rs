@@ -129,6 +129,9 @@ pub enum Intervention {
         /// The new leader.
         to: usize,
     },
+    /// Ends the fault phase. A run heals at the last event before its time is over. That may be a client's timer,
+    /// and those differ under a script.
+    Heal,
     /// A backup is taken.
     Backup {
         /// At which node.
@@ -150,6 +153,8 @@ pub enum ScriptAction {
         /// What is asked.
         what: Operation,
     },
+    /// The write with which the next node is probed after the healing.
+    Probe(Operation),
 }
 
 /// An action and its time.
@@ -243,11 +248,12 @@ impl fmt::Display for Intervention {
                 write!(f, "a read fails when {} starts the next time", name(*node))
             }
             Self::Cut { cut, .. } => cut.fmt(f),
+            Self::Heal => f.write_str("the faults end"),
             Self::Mend { .. } => f.write_str("a cut is mended"),
             Self::HangUp { one, other, class, notified } => {
                 let which = class.map_or("all".into(), |class| format!("{class:?}"));
                 let (one, other) = (name(*one), name(*other));
-                write!(f, "connections of {one} and {other} end ({which}), told to {notified:?}")
+                write!(f, "connections of {one} and {other} end ({which}), noticed by {notified:?}")
             }
             Self::Fill { node, .. } => write!(f, "the disk of {} is full", name(*node)),
             Self::Free { node } => write!(f, "the disk of {} has free space again", name(*node)),
@@ -264,9 +270,9 @@ impl fmt::Display for Intervention {
                     Corruption::Log => "some of the log",
                     Corruption::Tail => "the last records of the log",
                 };
-                write!(f, "{which} on the disk of {} rot", name(*node))
+                write!(f, "corruption hits {which} on the disk of {}", name(*node))
             }
-            Self::Leave { node } => write!(f, "{} is to stop in good order", name(*node)),
+            Self::Leave { node } => write!(f, "{} shuts down gracefully", name(*node)),
             Self::Move { node, to } => {
                 write!(f, "{} is asked to let {} lead", name(*node), name(*to))
             }
@@ -303,10 +309,11 @@ impl fmt::Display for ScriptAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Intervention(intervention) => intervention.fmt(f),
+            Self::Probe(what) => write!(f, "a node is probed after the healing: {what}"),
             Self::Call { client, node, what } => {
                 let who = match *client {
-                    usize::MAX => "somebody".into(),
-                    client => format!("caller {}", client + 1),
+                    usize::MAX => "a probe".into(),
+                    client => format!("client {}", client + 1),
                 };
                 write!(f, "{who} asks {}: {what}", name(*node))
             }

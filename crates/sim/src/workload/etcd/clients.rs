@@ -4,6 +4,7 @@ use crate::check::etcd::replay;
 use crate::params::LoadParams;
 use crate::record::Violation;
 use crate::record::history::{History, Op, Operation, Outcome};
+use crate::workload::Signal;
 use crate::workload::connection::Connection;
 use crate::workload::etcd::client_model::{ClientModel, SharedClientState};
 use crate::workload::etcd::wire;
@@ -16,7 +17,7 @@ use base::prng::Prng;
 use core::time::Duration;
 use kv::command::{Command, DeleteRange, KeyRange, Put};
 use node::event::{Event, RequestError, Response};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The client number of requests that belong to no client.
 const NO_CLIENT: usize = usize::MAX;
@@ -39,6 +40,8 @@ pub(crate) struct SimClients {
     waiting: BTreeMap<RequestId, usize>,
     /// Whether clients have stopped starting new operations.
     stopped: bool,
+    /// The next recovery probes, if a script has them.
+    scripted_probes: VecDeque<Operation>,
 }
 
 impl SimClients {
@@ -59,6 +62,7 @@ impl SimClients {
             timeout,
             waiting: BTreeMap::new(),
             stopped: false,
+            scripted_probes: VecDeque::new(),
         }
     }
 
@@ -82,7 +86,7 @@ impl SimClients {
         self.waiting.contains_key(&id)
     }
 
-    /// Handles the timers of the clients.
+    /// Handles the timers of the clients, and the requests of a script.
     pub(crate) fn on_message(
         &mut self,
         message: &Message,
@@ -93,6 +97,15 @@ impl SimClients {
             Some(ClientTimer::Next(client)) => self.send_next(*client, world, history),
             Some(ClientTimer::Timeout(id)) => self.give_up(*id, world, history),
             None => {}
+        }
+        match message.get() {
+            Some(Signal::Perform(ScriptAction::Call { client, node, what })) => {
+                self.send(*client, *node, what.clone(), world, history);
+            }
+            Some(Signal::Perform(ScriptAction::Probe(what))) => {
+                self.scripted_probes.push_back(what.clone())
+            }
+            _ => {}
         }
     }
 
@@ -127,14 +140,31 @@ impl SimClients {
         Some(index)
     }
 
-    /// Sends a probe write to `node`, independently of the workload. Under a quota it is a delete, which needs no
-    /// space.
+    /// Sends a probe write to `node`, independently of the clients.
     pub(crate) fn send_probe(
         &mut self,
         node: usize,
         world: &mut World,
         history: &mut History,
     ) -> Option<RequestId> {
+        let what = self.probe(node);
+        self.send(NO_CLIENT, node, what, world, history)
+    }
+
+    /// Sends a probe of the recovery check. That check also runs under a script, which only supplies the writes.
+    pub(crate) fn send_recovery_probe(
+        &mut self,
+        node: usize,
+        world: &mut World,
+        history: &mut History,
+    ) -> Option<RequestId> {
+        let what = self.scripted_probes.pop_front().unwrap_or_else(|| self.probe(node));
+        world.record_step(|| ScriptAction::Probe(what.clone()));
+        self.send_unrecorded(NO_CLIENT, node, what, world, history)
+    }
+
+    /// A write for `node`. Under a quota it is a delete, which needs no space.
+    fn probe(&mut self, node: usize) -> Operation {
         let key = format!("k{node}").into();
         let command = if self.common.quota {
             Command::DeleteRange(DeleteRange { range: KeyRange::One(key), want_previous: false })
@@ -142,7 +172,7 @@ impl SimClients {
             let value = self.common.value();
             Command::Put(generate::put(&mut self.common.prng, key, &value))
         };
-        self.send(NO_CLIENT, node, Operation::Write(command, None), world, history)
+        Operation::Write(command, None)
     }
 
     /// Asks a node for a write of several kilobytes.
@@ -155,7 +185,13 @@ impl SimClients {
         let value = self.common.value() + &"-".repeat(5_000);
         let (key, lease) = ("k0".into(), Some(0));
         let put = Put { key, value: Some(value.into()), lease, want_previous: false };
-        self.send(NO_CLIENT, node, Operation::Write(Command::Put(put), None), world, history)
+        self.send_unrecorded(
+            NO_CLIENT,
+            node,
+            Operation::Write(Command::Put(put), None),
+            world,
+            history,
+        )
     }
 
     /// Handles a response and returns the history index of its request.
@@ -247,7 +283,22 @@ impl SimClients {
     }
 
     /// Sends a request to `node`. Returns `None` if the node is down or the API layer rejects the request.
-    pub(crate) fn send(
+    fn send(
+        &mut self,
+        client: usize,
+        node: usize,
+        what: Operation,
+        world: &mut World,
+        history: &mut History,
+    ) -> Option<RequestId> {
+        let id = self.send_unrecorded(client, node, what, world, history)?;
+        let op = history.ops.last()?;
+        world.record_step(|| ScriptAction::Call { client, node, what: op.what.clone() });
+        Some(id)
+    }
+
+    /// Like `send`, but the request is no step of the run's script.
+    fn send_unrecorded(
         &mut self,
         client: usize,
         node: usize,
@@ -278,7 +329,6 @@ impl SimClients {
             }
         };
         let id = world.request(node, request)?;
-        world.record_step(|| ScriptAction::Call { client, node, what: what.clone() });
         world.set_timer(self.timeout, ClientTimer::Timeout(id));
         self.waiting.insert(id, index);
         if let Some((_, connection)) = self.clients.get_mut(client) {

@@ -14,7 +14,6 @@ use crate::check::etcd::replay::Replay;
 use crate::check::live::{self, NodeRecovery, RecoveryTimes};
 use crate::hardware::host::{Host, local};
 use crate::record::history::History;
-use crate::world::script::ScriptAction;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, RequestId, Revision, Time};
@@ -75,9 +74,6 @@ impl Workload for EtcdWorkload {
             stability.on_message(message, clients, world, history);
         }
         match message.get() {
-            Some(Signal::Perform(ScriptAction::Call { client, node, what })) => {
-                clients.send(*client, *node, what.clone(), world, history);
-            }
             Some(Signal::WriteBurst(node)) => {
                 for _ in 0..BURST_WRITES {
                     clients.send_probe(*node, world, history);
@@ -247,7 +243,7 @@ impl EtcdWorkload {
         for (node, probe) in probes.iter_mut().enumerate() {
             let due = !probe.wrote && probe.retry_at <= world.now();
             if due && !probe.pending.is_some_and(|id| self.clients.waits(id)) {
-                probe.pending = self.clients.send_probe(node, world, &mut self.history);
+                probe.pending = self.clients.send_recovery_probe(node, world, &mut self.history);
             }
         }
     }

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_waits_for_who_completes_the_majority_and_for_nobody_else() {
+    fn a_write_waits_only_for_the_fastest_majority() {
         let timeline = [
             event(EventKind::Lead, 1, 0),
             message(5, 12, (0, 1)), // was under way before

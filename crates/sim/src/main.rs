@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_what_was_asked() {
+    fn arguments_are_parsed() {
         let it = args("--seeds 5..9 --jobs 3 --results here").expect("words");
         assert_eq!((it.seeds, it.jobs, it.results_file.as_deref()), (5..9, 3, Some("here")));
         let it = args("--minutes 2 --from 7").expect("words");

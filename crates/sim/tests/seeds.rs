@@ -46,7 +46,7 @@ fn seeds_that_failed_once_pass() {
 /// Clusters of an even number are none that a seed draws: they survive no more than those
 /// with one node less.
 #[test]
-fn two_and_four_nodes_keep_their_promises_too() {
+fn clusters_of_two_and_four_nodes_pass() {
     for (seed, nodes) in (0..8).zip([2, 4].into_iter().cycle()) {
         let report = run(Options { seed, nodes: Some(nodes), ..Options::default() });
         assert!(report.passed(), "{report}");
@@ -98,7 +98,7 @@ fn leases_of_dead_holders_end_though_leaders_change_all_the_time() {
 /// More disks lose something than a minority: nobody leads who might have forgotten
 /// a promise, and what was acknowledged is never contradicted.
 #[test]
-fn damage_on_a_majority_halts_the_group_and_lies_to_nobody() {
+fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
     let excess_corruption =
         |seed| run(Options { seed, excess_corruption: true, ..Options::default() });
     let caught: Vec<_> = (0..36).map(excess_corruption).filter(|report| !report.passed()).collect();

@@ -36,7 +36,7 @@ fn swarm(options: &Options) -> SwarmReport {
 /// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a node that has
 /// not heard of it, and no write that was on its way.
 #[test]
-fn a_right_that_is_lost_is_worth_nothing() {
+fn a_revoked_permission_has_no_effect() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Users);
         let report = swarm(&Options { theme, protocol, ..Options::default() });
@@ -68,7 +68,7 @@ fn a_cluster_with_users_goes_on_over_a_wide_area_network() {
 }
 
 #[test]
-fn shards_keep_their_promises_wherever_they_are() {
+fn moving_shards_keep_their_guarantees() {
     let report = swarm(&Options { theme: Some(Theme::Shards), ..Options::default() });
     let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
     assert!(missed.is_empty(), "never reached: {missed:?}");

@@ -68,7 +68,7 @@ fn seeds() -> Range<u64> {
 }
 
 #[test]
-fn no_seed_breaks_a_promise() {
+fn no_seed_violates_a_guarantee() {
     let report = swarm_with(seeds(), &Options::default(), 2, &|_| ());
     // Past the harness, which hides what a passing test prints: a run that
     // injected little proves little, so everybody sees how much it was.

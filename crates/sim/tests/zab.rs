@@ -19,7 +19,7 @@ const REACHED: &[Mark] = &[
 ];
 
 #[test]
-fn no_seed_breaks_a_promise() {
+fn no_seed_violates_a_guarantee() {
     let options = Options { protocol: ProtocolKind::Zab, ..Options::default() };
     let report = swarm_with(1_000..1_030, &options, 2, &|_| ());
     assert!(report.passed(), "{report}");

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_is_left_out_and_said() {
+    fn omitted_events_are_announced() {
         let event = |kind, at| TimelineEvent::new(kind, Time(at), Some(0), String::new());
         let mut timeline: Vec<TimelineEvent> =
             (0..EVENTS_MAX as u64).map(|at| event(EventKind::Append, at * 1_000_000)).collect();
@@ -260,13 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_leave_its_place() {
+    fn text_is_escaped() {
         assert_eq!(quoted("</script>\"\n"), "\"\\u003c/script>\\\"\\n\"");
         assert_eq!(escaped("<a&\">"), "&lt;a&amp;&quot;&gt;");
     }
 
     #[test]
-    fn a_still_shows_the_election() {
+    fn an_svg_shows_the_election() {
         let report = report();
         let picture = svg(slice::from_ref(&report), Window::first_election(&report));
         assert!(picture.starts_with("<svg ") && picture.ends_with("</svg>\n"));

@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_gone_is_seen() {
+    fn a_lost_entry_is_seen() {
         assert_eq!(check(Index(3), &[Index(3), Index(3)]), []);
         assert!(check(Index(3), &[Index(3), Index(2)])[0].what.contains("n2 holds"));
     }

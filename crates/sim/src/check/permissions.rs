@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_though_nobody_may_change_it_is_seen() {
+    fn a_change_after_a_revocation_is_seen() {
         let mut permission = ExpectedPermission::default();
         assert!(
             permission.on_read(at(1), &[1]).is_none()

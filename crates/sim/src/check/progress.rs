@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn who_needs_a_checkpoint_gets_the_time_for_it_and_no_more() {
+    fn a_checkpoint_transfer_extends_the_deadline_by_its_duration() {
         let voters = || Voters::majority((0..3).map(voter));
         let watch = |seconds| {
             let transfer = Duration::from_secs(12);
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_leads_without_those_who_commit() {
+    fn no_leader_is_required_without_a_commit_quorum() {
         let votes = || (0..3).map(|node| (voter(node), 1)).collect();
         let watch = |claim, commit, healthy| {
             let voters = Voters::weighted(votes(), Some(claim), Some(commit)).expect("quorums");

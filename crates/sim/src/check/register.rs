@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_is_there_until_it_goes() {
+    fn a_set_register_stays_set_until_it_is_cleared() {
         let came = call(CheckpointSwitch { from: false }, 1, 2);
         assert!(good(&[came, call(Read(true), 3, 4), call(Read(false), 5, 6)]));
         assert!(!good(&[call(Read(true), 1, 2)]), "nothing came");
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_the_end_of_may_happen_late_or_never() {
+    fn a_call_with_unknown_outcome_may_take_effect_late_or_never() {
         let came = call(MaybeWrite { to: true }, 1, 0);
         assert!(good(&[came, call(Read(false), 5, 6), call(Read(true), 7, 8)]));
         assert!(good(&[came, call(Read(false), 5, 6)]));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_by_itself_goes_when_it_is_sent_away() {
+    fn a_register_that_sets_itself_can_be_cleared() {
         let alarm = |calls: &[RegisterCall]| first_non_linearizable(calls, true).is_none();
         let gone = call(CheckpointSwitch { from: true }, 3, 4);
         assert!(alarm(&[call(Read(true), 1, 2), gone, call(Read(false), 5, 6)]));

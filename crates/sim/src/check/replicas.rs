@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_copies_first_or_calls_the_member_dead_does_nothing_wrong() {
+    fn a_replica_may_be_dropped_after_a_copy_or_with_a_dead_member() {
         assert!(allowed(&[&[1, 2, 3], &[1, 2, 3, 5], &[1, 2, 5]]));
         assert!(allowed(&[&[1, 2, 4], &[1, 2], &[1, 2, 5], &[1, 2, 3, 5], &[1, 3, 5]]));
     }

@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_what_it_says() {
+    fn commands_are_parsed() {
         let text =
             "# A.\nnodes 5\nat 1s cut n1 to n2 # so\n\nat 1500ms pause leader 200ms\nat 2s mend";
         let scenario = Scenario::parse(text).expect("a scenario");
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_names_its_line_and_word() {
+    fn an_error_names_its_line_and_word() {
         let says = |text: &str| Scenario::parse(text).expect_err(text).to_string();
         for (text, wanted) in [
             ("nodes 8", "line 1, word 2: \"8\": a cluster has 1 to 7 nodes"),

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spoilt_frame_has_another_checksum() {
+    fn a_corrupted_frame_has_another_checksum() {
         let frame = Bytes::from_static(b"any frame at all");
         let mut net = net(10_000);
         for _ in 0..200 {

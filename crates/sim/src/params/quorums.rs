@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_may_be_drawn_are_quorums() {
+    fn drawn_quorums_are_valid() {
         for (nodes, choice) in [(3, THREE), (5, FIVE), (7, SEVEN)] {
             for (claim, commit, first) in choice {
                 let votes =

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_caught_by_whoever_can_see() {
+    fn both_known_bad_runs_are_detected() {
         let self_test = SelfTest::run_both();
         assert!(self_test.caught(), "{self_test}");
         let blind = SelfTest { history: None, ..self_test };

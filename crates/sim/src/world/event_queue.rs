@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn things_come_by_time_then_by_number_and_not_before_theirs() {
+    fn events_are_ordered_by_time_then_by_number() {
         let mut event_queue = EventQueue::default();
         for (at, number, thing) in [(5, 3, 'd'), (5, 1, 'c'), (1, 2, 'a'), (3, 9, 'b')] {
             event_queue.add(Time(at), number, thing);

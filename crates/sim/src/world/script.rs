@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_together_stays_together() {
+    fn a_fault_and_its_end_form_one_unit() {
         let crash = |node| Intervention::Crash { node, crash: Crash::Kill, moment: Moment::Now };
         let start = |node| Intervention::Start { node, limit: None };
         let cut = |name| Intervention::Cut { name, cut: Cut::Isolate(0) };
@@ -356,7 +356,7 @@ mod tests {
     /// A read that was to fail in a start failed in the next one, because its own unit
     /// began later than that of the start: what was recorded did not fail again.
     #[test]
-    fn what_is_done_at_one_time_keeps_its_order() {
+    fn simultaneous_steps_keep_their_order() {
         let crash = Intervention::Crash { node: 0, crash: Crash::Kill, moment: Moment::Now };
         let misread = Intervention::Misread { node: 0, after: 3 };
         let start = Intervention::Start { node: 0, limit: None };

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_next_lease_of_an_id_was_promised_is_not_the_last_one_s() {
+    fn renewals_of_a_regranted_lease_do_not_count_for_the_earlier_one() {
         let mut lines = lines(1_010);
         lines.push(line(Some(0), None, 1_012, &GRANT));
         let ops = [unknown(Operation::Write(GRANT, None), 10), renewal(1_009, 1)];
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_revokes_need_not_wait() {
+    fn a_revocation_may_end_a_lease_early() {
         let revoke = Command::LeaseRevoke { id: 7 };
         let lines = [line(Some(0), None, 20, &GRANT), line(Some(1), None, 30, &revoke)];
         let ops = [

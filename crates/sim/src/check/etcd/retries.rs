@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_hears_what_the_first_one_heard() {
+    fn a_retry_gets_the_first_response() {
         let first = answered(2, Ok(OpReply::Put { previous: None }));
         let lost = unknown(Operation::Write(put("a"), Some(ONE)), 1);
         assert!(good(&[lost, first.clone()]));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_hears_that_what_took_effect_did_not() {
+    fn an_executed_write_is_never_reported_as_failed() {
         assert!(!good(&[answered(2, Err(KvError::NoSpace))]));
     }
 }

@@ -124,7 +124,7 @@ mod tests {
     /// The last bytes of record 4 were hit and it is whole; that record 5 was durable
     /// nobody says, so a start may take it for a torn end.
     #[test]
-    fn what_is_hit_and_whole_needs_no_witness() {
+    fn corruption_that_changes_nothing_need_not_be_reported() {
         let before = [piece(4, 3, 0), piece(5, 4, 100), piece(6, 4, 200)];
         let hit = ("log", 90, 150);
         assert!(!is_vouched(&before, &before[..1], hit));

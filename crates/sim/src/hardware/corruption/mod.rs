@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told_once_and_never_made_up() {
+    fn corruption_must_be_reported_once_and_only_if_it_exists() {
         let reported = &passed_over(&["state-0-b.manifest"]);
         let other = &passed_over(&["state-0-a-12.chunk"]);
         let silent = "3 records; g0 from a checkpoint at i9";
@@ -265,7 +265,7 @@ mod tests {
 
     /// Both went bad. The node is healed, and makes a checkpoint: over one of them.
     #[test]
-    fn a_checkpoint_mends_its_own_slot_alone() {
+    fn a_checkpoint_repairs_only_its_own_slot() {
         let (mut disk, mut prng, mut known) = (disk(), Prng::new(1), Checkpoints::default());
         for (slot, index) in [("a", 4), ("b", 5)] {
             write(&mut disk, slot);
@@ -296,7 +296,7 @@ mod tests {
     /// A node died after it wrote a checkpoint and before it said so, and once more: the
     /// files that the world knew are in the slot of one that it does not know.
     #[test]
-    fn nothing_goes_bad_of_which_the_world_does_not_know_what_it_is() {
+    fn only_known_checkpoints_are_corrupted() {
         let mut prng = Prng::new(1);
         let (mut disk, mut known) = (disk(), Checkpoints::default());
         write(&mut disk, "a");

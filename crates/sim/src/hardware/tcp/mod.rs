@@ -535,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn little_overtakes_much_on_another_connection() {
+    fn a_small_frame_overtakes_a_large_one_on_another_connection() {
         let mut tcp = tcp();
         tcp.push(tcp_frame(BULK, 1_000_000));
         tcp.push(tcp_frame(URGENT, 100));
@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[test]
-    fn what_finds_no_room_is_lost_and_that_is_told_when_there_is_some() {
+    fn a_full_queue_drops_frames_and_reports_the_loss_when_it_drains() {
         let mut tcp = tcp();
         assert_eq!(tcp.push(tcp_frame((1, 0, Class::Bulk), 1)), SendResult::NotConnected);
         let taken = [(); 5].map(|()| tcp.push(tcp_frame(BULK, 500_000)));

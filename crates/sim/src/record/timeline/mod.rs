@@ -367,7 +367,7 @@ mod tests {
     use consensus::raft::message::{Content, Message};
 
     #[test]
-    fn no_recording_no_shots() {
+    fn a_disabled_timeline_records_nothing() {
         let mut timeline = Timeline::default();
         timeline.add(|| unreachable!("nobody looks"));
         assert!(timeline.into_events().is_empty());

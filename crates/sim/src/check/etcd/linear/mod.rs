@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_read_before_it_is() {
+    fn a_read_of_a_future_write_is_seen() {
         let lines = log(&[(0, 9, "a")]);
         let mut early = read(&lines, 1, 2, 3, None);
         early.applied_then = 0;
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_told_that_a_lease_was_renewed_has_one() {
+    fn a_renewed_lease_must_exist() {
         let (grant, lines) = leased();
         let gone = op(Operation::Leases, 7, 8, Response::Service(Answer::Leases(Vec::new())));
         assert_eq!(says(&[grant.clone(), renewal(1, 3, 4), gone.clone()], &lines), "");
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn only_rules_allow_chores() {
+    fn housekeeping_is_allowed_only_if_configured() {
         let compact = Command::Compact(Compact { revision: Revision(1), physical: false });
         let lines = [line(None, None, 2, &compact)];
         assert!(says(&[], &lines).contains("no client requested"));

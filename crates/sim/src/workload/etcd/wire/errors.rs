@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_the_text_s_and_its_numbers_are_the_lane_s() {
+    fn an_error_has_the_kind_of_its_text_and_the_details_of_the_lane() {
         let lane_error =
             |why| Response::Service(Answer::Kv(Reply { revision: Revision(9), result: Err(why) }));
         let compacted = KvError::Compacted { oldest: Revision(7) };

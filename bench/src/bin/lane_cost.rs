@@ -13,10 +13,10 @@ use bytes::Bytes;
 use journal::disk::{DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
 use kv::command::{Command, KeyRange, Put, Query, RangeQuery};
-use node::lane::boot::{BootOptions, Booted, Timing, boot};
 use metadata::bootstrap::MemberSpec;
-use node::event::{self, Action, Answer, Body, Caller, Event, Request, Response};
 use metadata::users::{Access, Permission, Scope, UsersChange};
+use node::event::{self, Action, Answer, Body, Caller, Event, Request, Response};
+use node::lane::boot::{BootOptions, Booted, Timing, boot};
 use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -24,29 +24,17 @@ impl Client {
     }
 
     async fn list_members(&self, linearizable: bool) -> Result<MemberListResponse, Error> {
-        self.read(|channel| async move {
-            let request = MemberListRequest { linearizable };
-            ClusterClient::new(channel).member_list(request).await
-        })
-        .await
+        self.read(rpc!(ClusterClient::member_list(MemberListRequest { linearizable }))).await
     }
 
     /// Adds a member. Its node must be started afterwards.
     pub async fn add_member(&self, request: MemberAddRequest) -> Result<MemberAddResponse, Error> {
-        self.write(|channel| {
-            let request = request.clone();
-            async move { ClusterClient::new(channel).member_add(request).await }
-        })
-        .await
+        self.write(rpc!(ClusterClient::member_add(request.clone()))).await
     }
 
     /// Removes a member permanently.
     pub async fn remove_member(&self, id: u64) -> Result<MemberRemoveResponse, Error> {
-        let request = MemberRemoveRequest { id };
-        self.write(
-            |channel| async move { ClusterClient::new(channel).member_remove(request).await },
-        )
-        .await
+        self.write(rpc!(ClusterClient::member_remove(MemberRemoveRequest { id }))).await
     }
 
     /// Updates a member's peer URLs.
@@ -54,20 +42,12 @@ impl Client {
         &self,
         request: MemberUpdateRequest,
     ) -> Result<MemberUpdateResponse, Error> {
-        self.write(|channel| {
-            let request = request.clone();
-            async move { ClusterClient::new(channel).member_update(request).await }
-        })
-        .await
+        self.write(rpc!(ClusterClient::member_update(request.clone()))).await
     }
 
     /// Promotes a learner to a voter.
     pub async fn promote_member(&self, id: u64) -> Result<MemberPromoteResponse, Error> {
-        let request = MemberPromoteRequest { id };
-        self.write(
-            |channel| async move { ClusterClient::new(channel).member_promote(request).await },
-        )
-        .await
+        self.write(rpc!(ClusterClient::member_promote(MemberPromoteRequest { id }))).await
     }
 
     /// Returns the status of the responding member. Works without a leader. To query a specific member, create a

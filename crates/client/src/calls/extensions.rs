@@ -6,8 +6,7 @@ use proto::client::events_client::EventsClient;
 use proto::client::keyspaces_client::KeyspacesClient;
 use proto::trimaranpb::{
     CreateKeyspaceRequest, DrainRequest, Event, KeyspacesResponse, ListKeyspacesRequest,
-    PlaceRequest, RecentEventsRequest, RecentEventsResponse, RemoveKeyspaceRequest,
-    ReplicateRequest,
+    PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest, ReplicateRequest,
 };
 
 impl Client {
@@ -16,55 +15,38 @@ impl Client {
         &self,
         request: CreateKeyspaceRequest,
     ) -> Result<KeyspacesResponse, Error> {
-        self.write(|connection| {
-            let request = request.clone();
-            async move { KeyspacesClient::new(connection).create(request).await }
-        })
-        .await
+        self.write(rpc!(KeyspacesClient::create(request.clone()))).await
     }
 
     /// Deletes a keyspace, with everything in it.
     pub async fn remove_keyspace(&self, name: &str) -> Result<KeyspacesResponse, Error> {
-        self.write(|connection| {
-            let request = RemoveKeyspaceRequest { name: name.to_owned() };
-            async move { KeyspacesClient::new(connection).remove(request).await }
-        })
-        .await
+        self.write(rpc!(KeyspacesClient::remove(RemoveKeyspaceRequest { name: name.to_owned() })))
+            .await
     }
 
     /// Marks a member as draining, so that its shards move away, or clears the mark.
     pub async fn drain(&self, member: u64, on: bool) -> Result<KeyspacesResponse, Error> {
-        self.write(|connection| async move {
-            KeyspacesClient::new(connection).drain(DrainRequest { member, on }).await
-        })
-        .await
+        self.write(rpc!(KeyspacesClient::drain(DrainRequest { member, on }))).await
     }
 
     /// Sets the number of replicas of each shard of a keyspace.
     pub async fn replicate(&self, name: &str, replicas: u32) -> Result<KeyspacesResponse, Error> {
-        self.write(|connection| {
-            let request = ReplicateRequest { name: name.to_owned(), replicas };
-            async move { KeyspacesClient::new(connection).replicate(request).await }
-        })
+        self.write(rpc!(KeyspacesClient::replicate(ReplicateRequest {
+            name: name.to_owned(),
+            replicas
+        })))
         .await
     }
 
     /// Assigns the shard of `group` to `members`.
     pub async fn place(&self, group: u64, members: &[u64]) -> Result<KeyspacesResponse, Error> {
-        self.write(|connection| {
-            let request = PlaceRequest { group, members: members.to_vec() };
-            async move { KeyspacesClient::new(connection).place(request).await }
-        })
-        .await
+        self.write(rpc!(KeyspacesClient::place(PlaceRequest { group, members: members.to_vec() })))
+            .await
     }
 
     /// Returns the recent events of the responding member.
     pub async fn events(&self) -> Result<Vec<Event>, Error> {
-        let response: RecentEventsResponse = self
-            .read(|connection| async move {
-                EventsClient::new(connection).recent(RecentEventsRequest {}).await
-            })
-            .await?;
+        let response = self.read(rpc!(EventsClient::recent(RecentEventsRequest {}))).await?;
         Ok(response.events)
     }
 
@@ -79,9 +61,6 @@ impl Client {
     }
 
     async fn list_keyspaces(&self, serializable: bool) -> Result<KeyspacesResponse, Error> {
-        self.read(|connection| async move {
-            KeyspacesClient::new(connection).list(ListKeyspacesRequest { serializable }).await
-        })
-        .await
+        self.read(rpc!(KeyspacesClient::list(ListKeyspacesRequest { serializable }))).await
     }
 }

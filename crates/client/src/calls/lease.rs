@@ -16,15 +16,12 @@ impl Client {
         &self,
         request: LeaseGrantRequest,
     ) -> Result<LeaseGrantResponse, Error> {
-        self.write(|channel| async move { LeaseClient::new(channel).lease_grant(request).await })
-            .await
+        self.write(rpc!(LeaseClient::lease_grant(request))).await
     }
 
     /// Revokes a lease and deletes its keys.
     pub async fn lease_revoke(&self, id: i64) -> Result<LeaseRevokeResponse, Error> {
-        let request = LeaseRevokeRequest { id };
-        self.write(|channel| async move { LeaseClient::new(channel).lease_revoke(request).await })
-            .await
+        self.write(rpc!(LeaseClient::lease_revoke(LeaseRevokeRequest { id }))).await
     }
 
     /// Returns the remaining TTL of a lease and its attached keys.
@@ -32,18 +29,12 @@ impl Client {
         &self,
         request: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, Error> {
-        self.read(
-            |channel| async move { LeaseClient::new(channel).lease_time_to_live(request).await },
-        )
-        .await
+        self.read(rpc!(LeaseClient::lease_time_to_live(request))).await
     }
 
     /// Lists all leases.
     pub async fn leases(&self) -> Result<LeaseLeasesResponse, Error> {
-        self.read(|channel| async move {
-            LeaseClient::new(channel).lease_leases(LeaseLeasesRequest {}).await
-        })
-        .await
+        self.read(rpc!(LeaseClient::lease_leases(LeaseLeasesRequest {}))).await
     }
 
     /// Renews a lease once. A TTL of 0 in the response means that the lease does not exist. Renewal is safe to

@@ -10,10 +10,7 @@ macro_rules! calls {
     ($($(#[$doc:meta])* $how:ident $name:ident($request:ident) -> $response:ident;)+) => {
         impl Client {
             $($(#[$doc])* pub async fn $name(&self, request: wire::$request) -> Result<wire::$response, Error> {
-                self.$how(|channel| {
-                    let request = request.clone();
-                    async move { AuthClient::new(channel).$name(request).await }
-                })
+                self.$how(rpc!(AuthClient::$name(request.clone())))
                 .await
             })+
         }

@@ -54,7 +54,7 @@ pub(crate) fn parse(
         None if transport.secure => ("https", text),
         None => ("http", text),
         Some((scheme @ ("http" | "https"), address)) => (scheme, address),
-        Some(_) => return Err(bad("only http:// and https:// are known")),
+        Some(_) => return Err(bad("unknown scheme; use http:// or https://")),
     };
     let address = address.trim_end_matches('/');
     if !address.contains(':') {
@@ -62,7 +62,7 @@ pub(crate) fn parse(
     }
     let url = format!("{scheme}://{address}");
     let endpoint =
-        transport::Endpoint::from_shared(url.clone()).map_err(|_| bad("write host:port"))?;
+        transport::Endpoint::from_shared(url.clone()).map_err(|_| bad("use host:port"))?;
     let endpoint = endpoint
         .connect_timeout(timeouts.dial)
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn what_cannot_be_reached_is_refused_with_the_reason() {
         for (text, part) in
-            [("unix://a", "only http://"), ("localhost", "no port"), ("a b:1", "write host:port")]
+            [("unix://a", "use http://"), ("localhost", "no port"), ("a b:1", "use host:port")]
         {
             let error = parse(text, &Timeouts::default(), &Transport::default()).err();
             let error = error.map(|error| error.to_string());

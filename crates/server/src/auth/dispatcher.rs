@@ -451,7 +451,7 @@ pub(crate) mod tests {
     /// A dispatcher that no lane serves, and the switch that closes it.
     pub(crate) fn without_lane(config: &ServerConfig) -> (Dispatcher, watch::Sender<bool>) {
         let node_view = Arc::new(NodeView::new(ClusterId(7), NodeId(1)));
-        let metrics = Arc::new(Metrics::new(NodeId(1), ".".as_ref(), Vec::new()));
+        let metrics = Arc::new(Metrics::new(NodeId(1), config, Vec::new()));
         let authenticator = Authenticator::new(ClusterId(7), &config.token_kind).expect("no files");
         let users = (Arc::new(authenticator), Logins::new(4, tokio::runtime::Handle::current()));
         let (open, closing) = watch::channel(false);

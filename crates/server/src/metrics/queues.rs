@@ -1,9 +1,7 @@
-//! Metrics for the depth, limit and drops of every queue, under etcd's names where they exist.
+//! The metrics that queues, budgets and connections update as events occur.
 
-use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use base::NodeId;
-use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
-use node::event::{Class, Queues, RequestError};
+use node::event::{Class, RequestError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -39,119 +37,6 @@ pub(crate) struct InboxDepth {
     pub(crate) request_bytes: usize,
     /// By [`Class`].
     pub(crate) frame_bytes: [usize; Class::COUNT],
-}
-
-/// Gauges of the lane and its inbox, refreshed on each scrape.
-#[derive(Debug, Default)]
-pub(super) struct QueueGauges {
-    inbox_requests: Number,
-    inbox_request_bytes: Number,
-    inbox_frame_bytes: Family<Labels<1>, Number>,
-    requests: Number,
-    request_bytes: Number,
-    writes_parked: Number,
-    writes_forwarded: Number,
-    writes_pending: Number,
-    log_bytes: Number,
-    messages: Number,
-    watches: Number,
-    watches_stalled: Number,
-    watch_stalls: Number,
-    watch_backlog_bytes: Number,
-}
-
-impl QueueGauges {
-    pub(super) fn register(&self, to: &mut Registry) {
-        let numbers = [
-            ("trimaran_inbox_asks", "Requests that wait for the lane", &self.inbox_requests),
-            ("trimaran_inbox_ask_bytes", "Their bytes", &self.inbox_request_bytes),
-            ("trimaran_asks_in_hand", "Requests without a response", &self.requests),
-            ("trimaran_ask_bytes_in_hand", "Their bytes", &self.request_bytes),
-            ("trimaran_writes_parked", "Writes that wait for a leader", &self.writes_parked),
-            (
-                "trimaran_writes_forwarded",
-                "Writes on their way to the leader",
-                &self.writes_forwarded,
-            ),
-            ("etcd_server_proposals_pending", "Writes without a response", &self.writes_pending),
-            ("trimaran_log_pending_bytes", "Bytes not durable yet", &self.log_bytes),
-            ("trimaran_letters_waiting", "Messages that wait for the disk", &self.messages),
-            ("etcd_debugging_mvcc_watcher_total", "Watches that are open", &self.watches),
-            (
-                "etcd_debugging_mvcc_slow_watcher_total",
-                "Watches whose clients are slow",
-                &self.watches_stalled,
-            ),
-            (
-                "trimaran_watch_stalls",
-                "How often a watch began to wait for its client",
-                &self.watch_stalls,
-            ),
-            (
-                "trimaran_watch_backlog_bytes",
-                "Bytes of changes that watches have yet to receive",
-                &self.watch_backlog_bytes,
-            ),
-        ];
-        for (name, help, gauge) in numbers {
-            to.register(name, help, gauge.clone());
-        }
-        let frames = "Frames that wait for the lane, in bytes";
-        to.register("trimaran_inbox_frame_bytes", frames, self.inbox_frame_bytes.clone());
-        register_bounds(to);
-    }
-
-    pub(super) fn update(&self, lane: &Queues, waits: InboxDepth) {
-        let set = |gauge: &Number, value: usize| {
-            gauge.set(value as u64);
-        };
-        set(&self.inbox_requests, waits.requests);
-        set(&self.inbox_request_bytes, waits.request_bytes);
-        for (class, bytes) in CLASSES.iter().zip(waits.frame_bytes) {
-            let labels = [("class", (*class).to_owned())];
-            set(&self.inbox_frame_bytes.get_or_create(&labels), bytes);
-        }
-        set(&self.requests, lane.asks);
-        set(&self.request_bytes, lane.request_bytes);
-        set(&self.writes_parked, lane.writes_parked);
-        set(&self.writes_forwarded, lane.writes_forwarded);
-        let pending = lane.writes_parked + lane.writes_forwarded + lane.writes_placed;
-        set(&self.writes_pending, pending);
-        set(&self.log_bytes, lane.log_bytes);
-        set(&self.messages, lane.messages);
-        set(&self.watches, lane.watches);
-        set(&self.watches_stalled, lane.watches_stalled);
-        self.watch_stalls.set(lane.watch_stalls);
-        self.watch_backlog_bytes.set(lane.watch_backlog_bytes);
-    }
-}
-
-/// Exports the queue limits, so that alerts can detect a nearly full queue.
-fn register_bounds(to: &mut Registry) {
-    let bounds = [
-        ("trimaran_asks_in_hand_max", "Bound of trimaran_asks_in_hand", REQUESTS_MAX),
-        (
-            "trimaran_ask_bytes_in_hand_max",
-            "Bound of trimaran_ask_bytes_in_hand",
-            REQUEST_BYTES_IN_FLIGHT_MAX,
-        ),
-        (
-            "trimaran_inbox_frame_bytes_max",
-            "Bound of trimaran_inbox_frame_bytes",
-            INBOX_FRAME_BYTES_MAX,
-        ),
-        (
-            "trimaran_peer_queue_bytes_max",
-            "Bound of trimaran_peer_queue_bytes",
-            PEER_QUEUE_BYTES_MAX,
-        ),
-        ("trimaran_watches_max", "Bound of etcd_debugging_mvcc_watcher_total", WATCHES_MAX),
-    ];
-    for (name, help, bound) in bounds {
-        let gauge = Number::default();
-        gauge.set(bound as u64);
-        to.register(name, help, gauge);
-    }
 }
 
 /// Metrics that are updated as events occur.

@@ -110,8 +110,7 @@ impl Server {
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
         let identity = LocalIdentity { cluster, me, incarnation };
-        let metrics = Arc::new(Metrics::new(me, &config.data_dir, transport.shown()));
-        metrics.keeps(config.keep_history);
+        let metrics = Arc::new(Metrics::new(me, config, transport.shown()));
         let silence = socket::peer_silence(config.election);
         let options = PeerOptions { silence, tls: transport.peer.clone() };
         let (peers, new_peers) =

@@ -32,14 +32,14 @@ pub(crate) struct Limit {
 #[derive(Debug)]
 pub(crate) struct Budget {
     limit: Limit,
-    /// Changed only while `ledger` is locked.
+    /// Changed only while `holdings` is locked.
     used: AtomicUsize,
-    ledger: Mutex<Ledger>,
+    holdings: Mutex<Holdings>,
     meter: BudgetMeter,
 }
 
 #[derive(Debug, Default)]
-struct Ledger {
+struct Holdings {
     /// Has no entry for a party that holds nothing.
     held: HashMap<Party, usize>,
     /// Oldest first, and one for each account.
@@ -67,9 +67,9 @@ pub(crate) struct Account {
     budget: Arc<Budget>,
     user: Party,
     address: Party,
-    /// Changed only while the ledger is locked.
+    /// Changed only while the holdings are locked.
     held: AtomicUsize,
-    /// Held by the reservation that waits in the ledger. The account's others wait here, in order.
+    /// Held by the reservation that waits in the holdings. The account's others wait here, in order.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct Reservation {
 
 impl Budget {
     pub(crate) fn new(limit: Limit, meter: BudgetMeter) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicUsize::new(0), ledger: Mutex::default(), meter })
+        Arc::new(Self { limit, used: AtomicUsize::new(0), holdings: Mutex::default(), meter })
     }
 
     /// Opens an account for a connection from `address`.
@@ -97,8 +97,8 @@ impl Budget {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Holdings> {
+        self.holdings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -126,13 +126,13 @@ impl Account {
         let _turn = self.turn.lock().await;
         let (granted, reservation) = oneshot::channel();
         {
-            let mut ledger = self.budget.lock();
-            if self.fits(&ledger, amount) {
-                self.book(&mut ledger, 0, amount);
+            let mut holdings = self.budget.lock();
+            if self.fits(&holdings, amount) {
+                self.book(&mut holdings, 0, amount);
                 return Some(Reservation { account: Arc::clone(self), amount });
             }
-            ledger.waiting.retain(|waiter| !waiter.granted.is_closed());
-            ledger.waiting.push_back(Waiter { account: Arc::clone(self), amount, granted });
+            holdings.waiting.retain(|waiter| !waiter.granted.is_closed());
+            holdings.waiting.push_back(Waiter { account: Arc::clone(self), amount, granted });
         }
         reservation.await.ok()
     }
@@ -155,33 +155,33 @@ impl Account {
     }
 
     /// How much more its user and address may take.
-    fn headroom(&self, ledger: &Ledger) -> usize {
+    fn headroom(&self, holdings: &Holdings) -> usize {
         let free = self.budget.limit.total.saturating_sub(self.budget.used.load(Relaxed));
         let of = |party, factor: usize| {
-            let held = ledger.held.get(party).copied().unwrap_or_default();
+            let held = holdings.held.get(party).copied().unwrap_or_default();
             (factor * free).saturating_sub(held) / (factor + 1)
         };
         of(&self.user, USER_FACTOR).min(of(&self.address, ADDRESS_FACTOR))
     }
 
     /// A connection leaves the other connections of its user as much as it holds itself.
-    fn fits(&self, ledger: &Ledger, amount: usize) -> bool {
-        let Some(left) = self.headroom(ledger).checked_sub(amount) else { return false };
+    fn fits(&self, holdings: &Holdings, amount: usize) -> bool {
+        let Some(left) = self.headroom(holdings).checked_sub(amount) else { return false };
         let held = self.held.load(Relaxed);
         held == 0 || held + amount <= left.min(self.budget.limit.connection)
     }
 
     /// Records that a reservation changes its size.
-    fn book(&self, ledger: &mut Ledger, from: usize, to: usize) {
+    fn book(&self, holdings: &mut Holdings, from: usize, to: usize) {
         let change = |count: &AtomicUsize| count.store(count.load(Relaxed) + to - from, Relaxed);
         change(&self.held);
         change(&self.budget.used);
         self.budget.meter.used.set(self.budget.used.load(Relaxed) as u64);
         for party in [&self.user, &self.address] {
-            let held = ledger.held.entry(party.clone()).or_default();
+            let held = holdings.held.entry(party.clone()).or_default();
             *held = *held + to - from;
             if *held == 0 {
-                ledger.held.remove(party);
+                holdings.held.remove(party);
             }
         }
     }
@@ -198,10 +198,10 @@ impl Reservation {
             self.resize(amount);
             return true;
         }
-        let mut ledger = self.account.budget.lock();
-        let fits = self.account.fits(&ledger, amount - self.amount);
+        let mut holdings = self.account.budget.lock();
+        let fits = self.account.fits(&holdings, amount - self.amount);
         if fits {
-            self.account.book(&mut ledger, self.amount, amount);
+            self.account.book(&mut holdings, self.amount, amount);
             self.amount = amount;
         }
         fits
@@ -213,10 +213,10 @@ impl Reservation {
         if before == amount {
             return;
         }
-        let mut ledger = self.account.budget.lock();
-        self.account.book(&mut ledger, before, amount);
-        let granted = if amount < before { ledger.grant() } else { Vec::new() };
-        drop(ledger);
+        let mut holdings = self.account.budget.lock();
+        self.account.book(&mut holdings, before, amount);
+        let granted = if amount < before { holdings.grant() } else { Vec::new() };
+        drop(holdings);
         for Waiter { account, amount, granted } in granted {
             // If its caller has just left, this releases it again.
             let _ = granted.send(Reservation { account, amount });
@@ -224,7 +224,7 @@ impl Reservation {
     }
 }
 
-impl Ledger {
+impl Holdings {
     /// Books every waiting reservation that fits. One that does not fit holds up no other account.
     fn grant(&mut self) -> Vec<Waiter> {
         let mut granted = Vec::new();

@@ -23,8 +23,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// A connection is slow if it moves fewer bytes than this in one period. It then loses what others are waiting for.
-pub(crate) const PACE_PERIOD: Duration = Duration::from_secs(2);
-pub(crate) const PACE_BYTES_MIN: usize = 256 << 10;
+pub(crate) const THROUGHPUT_PERIOD: Duration = Duration::from_secs(2);
+pub(crate) const THROUGHPUT_BYTES_MIN: usize = 256 << 10;
 
 /// The budgets of a node.
 #[derive(Debug)]
@@ -173,8 +173,8 @@ impl Share {
     ) {
         loop {
             let before = moved(&self.traffic);
-            sleep(PACE_PERIOD).await;
-            if moved(&self.traffic).wrapping_sub(before) < PACE_BYTES_MIN && is_scarce(self) {
+            sleep(THROUGHPUT_PERIOD).await;
+            if moved(&self.traffic).wrapping_sub(before) < THROUGHPUT_BYTES_MIN && is_scarce(self) {
                 return;
             }
         }

@@ -2,7 +2,7 @@
 //! data, so no call's deadline covers it.
 
 use crate::config::bounds::TRANSFER_TIMEOUT;
-use crate::transport::budget::share::{PACE_BYTES_MIN, PACE_PERIOD, Shares};
+use crate::transport::budget::share::{Shares, THROUGHPUT_BYTES_MIN, THROUGHPUT_PERIOD};
 use crate::transport::traffic::Traffic;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(crate) struct Watchdog {
 impl Watchdog {
     pub(crate) fn new() -> Self {
         let (newer, older) = Default::default();
-        let timer = Box::pin(sleep(PACE_PERIOD));
+        let timer = Box::pin(sleep(THROUGHPUT_PERIOD));
         Self { newer, older, since: Instant::now(), timer, period: None }
     }
 
@@ -47,14 +47,14 @@ impl Watchdog {
                     return Poll::Pending;
                 }
                 self.period = Some((traffic.written(), traffic.is_blocked()));
-                self.timer.as_mut().reset(Instant::now() + PACE_PERIOD);
+                self.timer.as_mut().reset(Instant::now() + THROUGHPUT_PERIOD);
                 continue;
             };
             ready!(self.timer.as_mut().poll(context));
             self.period = None;
             let is_late = is_held(&self.older);
             let is_stuck = is_late || (was_blocked && traffic.is_blocked());
-            let is_slow = traffic.written().wrapping_sub(written) < PACE_BYTES_MIN;
+            let is_slow = traffic.written().wrapping_sub(written) < THROUGHPUT_BYTES_MIN;
             if (is_late && self.since.elapsed() >= TRANSFER_TIMEOUT)
                 || (is_stuck && is_slow && shares.hold_scarce_memory())
             {

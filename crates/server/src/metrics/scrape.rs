@@ -1,0 +1,130 @@
+//! The gauges that are read at each scrape: the node's status, its queues with their limits, and the process.
+
+use super::queues::{InboxDepth, class_name};
+use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
+use crate::os::process::{DiskUsage, ProcessStats};
+use base::NodeId;
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
+use node::event::{Class, Queues, Status};
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::Registry;
+use std::sync::Arc;
+use std::time::Duration;
+use tls::Security;
+
+/// The gauges of one scrape.
+#[derive(Debug, Default)]
+pub(super) struct Scrape(pub(super) Registry);
+
+impl Scrape {
+    pub(super) fn add_status(
+        &mut self,
+        me: NodeId,
+        status: &Status,
+        keep_history: Option<Duration>,
+    ) {
+        let Status { leader, healing, diverged, state, .. } = status;
+        let protocol = [([("protocol", status.protocol.name())], 1)];
+        self.labelled("trimaran_protocol", "The consensus protocol: 1", protocol);
+        // The etcd API reports the same version for all releases.
+        let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
+        self.labelled("trimaran_version", "The version of Trimaran: 1", version);
+        let kept = keep_history.map_or(0, |period| period.as_secs().max(1));
+        self.numbers([
+            ("etcd_server_has_leader", "Whether a leader is known", leader.is_some().into()),
+            ("etcd_server_is_leader", "Whether this member leads", (*leader == Some(me)).into()),
+            ("trimaran_healing", "Whether the log is under repair", healing.is_some().into()),
+            ("trimaran_diverged", "Whether a majority contradicts it", diverged.is_some().into()),
+            ("etcd_server_proposals_committed_total", "Last index committed", status.commit.0),
+            ("etcd_server_proposals_applied_total", "Last index applied", status.applied.0),
+            ("etcd_mvcc_db_total_size_in_bytes", "Bytes of the state", state.bytes),
+            ("etcd_mvcc_db_total_size_in_use_in_bytes", "Bytes in use", state.bytes),
+            ("trimaran_history_bytes", "Bytes that a compaction would free", state.history),
+            ("trimaran_history_kept_seconds", "How long history is kept; 0: no limit", kept),
+            ("etcd_debugging_mvcc_current_revision", "Revision of the state", state.revision.0),
+            ("etcd_server_quota_backend_bytes", "The quota; 0: none", status.quota.unwrap_or(0)),
+            ("trimaran_followers_lagging", "Followers more than 5 s behind", status.lagging as u64),
+        ]);
+        let wait = ConstGauge::new(status.disk_wait.as_secs_f64());
+        self.0.register("trimaran_disk_wait_seconds", "Age of the unfinished log write", wait);
+    }
+
+    pub(super) fn add_process(&mut self, process: ProcessStats, disk: DiskUsage) {
+        self.numbers([
+            ("process_resident_memory_bytes", "Memory of the process", process.memory),
+            ("trimaran_memory_limit_bytes", "Memory allowed; 0: unknown", process.memory_limit),
+            ("process_open_fds", "Open descriptors", process.descriptors),
+            ("process_max_fds", "Descriptors allowed", process.descriptors_max),
+            ("trimaran_disk_bytes", "Bytes of the disk that has the data", disk.size),
+            ("trimaran_disk_free_bytes", "Free bytes of that disk", disk.free),
+        ]);
+        let (started, clock) = (ConstGauge::new(process.started), ConstGauge::new(process.clock));
+        self.0.register("process_start_time_seconds", "Unix time of the process's start", started);
+        self.0.register("trimaran_clock_seconds", "Unix time on this node", clock);
+    }
+
+    /// `certificates` are those that this node presents, each with its label.
+    pub(super) fn add_certificates(&mut self, certificates: &[(&'static str, Arc<Security>)]) {
+        let all = certificates.iter();
+        let expiry = all.clone().filter_map(|(to, it)| Some(([("shown_to", *to)], it.expires()?)));
+        self.labelled("trimaran_certificate_expiry_seconds", "Unix time of expiry", expiry);
+        let failures = all.flat_map(|(port, it)| {
+            let files = it.reload_failures().into_iter();
+            files.map(|(file, failed)| ([("port", *port), ("file", file)], failed.into()))
+        });
+        self.labelled("trimaran_tls_reload_failed", "Whether a changed file is unusable", failures);
+    }
+
+    /// The limits are exported too, so that alerts can detect a nearly full queue.
+    pub(super) fn add_queues(&mut self, lane: &Queues, inbox: InboxDepth) {
+        let pending = lane.writes_parked + lane.writes_forwarded + lane.writes_placed;
+        let counts = [
+            ("trimaran_inbox_asks", "Requests that wait for the lane", inbox.requests),
+            ("trimaran_inbox_ask_bytes", "Their bytes", inbox.request_bytes),
+            ("trimaran_asks_in_hand", "Requests without a response", lane.asks),
+            ("trimaran_asks_in_hand_max", "Their limit", REQUESTS_MAX),
+            ("trimaran_ask_bytes_in_hand", "Their bytes", lane.request_bytes),
+            ("trimaran_ask_bytes_in_hand_max", "Limit of those bytes", REQUEST_BYTES_IN_FLIGHT_MAX),
+            ("trimaran_writes_parked", "Writes that wait for a leader", lane.writes_parked),
+            ("trimaran_writes_forwarded", "Writes sent to the leader", lane.writes_forwarded),
+            ("etcd_server_proposals_pending", "Writes without a response", pending),
+            ("trimaran_log_pending_bytes", "Bytes not durable yet", lane.log_bytes),
+            ("trimaran_letters_waiting", "Messages that wait for the disk", lane.messages),
+            ("etcd_debugging_mvcc_watcher_total", "Open watches", lane.watches),
+            ("trimaran_watches_max", "Limit of open watches", WATCHES_MAX),
+            ("etcd_debugging_mvcc_slow_watcher_total", "Slow watches", lane.watches_stalled),
+            ("trimaran_inbox_frame_bytes_max", "Limit for each class", INBOX_FRAME_BYTES_MAX),
+            ("trimaran_peer_queue_bytes_max", "Limit for each connection", PEER_QUEUE_BYTES_MAX),
+        ];
+        self.numbers(counts.map(|(name, help, count)| (name, help, count as u64)));
+        self.numbers([
+            ("trimaran_watch_stalls", "How often a watch waited for its client", lane.watch_stalls),
+            ("trimaran_watch_backlog_bytes", "Changes kept for watches", lane.watch_backlog_bytes),
+        ]);
+        let frames = Class::ALL.into_iter().zip(inbox.frame_bytes);
+        let frames = frames.map(|(class, bytes)| ([("class", class_name(class))], bytes as i64));
+        self.labelled("trimaran_inbox_frame_bytes", "Peer frames that wait for the lane", frames);
+    }
+
+    fn numbers<const N: usize>(&mut self, gauges: [(&str, &str, u64); N]) {
+        for (name, help, value) in gauges {
+            self.0.register(name, help, ConstGauge::new(value));
+        }
+    }
+
+    fn labelled<const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (Labels<N>, i64)>,
+    ) {
+        let family = Family::<Labels<N>, Gauge>::default();
+        for (labels, value) in series {
+            family.get_or_create(&labels).set(value);
+        }
+        self.0.register(name, help, family);
+    }
+}
+
+type Labels<const N: usize> = [(&'static str, &'static str); N];

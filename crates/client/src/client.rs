@@ -1,9 +1,9 @@
 //! Constructs and configures a [`Client`].
 
 use crate::error::Error;
-use crate::members::connection::CallMetadata;
 use crate::members::connector::Transport;
 use crate::members::login::Login;
+use crate::members::metadata::CallMetadata;
 use crate::members::pool::Endpoints;
 use crate::members::shard_map::ShardMapCache;
 use crate::timeouts::Timeouts;

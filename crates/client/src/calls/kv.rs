@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::members::connection::MemberConnection;
+use crate::members::metadata::MemberConnection;
 use proto::client::kv_client::KvClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{

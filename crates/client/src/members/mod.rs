@@ -1,8 +1,8 @@
 //! Connections to the members, and which member to try next. Uses no other folder.
 
-pub(crate) mod connection;
 pub(crate) mod connector;
 pub(crate) mod endpoint;
 pub(crate) mod login;
+pub(crate) mod metadata;
 pub(crate) mod pool;
 pub(crate) mod shard_map;

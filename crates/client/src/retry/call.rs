@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{self, Error, never_sent, try_elsewhere};
-use crate::members::connection::{CallMetadata, MemberConnection};
+use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::members::pool::MemberSlot;
 use crate::members::shard_map::KeyRoute;
 use std::future::Future;

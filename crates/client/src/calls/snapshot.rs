@@ -126,7 +126,7 @@ mod tests {
             assert_eq!(checked(&file, part), Ok(()));
             let mut bad = file.clone();
             bad[500] ^= 1;
-            assert!(checked(&bad, part).is_err_and(|why| why.contains("does not fit")));
+            assert!(checked(&bad, part).is_err_and(|why| why.contains("does not match")));
             let short = checked(&file[..file.len() - 1], part);
             assert!(short.is_err_and(|why| why.contains("ends without")));
         }

@@ -4,11 +4,15 @@ pub use crate::message::kind::ProtocolKind;
 
 use crate::contract::{Input, Outbox, Setup, Stable, Status};
 use crate::entry::{Entry, Place};
-use crate::members::{Change, ChangeError, Roster};
+use crate::members::{Change, ChangeError, Roster, Viewer};
 use crate::paxos::Paxos;
 use crate::raft::Raft;
 use crate::replica::Replica;
+use crate::replica::replicate::Replicate;
+use crate::replica::elect::Elect;
 pub use crate::replica::open::OpenError;
+use crate::replica::restore::Restore;
+use crate::replica::role::Roles;
 use crate::zab::Zab;
 use alloc::vec::Vec;
 use base::codec::CodecError;
@@ -26,6 +30,17 @@ pub enum Protocol {
     Paxos(Paxos),
     /// A Zab replica.
     Zab(Zab),
+}
+
+/// Evaluates an expression for the replica, whichever protocol it has.
+macro_rules! dispatch {
+    ($protocol:expr, $replica:ident => $body:expr) => {
+        match $protocol {
+            Protocol::Raft($replica) => $body,
+            Protocol::Paxos($replica) => $body,
+            Protocol::Zab($replica) => $body,
+        }
+    };
 }
 
 impl Protocol {
@@ -61,21 +76,13 @@ impl Protocol {
 
     /// Processes one input. Never fails: an invalid message is dropped and the reason recorded.
     pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
-        match self {
-            Self::Raft(raft) => raft.step(now, input, out),
-            Self::Paxos(paxos) => paxos.step(now, input, out),
-            Self::Zab(zab) => zab.step(now, input, out),
-        }
+        dispatch!(self, it => it.step(now, input, out));
     }
 
     /// Normalizes state that affects only timing, so that a model checker can compare states. Sets timestamps and
     /// deadlines to `now`, reseeds from `seed`, and renumbers LSNs relative to the durable one, which it returns.
     pub fn timeless(&mut self, now: Time, seed: u64) -> Lsn {
-        match self {
-            Self::Raft(raft) => raft.timeless(now, seed),
-            Self::Paxos(paxos) => paxos.timeless(now, seed),
-            Self::Zab(zab) => zab.timeless(now, seed),
-        }
+        dispatch!(self, it => it.timeless(now, seed))
     }
 
     /// Which protocol it is.
@@ -91,63 +98,43 @@ impl Protocol {
     /// When to step with [`Input::Timeout`], if nothing comes first.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        match self {
-            Self::Raft(raft) => earliest(raft.deadline(), raft.read_due()),
-            Self::Paxos(paxos) => earliest(paxos.deadline(), paxos.read_due()),
-            Self::Zab(zab) => earliest(zab.deadline(), zab.read_due()),
-        }
+        dispatch!(self, it => earliest(it.deadline(), it.read_due()))
     }
 
     /// The state exposed to operators and tests.
     #[must_use]
     pub fn status(&self) -> Status {
-        match self {
-            Self::Raft(raft) => raft.status(),
-            Self::Paxos(paxos) => paxos.status(),
-            Self::Zab(zab) => zab.status(),
-        }
+        dispatch!(self, it => it.status())
     }
 
     /// Whether a checkpoint at `place` would advance this replica without conflict. If not, it must not be restored,
     /// and [`Input::Restore`] drops it. The result stays true until the log is committed up to `place`.
     #[must_use]
     pub fn takes(&self, place: Place) -> bool {
-        match self {
-            Self::Raft(raft) => raft.takes(place),
-            Self::Paxos(paxos) => paxos.takes(place),
-            Self::Zab(zab) => zab.takes(place),
-        }
+        dispatch!(self, it => it.takes(place))
     }
 
     /// The index up to which committed entries are in the durable log. A checkpoint must not go further: the log
     /// could not replace it if it were corrupted, and might not even hold the matching promise.
     #[must_use]
-    pub const fn durable(&self) -> Index {
-        match self {
-            Self::Raft(raft) => raft.durable(),
-            Self::Paxos(paxos) => paxos.durable(),
-            Self::Zab(zab) => zab.durable(),
-        }
+    pub fn durable(&self) -> Index {
+        dispatch!(self, it => it.core().log.durable())
     }
 
     /// Sets this replica's incarnation, before the first step or as soon as it is known. Log entries about earlier
     /// incarnations of its node do not apply to it.
     pub fn set_incarnation(&mut self, incarnation: u64) {
-        match self {
-            Self::Raft(raft) => raft.set_incarnation(incarnation),
-            Self::Paxos(paxos) => paxos.set_incarnation(incarnation),
-            Self::Zab(zab) => zab.set_incarnation(incarnation),
+        let viewer = Viewer { node: dispatch!(&self, it => it.core().me), incarnation };
+        if let Self::Paxos(paxos) = self {
+            paxos.view_window_as(viewer);
         }
+        dispatch!(self, it => it.core_mut().log.view_as(viewer));
     }
 
     /// Sets the body of the entry that opens a leadership of this replica. A random one tells two leaderships apart
     /// even if a disk went back and they have the same ballot. Under Zab the caller proposes that entry.
     pub fn set_opening_body(&mut self, body: Bytes) {
-        match self {
-            Self::Raft(raft) => raft.opening_body = body,
-            Self::Paxos(paxos) => paxos.opening_body = body,
-            Self::Zab(_) => {}
-        }
+        dispatch!(self, it => it.core_mut().opening_body = body);
     }
 
     /// If this replica leads: the position up to which `peer` has acknowledged the log as durable in this leadership.
@@ -165,68 +152,45 @@ impl Protocol {
 
     /// The membership history in the log.
     #[must_use]
-    pub const fn roster(&self) -> &Roster {
-        match self {
-            Self::Raft(raft) => raft.roster(),
-            Self::Paxos(paxos) => paxos.roster(),
-            Self::Zab(zab) => zab.roster(),
-        }
+    pub fn roster(&self) -> &Roster {
+        dispatch!(self, it => it.core().log.roster())
     }
 
     /// Whether this replica leads and would take that change of members now.
     pub fn would(&self, now: Time, change: Change) -> Result<(), ChangeError> {
-        match self {
-            Self::Raft(raft) => raft.would(now, change),
-            Self::Paxos(paxos) => paxos.would(now, change),
-            Self::Zab(zab) => zab.would(now, change),
-        }
+        dispatch!(self, it => it.would(now, change))
     }
 
     /// The members that lack what this replica had five seconds ago, as far as it leads and knows.
     #[must_use]
     pub fn behind(&self, now: Time) -> Vec<NodeId> {
-        match self {
-            Self::Raft(raft) => raft.behind(now),
-            Self::Paxos(paxos) => paxos.behind(now),
-            Self::Zab(zab) => zab.behind(now),
-        }
+        dispatch!(self, it => it.behind(now))
     }
 
     /// Whether this replica has begun a ballot of its own, and can still win it with the nodes that it `reaches`.
     #[must_use]
     pub fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
-        match self {
-            Self::Raft(raft) => raft.is_candidate(reaches),
-            Self::Paxos(paxos) => paxos.is_candidate(reaches),
-            Self::Zab(zab) => zab.is_candidate(reaches),
-        }
+        dispatch!(self, it => it.is_candidate(reaches))
     }
 
     /// Whether this replica's last promise carries so many entries that the candidate may need longer than an
     /// election timeout to receive it. Only promises of Multi-Paxos carry entries.
     #[must_use]
-    pub const fn is_promise_large(&self) -> bool {
-        match self {
-            Self::Paxos(paxos) => paxos.is_promise_large(),
-            Self::Raft(_) | Self::Zab(_) => false,
-        }
+    pub fn is_promise_large(&self) -> bool {
+        dispatch!(self, it => it.core().backoff.is_promise_large)
     }
 
     /// The time of the last contact with the current leader, if there is one.
     #[must_use]
-    pub const fn heard(&self) -> Option<Time> {
-        match self {
-            Self::Raft(raft) => raft.heard(),
-            Self::Paxos(paxos) => paxos.heard(),
-            Self::Zab(zab) => zab.heard(),
-        }
+    pub fn heard(&self) -> Option<Time> {
+        dispatch!(self, it => it.heard())
     }
 
     /// Where the log ends.
     #[must_use]
     pub fn last(&self) -> Place {
         match self {
-            Self::Raft(raft) => raft.last(),
+            Self::Raft(raft) => raft.core().log.last(),
             Self::Paxos(paxos) => paxos.last(),
             Self::Zab(zab) => zab.last(),
         }
@@ -236,9 +200,9 @@ impl Protocol {
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         match self {
-            Self::Raft(raft) => raft.entry(index),
+            Self::Raft(raft) => raft.core().log.entry(index),
             Self::Paxos(paxos) => paxos.entry(index),
-            Self::Zab(zab) => zab.entry(index),
+            Self::Zab(zab) => zab.core().log.entry(index),
         }
     }
 }

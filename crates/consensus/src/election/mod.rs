@@ -4,4 +4,5 @@
 
 pub(crate) mod backoff;
 pub mod coordinator;
+pub(crate) mod handover;
 pub mod heal;

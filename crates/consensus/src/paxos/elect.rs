@@ -2,73 +2,19 @@
 //! M5; Ongaro's dissertation, 9.6). Promises are handled in `prepare`.
 
 use super::Paxos;
-use super::state::{Canvasser, Follower, Leader, Proposer, Role};
+use super::state::{Canvasser, Proposer, Role};
 use crate::contract::Outbox;
 use crate::members::quorum::{Quorum, Tally, VoteResult};
 use crate::message::paxos::Content;
-use crate::replica::Replica;
-use crate::replica::handover;
-use crate::replica::leader::ReplicaCore;
-use crate::replica::read_index::ReadRequests;
+use crate::replica::elect::Elect;
+use crate::replica::role::Roles;
 use base::{Ballot, Index, Lsn, NodeId, Time, sometimes};
-use core::time::Duration;
 
-impl Paxos {
-    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
-    /// two ticks, so a canvass after that is not disruptive. A single voter does not wait.
-    pub(super) fn arm_timer(&mut self, now: Time, out: &mut Outbox) {
-        self.core.write_pending(out);
-        let Role::Follower(follower) = &mut self.role else { return };
-        if follower.deadline.is_none() {
-            let alone = self.core.members().is_alone(self.core.me);
-            let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
-            follower.deadline = Some(now + self.core.random(least));
-        }
-    }
-
-    /// See `Protocol::is_candidate`.
-    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
-        matches!(self.role, Role::Proposer(_)) && self.core.may_win(&Tally::default(), reaches)
-    }
-
-    /// See `Protocol::is_promise_large`.
-    pub(crate) const fn is_promise_large(&self) -> bool {
-        self.core.backoff.is_promise_large
-    }
-
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
-    pub(super) fn on_old_leader(&mut self, now: Time) {
-        if let Role::Proposer(Proposer { deadline, .. }) = &mut self.role {
-            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
-        }
-    }
-
-    pub(super) fn on_timeout(&mut self, now: Time, out: &mut Outbox) {
-        if self.deadline().is_none_or(|deadline| now < deadline) {
-            return;
-        }
-        let Role::Leader(leader) = &mut self.role else {
-            return self.on_election_timeout(now, out);
-        };
-        if handover::give_up(&mut leader.transfer, now) {
-            out.lead = Some(self.lead);
-        }
-        if leader.quorum_deadline(&self.core).is_some_and(|deadline| deadline <= now) {
-            sometimes!(QuorumLost);
-            self.follow(now, None, out);
-        }
-    }
-
-    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
-    /// durable, since a new one would queue behind it. A proposer only resends its prepare.
+impl Elect for Paxos {
+    /// A proposer only resends its prepare.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
-        // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
-        let isolated = self.core.isolated && !promising;
-        let cannot_win = self.core.non_voting || isolated || !self.core.may_lead();
         match &mut self.role {
-            _ if cannot_win => self.follow(now, None, out),
             Role::Proposer(proposer) => {
                 if !promising {
                     self.core.backoff.on_failure();
@@ -81,96 +27,70 @@ impl Paxos {
         }
     }
 
-    /// The election coordinator lets this replica campaign.
-    pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
-            return out.drop_message("another candidate is campaigning");
-        }
-        self.on_campaign(now, out);
-    }
-
-    /// Starts a campaign, unless a prepare is in progress. A non-voting replica never campaigns, because a winner
-    /// counts its own promise.
-    pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
+    fn maybe_campaign(&mut self, now: Time, _: bool, out: &mut Outbox) {
         match &self.role {
-            _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
-            _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             Role::Proposer(_) => out.drop_message("it is already a candidate"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
             _ => self.canvass(now, out),
         }
     }
 
-    /// Becomes an ordinary voter. The node has established that no promise was lost.
-    pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
-        if !self.core.non_voting {
-            return out.drop_message("this replica votes already");
-        }
-        self.core.non_voting = false;
-    }
-
-    pub(super) fn lose_vote(&mut self, now: Time, out: &mut Outbox) {
-        self.core.non_voting = true;
-        if !matches!(self.role, Role::Follower(_)) {
-            self.follow(now, None, out);
+    fn resend_requests(&mut self, _: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
+        if let Role::Proposer(proposer) = &self.role
+            && !bulk
+            && !self.core.is_promising()
+        {
+            proposer.send_prepares(&self.core, |id| id == peer, out);
         }
     }
 
-    /// If the link to the leader closed, forgets the leader and canvasses when it is this replica's turn.
-    /// Only a hint: the leader is followed again if it makes contact.
-    pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.backoff.end_grace(peer);
-        match &mut self.role {
-            Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
-                let soon = now + self.core.succession_delay(peer);
-                follower.leader = None;
-                follower.heard = None;
-                follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.reads.refuse(None, out);
+    fn on_promised(&mut self, now: Time, out: &mut Outbox) {
+        let core = &mut self.core;
+        let until = match &mut self.role {
+            Role::Proposer(proposer) => {
+                proposer.own = true;
+                proposer.deadline = now + core.retry_timeout() + core.backoff.slack(now);
+                proposer.deadline
             }
-            Role::Leader(leader) => leader.on_link(peer, up),
-            _ => {}
-        }
+            // A replica that abandoned its own election has no candidate to wait for.
+            Role::Follower(follower)
+                if follower.leader.is_none() && core.state.promised.node != core.me =>
+            {
+                // The candidate waits for others' promises, which may take as long as this one.
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
+                follower.deadline = Some(until);
+                until
+            }
+            _ => return,
+        };
+        core.backoff.on_promised(core.state.promised.node, until);
+        self.conclude_prepare(now, out);
     }
 
-    /// Messages in flight to the peer may be lost.
-    pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
-            Role::Proposer(proposer) if !bulk && !self.core.is_promising() => {
-                proposer.send_prepares(&self.core, |id| id == peer, out);
-            }
-            _ => {}
+    fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        matches!(self.role, Role::Proposer(_)) && self.core.may_win(&Tally::default(), reaches)
+    }
+}
+
+impl Paxos {
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Proposer(Proposer { deadline, .. }) = &mut self.role {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
     /// Handles a leadership transfer: an ordinary prepare, except that it skips the canvass and overrides leader
     /// stickiness.
     pub(super) fn on_take_over(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
-        if self.core.non_voting {
-            return out.drop_message("this replica is non-voting");
-        }
-        if !self.core.may_lead() {
-            return out.drop_message("it has no vote");
+        if let Err(why) = self.core.check_eligible() {
+            return out.drop_message(why);
         }
         self.on_leader(now, from, out);
         sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.prepare(now, true, out);
-    }
-
-    /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
-    /// quorum steps down by itself.
-    pub(super) fn has_live_leader(&self, now: Time) -> bool {
-        match &self.role {
-            Role::Follower(follower) => {
-                let election = self.core.timing.election;
-                follower.heard.is_some_and(|heard| now.since(heard) < election)
-            }
-            Role::Canvasser(_) | Role::Proposer(_) => false,
-            Role::Leader(_) => true,
-        }
     }
 
     /// Follower -> Canvasser: asks whether a ballot would be promised. This changes no state, so a node that cannot
@@ -179,14 +99,8 @@ impl Paxos {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if self.core.backoff.defers {
-            return self.follow(now, None, out);
-        }
-        self.leave_role(None, out);
+        let Some((tally, deadline)) = self.begin_pre_vote(now, out) else { return };
         let ballot = self.core.next_ballot();
-        let mut tally = Tally::default();
-        tally.note(self.core.me, true);
-        let deadline = now + self.core.random(self.core.timing.heartbeat);
         self.role = Role::Canvasser(Canvasser { ballot, tally, deadline });
         let commit = self.core.log.commit();
         for peer in self.core.peers() {
@@ -218,27 +132,14 @@ impl Paxos {
         // A lagging candidate would have to fetch its backlog with the promise, while the group is unavailable.
         let better =
             !self.core.isolated && self.core.may_lead() && self.core.log.has_much_after(commit);
-        let granted = !alive && !busy && !lacks && ballot > self.core.promised;
+        let granted = !alive && !busy && !lacks && ballot > self.core.state.promised;
         let granted = granted && !(better && self.core.backoff.refuse_lagging());
-        let about = if granted { ballot } else { self.core.promised };
+        let about = if granted { ballot } else { self.core.state.promised };
         self.core.send_in(about, from, Content::CanvassAnswer { granted }, Lsn::ZERO, out);
         if granted {
-            self.yield_to(now, from, out);
-        }
-    }
-
-    /// Two simultaneous candidates would preempt each other, so the one with the higher id yields for a while, as
-    /// followers do.
-    fn yield_to(&mut self, now: Time, to: NodeId, out: &mut Outbox) {
-        let until = now + self.core.retry_timeout();
-        let withdraws = to < self.core.me && matches!(self.role, Role::Canvasser(_));
-        if withdraws {
-            self.follow(now, None, out);
-        }
-        if let Role::Follower(follower) = &mut self.role
-            && (self.core.backoff.yield_to(to, until) || withdraws)
-        {
-            follower.deadline = Some(until);
+            // Of two canvassers, the one with the lower id goes first.
+            let withdraws = from < self.core.me && matches!(self.role, Role::Canvasser(_));
+            self.yield_to(now, from, withdraws, out);
         }
     }
 
@@ -276,23 +177,6 @@ impl Paxos {
             && self.core.members().vote_result(&canvasser.tally, Quorum::Lead) == VoteResult::Won
         {
             self.prepare(now, false, out);
-        }
-    }
-
-    /// Any role -> Follower, of `leader` if one is known.
-    pub(super) fn follow(&mut self, now: Time, leader: Option<NodeId>, out: &mut Outbox) {
-        self.leave_role(leader, out);
-        let deadline = Some(now + self.core.random(self.core.timing.election));
-        let (heard, reads) = (leader.map(|_| now), ReadRequests::default());
-        self.role = Role::Follower(Follower { leader, heard, deadline, reads });
-    }
-
-    /// Rejects the pending reads, which the next role cannot answer.
-    pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Follower(follower) => follower.reads.refuse(leader, out),
-            Role::Canvasser(_) | Role::Proposer(_) => {}
-            Role::Leader(Leader { rounds, .. }) => rounds.refuse(leader, out),
         }
     }
 }

@@ -20,181 +20,73 @@ pub(crate) mod recover;
 mod replicate;
 mod restore;
 mod state;
-mod timeless;
 mod window;
 
 pub use crate::message::paxos as message;
 
-use crate::contract::{Input, Lead, Outbox, Status};
+use crate::contract::{Outbox, Status};
 use crate::entry::{Entry, Place};
-use crate::members::{Roster, Viewer};
+use crate::members::Viewer;
 use crate::message::paxos::{Content, Message};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
-use bytes::Bytes;
-use state::{Core, PromisePart, Role};
+use state::{Core, Follower, Peer, PromisePart, Role, State};
 
 /// A Multi-Paxos replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Paxos {
     core: Core,
     role: Role,
-    /// The value last reported in the outbox.
-    lead: Lead,
-    /// The body of its first entry as a leader.
-    pub(crate) opening_body: Bytes,
 }
 
-impl Paxos {
-    const fn new(core: Core, role: Role) -> Self {
-        let lead = Lead { ballot: core.promised, leader: None };
-        Self { core, role, lead, opening_body: Bytes::new() }
+impl Roles for Paxos {
+    type State = State;
+    type Following = ();
+    type Peer = Peer;
+
+    fn core(&self) -> &Core {
+        &self.core
     }
 
-    /// Processes one input.
-    pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
-        out.dropped = None;
-        self.arm_timer(now, out);
-        self.core.log.report_recovered_commit(&input, out);
-        match input {
-            Input::Timeout => self.on_timeout(now, out),
-            Input::Tick => self.tick(now, out),
-            Input::ProtocolMessage { from, message: ProtocolMessage::Paxos(message) } => {
-                self.on_message(now, from, message, out);
-            }
-            Input::ProtocolMessage { .. } => out.drop_message("of another protocol"),
-            Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
-            Input::Read { id } => self.read(id, out),
-            Input::Durable(lsn) => self.on_durable(now, lsn, out),
-            Input::Link { peer, up } => self.on_link(now, peer, up, out),
-            Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
-            Input::Campaign => self.on_campaign(now, out),
-            Input::Claim => self.on_claim(now, out),
-            Input::Reach { quorum } => self.core.isolated = !quorum,
-            Input::Defer(defers) => self.core.backoff.defers = defers,
-            Input::Trim { upto } => self.trim(now, upto),
-            Input::Restore { place, clock, members } => {
-                self.restore(now, (place, clock), members, out);
-            }
-            Input::Change { id, change } => self.change(now, id, change, out),
-            Input::Transfer { to } => self.transfer(now, to, out),
-            Input::LoseVote => self.lose_vote(now, out),
-            Input::RegainVote => self.regain_vote(out),
-            // A promise includes its ballot, and the promise to the leader is already written.
-            Input::PersistVote => {}
-            Input::Flush => self.flush(now, out),
-        }
-        let lead = Lead { ballot: self.core.promised, leader: self.leader() };
-        if lead != self.lead {
-            self.lead = lead;
-            out.lead = Some(lead);
-        }
-    }
-
-    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
-    /// Due immediately before the first step, which supplies the time.
-    #[must_use]
-    pub fn deadline(&self) -> Option<Time> {
+    fn role(&self) -> RoleRef<'_, Self> {
         match &self.role {
-            Role::Follower(follower) => Some(follower.deadline.unwrap_or_default()),
-            Role::Canvasser(canvasser) => Some(canvasser.deadline),
-            Role::Proposer(proposer) => Some(proposer.deadline),
-            Role::Leader(leader) => leader.deadline(&self.core),
+            Role::Follower(follower) => RoleView::Follower(follower),
+            Role::Canvasser(it) => RoleView::Candidate(it.deadline),
+            Role::Proposer(it) => RoleView::Candidate(it.deadline),
+            Role::Leader(leader) => RoleView::Leader(leader),
         }
     }
 
-    /// The state exposed to operators and tests.
-    #[must_use]
-    pub fn status(&self) -> Status {
-        let core = &self.core;
-        let leading = self.leading();
-        Status {
-            ballot: core.promised,
-            leader: self.leader(),
-            leads: leading.is_some(),
-            serves: leading.is_some_and(|leader| leader.serves(&core.log)),
-            non_voting: core.non_voting,
-            transfer: leading.and_then(|leader| Some(leader.transfer.as_ref()?.to)),
-            first: core.log.first(),
-            last: core.held,
-            commit: core.log.commit(),
-            confirmed: core.compute_durable_held(),
-            synchronizing: false,
-        }
+    fn parts(&mut self) -> (RoleMut<'_, Self>, &mut Core) {
+        let role = match &mut self.role {
+            Role::Follower(follower) => RoleView::Follower(follower),
+            Role::Canvasser(it) => RoleView::Candidate(it.deadline),
+            Role::Proposer(it) => RoleView::Candidate(it.deadline),
+            Role::Leader(leader) => RoleView::Leader(leader),
+        };
+        (role, &mut self.core)
     }
 
-    /// Whether a checkpoint at `place` would advance this replica. It holds only chosen entries, so it cannot
-    /// conflict.
-    #[must_use]
-    pub fn takes(&self, place: Place) -> bool {
-        self.has_promised() && place.index > self.core.log.commit()
+    fn set_follower(&mut self, follower: Follower) {
+        self.role = Role::Follower(follower);
+    }
+}
+
+impl Replica for Paxos {
+    fn write_recovered(&mut self, out: &mut Outbox) {
+        self.core.write_pending(out);
     }
 
-    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
-    pub fn set_incarnation(&mut self, incarnation: u64) {
-        let viewer = Viewer { node: self.core.me, incarnation };
-        self.core.window.view_as(viewer);
-        self.core.log.view_as(viewer);
-    }
-
-    /// The membership history in the log.
-    #[must_use]
-    pub const fn roster(&self) -> &Roster {
-        self.core.log.roster()
-    }
-
-    /// The index up to which committed entries are in the durable log.
-    #[must_use]
-    pub const fn durable(&self) -> Index {
-        self.core.log.durable()
-    }
-
-    /// Whether any promise is durable. Entries chosen under a later ballot imply nothing about this replica's
-    /// promises.
-    const fn has_promised(&self) -> bool {
-        self.core.kept
-    }
-
-    /// The time of the last contact with the current leader, if there is one.
-    #[must_use]
-    pub const fn heard(&self) -> Option<Time> {
-        match &self.role {
-            Role::Follower(follower) => follower.heard,
-            _ => None,
-        }
-    }
-
-    /// The end of the log, for ranking candidates. Any replica may lead, so the ballot is omitted: the longest log
-    /// needs the least catch-up.
-    #[must_use]
-    pub const fn last(&self) -> Place {
-        Place { ballot: Ballot::ZERO, index: self.core.held }
-    }
-
-    /// The entry at `index`, chosen or only accepted, if it is in memory.
-    #[must_use]
-    pub fn entry(&self, index: Index) -> Option<&Entry> {
-        self.core.entry(index)
-    }
-
-    fn leader(&self) -> Option<NodeId> {
-        match &self.role {
-            Role::Follower(follower) => follower.leader,
-            Role::Canvasser(_) | Role::Proposer(_) => None,
-            Role::Leader(_) => Some(self.core.me),
-        }
-    }
-
-    /// Dispatches a message. The ballot rules come first, so that handlers see only the current ballot.
-    fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
-        let Message { ballot, non_voting, content } = message;
-        if from == self.core.me {
-            return out.drop_message("from this very node");
-        }
+    fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox) {
+        let ProtocolMessage::Paxos(Message { ballot, non_voting, content }) = message else {
+            return out.drop_message("of another protocol");
+        };
         // The ballot of a canvass is hypothetical, and a grant only echoes it.
         if !matches!(content, Content::Canvass { .. } | Content::CanvassAnswer { granted: true }) {
-            self.core.seen = self.core.seen.max(ballot.round);
+            self.core.state.seen = self.core.state.seen.max(ballot.round);
         }
         match content {
             Content::Canvass { .. } | Content::Prepare { .. }
@@ -207,7 +99,7 @@ impl Paxos {
                 self.on_canvass_answer(now, from, ballot, granted, out);
             }
             Content::Prepare { forced: false, .. }
-                if self.has_live_leader(now) && ballot > self.core.promised =>
+                if self.has_live_leader(now) && ballot > self.core.state.promised =>
             {
                 out.drop_message("a leader is alive");
             }
@@ -218,7 +110,7 @@ impl Paxos {
             | Content::Learn { .. }
             | Content::ReadAsk { .. }
             | Content::TakeOver
-                if ballot < self.core.promised =>
+                if ballot < self.core.state.promised =>
             {
                 if matches!(content, Content::Learn { .. }) {
                     self.on_old_leader(now);
@@ -239,16 +131,54 @@ impl Paxos {
             }
             Content::Prepare { from: first, .. } => self.on_prepare(now, from, ballot, first, out),
             Content::Accept { .. } | Content::Commit { .. } | Content::Learn { .. }
-                if ballot > self.core.promised =>
+                if ballot > self.core.state.promised =>
             {
                 self.core.promise(ballot, out);
                 self.on_current_message(now, Responder { from, at: now, non_voting }, content, out);
             }
-            _ if ballot != self.core.promised => out.drop_message("about another ballot"),
+            _ if ballot != self.core.state.promised => out.drop_message("about another ballot"),
             content => {
                 self.on_current_message(now, Responder { from, at: now, non_voting }, content, out)
             }
         }
+    }
+
+    fn normalize(&mut self, now: Time, zero: Lsn) {
+        self.core.state.written = Lsn(self.core.state.written.0.saturating_sub(zero.0));
+        self.core.state.window.count_from(zero);
+        match &mut self.role {
+            Role::Canvasser(canvasser) => {
+                canvasser.deadline = now;
+                canvasser.tally.order();
+            }
+            Role::Proposer(proposer) => proposer.deadline = now,
+            Role::Follower(_) | Role::Leader(_) => {}
+        }
+    }
+}
+
+impl Paxos {
+    pub(crate) fn status(&self) -> Status {
+        Status {
+            last: self.core.state.held,
+            ..self.common_status(self.core.compute_durable_held())
+        }
+    }
+
+    /// See `Protocol::set_incarnation`.
+    pub(crate) fn view_window_as(&mut self, viewer: Viewer) {
+        self.core.state.window.view_as(viewer);
+    }
+
+    /// The end of the log, for ranking candidates. Any replica may lead, so the ballot is omitted: the longest log
+    /// needs the least catch-up.
+    pub(crate) const fn last(&self) -> Place {
+        Place { ballot: Ballot::ZERO, index: self.core.state.held }
+    }
+
+    /// The entry at `index`, chosen or only accepted, if it is in memory.
+    pub(crate) fn entry(&self, index: Index) -> Option<&Entry> {
+        self.core.entry(index)
     }
 
     /// Dispatches a message of the promised ballot.
@@ -274,7 +204,7 @@ impl Paxos {
             }
             Content::Learn { commit, round } => self.on_learn(now, from, commit, round, out),
             Content::LearnAnswer { held, matched, round } => {
-                self.on_learn_answer(heard, held, matched, round, out);
+                self.on_heartbeat_answer(heard, held, matched, round, out);
             }
             Content::ReadAsk { ctx } => self.on_read_ask(heard, ctx, out),
             Content::ReadAnswer { ctx, index } => self.on_read_answer(from, ctx, index, out),
@@ -288,7 +218,7 @@ impl Paxos {
     /// owner time to win before it tries a higher one.
     fn on_nack(&mut self, now: Time, promised: Ballot, out: &mut Outbox) {
         let proposes = matches!(self.role, Role::Proposer(_) | Role::Leader(_));
-        if !proposes || promised <= self.core.promised {
+        if !proposes || promised <= self.core.state.promised {
             return out.drop_message("no news");
         }
         self.step_back(now, out);

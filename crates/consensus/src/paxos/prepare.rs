@@ -6,14 +6,13 @@ use super::inherited::Inherited;
 use super::state::{Core, Leader, Peer, PromisePart, PromiseProgress, Proposer, Role};
 use super::window::AcceptedSlot;
 use crate::contract::Outbox;
-use crate::entry::Place;
-use crate::entry::{Entry, EntryKind};
+use crate::entry::{Entry, EntryKind, Place};
 use crate::members::Members;
 use crate::members::quorum::Quorum;
 use crate::message::paxos::{Accepted, Content};
-use crate::replica::Replica;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::progress::Progress;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::Roles;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::limits::{
@@ -49,7 +48,7 @@ impl Paxos {
         first: Index,
         out: &mut Outbox,
     ) {
-        if ballot > self.core.promised {
+        if ballot > self.core.state.promised {
             self.core.promise(ballot, out);
             self.core.backoff.on_written(now);
             self.follow(now, None, out);
@@ -74,7 +73,7 @@ impl Paxos {
             let bytes: usize = slots.iter().map(|slot| slot.entry.body.len()).sum();
             core.backoff.is_promise_large |= bytes > CANDIDATE_LAG_BYTES_MAX;
         }
-        let after = mutant!(PromiseBeforeSync, core.promise.max(core.written), Lsn::ZERO);
+        let after = mutant!(PromiseBeforeSync, core.promise_lsn.max(core.state.written), Lsn::ZERO);
         core.send(from, content, after, out);
     }
 
@@ -93,7 +92,7 @@ impl Paxos {
         if promise.done || part.from != promise.next {
             return out.drop_message("not the part that was asked for");
         }
-        if let Err(why) = check_part(&part, self.core.promised) {
+        if let Err(why) = check_part(&part, self.core.state.promised) {
             return out.drop_message(why);
         }
         promise.commit = part.commit;
@@ -112,36 +111,12 @@ impl Paxos {
             proposer.deadline = deadline;
             self.core.backoff.extend_grace(deadline);
             let content = Content::Prepare { from: next, forced: proposer.forced };
-            return self.core.send(from, content, self.core.promise, out);
+            return self.core.send(from, content, self.core.promise_lsn, out);
         }
         self.conclude_prepare(now, out);
     }
 
-    /// The last promise is durable. If it is for this replica's ballot, the peers start writing theirs now.
-    pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
-        let core = &mut self.core;
-        let until = match &mut self.role {
-            Role::Proposer(proposer) => {
-                proposer.own = true;
-                proposer.deadline = now + core.retry_timeout() + core.backoff.slack(now);
-                proposer.deadline
-            }
-            // A replica that abandoned its own election has no candidate to wait for.
-            Role::Follower(follower)
-                if follower.leader.is_none() && core.promised.node != core.me =>
-            {
-                // The candidate waits for others' promises, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
-                follower.deadline = Some(until);
-                until
-            }
-            _ => return,
-        };
-        core.backoff.on_promised(core.promised.node, until);
-        self.conclude_prepare(now, out);
-    }
-
-    fn conclude_prepare(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn conclude_prepare(&mut self, now: Time, out: &mut Outbox) {
         let Role::Proposer(proposer) = &mut self.role else { return };
         let (own, me) = (proposer.own, self.core.me);
         let members = proposer.members(&self.core);
@@ -165,7 +140,7 @@ impl Paxos {
                 .promises
                 .insert(id, PromiseProgress { next: from, commit: Index::ZERO, done: false });
             let content = Content::Prepare { from, forced: proposer.forced };
-            self.core.send(id, content, self.core.promise, out);
+            self.core.send(id, content, self.core.promise_lsn, out);
         }
         if own && mutant!(LeadsWithoutPromiseQuorum, enough, true) {
             let (inherited, promises) =
@@ -184,20 +159,20 @@ impl Paxos {
         out: &mut Outbox,
     ) {
         sometimes!(ElectionWon);
-        invariant!(I133, !self.core.led, "two leaders under {}", self.core.promised);
+        invariant!(I133, !self.core.state.led, "two leaders under {}", self.core.state.promised);
         let core = &mut self.core;
-        core.led = true;
+        core.state.led = true;
         core.backoff.on_leader();
         let done = promises.values().filter(|promise| promise.done);
         let chosen = done.map(|promise| promise.commit).max().unwrap_or_default();
         core.adopt_chosen(&mut inherited, chosen, out);
         let clock = core.adopt_open(&inherited, out);
-        let opening = Place { ballot: core.promised, index: core.end().next() };
+        let opening = Place { ballot: core.state.promised, index: core.end().next() };
         let peers = promises
             .into_iter()
             .map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
-        self.append(now, EntryKind::Open, self.opening_body.clone(), out);
+        self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 }
 
@@ -222,7 +197,7 @@ impl Proposer {
         selected: impl Fn(NodeId) -> bool,
         out: &mut Outbox,
     ) {
-        let after = mutant!(PrepareBeforeSync, core.promise, Lsn::ZERO);
+        let after = mutant!(PrepareBeforeSync, core.promise_lsn, Lsn::ZERO);
         for (peer, promise) in
             self.promises.iter().filter(|(id, promise)| selected(**id) && !promise.done)
         {
@@ -259,7 +234,7 @@ impl Core {
         }
         if upto >= commit.min(last) {
             upto = last.max(upto);
-            for slot in self.window.from(first.max(commit.next())) {
+            for slot in self.state.window.from(first.max(commit.next())) {
                 let size = slot.entry.body.len();
                 let full =
                     slots.len() == MESSAGE_ENTRIES_MAX || bytes + size > PROTOCOL_MESSAGE_BYTES_MAX;
@@ -268,7 +243,7 @@ impl Core {
                     break;
                 }
                 bytes += size;
-                let before = Ballot { round: self.promised.round - 1, ..self.promised };
+                let before = Ballot { round: self.state.promised.round - 1, ..self.state.promised };
                 let accepted = mutant!(AcceptedAsPromised, slot.accepted, before);
                 slots.push(Accepted { accepted, entry: slot.entry.clone() });
             }
@@ -279,7 +254,7 @@ impl Core {
     /// What was accepted here, for a proposer that asks the others.
     fn own_slots(&self) -> Inherited {
         let from = mutant!(OwnAcceptedIgnored, self.log.commit().next(), Index(u64::MAX));
-        Inherited::own(self.window.from(from))
+        Inherited::own(self.state.window.from(from))
     }
 
     /// Adopts the entries that an acceptor knows to be chosen. They can be applied without being proposed again.
@@ -288,7 +263,7 @@ impl Core {
             let same = |it: &AcceptedSlot| {
                 mutant!(CommitWithoutComparing, it.entry.ballot == entry.ballot, true)
             };
-            let here = self.window.get(entry.index).is_some_and(same);
+            let here = self.state.window.get(entry.index).is_some_and(same);
             if entry.index > self.log.commit() && !here {
                 self.accept(entry, out);
             }
@@ -307,20 +282,26 @@ impl Core {
             while index.next() < place {
                 index = index.next();
                 sometimes!(HoleFilled);
-                self.accept(no_op(index, self.promised, clock), out);
+                self.accept(no_op(index, self.state.promised, clock), out);
             }
             index = place;
             let Some(entry) = entry else {
                 sometimes!(LateEntryLeftOut);
-                self.accept(no_op(index, self.promised, clock), out);
+                self.accept(no_op(index, self.state.promised, clock), out);
                 continue;
             };
             sometimes!(EntryInherited);
             clock = clock.max(entry.clock);
-            let origin = mutant!(InheritedEntryRestamped, entry.ballot, self.promised);
+            let origin = mutant!(InheritedEntryRestamped, entry.ballot, self.state.promised);
             self.accept(Entry { ballot: origin, ..entry.clone() }, out);
         }
-        invariant!(I134, self.held == self.end(), "held {}, {} is open", self.held, self.end());
+        invariant!(
+            I134,
+            self.state.held == self.end(),
+            "held {}, {} is open",
+            self.state.held,
+            self.end()
+        );
         clock
     }
 }

@@ -1,25 +1,19 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Paxos;
-use super::state::{Core, Follower, PROMISE_VERSION, Role, promise_body};
+use super::state::{Core, Follower, PROMISE_VERSION, Role, State, promise_body};
 use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Setup, Stable};
-use crate::election::backoff::ElectionBackoff;
-use crate::log::Log;
 use crate::message::kind::ProtocolKind;
-use crate::replica::open::{OpenError, check_voters};
-use crate::replica::read_index::ReadRequests;
-use crate::replica::trim::Trim;
-use alloc::vec::Vec;
-use base::codec::{CodecError, Reader};
-use base::prng::Prng;
+use crate::replica::open::{OpenError, check_voters, vote_reader};
+use base::codec::CodecError;
 use base::{Ballot, Index, Lsn, NodeId};
 use bytes::Bytes;
 
 impl Paxos {
     /// Opens the replica as a follower without a leader. The first step reports the recovered commit index; later
     /// entries are only accepted.
-    pub fn open(setup: Setup, stable: Stable) -> Result<Self, OpenError> {
+    pub(crate) fn open(setup: Setup, mut stable: Stable) -> Result<Self, OpenError> {
         check_voters(ProtocolKind::Paxos, &setup)?;
         let promise = stable.vote.clone().map(read_promise).transpose();
         let (promised, known) = promise.map_err(OpenError::Vote)?.unzip();
@@ -29,44 +23,29 @@ impl Paxos {
             && stable.base.index > Index::ZERO;
         let promised = if promise_unwritten { Some(stable.base.ballot) } else { promised };
         check_entries(&stable, promised)?;
-        let Setup { me, members, timing, retention, seed, non_voting } = setup;
-        let Stable { base, base_clock, stale, entries, accepted, chosen, durable, .. } = stable;
-        let mut window = SlotWindow::behind(base.index);
-        for (entry, accepted) in entries.into_iter().zip(accepted) {
+        let base = stable.base.index;
+        let mut window = SlotWindow::behind(base);
+        for (entry, accepted) in stable.entries.drain(..).zip(stable.accepted.drain(..)) {
             window.put(AcceptedSlot { entry, accepted, lsn: Lsn::ZERO });
         }
-        // Nodes with the same seed must not draw the same timeouts.
-        let prng = Prng::new(seed ^ me.0.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let chosen = chosen.max(known.unwrap_or_default()).min(dense(&window, base.index));
-        let mut core = Core {
-            me,
-            non_voting,
-            isolated: false,
-            timing,
-            prng,
+        let chosen = stable.chosen.max(known.unwrap_or_default()).min(window.dense_end(base));
+        let state = State {
             promised: promised.unwrap_or_default(),
-            promise: Lsn::ZERO,
             kept: promised.is_some() && !promise_unwritten,
-            stale: stale.is_some(),
-            promise_unwritten,
+            stale: stable.stale.take().is_some(),
             seen: promised.unwrap_or_default().round,
             led: false,
-            backoff: ElectionBackoff::default(),
-            durable,
             written: Lsn::ZERO,
-            log: Log::recovered((base, base_clock), members, None, Vec::new()),
             window,
-            held: base.index,
-            durable_held: base.index,
+            held: base,
+            durable_held: base,
             pending_commit: Index::ZERO,
-            trim: Trim::new(retention, base.index),
-            ctx: None,
         };
+        let mut core = Core::new(setup, stable, state, promise_unwritten);
         core.learn(chosen, &mut Outbox::default());
         core.log.recover_commit(chosen);
         core.advance_held();
-        let (leader, heard, deadline, reads) = (None, None, None, ReadRequests::default());
-        Ok(Self::new(core, Role::Follower(Follower { leader, heard, deadline, reads })))
+        Ok(Self { core, role: Role::Follower(Follower::default()) })
     }
 
     /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
@@ -87,12 +66,7 @@ const FOUNDING_ROUND: u64 = 1;
 
 /// Decodes the promised ballot and the commit index at that time.
 fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {
-    let mut reader = Reader::new(body);
-    let version = reader.u8()?;
-    if version != PROMISE_VERSION {
-        let got = u64::from(version);
-        return Err(CodecError::Invalid { what: "version of a promise record", got });
-    }
+    let mut reader = vote_reader(body, PROMISE_VERSION)?;
     let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
     let chosen = Index(reader.u64()?);
     reader.finish()?;
@@ -116,13 +90,4 @@ fn check_entries(stable: &Stable, promised: Option<Ballot>) -> Result<(), OpenEr
         before = entry.index;
     }
     if before > Index::ZERO && promised.is_none() { Err(OpenError::Amnesia) } else { Ok(()) }
-}
-
-/// The last index before the first gap.
-fn dense(window: &SlotWindow, base: Index) -> Index {
-    let mut index = base;
-    while window.get(index.next()).is_some() {
-        index = index.next();
-    }
-    index
 }

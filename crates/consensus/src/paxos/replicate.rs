@@ -10,45 +10,15 @@ use crate::log::fitting;
 use crate::members::quorum::Quorum;
 use crate::message::Responder;
 use crate::message::paxos::Content;
-use crate::replica::Replica;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::Roles;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, WINDOW_SLOTS_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
-impl Replica for Paxos {
-    type Core = Core;
-    type Peer = Peer;
-
-    fn core(&self) -> &Core {
-        &self.core
-    }
-
-    fn leading(&self) -> Option<&Leader> {
-        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
-    }
-
-    fn parts(&mut self) -> (Option<&mut Leader>, &mut Core) {
-        let leader = if let Role::Leader(leader) = &mut self.role { Some(leader) } else { None };
-        (leader, &mut self.core)
-    }
-
-    fn reads(&self) -> Option<&ReadRequests> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
-    }
-
-    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
-        let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.reads, &mut self.core))
-    }
-
-    fn serving(&self) -> Option<NodeId> {
-        self.leader()
-    }
-
+impl Replicate for Paxos {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I106, leader.transfer.is_none(), "proposes while it hands over");
@@ -56,50 +26,62 @@ impl Replica for Paxos {
         let index = core.end().next();
         let before = core.entry(index.prev()).map_or(core.log.clock(), |entry| entry.clock);
         let clock = leader.clock(now, before);
-        core.accept(Entry { index, ballot: core.promised, kind, clock, body }, out);
-        invariant!(I135, core.held == index, "proposed {index}, held {}", core.held);
+        core.accept(Entry { index, ballot: core.state.promised, kind, clock, body }, out);
+        invariant!(I135, core.state.held == index, "proposed {index}, held {}", core.state.held);
     }
 
-    fn send_ticks(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_learns(&self.core, out);
+    /// A slot is chosen once a quorum has accepted it under this ballot; the leader's disk counts like any acceptor.
+    /// The commit index stops at the first gap.
+    fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
+        let durable_held = core.durable_held();
+        let own = mutant!(LeaderCountsUnsyncedCopy, durable_held, core.state.held);
+        let matched = |id| leader.peers.get(&id).map_or(own, |it| it.progress.acks().matched);
+        let mut upto = core.members().reached(Quorum::Commit, matched);
+        if leader.peers.values().any(|peer| !peer.after_gap.is_empty()) {
+            while upto < core.state.held && leader.is_accepted(upto.next(), own, core) {
+                sometimes!(ChosenAcrossGap);
+                upto = upto.next();
+            }
+        }
+        if upto > core.log.commit() {
+            core.learn(upto, out);
+            if own < upto {
+                sometimes!(CommitWithoutOwnDisk);
+            }
         }
     }
 
-    fn send_entries(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_accepts(&self.core, out);
+    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        let (round, commit) = (leader.rounds.newest(), core.log.commit());
+        for peer in leader.peers.keys() {
+            core.send(*peer, Content::Learn { commit, round }, core.promise_lsn, out);
+        }
+    }
+
+    fn send_entries(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        let last = core.end();
+        for (peer, Peer { progress, .. }) in leader.peers.iter_mut() {
+            progress.on_trimmed(core.log.first(), core.trim.checkpoint());
+            if out.has_capacity(*peer) {
+                while progress.ready() && (progress.next() <= last || progress.unsure()) {
+                    send_accept(*peer, progress, core, out);
+                }
+                if let Some(prev) = progress.to_verify() {
+                    send(*peer, prev, Vec::new(), core, out);
+                }
+            }
+            if let Some(commit) = progress.commit_to_send(core.log.commit()) {
+                core.send(*peer, Content::Commit { commit }, core.promise_lsn, out);
+            }
         }
     }
 }
 
 impl Paxos {
-    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
-        let core = &mut self.core;
-        let before = core.durable;
-        core.durable = before.max(lsn);
-        core.log.on_durable(lsn);
-        core.kept |= core.promised.round > 0 && core.promise <= core.durable;
-        match &mut self.role {
-            Role::Leader(leader) => leader.maybe_commit(&mut self.core, out),
-            _ if before < core.promise && core.promise <= core.durable => {
-                self.on_promised(now, out);
-            }
-            _ => {}
-        }
-    }
-
-    /// Follows the owner of a prepared ballot that is not below the promise, and resets the election timer.
+    /// Follows the owner of a prepared ballot that is not below the promise.
     pub(super) fn on_leader(&mut self, now: Time, from: NodeId, out: &mut Outbox) {
-        self.core.led = true;
-        self.core.backoff.on_leader();
-        if self.leader() != Some(from) {
-            self.follow(now, Some(from), out);
-        }
-        let deadline = now + self.core.random(self.core.timing.election);
-        if let Role::Follower(follower) = &mut self.role {
-            (follower.heard, follower.deadline) = (Some(now), Some(deadline));
-        }
+        self.core.state.led = true;
+        self.hear_leader(now, from, out);
     }
 
     /// Accepts each slot independently of earlier ones. The response asserts durability, so it waits for the newest
@@ -118,25 +100,27 @@ impl Paxos {
         if let Err(why) = core.check_entries(&entries) {
             return out.drop_message(why);
         }
-        if prev > core.held && !entries.is_empty() {
+        if prev > core.state.held && !entries.is_empty() {
             sometimes!(AcceptedBeyondGap);
         }
         for entry in entries {
             let index = entry.index;
-            let known = core.window.get(index).is_some_and(|it| it.accepted == core.promised);
+            let known =
+                core.state.window.get(index).is_some_and(|it| it.accepted == core.state.promised);
             let near = index.0 <= core.end().0 + WINDOW_SLOTS_MAX;
             if index > core.log.commit() && !known && near {
                 core.accept(entry, out);
             }
         }
         core.learn_commit(commit, out);
-        let (matched, ballot) = (core.held, core.promised);
-        let after_gap = if core.window.end() > core.held {
-            core.window.stretches(core.held, ballot)
+        let (matched, ballot) = (core.state.held, core.state.promised);
+        let after_gap = if core.state.window.end() > core.state.held {
+            core.state.window.stretches(core.state.held, ballot)
         } else {
             Vec::new()
         };
-        let after = mutant!(AcceptedBeforeSync, core.written.max(core.promise), Lsn::ZERO);
+        let after =
+            mutant!(AcceptedBeforeSync, core.state.written.max(core.promise_lsn), Lsn::ZERO);
         core.send(from, Content::Accepted { prev, matched, after_gap }, after, out);
     }
 
@@ -157,8 +141,8 @@ impl Paxos {
         self.on_leader(now, from, out);
         let core = &mut self.core;
         core.learn_commit(commit, out);
-        let (held, matched) = (core.held, core.durable_held());
-        let (matched, after) = confirm(core.promise, core.durable, matched, out);
+        let (held, matched) = (core.state.held, core.durable_held());
+        let (matched, after) = confirm(core.promise_lsn, core.durable, matched, out);
         core.send(from, Content::LearnAnswer { held, matched, round }, after, out);
     }
 
@@ -192,30 +176,8 @@ impl Paxos {
             out.behind.push((heard.from, matched));
         }
         if news || counts {
-            leader.maybe_commit(&mut self.core, out);
+            Self::maybe_commit(leader, &mut self.core, out);
         }
-    }
-
-    pub(super) fn on_learn_answer(
-        &mut self,
-        heard: Responder,
-        held: Index,
-        matched: Index,
-        round: u64,
-        out: &mut Outbox,
-    ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
-        if held.max(matched) > self.core.end() || round > leader.rounds.newest() {
-            return out.drop_message("an answer beyond the question");
-        }
-        peer.progress.hear(heard.at, heard.non_voting);
-        peer.progress.on_round(round);
-        peer.progress.on_held(held);
-        if peer.progress.on_matched(matched) {
-            leader.maybe_commit(&mut self.core, out);
-        }
-        leader.end_rounds(&self.core, out);
     }
 }
 
@@ -224,29 +186,24 @@ impl Core {
     /// ballot may hold another entry (protocols: M4). An entry accepted there later, under this ballot or a higher
     /// one, is the chosen one (M2).
     fn learn_commit(&mut self, commit: Index, out: &mut Outbox) {
-        let commit = commit.max(self.pending_commit);
-        let upto = mutant!(CommitOfAnyBallot, commit.min(self.held), commit.min(self.dense()));
+        let commit = commit.max(self.state.pending_commit);
+        let upto = mutant!(
+            CommitOfAnyBallot,
+            commit.min(self.state.held),
+            commit.min(self.state.window.dense_end(self.state.held))
+        );
         self.learn(upto, out);
-        self.pending_commit = if commit > self.log.commit() { commit } else { Index::ZERO };
-    }
-
-    /// The deliberate bug `CommitOfAnyBallot`: how far there is no gap.
-    fn dense(&self) -> Index {
-        let mut index = self.held;
-        while self.window.get(index.next()).is_some() {
-            index = index.next();
-        }
-        index
+        self.state.pending_commit = if commit > self.log.commit() { commit } else { Index::ZERO };
     }
 
     /// Rejects entries that no correct leader would propose, before any of them is accepted.
     fn check_entries(&self, entries: &[Entry]) -> Result<(), &'static str> {
         for entry in entries {
             let chosen = self.log.entry(entry.index).map(|known| known.ballot);
-            let accepted = self.window.get(entry.index);
-            let accepted = accepted.filter(|known| known.accepted == self.promised);
+            let accepted = self.state.window.get(entry.index);
+            let accepted = accepted.filter(|known| known.accepted == self.state.promised);
             let known = chosen.or_else(|| accepted.map(|known| known.entry.ballot));
-            if entry.ballot > self.promised {
+            if entry.ballot > self.state.promised {
                 return Err("an entry from the future");
             }
             if known.is_some_and(|known| known != entry.ballot) {
@@ -261,7 +218,7 @@ impl Core {
         if from <= self.log.commit() {
             return self.log.batch(from, MESSAGE_ENTRIES_MAX, bytes_max);
         }
-        let open = || self.window.from(from).map(|slot| &slot.entry);
+        let open = || self.state.window.from(from).map(|slot| &slot.entry);
         let (count, bytes) = fitting(open().take(MESSAGE_ENTRIES_MAX), bytes_max);
         let mut entries = Vec::with_capacity(count);
         entries.extend(open().take(count).cloned());
@@ -270,27 +227,6 @@ impl Core {
 }
 
 impl Leader {
-    /// A slot is chosen once a quorum has accepted it under this ballot; the leader's disk counts like any acceptor.
-    /// The commit index stops at the first gap.
-    pub(super) fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
-        let durable_held = core.durable_held();
-        let own = mutant!(LeaderCountsUnsyncedCopy, durable_held, core.held);
-        let matched = |id| self.peers.get(&id).map_or(own, |it| it.progress.acks().matched);
-        let mut upto = core.members().reached(Quorum::Commit, matched);
-        if self.peers.values().any(|peer| !peer.after_gap.is_empty()) {
-            while upto < core.held && self.is_accepted(upto.next(), own, core) {
-                sometimes!(ChosenAcrossGap);
-                upto = upto.next();
-            }
-        }
-        if upto > core.log.commit() {
-            core.learn(upto, out);
-            if own < upto {
-                sometimes!(CommitWithoutOwnDisk);
-            }
-        }
-    }
-
     /// Whether a quorum has accepted the entry at `index`.
     fn is_accepted(&self, index: Index, own: Index, core: &Core) -> bool {
         let has = |peer: &Peer| {
@@ -301,31 +237,6 @@ impl Leader {
         };
         let has = |id| self.peers.get(&id).map_or(own >= index, has);
         core.members().are_enough(Quorum::Commit, has)
-    }
-
-    pub(super) fn send_learns(&self, core: &Core, out: &mut Outbox) {
-        let (round, commit) = (self.rounds.newest(), core.log.commit());
-        for peer in self.peers.keys() {
-            core.send(*peer, Content::Learn { commit, round }, core.promise, out);
-        }
-    }
-
-    fn send_accepts(&mut self, core: &Core, out: &mut Outbox) {
-        let last = core.end();
-        for (peer, Peer { progress, .. }) in self.peers.iter_mut() {
-            progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            if out.has_capacity(*peer) {
-                while progress.ready() && (progress.next() <= last || progress.unsure()) {
-                    send_accept(*peer, progress, core, out);
-                }
-                if let Some(prev) = progress.to_verify() {
-                    send(*peer, prev, Vec::new(), core, out);
-                }
-            }
-            if let Some(commit) = progress.commit_to_send(core.log.commit()) {
-                core.send(*peer, Content::Commit { commit }, core.promise, out);
-            }
-        }
     }
 }
 
@@ -344,5 +255,5 @@ fn send_accept(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
 fn send(peer: NodeId, prev: Index, entries: Vec<Entry>, core: &Core, out: &mut Outbox) {
     // An empty message is a probe and carries no commit index.
     let commit = if entries.is_empty() { Index::ZERO } else { core.log.commit() };
-    core.send(peer, Content::Accept { prev, commit, entries }, core.promise, out);
+    core.send(peer, Content::Accept { prev, commit, entries }, core.promise_lsn, out);
 }

@@ -1,36 +1,40 @@
 //! Replaces the chosen prefix of the log with a checkpoint.
 
 use super::Paxos;
-use super::state::{Core, Role};
+use super::state::Role;
 use crate::contract::Outbox;
 use crate::entry::Place;
-use crate::members::Members;
 use crate::message::paxos::Content;
+use crate::replica::restore::{Checkpoint, Restore};
+use crate::replica::role::Roles;
 use base::{Time, sometimes};
 
-impl Paxos {
-    /// The state machine is now at `place`. Accepted slots above it are kept, because each is a separate promise. A
-    /// leader whose log ends earlier has been deposed without knowing it.
-    pub(super) fn restore(
-        &mut self,
-        now: Time,
-        (place, clock): (Place, u64),
-        members: Members,
-        out: &mut Outbox,
-    ) {
-        if !self.takes(place) {
-            return out.drop_message("a checkpoint that leads no further");
-        }
+impl Restore for Paxos {
+    /// A checkpoint holds only chosen entries, so it cannot conflict. Any durable promise is enough: entries chosen
+    /// under a later ballot imply nothing about this replica's promises.
+    fn takes(&self, place: Place) -> bool {
+        self.core.state.kept && place.index > self.core.log.commit()
+    }
+
+    /// Accepted slots above the checkpoint are kept, because each is a separate promise. A leader whose log ends
+    /// earlier has been deposed without knowing it.
+    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) {
+        let Checkpoint { place, clock, members } = checkpoint;
         if matches!(self.role, Role::Leader(_)) && self.core.end() < place.index {
             self.follow(now, None, out);
         }
         let core = &mut self.core;
-        if core.window.end() > place.index {
+        if core.state.window.end() > place.index {
             sometimes!(RestoreKeptLog);
         } else {
             sometimes!(RestoreVoidedLog);
         }
-        core.restore((place, clock), members, out);
+        core.state.written = core.log.skip_to(place, clock, members, out);
+        core.state.window.skip_to(place.index);
+        core.trim.on_restored(place.index);
+        core.state.durable_held = core.state.durable_held.max(place.index);
+        core.state.held = core.state.held.max(place.index);
+        core.advance_held();
         if let Role::Proposer(proposer) = &mut self.role {
             // Acceptors that had evicted the missing entries can respond now.
             proposer.go_on_from(place.index.next());
@@ -38,21 +42,10 @@ impl Paxos {
         }
         let Role::Follower(follower) = &self.role else { return };
         if let Some(leader) = follower.leader {
-            let (matched, prev) = (self.core.held, self.core.held);
-            let after = self.core.written.max(self.core.promise);
+            let (matched, prev) = (self.core.state.held, self.core.state.held);
+            let after = self.core.state.written.max(self.core.promise_lsn);
             let content = Content::Accepted { prev, matched, after_gap: [].into() };
             self.core.send(leader, content, after, out);
         }
-    }
-}
-
-impl Core {
-    fn restore(&mut self, (place, clock): (Place, u64), members: Members, out: &mut Outbox) {
-        self.written = self.log.skip_to(place, clock, members, out);
-        self.window.skip_to(place.index);
-        self.trim.on_restored(place.index);
-        self.durable_held = self.durable_held.max(place.index);
-        self.held = self.held.max(place.index);
-        self.advance_held();
     }
 }

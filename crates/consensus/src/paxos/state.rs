@@ -2,58 +2,38 @@
 
 use super::inherited::Inherited;
 use super::window::{AcceptedSlot, SlotWindow};
-use crate::contract::{Outbox, Timing, Write};
-use crate::election::backoff::ElectionBackoff;
+use crate::contract::{Outbox, Write};
 use crate::entry::{Entry, Place};
-use crate::log::Log;
+use crate::members::Members;
 use crate::members::quorum::Tally;
-use crate::members::{LatestMembers, Members};
 use crate::message::ProtocolMessage;
 use crate::message::paxos::{Accepted, Content, Message};
-use crate::replica::leader::CommonMessage;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
-use crate::replica::read_index::next_ctx;
-use crate::replica::trim::Trim;
+use crate::replica::state::{CommonMessage, ProtocolState};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
-use base::limits::UNCOMMITTED_BYTES_MAX;
-use base::limits::WINDOW_SLOTS_MAX;
-use base::prng::Prng;
+use base::limits::{UNCOMMITTED_BYTES_MAX, WINDOW_SLOTS_MAX};
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
-use core::time::Duration;
 
 /// The version of the promise record that this code writes, and the only one it reads.
 pub(super) const PROMISE_VERSION: u8 = 1;
 
-/// The replica state that exists in every role.
+pub(super) type Core = crate::replica::state::Core<State>;
+
+/// The acceptor's and the learner's state beside the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Core {
-    pub(super) me: NodeId,
-    /// Whether its promises are lost. If so, it makes none and counts towards no quorum.
-    pub(super) non_voting: bool,
-    /// Whether the node reported that no majority is reachable.
-    pub(super) isolated: bool,
-    pub(super) timing: Timing,
-    pub(super) prng: Prng,
+pub(crate) struct State {
     /// The acceptor's promise: lower ballots are rejected. Never decreases.
     pub(super) promised: Ballot,
-    /// The write that holds it, and whether any such write is durable.
-    pub(super) promise: Lsn,
+    /// Whether any promise is durable.
     pub(super) kept: bool,
     /// The highest round seen in a message; the next ballot is above it. It is not a promise.
     pub(super) seen: u64,
     /// Whether the owner of the promised ballot was seen to be past its prepare.
     pub(super) led: bool,
-    pub(super) backoff: ElectionBackoff,
-    /// Writes up to here are durable.
-    pub(super) durable: Lsn,
     /// The newest write of an entry or a checkpoint.
     pub(super) written: Lsn,
-    /// The learner's log: all of it is chosen.
-    pub(super) log: Log,
     /// What the acceptor has accepted above that.
     pub(super) window: SlotWindow,
     /// Everything up to here is chosen or was accepted under the promised ballot.
@@ -65,11 +45,6 @@ pub(crate) struct Core {
     pub(super) pending_commit: Index,
     /// The record that starts the log at the checkpoint is still to be written.
     pub(super) stale: bool,
-    /// A non-voting replica adopted its checkpoint's ballot, and has not written that promise yet.
-    pub(super) promise_unwritten: bool,
-    pub(super) trim: Trim,
-    /// The id of the last read index request.
-    pub(super) ctx: Option<u64>,
 }
 
 /// A replica's role in addition to acceptor and learner.
@@ -81,16 +56,7 @@ pub(super) enum Role {
     Leader(Leader),
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Follower {
-    /// The leader, if known.
-    pub(super) leader: Option<NodeId>,
-    /// The time of the last contact with the leader; `None` once the leader is forgotten.
-    pub(super) heard: Option<Time>,
-    /// The election deadline; `None` before the first step.
-    pub(super) deadline: Option<Time>,
-    pub(super) reads: ReadRequests,
-}
+pub(super) type Follower = crate::replica::role::Follower<()>;
 
 /// A replica in the pre-vote phase.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -166,73 +132,42 @@ impl AsMut<Progress> for Peer {
 
 impl crate::replica::leader::PeerState for Peer {}
 
-impl ReplicaCore for Core {
-    fn me(&self) -> NodeId {
-        self.me
+impl ProtocolState for State {
+    fn ballot(&self) -> Ballot {
+        self.promised
     }
 
-    fn timing(&self) -> Timing {
-        self.timing
-    }
-
-    fn log(&self) -> &Log {
-        &self.log
-    }
-
-    fn trimmed(&mut self) -> (&mut Trim, &mut Log) {
-        (&mut self.trim, &mut self.log)
-    }
-
-    fn next_read_ctx(&mut self, now: Time) -> u64 {
-        next_ctx(now, self.promised.round, &mut self.prng, &mut self.ctx)
-    }
-
-    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
-        let (content, after) = match content {
-            CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            CommonMessage::ReadAnswer { ctx, index } => {
-                (Content::ReadAnswer { ctx, index }, Lsn::ZERO)
-            }
-            CommonMessage::HandOver => (Content::TakeOver, self.promise),
+    fn send(core: &Core, to: NodeId, message: CommonMessage, after: Lsn, out: &mut Outbox) {
+        let content = match message {
+            CommonMessage::ReadAsk { ctx } => Content::ReadAsk { ctx },
+            CommonMessage::ReadAnswer { ctx, index } => Content::ReadAnswer { ctx, index },
+            CommonMessage::HandOver => Content::TakeOver,
         };
-        self.send(to, content, after, out);
+        core.send(to, content, after, out);
     }
 
-    /// Includes memberships that are accepted but not yet chosen.
-    fn named(&self) -> LatestMembers<'_> {
-        let roster = self.log.roster();
-        let open = self.window.named().map(|(since, members)| LatestMembers { members, since });
-        open.unwrap_or(LatestMembers { members: roster.newest(), since: roster.since() })
+    fn on_promise_durable(core: &mut Core) {
+        core.state.kept |= core.state.promised.round > 0;
     }
 
-    fn newest_place(&self) -> Place {
-        Place { ballot: self.promised, index: self.end() }
+    fn members_above_log(&self) -> &[(Index, Members)] {
+        self.window.named()
     }
 
-    fn may_lead(&self) -> bool {
-        self.log.roster().votes_since(self.log.commit(), self.me)
-            || self.window.all_named().any(|members| members.votes(self.me))
+    fn newest_place(core: &Core) -> Place {
+        Place { ballot: core.state.promised, index: core.end() }
     }
 
-    fn peers(&self) -> Vec<NodeId> {
-        let mut all = self.log.roster().all_since(self.log.commit());
-        all.extend(self.window.all_named().flat_map(Members::all));
-        all.retain(|id| *id != self.me);
-        all.sort_unstable();
-        all.dedup();
-        all
-    }
-
-    fn is_full(&self, bytes: usize) -> bool {
-        let open = self.end().0 - self.log.commit().0;
-        open >= WINDOW_SLOTS_MAX || self.window.bytes() + bytes > UNCOMMITTED_BYTES_MAX
+    fn is_full(core: &Core, bytes: usize) -> bool {
+        let open = core.end().0 - core.log.commit().0;
+        open >= WINDOW_SLOTS_MAX || core.state.window.bytes() + bytes > UNCOMMITTED_BYTES_MAX
     }
 }
 
 impl Core {
     /// Sends a message of the promised ballot once the write `after` is durable.
     pub(super) fn send(&self, to: NodeId, content: Content, after: Lsn, out: &mut Outbox) {
-        self.send_in(self.promised, to, content, after, out);
+        self.send_in(self.state.promised, to, content, after, out);
     }
 
     /// Like `send`, for another ballot.
@@ -252,32 +187,27 @@ impl Core {
     /// Promises to reject lower ballots. Slots accepted under them are kept, but only chosen ones count as `held`.
     /// The commit index is persisted too, because the ballot's owner relies on it and will not resend those entries.
     pub(super) fn promise(&mut self, ballot: Ballot, out: &mut Outbox) {
-        invariant!(I130, ballot > self.promised, "{ballot} after {}", self.promised);
-        let before = core::mem::replace(&mut self.promised, ballot);
-        self.seen = self.seen.max(ballot.round);
-        self.led = false;
+        invariant!(I130, ballot > self.state.promised, "{ballot} after {}", self.state.promised);
+        let before = core::mem::replace(&mut self.state.promised, ballot);
+        self.state.seen = self.state.seen.max(ballot.round);
+        self.state.led = false;
         let chosen = self.log.commit();
-        self.held = mutant!(AcceptedIndexSurvivesBallot, chosen, self.held);
-        self.durable_held = chosen;
+        self.state.held = mutant!(AcceptedIndexSurvivesBallot, chosen, self.state.held);
+        self.state.durable_held = chosen;
         let written = mutant!(PaxosPromiseNotWritten, ballot, before);
         let body = promise_body(written, chosen).into();
-        self.promise = out.write(Write::Vote { ballot, body });
-    }
-
-    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
-    pub(super) fn is_promising(&self) -> bool {
-        self.promise > self.durable
+        self.promise_lsn = out.write(Write::Vote { ballot, body });
     }
 
     /// Writes the records that have been pending since recovery.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.promise_unwritten) {
-            let (ballot, chosen) = (self.promised, self.log.commit());
+            let (ballot, chosen) = (self.state.promised, self.log.commit());
             let body = promise_body(ballot, chosen).into();
-            self.promise = out.write(Write::Vote { ballot, body });
+            self.promise_lsn = out.write(Write::Vote { ballot, body });
         }
-        if core::mem::take(&mut self.stale) {
-            self.written = out.write(Write::Restore { place: self.log.base(), keep: true });
+        if core::mem::take(&mut self.state.stale) {
+            self.state.written = out.write(Write::Restore { place: self.log.base(), keep: true });
         }
     }
 
@@ -287,42 +217,42 @@ impl Core {
         let all = self.members().voters();
         let voters = all.len().max(1) as u64;
         let mine = all.iter().position(|voter| *voter == self.me).unwrap_or(0) as u64;
-        let least = self.seen.max(self.promised.round) + 1;
+        let least = self.state.seen.max(self.state.promised.round) + 1;
         let ahead = (mine + voters - least % voters) % voters;
         Ballot::new(least + ahead, self.me)
     }
 
     /// The last index of which this replica has anything.
     pub(super) fn end(&self) -> Index {
-        self.window.end().max(self.log.commit())
+        self.state.window.end().max(self.log.commit())
     }
 
     /// The entry at `index`, chosen or accepted, if it is in memory.
     pub(super) fn entry(&self, index: Index) -> Option<&Entry> {
-        self.log.entry(index).or_else(|| self.window.get(index).map(|slot| &slot.entry))
+        self.log.entry(index).or_else(|| self.state.window.get(index).map(|slot| &slot.entry))
     }
 
     /// Accepts `entry` under the promised ballot (phase 2b); it must be durable before it is acknowledged. A ballot
     /// has only one entry per slot. An entry already present from an earlier ballot is not rewritten: a few bytes
     /// re-accept a whole range, which spares a slow disk.
     pub(super) fn accept(&mut self, entry: Entry, out: &mut Outbox) {
-        let (index, accepted) = (entry.index, self.promised);
+        let (index, accepted) = (entry.index, self.state.promised);
         invariant!(I131, entry.ballot <= accepted, "{} under {accepted}", entry.ballot);
         let chosen = self.log.commit();
-        let stands = self.window.get(index).is_some_and(|it| it.entry.ballot == entry.ballot);
+        let stands = self.state.window.get(index).is_some_and(|it| it.entry.ballot == entry.ballot);
         if stands {
             sometimes!(AcceptedAgain);
-            let written = self.written;
-            self.written =
+            let written = self.state.written;
+            self.state.written =
                 mutant!(ReacceptNotPersisted, out.write_again(index, accepted, chosen), written);
-            self.window.accept_again(index, accepted, self.written);
+            self.state.window.accept_again(index, accepted, self.state.written);
         } else {
-            self.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });
-            self.window.put(AcceptedSlot { entry, accepted, lsn: self.written });
+            self.state.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });
+            self.state.window.put(AcceptedSlot { entry, accepted, lsn: self.state.written });
         }
-        if index == self.held.next() {
-            self.held = index;
-            if self.window.end() > index {
+        if index == self.state.held.next() {
+            self.state.held = index;
+            if self.state.window.end() > index {
                 self.advance_held();
             }
         }
@@ -330,16 +260,16 @@ impl Core {
 
     /// Advances `held` to the next gap.
     pub(super) fn advance_held(&mut self) {
-        let here = |slot: &AcceptedSlot| slot.accepted == self.promised;
-        while self.window.get(self.held.next()).is_some_and(here) {
-            self.held = self.held.next();
+        let here = |slot: &AcceptedSlot| slot.accepted == self.state.promised;
+        while self.state.window.get(self.state.held.next()).is_some_and(here) {
+            self.state.held = self.state.held.next();
         }
     }
 
     /// Marks the local entries up to `index` as chosen.
     pub(super) fn learn(&mut self, index: Index, out: &mut Outbox) {
         while self.log.last().index < index {
-            let Some(AcceptedSlot { entry, lsn, .. }) = self.window.pop() else {
+            let Some(AcceptedSlot { entry, lsn, .. }) = self.state.window.pop() else {
                 invariant!(I132, false, "{index} is chosen, {} is here", self.log.last().index);
                 return;
             };
@@ -347,9 +277,9 @@ impl Core {
         }
         self.log.commit_to(index, out);
         let commit = self.log.commit();
-        self.durable_held = self.durable_held.max(commit);
-        if self.held < commit {
-            self.held = commit;
+        self.state.durable_held = self.state.durable_held.max(commit);
+        if self.state.held < commit {
+            self.state.held = commit;
             self.advance_held();
         }
     }
@@ -359,7 +289,7 @@ impl Core {
     pub(super) fn durable_held(&mut self) -> Index {
         let durable_held = self.compute_durable_held();
         if durable_held > self.log.commit() {
-            self.durable_held = durable_held;
+            self.state.durable_held = durable_held;
         }
         durable_held
     }
@@ -370,22 +300,13 @@ impl Core {
             return self.log.durable();
         }
         let durable = |slot: &AcceptedSlot| slot.lsn <= self.durable;
-        let mut durable_held = self.durable_held;
-        while durable_held < self.held && self.window.get(durable_held.next()).is_some_and(durable)
+        let mut durable_held = self.state.durable_held;
+        while durable_held < self.state.held
+            && self.state.window.get(durable_held.next()).is_some_and(durable)
         {
             durable_held = durable_held.next();
         }
         durable_held
-    }
-
-    /// Draws the timeout after which a prepare is resent.
-    pub(super) fn retry_timeout(&mut self) -> Duration {
-        self.backoff.draw(self.timing, &mut self.prng)
-    }
-
-    /// A random duration between `least` and twice that.
-    pub(super) fn random(&mut self, least: Duration) -> Duration {
-        self.prng.span(least, least * 2)
     }
 }
 

@@ -99,14 +99,17 @@ impl SlotWindow {
         slot
     }
 
-    /// The last membership in the window.
-    pub(super) fn named(&self) -> Option<(Index, &Members)> {
-        self.named.last().map(|(index, members)| (*index, members))
+    /// The memberships in the window, in ascending order.
+    pub(super) fn named(&self) -> &[(Index, Members)] {
+        &self.named
     }
 
-    /// All memberships in the window.
-    pub(super) fn all_named(&self) -> impl Iterator<Item = &Members> {
-        self.named.iter().map(|(_, members)| members)
+    /// The last index before the first gap above `index`.
+    pub(super) fn dense_end(&self, mut index: Index) -> Index {
+        while self.get(index.next()).is_some() {
+            index = index.next();
+        }
+        index
     }
 
     fn name(&mut self, entry: &Entry) {

@@ -2,77 +2,22 @@
 //! check-quorum are always on.
 
 use super::Raft;
-use super::state::{Candidate, Core, Follower, Leader, PreCandidate, Role};
+use super::state::{Candidate, Core, Leader, PreCandidate, Role};
 use crate::contract::Outbox;
 use crate::entry::{EntryKind, Place};
 use crate::members::quorum::{Quorum, Tally, VoteResult};
 use crate::message::raft::Content;
-use crate::replica::Replica;
-use crate::replica::handover;
-use crate::replica::leader::ReplicaCore;
+use crate::replica::elect::Elect;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
-use base::Ballot;
-use base::{Lsn, NodeId, Time, invariant, mutant, sometimes};
-use core::time::Duration;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::Roles;
+use base::{Ballot, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
-impl Raft {
-    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
-    /// two ticks, so a pre-vote after that is not disruptive, and a cluster that starts together is available soon. A
-    /// single voter does not wait. Also writes a pending term: a voter that restarts without that record counts as
-    /// having lost promises.
-    pub(super) fn arm_timer(&mut self, now: Time, out: &mut Outbox) {
-        let Role::Follower(follower) = &mut self.role else { return };
-        if follower.deadline.is_none() {
-            self.core.write_pending(out);
-            let alone = self.core.members().is_alone(self.core.me);
-            let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
-            follower.deadline = Some(now + self.core.random(least));
-        }
-    }
-
-    /// See `Protocol::is_candidate`.
-    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
-        match &self.role {
-            Role::Candidate(candidate) => self.core.may_win(&candidate.tally, reaches),
-            Role::CatchingUp(catching_up) => reaches(catching_up.from),
-            _ => false,
-        }
-    }
-
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
-    pub(super) fn on_old_leader(&mut self, now: Time) {
-        if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
-            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
-        }
-    }
-
-    pub(super) fn on_timeout(&mut self, now: Time, out: &mut Outbox) {
-        if self.deadline().is_none_or(|deadline| now < deadline) {
-            return;
-        }
-        let Role::Leader(leader) = &mut self.role else {
-            return self.on_election_timeout(now, out);
-        };
-        if handover::give_up(&mut leader.transfer, now) {
-            out.lead = Some(self.lead);
-        }
-        if leader.quorum_deadline(&self.core).is_some_and(|deadline| deadline <= now) {
-            sometimes!(QuorumLost);
-            self.follow(now, None, out);
-        }
-    }
-
-    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
-    /// durable, since a new one would queue behind it. A candidate without rejections only resends its requests.
+impl Elect for Raft {
+    /// A candidate without rejections only resends its requests.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
-        // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
-        let isolated = self.core.isolated && !promising;
-        let cannot_win = self.core.non_voting || isolated || !self.core.may_lead();
         match &mut self.role {
-            _ if cannot_win => {}
             Role::CatchingUp(catching_up) if promising => {
                 catching_up.deadline = now + self.core.retry_timeout();
                 return;
@@ -104,91 +49,83 @@ impl Raft {
         self.follow(now, None, out);
     }
 
-    /// The election coordinator lets this replica campaign. An election or catch-up in progress continues.
-    pub(super) fn on_claim(&mut self, now: Time, out: &mut Outbox) {
+    fn maybe_campaign(&mut self, now: Time, claims: bool, out: &mut Outbox) {
         match &self.role {
-            _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
-            _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
-            Role::Follower(_) if self.core.backoff.is_yielding(now) => {
-                out.drop_message("another candidate is campaigning");
-            }
+            _ if !claims => self.campaign(now, false, out),
             Role::Follower(_) | Role::PreCandidate(PreCandidate { claims: false, .. }) => {
                 self.campaign(now, true, out);
             }
             // The vote is split.
-            Role::Candidate(candidate) if candidate.tally.is_refused() => {
-                self.campaign(now, false, out)
-            }
+            Role::Candidate(it) if it.tally.is_refused() => self.campaign(now, false, out),
             _ => out.drop_message("it claims already"),
         }
     }
 
-    /// A non-voting replica never campaigns, because a winner counts its own vote.
-    pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
-        if self.core.non_voting {
-            return out.drop_message("this replica is non-voting");
+    fn resend_requests(&mut self, _: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
+        if let Role::Candidate(candidate) = &self.role
+            && !bulk
+            && !self.core.is_promising()
+        {
+            candidate.request_votes(&self.core, |id| id == peer, out);
         }
-        if !self.core.may_lead() {
-            return out.drop_message("it has no vote");
+    }
+
+    fn on_promised(&mut self, now: Time, out: &mut Outbox) {
+        let core = &mut self.core;
+        let until = match &mut self.role {
+            Role::Candidate(candidate) => {
+                candidate.tally.note(core.me, true);
+                candidate.deadline = now + core.retry_timeout() + core.backoff.slack(now);
+                candidate.deadline
+            }
+            Role::CatchingUp(catching_up) => {
+                catching_up.deadline = now + core.retry_timeout();
+                return;
+            }
+            // A replica that abandoned its own election has no candidate to wait for.
+            Role::Follower(follower)
+                if follower.leader.is_none() && core.state.vote != Some(core.me) =>
+            {
+                // The candidate waits for others' votes, which may take as long as this one.
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
+                follower.deadline = Some(until);
+                until
+            }
+            _ => return,
+        };
+        if let Some(vote) = core.state.vote {
+            core.backoff.on_promised(vote, until);
         }
-        if self.core.is_promising() {
-            return out.drop_message("its last promise is being written");
+        self.conclude(now, out);
+    }
+
+    fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        match &self.role {
+            Role::Candidate(candidate) => self.core.may_win(&candidate.tally, reaches),
+            Role::CatchingUp(catching_up) => reaches(catching_up.from),
+            _ => false,
         }
-        self.campaign(now, false, out);
     }
 
     /// The only lost promise that could still be broken is a vote in the current term, so this votes for the term's
     /// leader, which has already won. It is a second safeguard: a repaired replica has the leader's first entry and
     /// would reject any other candidate of the term for lacking it.
-    pub(super) fn persist_vote(&mut self, out: &mut Outbox) {
-        let led = self.core.led.filter(|_| self.core.non_voting && self.core.vote.is_none());
+    fn persist_vote(&mut self, out: &mut Outbox) {
+        let led =
+            self.core.state.led.filter(|_| self.core.non_voting && self.core.state.vote.is_none());
         if led.is_some() {
-            self.core.promise(self.core.term, led, out);
+            self.core.promise(self.core.state.term, led, out);
         }
     }
+}
 
-    /// Becomes an ordinary voter. The node has established that no promise was lost, or that all are restored.
-    pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
-        if !self.core.non_voting {
-            return out.drop_message("this replica votes already");
-        }
-        self.core.non_voting = false;
-    }
-
-    pub(super) fn lose_vote(&mut self, now: Time, out: &mut Outbox) {
-        self.core.non_voting = true;
-        if !matches!(self.role, Role::Follower(_)) {
-            self.follow(now, None, out);
-        }
-    }
-
-    /// If the link to the leader closed, forgets the leader and campaigns when it is this replica's turn.
-    /// Only a hint: the leader is followed again if it makes contact.
-    pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.backoff.end_grace(peer);
-        match &mut self.role {
-            Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
-                let soon = now + self.core.succession_delay(peer);
-                follower.leader = None;
-                follower.heard = None;
-                follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.reads.refuse(None, out);
-            }
-            Role::Leader(leader) => leader.on_link(peer, up),
-            _ => {}
-        }
-    }
-
-    /// Messages in flight to the peer may be lost.
-    pub(super) fn on_lost(&mut self, peer: NodeId, bulk: bool, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
-            Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.request_votes(&self.core, |id| id == peer, out);
-            }
-            _ => {}
+impl Raft {
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Candidate(Candidate { deadline, .. }) = &mut self.role {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
@@ -198,28 +135,12 @@ impl Raft {
         if self.on_leader(now, from, out).is_none() {
             return;
         }
-        if self.core.non_voting {
-            return out.drop_message("this replica is non-voting");
-        }
-        if !self.core.may_lead() {
-            return out.drop_message("it has no vote");
+        if let Err(why) = self.core.check_eligible() {
+            return out.drop_message(why);
         }
         sometimes!(TransferRequested);
         self.leave_role(None, out);
         self.become_candidate(now, true, out);
-    }
-
-    /// Leader stickiness: while a leader is known to be alive, no candidate is supported (dissertation, 4.2.3). A
-    /// leader that loses its quorum steps down by itself.
-    pub(super) fn has_live_leader(&self, now: Time) -> bool {
-        match &self.role {
-            Role::Follower(follower) => {
-                let election = self.core.timing.election;
-                follower.heard.is_some_and(|heard| now.since(heard) < election)
-            }
-            Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => false,
-            Role::Leader(_) => true,
-        }
     }
 
     /// Follower -> `PreCandidate`: asks whether an election could be won. The term is unchanged, so a node that
@@ -228,19 +149,13 @@ impl Raft {
         if matches!(self.role, Role::Leader(_)) {
             return;
         }
-        if self.core.backoff.defers {
-            return self.follow(now, None, out);
-        }
-        self.leave_role(None, out);
+        let Some((tally, deadline)) = self.begin_pre_vote(now, out) else { return };
         let votes = self.votes().map(core::mem::take);
-        let mut tally = Tally::default();
-        tally.note(self.core.me, true);
-        let deadline = now + self.core.random(self.core.timing.heartbeat);
         self.role =
             Role::PreCandidate(PreCandidate { tally, deadline, claims, votes, ahead: None });
         let last = self.core.log.last();
         for peer in self.core.peers() {
-            let term = self.core.term + 1;
+            let term = self.core.state.term + 1;
             self.core.send_in(term, peer, Content::PreVote { last }, Lsn::ZERO, out);
         }
         self.conclude(now, out);
@@ -261,9 +176,9 @@ impl Raft {
         let mine = self.core.log.last();
         // The candidate that has this replica's vote may still win, and a new vote would queue behind that one.
         let busy = self.core.is_promising() || self.core.backoff.is_bound(now, from);
-        let granted = !alive && !busy && term > self.core.term && last >= mine;
-        let term = if granted { term } else { self.core.term };
-        if mutant!(PreVoteRaisesTerm, false, term > self.core.term) {
+        let granted = !alive && !busy && term > self.core.state.term && last >= mine;
+        let term = if granted { term } else { self.core.state.term };
+        if mutant!(PreVoteRaisesTerm, false, term > self.core.state.term) {
             self.core.promise(term, None, out);
         }
         // While a leader is alive or being elected, the candidate must not pull entries.
@@ -272,22 +187,10 @@ impl Raft {
         let content = Content::PreVoteAnswer { granted, last };
         self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
-            self.yield_to(now, from, longer, out);
-        }
-    }
-
-    /// Two simultaneous candidates would both win the pre-vote and split the vote. The one with the shorter log, or
-    /// else the higher id, yields for a while, as followers do.
-    fn yield_to(&mut self, now: Time, to: NodeId, longer: bool, out: &mut Outbox) {
-        let until = now + self.core.retry_timeout();
-        let withdraws = (longer || to < self.core.me) && matches!(self.role, Role::PreCandidate(_));
-        if withdraws {
-            self.follow(now, None, out);
-        }
-        if let Role::Follower(follower) = &mut self.role
-            && (self.core.backoff.yield_to(to, until) || withdraws)
-        {
-            follower.deadline = Some(until);
+            // Of two candidates, the one with the longer log goes first, then the lower id.
+            let withdraws =
+                (longer || from < self.core.me) && matches!(self.role, Role::PreCandidate(_));
+            self.yield_to(now, from, withdraws, out);
         }
     }
 
@@ -303,7 +206,7 @@ impl Raft {
         let Role::PreCandidate(candidate) = &mut self.role else {
             return out.drop_message("no pre-vote is open");
         };
-        if granted && term != self.core.term + 1 {
+        if granted && term != self.core.state.term + 1 {
             return out.drop_message("a pre-vote for another term");
         }
         candidate.tally.note(from, granted);
@@ -339,40 +242,12 @@ impl Raft {
     /// once the vote is durable. `forced` is set by a leadership transfer.
     pub(super) fn become_candidate(&mut self, now: Time, forced: bool, out: &mut Outbox) {
         let me = self.core.me;
-        self.core.promise(self.core.term + 1, Some(me), out);
+        self.core.promise(self.core.state.term + 1, Some(me), out);
         self.core.backoff.on_written(now);
         let (tally, deadline) = (Tally::default(), now + self.core.retry_timeout());
         let candidate = Candidate { tally, forced, deadline };
         candidate.request_votes(&self.core, |_| true, out);
         self.role = Role::Candidate(candidate);
-    }
-
-    /// The last promise is durable. A vote for itself counts from now on, and the peers start writing theirs.
-    pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
-        let core = &mut self.core;
-        let until = match &mut self.role {
-            Role::Candidate(candidate) => {
-                candidate.tally.note(core.me, true);
-                candidate.deadline = now + core.retry_timeout() + core.backoff.slack(now);
-                candidate.deadline
-            }
-            Role::CatchingUp(catching_up) => {
-                catching_up.deadline = now + core.retry_timeout();
-                return;
-            }
-            // A replica that abandoned its own election has no candidate to wait for.
-            Role::Follower(follower) if follower.leader.is_none() && core.vote != Some(core.me) => {
-                // The candidate waits for others' votes, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
-                follower.deadline = Some(until);
-                until
-            }
-            _ => return,
-        };
-        if let Some(vote) = core.vote {
-            core.backoff.on_promised(vote, until);
-        }
-        self.conclude(now, out);
     }
 
     /// Grants one vote per term, first come first served, and only to a log at least as up to date as this one (Raft,
@@ -386,8 +261,8 @@ impl Raft {
         out: &mut Outbox,
     ) {
         let mine = self.core.log.last();
-        let newer = term > self.core.term;
-        let vote = self.core.vote.filter(|_| !newer);
+        let newer = term > self.core.state.term;
+        let vote = self.core.state.vote.filter(|_| !newer);
         if vote == Some(from) && self.core.is_promising() {
             return out.drop_message("the vote for it is being written");
         }
@@ -433,38 +308,20 @@ impl Raft {
     /// and 8).
     fn lead(&mut self, now: Time, out: &mut Outbox) {
         sometimes!(ElectionWon);
-        invariant!(I10, self.core.led.is_none(), "two leaders in term {}", self.core.term);
-        self.core.led = Some(self.core.me);
+        invariant!(
+            I10,
+            self.core.state.led.is_none(),
+            "two leaders in term {}",
+            self.core.state.term
+        );
+        self.core.state.led = Some(self.core.me);
         self.core.backoff.on_leader();
         let index = self.core.log.last().index.next();
-        let opening = Place { ballot: Ballot::new(self.core.term, self.core.me), index };
+        let opening = Place { ballot: Ballot::new(self.core.state.term, self.core.me), index };
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
         let clock = self.core.log.clock();
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
-        self.append(now, EntryKind::Open, self.opening_body.clone(), out);
-    }
-
-    /// Any role -> Follower, of `leader` if one is known.
-    pub(super) fn follow(&mut self, now: Time, leader: Option<NodeId>, out: &mut Outbox) {
-        self.leave_role(leader, out);
-        let deadline = Some(now + self.core.random(self.core.timing.election));
-        self.role = Role::Follower(Follower {
-            leader,
-            heard: leader.map(|_| now),
-            deadline,
-            held: self.core.log.commit(),
-            pending_commit: Place::default(),
-            reads: ReadRequests::default(),
-        });
-    }
-
-    /// Rejects the pending reads, which the next role cannot answer.
-    pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Follower(follower) => follower.reads.refuse(leader, out),
-            Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => {}
-            Role::Leader(old) => old.rounds.refuse(leader, out),
-        }
+        self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 
     /// Responds to a message of an old term with the current term (Raft, 5.1), so that no node stays stuck behind or

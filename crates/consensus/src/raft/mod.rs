@@ -15,191 +15,79 @@ pub mod recover;
 mod replicate;
 mod restore;
 mod state;
-mod timeless;
 
 pub use crate::message::raft as message;
 
-use crate::contract::{Input, Lead, Outbox, Status};
-use crate::entry::{Entry, Place};
+use crate::contract::{Outbox, Status};
+use crate::entry::Place;
 use crate::log::chain::PulledEntries;
-use crate::members::{Roster, Viewer};
+use crate::members::quorum::Tally;
 use crate::message::raft::{Content, Message};
 use crate::message::{ProtocolMessage, Responder};
 use crate::replica::Replica;
-use base::{Ballot, Index, NodeId, Time, mutant};
-use bytes::Bytes;
-use state::{Core, Role};
+use crate::replica::progress::Progress;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
+use base::{Ballot, Lsn, NodeId, Time, mutant};
+use state::{Core, Follower, Following, Role, State};
 
 /// A Raft replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Raft {
     core: Core,
     role: Role,
-    /// The value last reported in the outbox.
-    lead: Lead,
-    /// The body of its first entry as a leader.
-    pub(crate) opening_body: Bytes,
 }
 
-impl Raft {
-    fn new(core: Core, role: Role) -> Self {
-        let lead = Lead { ballot: Ballot::new(core.term, NodeId::ZERO), leader: None };
-        Self { core, role, lead, opening_body: Bytes::new() }
+impl Roles for Raft {
+    type State = State;
+    type Following = Following;
+    type Peer = Progress;
+
+    fn core(&self) -> &Core {
+        &self.core
     }
 
-    /// Processes one input.
-    pub fn step(&mut self, now: Time, input: Input, out: &mut Outbox) {
-        out.dropped = None;
+    fn role(&self) -> RoleRef<'_, Self> {
+        match &self.role {
+            Role::Follower(follower) => RoleView::Follower(follower),
+            Role::PreCandidate(it) => RoleView::Candidate(it.deadline),
+            Role::Candidate(it) => RoleView::Candidate(it.deadline),
+            Role::CatchingUp(it) => RoleView::Candidate(it.deadline),
+            Role::Leader(leader) => RoleView::Leader(leader),
+        }
+    }
+
+    fn parts(&mut self) -> (RoleMut<'_, Self>, &mut Core) {
+        let role = match &mut self.role {
+            Role::Follower(follower) => RoleView::Follower(follower),
+            Role::PreCandidate(it) => RoleView::Candidate(it.deadline),
+            Role::Candidate(it) => RoleView::Candidate(it.deadline),
+            Role::CatchingUp(it) => RoleView::Candidate(it.deadline),
+            Role::Leader(leader) => RoleView::Leader(leader),
+        };
+        (role, &mut self.core)
+    }
+
+    fn set_follower(&mut self, mut follower: Follower) {
+        follower.state.held = self.core.log.commit();
+        self.role = Role::Follower(follower);
+    }
+}
+
+impl Replica for Raft {
+    fn write_recovered(&mut self, out: &mut Outbox) {
         self.core.log.void_stale(out);
-        self.arm_timer(now, out);
-        self.core.log.report_recovered_commit(&input, out);
-        match input {
-            Input::Timeout => self.on_timeout(now, out),
-            Input::Tick => self.tick(now, out),
-            Input::ProtocolMessage { from, message: ProtocolMessage::Raft(message) } => {
-                self.on_message(now, from, message, out);
-            }
-            Input::ProtocolMessage { .. } => out.drop_message("of another protocol"),
-            Input::Propose { id, kind, body } => self.propose(now, id, kind, body, out),
-            Input::Read { id } => self.read(id, out),
-            Input::Durable(lsn) => self.on_durable(now, lsn, out),
-            Input::Link { peer, up } => self.on_link(now, peer, up, out),
-            Input::Lost { peer, bulk } => self.on_lost(peer, bulk, out),
-            Input::Campaign => self.on_campaign(now, out),
-            Input::Claim => self.on_claim(now, out),
-            Input::Reach { quorum } => self.core.isolated = !quorum,
-            Input::Defer(defers) => self.core.backoff.defers = defers,
-            Input::Trim { upto } => self.trim(now, upto),
-            Input::Restore { place, clock, members } => {
-                self.restore(now, (place, clock), members, out);
-            }
-            Input::Change { id, change } => self.change(now, id, change, out),
-            Input::Transfer { to } => self.transfer(now, to, out),
-            Input::PersistVote => self.persist_vote(out),
-            Input::LoseVote => self.lose_vote(now, out),
-            Input::RegainVote => self.regain_vote(out),
-            Input::Flush => self.flush(now, out),
-        }
-        let lead = Lead { ballot: self.ballot(), leader: self.leader() };
-        if lead != self.lead {
-            self.lead = lead;
-            out.lead = Some(lead);
+        // A term seen in a later message is not written yet.
+        if let Role::Follower(Follower { deadline: None, .. }) = self.role {
+            self.core.write_pending(out);
         }
     }
 
-    /// When to step with a timeout: a leader's check-quorum or transfer deadline, otherwise the election deadline.
-    /// Due immediately before the first step, which supplies the time.
-    #[must_use]
-    pub fn deadline(&self) -> Option<Time> {
-        match &self.role {
-            Role::Follower(follower) => Some(follower.deadline.unwrap_or_default()),
-            Role::PreCandidate(candidate) => Some(candidate.deadline),
-            Role::Candidate(candidate) => Some(candidate.deadline),
-            Role::CatchingUp(catching_up) => Some(catching_up.deadline),
-            Role::Leader(leader) => leader.deadline(&self.core),
-        }
-    }
-
-    /// The state exposed to operators and tests.
-    #[must_use]
-    pub fn status(&self) -> Status {
-        let log = &self.core.log;
-        let leading = self.leading();
-        Status {
-            ballot: self.ballot(),
-            leader: self.leader(),
-            leads: leading.is_some(),
-            serves: leading.is_some_and(|leader| leader.serves(log)),
-            non_voting: self.core.non_voting,
-            transfer: leading.and_then(|leader| Some(leader.transfer.as_ref()?.to)),
-            first: log.first(),
-            last: log.last().index,
-            commit: log.commit(),
-            confirmed: self.confirmed(),
-            synchronizing: false,
-        }
-    }
-
-    /// Whether a checkpoint at `place` would advance this replica without conflict.
-    #[must_use]
-    pub fn takes(&self, place: Place) -> bool {
-        self.has_promised(place.ballot) && self.core.log.takes(place)
-    }
-
-    /// Sets the incarnation, which distinguishes this replica from earlier ones on its node.
-    pub fn set_incarnation(&mut self, incarnation: u64) {
-        let viewer = Viewer { node: self.core.me, incarnation };
-        self.core.log.view_as(viewer);
-    }
-
-    /// The membership history in the log.
-    #[must_use]
-    pub const fn roster(&self) -> &Roster {
-        self.core.log.roster()
-    }
-
-    /// The index up to which committed entries are in the durable log.
-    #[must_use]
-    pub const fn durable(&self) -> Index {
-        self.core.log.durable()
-    }
-
-    /// Whether this term is on disk, or a later one.
-    const fn has_promised(&self, ballot: Ballot) -> bool {
-        ballot.round <= self.core.durable_term
-    }
-
-    /// The time of the last contact with the current leader, if there is one.
-    #[must_use]
-    pub const fn heard(&self) -> Option<Time> {
-        match &self.role {
-            Role::Follower(follower) => follower.heard,
-            _ => None,
-        }
-    }
-
-    /// Where the log ends.
-    #[must_use]
-    pub fn last(&self) -> Place {
-        self.core.log.last()
-    }
-
-    /// The entry at `index`, if the log in memory reaches there.
-    #[must_use]
-    pub fn entry(&self, index: Index) -> Option<&Entry> {
-        self.core.log.entry(index)
-    }
-
-    /// The term, and its leader if known.
-    fn ballot(&self) -> Ballot {
-        Ballot::new(self.core.term, self.core.led.unwrap_or_default())
-    }
-
-    fn confirmed(&self) -> Index {
-        let durable = self.core.log.durable();
-        match &self.role {
-            Role::Follower(follower) => follower.held.min(durable),
-            Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => {
-                self.core.log.commit().min(durable)
-            }
-            Role::Leader(_) => durable,
-        }
-    }
-
-    fn leader(&self) -> Option<NodeId> {
-        match &self.role {
-            Role::Follower(follower) => follower.leader,
-            Role::PreCandidate(_) | Role::Candidate(_) | Role::CatchingUp(_) => None,
-            Role::Leader(_) => Some(self.core.me),
-        }
-    }
-
-    /// Dispatches a message. The term rules (Raft, 5.1) come first, so that handlers see only the current term.
-    fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
-        let Message { term, non_voting, content } = message;
-        if from == self.core.me {
-            return out.drop_message("from this very node");
-        }
+    /// The term rules are those of Raft, 5.1.
+    fn on_message(&mut self, now: Time, from: NodeId, message: ProtocolMessage, out: &mut Outbox) {
+        let ProtocolMessage::Raft(Message { term, non_voting, content }) = message else {
+            return out.drop_message("of another protocol");
+        };
         match content {
             Content::PreVote { .. } | Content::Vote { .. } | Content::VoteForced { .. }
                 if mutant!(NonVotingVotes, self.core.non_voting, false) =>
@@ -207,7 +95,7 @@ impl Raft {
                 return out.drop_message("this replica is non-voting");
             }
             Content::PreVote { last } => return self.on_pre_vote(now, from, term, last, out),
-            Content::PreVoteAnswer { granted, last } if granted || term <= self.core.term => {
+            Content::PreVoteAnswer { granted, last } if granted || term <= self.core.state.term => {
                 return self.on_pre_vote_answer(now, from, term, granted, last, out);
             }
             Content::Pull { near } => return self.on_pull(now, from, term, near, out),
@@ -220,13 +108,13 @@ impl Raft {
             _ => {}
         }
         let counts = matches!(content, Content::VoteAnswer { .. });
-        if term < self.core.term && mutant!(StaleVoteCounts, true, !counts) {
+        if term < self.core.state.term && mutant!(StaleVoteCounts, true, !counts) {
             if matches!(content, Content::Heartbeat { .. }) {
                 self.on_old_leader(now);
             }
             return self.on_old_term(from, &content, out);
         }
-        if term > self.core.term
+        if term > self.core.state.term
             && !matches!(content, Content::Vote { .. } | Content::VoteForced { .. })
         {
             self.core.observe_term(term);
@@ -260,5 +148,32 @@ impl Raft {
             Content::PreVoteAnswer { .. } | Content::TermOver | Content::PreVote { .. } => {}
             Content::Pull { .. } | Content::Pulled { .. } => {}
         }
+    }
+
+    fn normalize(&mut self, now: Time, _: Lsn) {
+        match &mut self.role {
+            Role::PreCandidate(candidate) => {
+                candidate.deadline = now;
+                candidate.tally.order();
+                candidate.votes.iter_mut().for_each(Tally::order);
+            }
+            Role::Candidate(candidate) => {
+                candidate.deadline = now;
+                candidate.tally.order();
+            }
+            Role::CatchingUp(catching_up) => catching_up.deadline = now,
+            Role::Follower(_) | Role::Leader(_) => {}
+        }
+    }
+}
+
+impl Raft {
+    pub(crate) fn status(&self) -> Status {
+        let log = &self.core.log;
+        self.common_status(match &self.role {
+            Role::Follower(follower) => follower.state.held.min(log.durable()),
+            Role::Leader(_) => log.durable(),
+            _ => log.commit().min(log.durable()),
+        })
     }
 }

@@ -16,6 +16,7 @@ use crate::contract::Outbox;
 use crate::entry::{Entry, Place};
 use crate::log::chain::{PulledEntries, after_base, check_entries};
 use crate::message::raft::Content;
+use crate::replica::role::Roles;
 use alloc::vec::Vec;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
@@ -28,7 +29,7 @@ impl Raft {
         };
         sometimes!(LogPulled);
         // The new term is written before any truncation, and durable before the first request.
-        let term = self.core.term + 1;
+        let term = self.core.state.term + 1;
         mutant!(PullKeepsTerm, self.core.promise(term, None, out), ());
         self.role =
             Role::CatchingUp(CatchingUp { from, deadline: now + self.core.retry_timeout() });
@@ -46,7 +47,7 @@ impl Raft {
         near: Place,
         out: &mut Outbox,
     ) {
-        if term < self.core.term {
+        if term < self.core.state.term {
             return self.core.send(from, Content::TermOver, Lsn::ZERO, out);
         }
         if self.has_live_leader(now) {
@@ -76,12 +77,12 @@ impl Raft {
     ) {
         let requested =
             matches!(&self.role, Role::CatchingUp(catching_up) if catching_up.from == from);
-        if !requested || term != self.core.term {
+        if !requested || term != self.core.state.term {
             return out.drop_message("nothing was asked for");
         }
         let PulledEntries { prev, last, entries } = piece;
         let core = &mut self.core;
-        invariant!(I120, core.led.is_none(), "pulls in term {term}, which has a leader");
+        invariant!(I120, core.state.led.is_none(), "pulls in term {term}, which has a leader");
         let Some((prev, entries)) = after_base(&core.log, prev, entries) else {
             return out.drop_message("contradicts a checkpoint");
         };
@@ -89,7 +90,9 @@ impl Raft {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
             return core.send_pull(from, near, out);
         }
-        if let Err(why) = check_entries(&core.log, core.log.commit(), core.term, prev, &entries) {
+        if let Err(why) =
+            check_entries(&core.log, core.log.commit(), core.state.term, prev, &entries)
+        {
             return out.drop_message(why);
         }
         if let Err(why) = core.take(last, entries, out) {
@@ -113,7 +116,7 @@ impl Raft {
         if mutant!(PulledEntriesAcknowledged, false, true) {
             let matched = mine.index;
             let (term, leader) = (mine.ballot.round, mine.ballot.node);
-            let after = self.core.log.written(matched).max(self.core.promised);
+            let after = self.core.log.written(matched).max(self.core.promise_lsn);
             self.core.send_in(term, leader, Content::AppendAnswer { matched }, after, out);
         }
         if mine >= last {
@@ -129,7 +132,7 @@ impl Raft {
 
 impl Core {
     fn send_pull(&self, to: NodeId, near: Place, out: &mut Outbox) {
-        self.send(to, Content::Pull { near }, self.promised, out);
+        self.send(to, Content::Pull { near }, self.promise_lsn, out);
     }
 
     /// Takes entries of a log that ends at `last`.

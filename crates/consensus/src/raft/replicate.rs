@@ -1,94 +1,77 @@
 //! Replicates the leader's log and advances the commit index (Raft, 5.3 and 5.4.2).
 
 use super::Raft;
-use super::state::{Core, Follower, Leader, Role};
+use super::state::{Core, Follower, Following, Leader, Role};
 use crate::contract::Outbox;
 use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::log::Log;
 use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
-use crate::message::Responder;
 use crate::message::raft::Content;
-use crate::replica::Replica;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
+use crate::replica::replicate::Replicate;
+use crate::replica::role::Roles;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
-impl Replica for Raft {
-    type Core = Core;
-    type Peer = Progress;
-
-    fn core(&self) -> &Core {
-        &self.core
-    }
-
-    fn leading(&self) -> Option<&Leader> {
-        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
-    }
-
-    fn parts(&mut self) -> (Option<&mut Leader>, &mut Core) {
-        let leader = if let Role::Leader(leader) = &mut self.role { Some(leader) } else { None };
-        (leader, &mut self.core)
-    }
-
-    fn reads(&self) -> Option<&ReadRequests> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
-    }
-
-    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
-        let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.reads, &mut self.core))
-    }
-
-    fn serving(&self) -> Option<NodeId> {
-        self.leader()
-    }
-
+impl Replicate for Raft {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I106, leader.transfer.is_none(), "appends while it hands over");
         let log = &mut self.core.log;
         let clock = leader.clock(now, log.clock());
-        let ballot = Ballot::new(self.core.term, self.core.me);
+        let ballot = Ballot::new(self.core.state.term, self.core.me);
         let index = log.last().index.next();
         let cut = log.put(Entry { index, ballot, kind, clock, body }, out);
         invariant!(I22, !cut, "a leader rewrote {index}");
     }
 
-    fn send_ticks(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_heartbeats(&self.core, out);
+    /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
+    /// entry of the current term (Raft, 5.4.2, figure 8).
+    fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
+        let own = mutant!(LeaderCountsUnsyncedCopy, core.log.durable(), core.log.last().index);
+        let matched = |id| leader.peers.get(&id).map_or(own, |it| it.acks().matched);
+        let reached = core.members().reached(Quorum::Commit, matched);
+        let Some(place) = core.log.place(reached) else { return };
+        let allowed = mutant!(CommitEarlierTerm, place.ballot.round == core.state.term, true);
+        if allowed && core.log.commit_to(reached, out) && own < reached {
+            sometimes!(CommitWithoutOwnDisk);
         }
     }
 
-    fn send_entries(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_appends(&self.core, out);
+    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        let round = leader.rounds.newest();
+        for (peer, progress) in leader.peers.iter() {
+            let committed = core.log.commit();
+            let commit = mutant!(HeartbeatCommitsAll, committed.min(progress.matched()), committed);
+            core.send(*peer, Content::Heartbeat { commit, round }, core.promise_lsn, out);
+        }
+    }
+
+    fn send_entries(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        let last = core.log.last().index;
+        for (peer, progress) in leader.peers.iter_mut() {
+            progress.on_trimmed(core.log.first(), core.trim.checkpoint());
+            if out.has_capacity(*peer) {
+                while progress.ready() && (progress.next() <= last || progress.unsure()) {
+                    send_append(*peer, progress, core, out);
+                }
+                if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
+                    send(*peer, prev, Vec::new(), core, out);
+                }
+            }
+            let news = progress.commit_to_send(core.log.commit());
+            if let Some(place) = news.and_then(|commit| core.log.place(commit)) {
+                core.send(*peer, Content::Commit { place }, core.promise_lsn, out);
+            }
         }
     }
 }
 
 impl Raft {
-    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
-        let before = self.core.durable;
-        self.core.durable = before.max(lsn);
-        self.core.log.on_durable(lsn);
-        let promised = self.core.promised <= self.core.durable;
-        if promised && !self.core.promise_unwritten {
-            self.core.durable_term = self.core.term;
-        }
-        match &mut self.role {
-            Role::Leader(leader) => leader.maybe_commit(&mut self.core, out),
-            _ if promised && before < self.core.promised => self.on_promised(now, out),
-            _ => {}
-        }
-    }
-
     /// Follows the leader of this term and resets the election timer.
     pub(super) fn on_leader(
         &mut self,
@@ -96,20 +79,14 @@ impl Raft {
         from: NodeId,
         out: &mut Outbox,
     ) -> Option<&mut Follower> {
-        if self.core.led.is_some_and(|led| led != from) {
+        if self.core.state.led.is_some_and(|led| led != from) {
             out.drop_message("a second leader of the term");
             return None;
         }
-        self.core.led = Some(from);
+        self.core.state.led = Some(from);
         self.core.write_pending(out);
-        self.core.backoff.on_leader();
-        if self.leader() != Some(from) {
-            self.follow(now, Some(from), out);
-        }
-        let Role::Follower(follower) = &mut self.role else { return None };
-        follower.heard = Some(now);
-        follower.deadline = Some(now + self.core.random(self.core.timing.election));
-        Some(follower)
+        self.hear_leader(now, from, out);
+        if let Role::Follower(follower) = &mut self.role { Some(follower) } else { None }
     }
 
     /// Truncates only at a conflicting entry, because a delayed message may be shorter than the log (Raft, figure 2,
@@ -136,12 +113,14 @@ impl Raft {
             let content = Content::Reject { tried: prev.index, near };
             return core.send(from, content, Lsn::ZERO, out);
         }
-        if let Err(why) = check_entries(&core.log, follower.held, core.term, prev, &entries) {
+        if let Err(why) =
+            check_entries(&core.log, follower.state.held, core.state.term, prev, &entries)
+        {
             return out.drop_message(why);
         }
         let matched = entries.last().map_or(prev.index, |entry| entry.index);
         for entry in entries {
-            let (index, held) = (entry.index, follower.held);
+            let (index, held) = (entry.index, follower.state.held);
             let known = core.log.place(index).is_some_and(|p| p.ballot == entry.ballot);
             let known = mutant!(AppendTruncatesMatchingLog, known, false);
             if !known && core.log.put(entry, out) {
@@ -149,12 +128,17 @@ impl Raft {
                 invariant!(I23, index > held, "cut at {index}, agreed up to {held}");
             }
         }
-        invariant!(I24, core.log.last().ballot.round <= core.term, "in term {}", core.term);
-        follower.held = follower.held.max(matched);
+        invariant!(
+            I24,
+            core.log.last().ballot.round <= core.state.term,
+            "in term {}",
+            core.state.term
+        );
+        follower.state.held = follower.state.held.max(matched);
         let agreed = mutant!(CommitBeyondMessage, matched, core.log.last().index);
         core.log.commit_to(commit.min(agreed), out);
-        follower.apply_pending_commit(&mut core.log, out);
-        let written = core.log.written(matched).max(core.promised);
+        follower.state.apply_pending_commit(&mut core.log, out);
+        let written = core.log.written(matched).max(core.promise_lsn);
         let after = mutant!(AppendAckBeforeSync, written, Lsn::ZERO);
         core.send(from, Content::AppendAnswer { matched }, after, out);
     }
@@ -162,10 +146,10 @@ impl Raft {
     /// A commit index may overtake the entries it covers.
     pub(super) fn on_commit(&mut self, now: Time, from: NodeId, place: Place, out: &mut Outbox) {
         if let Some(follower) = self.on_leader(now, from, out) {
-            follower.pending_commit = follower.pending_commit.max(place);
+            follower.state.pending_commit = follower.state.pending_commit.max(place);
         }
         if let Role::Follower(follower) = &mut self.role {
-            follower.apply_pending_commit(&mut self.core.log, out);
+            follower.state.apply_pending_commit(&mut self.core.log, out);
         }
     }
 
@@ -183,78 +167,22 @@ impl Raft {
         }
         let (core, Role::Follower(follower)) = (&mut self.core, &mut self.role) else { return };
         // A non-voting replica has lost entries that it acknowledged before its restart.
-        let commit = if core.non_voting { commit.min(follower.held) } else { commit };
+        let commit = if core.non_voting { commit.min(follower.state.held) } else { commit };
         // A log that went back unnoticed may hold other entries there, unless it ends in this term.
         let last = core.log.last();
-        let agrees = commit <= follower.held || last.ballot.round == core.term;
+        let agrees = commit <= follower.state.held || last.ballot.round == core.state.term;
         if commit <= last.index && mutant!(HeartbeatCommitsAll, agrees, true) {
-            follower.held = follower.held.max(commit);
+            follower.state.held = follower.state.held.max(commit);
             core.log.commit_to(commit, out);
         }
-        let held = follower.held;
+        let held = follower.state.held;
         let matched = held.min(core.log.durable());
-        let (matched, after) = confirm(core.promised, core.durable, matched, out);
+        let (matched, after) = confirm(core.promise_lsn, core.durable, matched, out);
         core.send(from, Content::HeartbeatAnswer { held, matched, round }, after, out);
-    }
-
-    pub(super) fn on_append_answer(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
-        if matched > self.core.log.last().index {
-            return out.drop_message("matched beyond the log");
-        }
-        progress.hear(heard.at, heard.non_voting);
-        if progress.on_matched(matched) {
-            leader.maybe_commit(&mut self.core, out);
-        }
-    }
-
-    pub(super) fn on_reject(
-        &mut self,
-        heard: Responder,
-        tried: Index,
-        near: Place,
-        out: &mut Outbox,
-    ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
-        progress.hear(heard.at, heard.non_voting);
-        let (log, newest) = (&self.core.log, self.core.trim.checkpoint());
-        match log.at_or_below(near).filter(|_| tried >= log.first()) {
-            Some(agree) if progress.on_reject(tried, agree.index) => sometimes!(AppendRejected),
-            None if progress.on_behind(tried, log.first(), newest) => {
-                sometimes!(FollowerBehind);
-                out.behind.push((heard.from, progress.matched()));
-            }
-            _ => {}
-        }
-    }
-
-    pub(super) fn on_heartbeat_answer(
-        &mut self,
-        heard: Responder,
-        held: Index,
-        matched: Index,
-        round: u64,
-        out: &mut Outbox,
-    ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(progress) = leader.peers.get_mut(&heard.from) else { return };
-        if held.max(matched) > self.core.log.last().index || round > leader.rounds.newest() {
-            return out.drop_message("an answer beyond the question");
-        }
-        progress.hear(heard.at, heard.non_voting);
-        progress.on_round(round);
-        progress.on_held(held);
-        let news = progress.on_matched(matched);
-        if news {
-            leader.maybe_commit(&mut self.core, out);
-        }
-        leader.end_rounds(&self.core, out);
     }
 }
 
-impl Follower {
+impl Following {
     /// Commits up to the announced position if the log contains it. An equal index and ballot imply an equal prefix
     /// (Raft, 5.3, log matching).
     fn apply_pending_commit(&mut self, log: &mut Log, out: &mut Outbox) {
@@ -266,49 +194,6 @@ impl Follower {
         }
         if pending_commit.index <= log.commit() {
             self.pending_commit = Place::default();
-        }
-    }
-}
-
-impl Leader {
-    /// Commits what is durable on a majority, with the leader's disk counting like any other, but only through an
-    /// entry of the current term (Raft, 5.4.2, figure 8).
-    fn maybe_commit(&self, core: &mut Core, out: &mut Outbox) {
-        let own = mutant!(LeaderCountsUnsyncedCopy, core.log.durable(), core.log.last().index);
-        let matched = |id| self.peers.get(&id).map_or(own, |it| it.acks().matched);
-        let reached = core.members().reached(Quorum::Commit, matched);
-        let Some(place) = core.log.place(reached) else { return };
-        let allowed = mutant!(CommitEarlierTerm, place.ballot.round == core.term, true);
-        if allowed && core.log.commit_to(reached, out) && own < reached {
-            sometimes!(CommitWithoutOwnDisk);
-        }
-    }
-
-    fn send_heartbeats(&self, core: &Core, out: &mut Outbox) {
-        let round = self.rounds.newest();
-        for (peer, progress) in self.peers.iter() {
-            let committed = core.log.commit();
-            let commit = mutant!(HeartbeatCommitsAll, committed.min(progress.matched()), committed);
-            core.send(*peer, Content::Heartbeat { commit, round }, core.promised, out);
-        }
-    }
-
-    fn send_appends(&mut self, core: &Core, out: &mut Outbox) {
-        let last = core.log.last().index;
-        for (peer, progress) in self.peers.iter_mut() {
-            progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            if out.has_capacity(*peer) {
-                while progress.ready() && (progress.next() <= last || progress.unsure()) {
-                    send_append(*peer, progress, core, out);
-                }
-                if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
-                    send(*peer, prev, Vec::new(), core, out);
-                }
-            }
-            let news = progress.commit_to_send(core.log.commit());
-            if let Some(place) = news.and_then(|commit| core.log.place(commit)) {
-                core.send(*peer, Content::Commit { place }, core.promised, out);
-            }
         }
     }
 }
@@ -329,5 +214,5 @@ fn send_append(peer: NodeId, progress: &mut Progress, core: &Core, out: &mut Out
 fn send(peer: NodeId, prev: Place, entries: Vec<Entry>, core: &Core, out: &mut Outbox) {
     // An empty message is a probe and carries no commit index.
     let commit = if entries.is_empty() { Index::ZERO } else { core.log.commit() };
-    core.send(peer, Content::Append { prev, commit, entries }, core.promised, out);
+    core.send(peer, Content::Append { prev, commit, entries }, core.promise_lsn, out);
 }

@@ -1,99 +1,17 @@
 //! Holds the leader state and logic that all protocols share.
 
-use crate::contract::Timing;
-use crate::contract::{Answer, Outbox};
+use crate::contract::{Answer, Outbox, Timing};
+use crate::election::handover::Transfer;
 use crate::entry::Place;
 use crate::log::Log;
-use crate::members::LatestMembers;
-use crate::members::quorum::{Quorum, Tally};
+use crate::members::quorum::Quorum;
 use crate::members::{Change, ChangeError, Fitness, Members};
-use crate::replica::handover::Transfer;
 use crate::replica::peer_map::PeerMap;
 use crate::replica::progress::Progress;
 use crate::replica::read_index::{ReadOrigin, Rounds, needs_no_round};
-use crate::replica::trim::Trim;
-use alloc::vec::Vec;
-use base::limits::UNCOMMITTED_BYTES_MAX;
+use crate::replica::state::{CommonMessage, Core, ProtocolState};
 use base::time::earliest;
 use base::{Index, NodeId, Time, invariant, mutant, sometimes};
-use core::time::Duration;
-
-/// Messages that every protocol has, each in its own encoding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum CommonMessage {
-    /// A follower requests a read index.
-    ReadAsk { ctx: u64 },
-    /// The leader returns the read index.
-    ReadAnswer { ctx: u64, index: Index },
-    /// The leader asks the transfer target to campaign.
-    HandOver,
-}
-
-/// The replica state that exists in every role.
-pub(crate) trait ReplicaCore {
-    fn me(&self) -> NodeId;
-    fn timing(&self) -> Timing;
-    fn log(&self) -> &Log;
-    /// The eviction state and the log it applies to.
-    fn trimmed(&mut self) -> (&mut Trim, &mut Log);
-    /// The id for the next read index request.
-    fn next_read_ctx(&mut self, now: Time) -> u64;
-    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox);
-
-    /// The latest membership in the log, and its index.
-    fn named(&self) -> LatestMembers<'_> {
-        let roster = self.log().roster();
-        LatestMembers { members: roster.newest(), since: roster.since() }
-    }
-
-    fn members(&self) -> &Members {
-        self.named().members
-    }
-
-    /// The position of the newest entry, committed or not.
-    fn newest_place(&self) -> Place {
-        self.log().last()
-    }
-
-    /// Whether this replica may become leader: it is a voter, or its removal is not committed yet.
-    fn may_lead(&self) -> bool {
-        self.log().roster().votes_since(self.log().commit(), self.me())
-    }
-
-    /// Whether the votes so far, and those that may still come from the nodes that it `reaches`, would elect it.
-    fn may_win(&self, votes: &Tally, reaches: impl Fn(NodeId) -> bool) -> bool {
-        let may = |id| votes.vote_of(id).unwrap_or_else(|| id == self.me() || reaches(id));
-        self.members().are_enough(Quorum::Claim, may)
-    }
-
-    /// How long this replica waits before it campaigns when its connection to the leader `lost` has closed: between a
-    /// tenth and half of a heartbeat, in the order of the voters' ids, beginning after `lost`.
-    ///
-    /// A random delay would sometimes split the vote, which costs two syncs. It would also start the elections of a
-    /// node's groups at different times, so that on a slow disk each waits for the sync of another.
-    fn succession_delay(&self, lost: NodeId) -> Duration {
-        let order = |id: NodeId| (id < lost, id);
-        let (mut before_me, mut others) = (0, 0);
-        for id in self.members().voters().into_iter().filter(|id| ![lost, self.me()].contains(id)) {
-            others += 1;
-            before_me += u32::from(order(id) < order(self.me()));
-        }
-        let heartbeat = self.timing().heartbeat;
-        heartbeat / 10 + heartbeat * 2 / 5 * before_me / u32::max(others, 1)
-    }
-
-    /// The other members, including those whose removal is not committed yet, in ascending order.
-    fn peers(&self) -> Vec<NodeId> {
-        let mut all = self.log().roster().all_since(self.log().commit());
-        all.retain(|id| *id != self.me());
-        all
-    }
-
-    /// Whether an entry of this size would exceed the limit on uncommitted data.
-    fn is_full(&self, bytes: usize) -> bool {
-        self.log().uncommitted_bytes() + bytes > UNCOMMITTED_BYTES_MAX
-    }
-}
 
 /// A leader's state for another member.
 pub(crate) trait PeerState: From<Progress> + AsRef<Progress> + AsMut<Progress> {
@@ -170,37 +88,37 @@ impl<P: PeerState> Leader<P> {
     }
 
     /// The earlier of the check-quorum and transfer deadlines.
-    pub(crate) fn deadline(&self, core: &impl ReplicaCore) -> Option<Time> {
+    pub(crate) fn deadline(&self, core: &Core<impl ProtocolState>) -> Option<Time> {
         let transfer = self.transfer.as_ref().map(|transfer| transfer.deadline);
         earliest(self.quorum_deadline(core), transfer)
     }
 
     /// The time at which a quorum will have been silent for an election timeout. The leader always counts itself, so
     /// a single voter has no deadline.
-    pub(crate) fn quorum_deadline(&self, core: &impl ReplicaCore) -> Option<Time> {
+    pub(crate) fn quorum_deadline(&self, core: &Core<impl ProtocolState>) -> Option<Time> {
         let forever = Time(u64::MAX);
         let heard = |id| self.peers.get(&id).map_or(forever, |it| it.as_ref().acks().heard);
         let heard = core.members().reached(Quorum::Commit, heard);
-        (heard < forever).then(|| heard + core.timing().election)
+        (heard < forever).then(|| heard + core.timing.election)
     }
 
     /// The members that a change leads to, if it may be made now.
     pub(crate) fn changed(
         &self,
         now: Time,
-        core: &impl ReplicaCore,
+        core: &Core<impl ProtocolState>,
         change: Change,
     ) -> Result<Members, ChangeError> {
-        let (last, log) = (core.newest_place().index, core.log());
-        let own = |id| Fitness { live: id == core.me(), matched: last };
-        let fitness = |id| self.peers.fitness(id, now, core.timing()).unwrap_or_else(|| own(id));
+        let (last, log) = (core.newest_place().index, &core.log);
+        let own = |id| Fitness { live: id == core.me, matched: last };
+        let fitness = |id| self.peers.fitness(id, now, core.timing).unwrap_or_else(|| own(id));
         core.named().changed(change, (log.commit(), last, self.serves(log)), fitness)
     }
 
     /// Updates `peers` after a membership change.
-    pub(crate) fn sync_peers(&mut self, now: Time, core: &impl ReplicaCore) {
+    pub(crate) fn sync_peers(&mut self, now: Time, core: &Core<impl ProtocolState>) {
         let since = core.named().since;
-        let named = (since, since <= core.log().commit());
+        let named = (since, since <= core.log.commit());
         if self.synced_members != named {
             self.synced_members = named;
             let next = core.newest_place().index.next();
@@ -213,13 +131,13 @@ impl<P: PeerState> Leader<P> {
         &mut self,
         reader: ReadOrigin,
         follower: Option<NodeId>,
-        core: &impl ReplicaCore,
+        core: &Core<impl ProtocolState>,
         out: &mut Outbox,
     ) {
-        let barred = !self.serves(core.log());
-        let confirmed = !barred && needs_no_round(core.members(), core.me(), follower);
+        let barred = !self.serves(&core.log);
+        let confirmed = !barred && needs_no_round(core.members(), core.me, follower);
         if mutant!(ReadWithoutQuorum, confirmed, true) {
-            return answer(reader, core.log().commit(), core, out);
+            return answer(reader, core.log.commit(), core, out);
         }
         if barred {
             sometimes!(ReadWaitedForBarrier);
@@ -232,10 +150,10 @@ impl<P: PeerState> Leader<P> {
     pub(crate) fn begin_round(
         &mut self,
         now: Time,
-        core: &impl ReplicaCore,
+        core: &Core<impl ProtocolState>,
         out: &mut Outbox,
     ) -> bool {
-        let commit = core.log().commit();
+        let commit = core.log.commit();
         let index = mutant!(ReadBeforeFirstCommit, commit.max(self.opening.index), commit);
         let may = mutant!(ReadBeforeFirstCommit, self.established, true);
         let begun = may && self.rounds.begin(now, index);
@@ -245,8 +163,8 @@ impl<P: PeerState> Leader<P> {
 
     /// Answers the readers of all rounds that a majority has answered, once this leader knows
     /// what is committed.
-    pub(crate) fn end_rounds(&mut self, core: &impl ReplicaCore, out: &mut Outbox) {
-        let barred = mutant!(ReadBeforeFirstCommit, !self.serves(core.log()), false);
+    pub(crate) fn end_rounds(&mut self, core: &Core<impl ProtocolState>, out: &mut Outbox) {
+        let barred = mutant!(ReadBeforeFirstCommit, !self.serves(&core.log), false);
         if barred {
             return;
         }
@@ -262,21 +180,26 @@ impl<P: PeerState> Leader<P> {
         &mut self,
         now: Time,
         to: Option<NodeId>,
-        core: &impl ReplicaCore,
+        core: &Core<impl ProtocolState>,
     ) -> bool {
         let votes = |to: &NodeId| core.members().votes(*to);
         let able = |id: NodeId, it: &P| votes(&id) && it.is_in_sync();
-        let to = to.or_else(|| self.peers.best_placed(now, core.timing(), able));
+        let to = to.or_else(|| self.peers.best_placed(now, core.timing, able));
         let target = to.filter(votes).and_then(|to| Some((to, self.peers.get(&to)?.as_ref())));
-        let able = |it: &Progress| it.may_lead(now, core.timing()) && it.lag().is_short(now);
+        let able = |it: &Progress| it.may_lead(now, core.timing) && it.lag().is_short(now);
         let target = target.filter(|(_, it)| able(it));
-        let transfer = target.map(|(to, it)| Transfer::new(to, now, core.timing(), it.lag()));
+        let transfer = target.map(|(to, it)| Transfer::new(to, now, core.timing, it.lag()));
         self.transfer = transfer;
         self.transfer.is_some()
     }
 
     /// Ends a turn: asks the transfer target to campaign once it has the whole log.
-    pub(crate) fn end_turn(&mut self, now: Time, core: &impl ReplicaCore, out: &mut Outbox) {
+    pub(crate) fn end_turn(
+        &mut self,
+        now: Time,
+        core: &Core<impl ProtocolState>,
+        out: &mut Outbox,
+    ) {
         let last = core.newest_place().index;
         self.peers.values_mut().for_each(|peer| peer.as_mut().sample_lag(now, last));
         let Some(transfer) = &mut self.transfer else { return };
@@ -286,7 +209,7 @@ impl<P: PeerState> Leader<P> {
         // its disk hangs.
         let keeps_up = |it: &Progress| it.lag().is_short(now);
         let live =
-            target.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing()) && keeps_up(it));
+            target.map(P::as_ref).is_some_and(|it| it.may_lead(now, core.timing) && keeps_up(it));
         let matched = self.peers.matched(to).filter(|matched| live || *matched == last);
         let in_sync = target.is_some_and(P::is_in_sync);
         if (matched.is_none() || in_sync) && transfer.is_due(matched, last) {
@@ -294,10 +217,15 @@ impl<P: PeerState> Leader<P> {
         }
     }
 
+    /// The replication progress of another member.
+    pub(crate) fn progress(&mut self, peer: NodeId) -> Option<&mut Progress> {
+        self.peers.get_mut(&peer).map(P::as_mut)
+    }
+
     /// The connection to a peer was opened or closed.
     pub(crate) fn on_link(&mut self, peer: NodeId, up: bool) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.as_mut().on_link(up);
+        if let Some(progress) = self.progress(peer) {
+            progress.on_link(up);
         }
     }
 
@@ -319,7 +247,7 @@ impl<P: PeerState> Leader<P> {
     }
 }
 
-fn answer(reader: ReadOrigin, index: Index, core: &impl ReplicaCore, out: &mut Outbox) {
+fn answer(reader: ReadOrigin, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
     match reader {
         ReadOrigin::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
         ReadOrigin::Peer(peer, ctx) => {

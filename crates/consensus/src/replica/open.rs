@@ -1,9 +1,12 @@
 //! Defines the startup checks and errors that all protocols share.
 
-use crate::contract::Setup;
+use crate::contract::{Setup, Stable};
+use crate::entry::Place;
+use crate::entry::encode::invalid;
 use crate::message::kind::ProtocolKind;
-use base::codec::CodecError;
+use base::codec::{CodecError, Reader};
 use base::{Index, NodeId};
+use bytes::Bytes;
 use core::fmt;
 
 /// Why a replica cannot start. Nothing was changed.
@@ -46,4 +49,27 @@ pub(crate) fn check_voters(kind: ProtocolKind, setup: &Setup) -> Result<(), Open
         return Err(OpenError::Voters);
     }
     if members.is_majority() || kind.takes_any_quorums() { Ok(()) } else { Err(OpenError::Quorums) }
+}
+
+/// Checks that entries are contiguous from the base, ballots and clocks never decrease, no round exceeds the promised
+/// one, and a stale log is empty.
+pub(crate) fn check_contiguous(stable: &Stable, round: u64) -> Result<(), OpenError> {
+    let (mut before, mut clock) = (stable.base, stable.base_clock);
+    for entry in &stable.entries {
+        let dense = entry.index == before.index.next() && stable.stale.is_none();
+        if !dense || entry.ballot < before.ballot || entry.clock < clock {
+            return Err(OpenError::Entry(entry.index));
+        }
+        (before, clock) = (Place { ballot: entry.ballot, index: entry.index }, entry.clock);
+    }
+    if before.ballot.round > round { Err(OpenError::Amnesia) } else { Ok(()) }
+}
+
+/// Begins to read a vote record, which must have this version.
+pub(crate) fn vote_reader(body: Bytes, version: u8) -> Result<Reader, CodecError> {
+    let mut reader = Reader::new(body);
+    match reader.u8()? {
+        got if got == version => Ok(reader),
+        got => Err(invalid("version of a vote record", got.into())),
+    }
 }

@@ -1,7 +1,7 @@
 //! Tracks replication progress and flow control for one follower.
 
 use crate::contract::Timing;
-use crate::replica::handover::Lag;
+use crate::election::handover::Lag;
 use crate::replica::probe_timer::ProbeTimer;
 use alloc::collections::VecDeque;
 use base::limits::{

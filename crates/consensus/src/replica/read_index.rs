@@ -13,7 +13,6 @@ use crate::replica::progress::Progress;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::limits::READS_WAITING_MAX;
-use base::prng::Prng;
 use base::{Index, NodeId, RequestId, Time, invariant, mutant};
 use core::time::Duration;
 
@@ -258,15 +257,4 @@ pub(crate) fn refuse(reader: ReadOrigin, why: Refusal, out: &mut Outbox) {
     if let ReadOrigin::Local(id) = reader {
         out.answers.push(Answer::Error { id, why });
     }
-}
-
-/// A late response from before a restart must not match a new request. A node can restart with the same `round` and
-/// seed, but not at the same time, so the first id derives from the time and later ids count up.
-pub(crate) fn next_ctx(now: Time, round: u64, prng: &mut Prng, last: &mut Option<u64>) -> u64 {
-    let ctx = match *last {
-        Some(ctx) => ctx.wrapping_add(1),
-        None => Prng::new(prng.next() ^ now.0.rotate_left(17) ^ round).next(),
-    };
-    *last = Some(ctx);
-    ctx
 }

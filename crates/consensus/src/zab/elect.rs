@@ -9,80 +9,23 @@
 //! the same epoch.
 
 use super::Zab;
-use super::state::{Candidate, Claimed, Core, Follower, Leader, Phase, Role};
+use super::state::{Candidate, Claimed, Core, Leader, Phase, Role};
 use crate::contract::Outbox;
 use crate::members::quorum::{Quorum, Tally, VoteResult};
 use crate::message::Responder;
 use crate::message::zab::{Content, History};
-use crate::replica::Replica;
-use crate::replica::handover;
-use crate::replica::leader::ReplicaCore;
+use crate::replica::elect::Elect;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
+use crate::replica::role::Roles;
 use alloc::collections::BTreeMap;
 use base::{Ballot, Lsn, NodeId, Time, mutant, sometimes};
 use core::cmp::Reverse;
-use core::time::Duration;
 
-impl Zab {
-    /// Sets the first deadline, because the time is unknown before the first step. A live leader makes contact within
-    /// two ticks, so a campaign after that is not disruptive, and a cluster that starts together is available soon. A
-    /// single voter does not wait.
-    pub(super) fn arm_timer(&mut self, now: Time) {
-        let Role::Follower(follower) = &mut self.role else { return };
-        if follower.deadline.is_none() {
-            let alone = self.core.members().is_alone(self.core.me);
-            let least = if alone { Duration::ZERO } else { self.core.timing.heartbeat * 2 };
-            follower.deadline = Some(now + self.core.random(least));
-        }
-    }
-
-    /// See `Protocol::is_candidate`.
-    pub(crate) fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
-        let Role::Candidate(candidate) = &self.role else { return false };
-        match &candidate.phase {
-            Phase::Asking { .. } => false,
-            Phase::Claiming { claimed, .. } => self.core.may_win(&claimed.tally, reaches),
-            Phase::Pulling { from, .. } => reaches(*from),
-        }
-    }
-
-    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
-    /// step down, so the candidate retries soon.
-    pub(super) fn on_old_leader(&mut self, now: Time) {
-        if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
-            &mut self.role
-        {
-            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
-        }
-    }
-
-    pub(super) fn on_timeout(&mut self, now: Time, out: &mut Outbox) {
-        if self.deadline().is_none_or(|deadline| now < deadline) {
-            return;
-        }
-        let Role::Leader(leader) = &mut self.role else {
-            return self.on_election_timeout(now, out);
-        };
-        if handover::give_up(&mut leader.transfer, now) {
-            out.lead = Some(self.lead);
-        }
-        if leader.quorum_deadline(&self.core).is_some_and(|deadline| deadline <= now) {
-            sometimes!(QuorumLost);
-            self.follow(now, None, out);
-        }
-    }
-
-    /// Handles a non-leader's election timeout. It does not campaign if it cannot win, or if its last promise is not
-    /// durable, since a new one would queue behind it. A candidate whose epoch was not rejected only resends its
-    /// requests.
+impl Elect for Zab {
+    /// A candidate whose epoch was not rejected only resends its requests.
     fn on_election_timeout(&mut self, now: Time, out: &mut Outbox) {
         let promising = self.core.is_promising();
-        // The quorum may be back before the vote is on disk, and a new attempt would cost another sync.
-        let isolated = self.core.isolated && !promising;
-        let cannot_win = self.core.non_voting || isolated || !self.core.may_lead();
         match &mut self.role {
-            _ if cannot_win => {}
             Role::Candidate(Candidate { phase: phase @ Phase::Claiming { .. }, deadline })
                 if promising || !phase.is_refused() =>
             {
@@ -105,19 +48,8 @@ impl Zab {
         self.follow(now, None, out);
     }
 
-    /// The election coordinator lets this replica campaign.
-    pub(super) fn on_turn(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.role, Role::Follower(_)) && self.core.backoff.is_yielding(now) {
-            return out.drop_message("another candidate is campaigning");
-        }
-        self.on_campaign(now, out);
-    }
-
-    /// A non-voting replica never campaigns, because a leader counts its own promise.
-    pub(super) fn on_campaign(&mut self, now: Time, out: &mut Outbox) {
+    fn maybe_campaign(&mut self, now: Time, _: bool, out: &mut Outbox) {
         match &self.role {
-            _ if self.core.non_voting => out.drop_message("this replica is non-voting"),
-            _ if !self.core.may_lead() => out.drop_message("it has no vote"),
             _ if self.core.is_promising() => out.drop_message("its last promise is being written"),
             Role::Follower(_) => self.campaign(now, out),
             // The promises are split.
@@ -126,57 +58,71 @@ impl Zab {
         }
     }
 
-    /// Becomes an ordinary voter. The node has established that no promise was lost.
-    pub(super) const fn regain_vote(&mut self, out: &mut Outbox) {
-        if !self.core.non_voting {
-            return out.drop_message("this replica votes already");
-        }
-        self.core.non_voting = false;
-    }
-
-    pub(super) fn lose_vote(&mut self, now: Time, out: &mut Outbox) {
-        self.core.non_voting = true;
-        if !matches!(self.role, Role::Follower(_)) {
-            self.follow(now, None, out);
+    fn resend_requests(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
+        let Role::Candidate(Candidate { phase, .. }) = &self.role else { return };
+        if matches!(phase, Phase::Pulling { from, .. } if *from == peer) {
+            self.pull_again(now, out);
+        } else if !bulk && !self.core.is_promising() {
+            phase.request_promises(&self.core, |id| id == peer, out);
         }
     }
 
-    /// If the link to the leader closed, forgets the leader and campaigns when it is this replica's turn.
-    /// Only a hint: the leader is followed again if it makes contact.
-    pub(super) fn on_link(&mut self, now: Time, peer: NodeId, up: bool, out: &mut Outbox) {
-        let gone = !up && self.core.backoff.end_grace(peer);
+    fn on_link_closed(&mut self, now: Time, peer: NodeId) {
         match &mut self.role {
-            Role::Follower(follower) if gone || !up && follower.leader == Some(peer) => {
-                let soon = now + self.core.succession_delay(peer);
-                (follower.leader, follower.heard, follower.up_to_date) = (None, None, false);
-                follower.deadline = follower.deadline.map(|deadline| deadline.min(soon));
-                follower.reads.refuse(None, out);
+            Role::Follower(follower) if follower.leader.is_none() => {
+                follower.state.up_to_date = false
             }
             // Its source is gone.
             Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, deadline })
-                if !up && *from == peer =>
+                if *from == peer =>
             {
                 *deadline = now;
             }
-            Role::Leader(leader) => leader.on_link(peer, up),
             _ => {}
         }
     }
 
-    /// Messages in flight to the peer may be lost.
-    pub(super) fn on_lost(&mut self, now: Time, peer: NodeId, bulk: bool, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Leader(leader) => leader.on_lost(peer, bulk),
-            Role::Follower(_) if !bulk => self.resend_read_request(peer, out),
-            Role::Candidate(Candidate { phase: Phase::Pulling { from, .. }, .. })
-                if *from == peer =>
+    fn on_promised(&mut self, now: Time, out: &mut Outbox) {
+        let core = &mut self.core;
+        let until = match &mut self.role {
+            Role::Candidate(Candidate { phase: Phase::Claiming { claimed, .. }, deadline }) => {
+                claimed.tally.note(core.me, true);
+                *deadline = now + core.retry_timeout() + core.backoff.slack(now);
+                *deadline
+            }
+            // A replica that abandoned its own election has no candidate to wait for.
+            Role::Follower(follower)
+                if follower.leader.is_none() && core.state.promised.node != core.me =>
             {
-                self.pull_again(now, out);
+                // The candidate waits for others' promises, which may take as long as this one.
+                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
+                follower.deadline = Some(until);
+                until
             }
-            Role::Candidate(candidate) if !bulk && !self.core.is_promising() => {
-                candidate.phase.request_promises(&self.core, |id| id == peer, out);
-            }
-            _ => {}
+            _ => return,
+        };
+        core.backoff.on_promised(core.state.promised.node, until);
+        self.conclude(now, out);
+    }
+
+    fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {
+        let Role::Candidate(candidate) = &self.role else { return false };
+        match &candidate.phase {
+            Phase::Asking { .. } => false,
+            Phase::Claiming { claimed, .. } => self.core.may_win(&claimed.tally, reaches),
+            Phase::Pulling { from, .. } => reaches(*from),
+        }
+    }
+}
+
+impl Zab {
+    /// A leader with a lower ballot is alive, so its followers have ignored this candidate. The response makes it
+    /// step down, so the candidate retries soon.
+    pub(super) fn on_old_leader(&mut self, now: Time) {
+        if let Role::Candidate(Candidate { deadline, phase: Phase::Claiming { .. } }) =
+            &mut self.role
+        {
+            *deadline = (now + self.core.timing.heartbeat * 2).min(*deadline);
         }
     }
 
@@ -187,34 +133,15 @@ impl Zab {
         }
         sometimes!(TransferRequested);
         self.leave_role(None, out);
-        self.claim(now, self.core.promised.round, true, out);
-    }
-
-    /// Leader stickiness: while a leader is known to be alive, no candidate is supported. A leader that loses its
-    /// quorum steps down by itself.
-    pub(super) fn has_live_leader(&self, now: Time) -> bool {
-        match &self.role {
-            Role::Follower(follower) => {
-                let election = self.core.timing.election;
-                follower.heard.is_some_and(|heard| now.since(heard) < election)
-            }
-            Role::Candidate(_) => false,
-            Role::Leader(_) => true,
-        }
+        self.claim(now, self.core.state.promised.round, true, out);
     }
 
     /// Follower -> Candidate: asks the peers that have no leader for their promised epochs (Z1). No promise changes,
     /// so a node that cannot win is not disruptive.
     pub(super) fn campaign(&mut self, now: Time, out: &mut Outbox) {
-        if self.core.backoff.defers {
-            return self.follow(now, None, out);
-        }
-        self.leave_role(None, out);
+        let Some((tally, deadline)) = self.begin_pre_vote(now, out) else { return };
         let claimed = self.claimed().map(core::mem::take);
-        let mut tally = Tally::default();
-        tally.note(self.core.me, true);
-        let deadline = now + self.core.random(self.core.timing.heartbeat);
-        let phase = Phase::Asking { tally, highest: self.core.promised.round, claimed };
+        let phase = Phase::Asking { tally, highest: self.core.state.promised.round, claimed };
         self.role = Role::Candidate(Candidate { phase, deadline });
         let history = self.core.history();
         for peer in self.core.peers() {
@@ -240,23 +167,14 @@ impl Zab {
         if self.core.is_far_ahead(&history) && self.core.backoff.refuse_lagging() {
             // The candidate would have to fetch its backlog first, while the group is unavailable.
             out.drop_message("its log is too old");
-            return self.on_turn(now, out);
+            return self.on_campaign(now, true, out);
         }
         self.core.send(from, Content::CEpoch, Lsn::ZERO, out);
-        // Two simultaneous candidates would split the promises. The better history goes first, then the lower id.
-        // Followers always yield.
-        let until = now + self.core.retry_timeout();
+        // Of two candidates, the one with the better history goes first, then the lower id.
         let withdraws =
             matches!(&self.role, Role::Candidate(Candidate { phase: Phase::Asking { .. }, .. }))
                 && (history, Reverse(from)) > (self.core.history(), Reverse(self.core.me));
-        if withdraws {
-            self.follow(now, None, out);
-        }
-        if let Role::Follower(follower) = &mut self.role
-            && (self.core.backoff.yield_to(from, until) || withdraws)
-        {
-            follower.deadline = Some(until);
-        }
+        self.yield_to(now, from, withdraws, out);
     }
 
     pub(super) fn on_cepoch(
@@ -309,37 +227,12 @@ impl Zab {
     /// Asking -> Claiming: picks an epoch above all that a quorum has promised (Z1). It counts its own promise and
     /// requests others once that is durable. `forced` is set by a leadership transfer.
     pub(super) fn claim(&mut self, now: Time, highest: u64, forced: bool, out: &mut Outbox) {
-        let epoch = highest.max(self.core.promised.round).max(self.core.seen) + 1;
+        let epoch = highest.max(self.core.state.promised.round).max(self.core.state.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
         self.core.backoff.on_written(now);
         let phase = Phase::Claiming { claimed: Claimed::default(), forced };
         phase.request_promises(&self.core, |_| true, out);
         self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry_timeout() });
-    }
-
-    /// The last promise is durable. A promise for its own epoch counts from now on, and the peers start writing
-    /// theirs.
-    pub(super) fn on_promised(&mut self, now: Time, out: &mut Outbox) {
-        let core = &mut self.core;
-        let until = match &mut self.role {
-            Role::Candidate(Candidate { phase: Phase::Claiming { claimed, .. }, deadline }) => {
-                claimed.tally.note(core.me, true);
-                *deadline = now + core.retry_timeout() + core.backoff.slack(now);
-                *deadline
-            }
-            // A replica that abandoned its own election has no candidate to wait for.
-            Role::Follower(follower)
-                if follower.leader.is_none() && core.promised.node != core.me =>
-            {
-                // The candidate waits for others' promises, which may take as long as this one.
-                let until = now + core.random(core.timing.election) + core.backoff.slack(now) / 2;
-                follower.deadline = Some(until);
-                until
-            }
-            _ => return,
-        };
-        core.backoff.on_promised(core.promised.node, until);
-        self.conclude(now, out);
     }
 
     /// Grants one promise per epoch, first come first served (Z2). The promise is durable before it is sent.
@@ -354,7 +247,7 @@ impl Zab {
         if self.core.non_voting || ballot.node != from {
             return out.drop_message("no promise is given");
         }
-        let promised = self.core.promised;
+        let promised = self.core.state.promised;
         if ballot == promised && self.core.is_promising() {
             return out.drop_message("the promise of it is being written");
         }
@@ -402,14 +295,14 @@ impl Zab {
         ballot: Ballot,
         out: &mut Outbox,
     ) {
-        self.core.seen = self.core.seen.max(ballot.round);
-        let later = ballot.round > self.core.promised.round;
+        self.core.state.seen = self.core.state.seen.max(ballot.round);
+        let later = ballot.round > self.core.state.promised.round;
         match &mut self.role {
             Role::Follower(follower) if later && follower.leader == Some(from) => {
                 self.follow(now, None, out);
             }
             Role::Candidate(Candidate { phase: Phase::Claiming { claimed, .. }, .. })
-                if ballot.round >= self.core.promised.round =>
+                if ballot.round >= self.core.state.promised.round =>
             {
                 claimed.tally.note(from, false);
                 self.core.backoff.end_grace(self.core.me);
@@ -449,28 +342,6 @@ impl Zab {
         // Peers that have not promised learn of the leader and join.
         leader.send_pings(core, out);
         self.role = Role::Leader(leader);
-    }
-
-    /// Any role -> Follower, of `leader` if one is known.
-    pub(super) fn follow(&mut self, now: Time, leader: Option<NodeId>, out: &mut Outbox) {
-        self.leave_role(leader, out);
-        let deadline = Some(now + self.core.random(self.core.timing.election));
-        self.role = Role::Follower(Follower {
-            leader,
-            heard: leader.map(|_| now),
-            deadline,
-            up_to_date: false,
-            reads: ReadRequests::default(),
-        });
-    }
-
-    /// Rejects the pending reads, which the next role cannot answer.
-    pub(super) fn leave_role(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
-        match &mut self.role {
-            Role::Follower(follower) => follower.reads.refuse(leader, out),
-            Role::Candidate(_) => {}
-            Role::Leader(old) => old.rounds.refuse(leader, out),
-        }
     }
 }
 

@@ -7,6 +7,7 @@ use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::log::chain::{PulledEntries, after_base, check_entries};
 use crate::message::zab::{Content, History};
+use crate::replica::role::Roles;
 use alloc::collections::BTreeMap;
 use base::limits::{MESSAGE_ENTRIES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{Ballot, NodeId, Time, mutant, sometimes};
@@ -71,7 +72,7 @@ impl Zab {
     /// Responds with the entries after the last position that both logs may share. No other node can change this log
     /// while the promise holds.
     pub(super) fn on_pull(&self, from: NodeId, near: Place, out: &mut Outbox) {
-        if self.core.promised.node != from {
+        if self.core.state.promised.node != from {
             return out.drop_message("nothing was promised to it");
         }
         let log = &self.core.log;
@@ -113,7 +114,7 @@ impl Zab {
             let near = core.log.at_or_below(prev).unwrap_or(core.log.base());
             return core.send(from, Content::Pull { near }, core.after_promise(), out);
         }
-        let below = core.promised.round.saturating_sub(1);
+        let below = core.state.promised.round.saturating_sub(1);
         if let Err(why) = check_entries(&core.log, core.log.commit(), below, prev, &entries) {
             return out.drop_message(why);
         }

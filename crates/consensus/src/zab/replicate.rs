@@ -13,90 +13,65 @@ use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
 use crate::message::Responder;
 use crate::message::zab::Content;
-use crate::replica::Replica;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
+use crate::replica::replicate::Replicate;
 use alloc::vec::Vec;
 use base::limits::MESSAGE_ENTRIES_MAX;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 use bytes::Bytes;
 
-impl Replica for Zab {
-    type Core = Core;
-    type Peer = Peer;
-
-    fn core(&self) -> &Core {
-        &self.core
-    }
-
-    fn leading(&self) -> Option<&Leader> {
-        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
-    }
-
-    fn parts(&mut self) -> (Option<&mut Leader>, &mut Core) {
-        let leader = if let Role::Leader(leader) = &mut self.role { Some(leader) } else { None };
-        (leader, &mut self.core)
-    }
-
-    fn reads(&self) -> Option<&ReadRequests> {
-        if let Role::Follower(follower) = &self.role { Some(&follower.reads) } else { None }
-    }
-
-    fn following(&mut self) -> Option<(NodeId, &mut ReadRequests, &mut Core)> {
-        let Role::Follower(follower) = &mut self.role else { return None };
-        Some((follower.leader?, &mut follower.reads, &mut self.core))
-    }
-
-    fn serving(&self) -> Option<NodeId> {
-        match &self.role {
-            Role::Follower(follower) => follower.leader.filter(|_| follower.up_to_date),
-            Role::Candidate(_) => None,
-            Role::Leader(leader) => Some(self.core.me).filter(|_| leader.established),
-        }
-    }
-
+impl Replicate for Zab {
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I144, leader.established, "proposes before its history is committed");
         let log = &mut self.core.log;
         let clock = leader.clock(now, log.clock());
-        let (ballot, index) = (self.core.promised, log.last().index.next());
+        let (ballot, index) = (self.core.state.promised, log.last().index.next());
         let cut = log.put(Entry { index, ballot, kind, clock, body }, out);
         invariant!(I143, !cut, "a leader rewrote {index}");
     }
 
-    fn send_ticks(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_ticks(&self.core, out);
+    /// Commits what is durable on a majority in this epoch, with the leader's disk counting like any other. The
+    /// inherited history is committed first, once a majority has accepted it (Z4).
+    fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
+        let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
+        let matched = |id| leader.peers.get(&id).map_or(own, Peer::matched);
+        let reached = core.members().reached(Quorum::Commit, matched);
+        let news = !leader.established && leader.is_accepted(core);
+        if news {
+            leader.establish(reached);
+        }
+        if !leader.established {
+            return;
+        }
+        if core.log.commit_to(reached, out) && own < reached {
+            sometimes!(CommitWithoutOwnDisk);
+        }
+        if news {
+            Self::send_ticks(leader, core, out);
         }
     }
 
-    fn send_entries(&mut self, out: &mut Outbox) {
-        if let Role::Leader(leader) = &mut self.role {
-            leader.send_messages(&self.core, out);
+    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        for to in core.peers() {
+            leader.send_tick(to, core, out);
+        }
+    }
+
+    fn send_entries(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+        for (to, peer) in leader.peers.iter_mut() {
+            peer.progress.on_trimmed(core.log.first(), core.trim.checkpoint());
+            match peer.stage {
+                SyncStage::Unknown => {}
+                SyncStage::Syncing { .. } => send_history(*to, peer, leader.opening, core, out),
+                SyncStage::Synced if leader.established => send_proposals(*to, peer, core, out),
+                SyncStage::Synced => {}
+            }
         }
     }
 }
 
 impl Zab {
-    pub(super) fn on_durable(&mut self, now: Time, lsn: Lsn, out: &mut Outbox) {
-        let core = &mut self.core;
-        let before = core.durable;
-        core.durable = before.max(lsn);
-        core.log.on_durable(lsn);
-        if core.promised_by <= core.durable {
-            core.durable_epoch = core.promised.round;
-        }
-        match &mut self.role {
-            Role::Leader(leader) => leader.maybe_commit(core, out),
-            _ if before < core.promised_by && core.promised_by <= core.durable => {
-                self.on_promised(now, out);
-            }
-            _ => {}
-        }
-    }
-
     /// Z5. The response asserts durability, so it waits for the write of these entries, even an earlier one. Entries
     /// below the base are committed, so they match the leader's.
     pub(super) fn on_proposal(
@@ -117,7 +92,7 @@ impl Zab {
         if core.log.place(prev.index) != Some(prev) {
             return core.reject(from, prev, out);
         }
-        let (last, epoch) = (core.log.last().index, core.promised);
+        let (last, epoch) = (core.log.last().index, core.state.promised);
         let own = |entry: &Entry| entry.ballot.round < epoch.round || entry.ballot == epoch;
         if !entries.iter().all(own) {
             return out.drop_message("an entry of another leader of the epoch");
@@ -145,12 +120,12 @@ impl Zab {
             return out.drop_message("the log is not in sync yet");
         }
         let core = &mut self.core;
-        let commit = commit.max(core.pending_commit);
+        let commit = commit.max(core.state.pending_commit);
         core.log.commit_to(commit.min(core.log.last().index), out);
         // The commit index may have overtaken the entries it covers.
-        core.pending_commit = if commit > core.log.commit() { commit } else { Index::ZERO };
-        if let Some(follower) = self.following() {
-            follower.up_to_date = true;
+        core.state.pending_commit = if commit > core.log.commit() { commit } else { Index::ZERO };
+        if let Role::Follower(follower) = &mut self.role {
+            follower.state.up_to_date = true;
         }
     }
 
@@ -208,77 +183,15 @@ impl Zab {
             peer.progress.on_held(held);
             peer.progress.on_matched(matched);
         }
-        leader.maybe_commit(&mut self.core, out);
+        Self::maybe_commit(leader, &mut self.core, out);
         leader.end_rounds(&self.core, out);
-    }
-
-    pub(super) fn on_ack(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
-        if matched > self.core.log.last().index {
-            return out.drop_message("matched beyond the log");
-        }
-        peer.progress.hear(heard.at, heard.non_voting);
-        if peer.progress.on_matched(matched) {
-            leader.maybe_commit(&mut self.core, out);
-        }
-    }
-
-    pub(super) fn on_reject(
-        &mut self,
-        heard: Responder,
-        tried: Index,
-        near: Place,
-        out: &mut Outbox,
-    ) {
-        let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
-        let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
-        peer.progress.hear(heard.at, heard.non_voting);
-        let (log, newest) = (&self.core.log, self.core.trim.checkpoint());
-        match log.at_or_below(near).filter(|_| tried >= log.first()) {
-            Some(agree) if peer.progress.on_reject(tried, agree.index) => {
-                sometimes!(AppendRejected);
-            }
-            None if peer.progress.on_behind(tried, log.first(), newest) => {
-                sometimes!(FollowerBehind);
-                out.behind.push((heard.from, peer.progress.matched()));
-            }
-            _ => {}
-        }
     }
 }
 
 impl Leader {
-    /// Commits what is durable on a majority in this epoch, with the leader's disk counting like any other. The
-    /// inherited history is committed first, once a majority has accepted it (Z4).
-    pub(super) fn maybe_commit(&mut self, core: &mut Core, out: &mut Outbox) {
-        let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
-        let matched = |id| self.peers.get(&id).map_or(own, Peer::matched);
-        let reached = core.members().reached(Quorum::Commit, matched);
-        let news = !self.established && self.is_accepted(core);
-        if news {
-            self.establish(reached);
-        }
-        if !self.established {
-            return;
-        }
-        if core.log.commit_to(reached, out) && own < reached {
-            sometimes!(CommitWithoutOwnDisk);
-        }
-        if news {
-            self.send_ticks(core, out);
-        }
-    }
-
     pub(super) fn send_pings(&self, core: &Core, out: &mut Outbox) {
         let unknown = self.peers.iter().filter(|(_, peer)| peer.stage == SyncStage::Unknown);
-        unknown.for_each(|(to, _)| core.send(*to, Content::Ping, core.promised_by, out));
-    }
-
-    pub(super) fn send_ticks(&mut self, core: &Core, out: &mut Outbox) {
-        for to in core.peers() {
-            self.send_tick(to, core, out);
-        }
+        unknown.for_each(|(to, _)| core.send(*to, Content::Ping, core.promise_lsn, out));
     }
 
     /// The heartbeat is UPTODATE once both sides have finished phase 2.
@@ -292,19 +205,7 @@ impl Leader {
         } else {
             Content::Ping
         };
-        core.send(to, content, core.promised_by, out);
-    }
-
-    fn send_messages(&mut self, core: &Core, out: &mut Outbox) {
-        for (to, peer) in self.peers.iter_mut() {
-            peer.progress.on_trimmed(core.log.first(), core.trim.checkpoint());
-            match peer.stage {
-                SyncStage::Unknown => {}
-                SyncStage::Syncing { .. } => send_history(*to, peer, self.opening, core, out),
-                SyncStage::Synced if self.established => send_proposals(*to, peer, core, out),
-                SyncStage::Synced => {}
-            }
-        }
+        core.send(to, content, core.promise_lsn, out);
     }
 }
 
@@ -330,7 +231,7 @@ fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
         }
     }
     if let Some(commit) = progress.commit_to_send(commit) {
-        core.send(to, Content::Commit { commit }, core.promised_by, out);
+        core.send(to, Content::Commit { commit }, core.promise_lsn, out);
     }
 }
 
@@ -360,7 +261,7 @@ fn send(
     } else {
         Content::Proposal { prev, commit, entries }
     };
-    core.send(to, content, core.promised_by, out);
+    core.send(to, content, core.promise_lsn, out);
 }
 
 impl Core {

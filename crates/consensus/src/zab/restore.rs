@@ -4,35 +4,24 @@ use super::Zab;
 use super::state::{Candidate, Phase, Role};
 use crate::contract::Outbox;
 use crate::entry::Place;
-use crate::members::Members;
 use crate::message::zab::Content;
-use base::{Time, sometimes};
+use crate::replica::restore::{Checkpoint, Restore};
+use base::Time;
 
-impl Zab {
-    /// The state machine is now at `place`. A leader whose log lacks that position has been deposed without knowing
-    /// it. A follower reports its new position, and the leader continues from there.
-    pub(super) fn restore(
-        &mut self,
-        now: Time,
-        (place, clock): (Place, u64),
-        members: Members,
-        out: &mut Outbox,
-    ) {
-        if !self.takes(place) {
-            return out.drop_message("a checkpoint that leads no further");
-        }
-        let kept = self.core.log.place(place.index) == Some(place);
-        if !kept && matches!(self.role, Role::Leader(_)) {
-            self.follow(now, None, out);
-        }
-        if kept {
-            sometimes!(RestoreKeptLog);
-        } else {
-            sometimes!(RestoreVoidedLog);
-        }
-        let core = &mut self.core;
-        let lsn = core.log.restore(place, clock, members, out);
-        core.trim.on_restored(place.index);
+impl Restore for Zab {
+    /// The checkpoint's epoch must be promised on disk, or a later one. A log that is not in sync may come from a
+    /// failed epoch, so committed state replaces it wherever it ends (SNAP).
+    fn takes(&self, place: Place) -> bool {
+        let (core, log) = (&self.core, &self.core.log);
+        let fits = log.takes(place) || !core.in_sync() && place.index > log.commit();
+        place.ballot.round <= self.core.state.durable_epoch && fits
+    }
+
+    /// A follower reports its new position, and the leader continues from there.
+    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) {
+        let place = checkpoint.place;
+        let lsn = self.restore_log(now, checkpoint, out);
+        let core = &self.core;
         match &self.role {
             Role::Follower(follower) => {
                 let Some(leader) = follower.leader else { return };

@@ -1,64 +1,40 @@
 //! Defines a replica's state: the part common to all roles, and that of each role.
 
-use crate::contract::{Outbox, Timing, Write};
-use crate::election::backoff::ElectionBackoff;
+use crate::contract::{Outbox, Write};
 use crate::entry::Place;
-use crate::log::Log;
 use crate::members::quorum::Tally;
 use crate::message::ProtocolMessage;
 use crate::message::zab::{Content, History, Message};
-use crate::replica::leader::CommonMessage;
-use crate::replica::leader::ReplicaCore;
 use crate::replica::probe_timer::ProbeTimer;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::ReadRequests;
-use crate::replica::read_index::next_ctx;
-use crate::replica::trim::Trim;
+use crate::replica::state::{CommonMessage, ProtocolState};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
-use base::prng::Prng;
 use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
-use core::time::Duration;
 
 /// The version of the vote record that this code writes, and the only one it reads.
 pub(super) const VOTE_VERSION: u8 = 1;
 
-/// The replica state that exists in every role.
+pub(super) type Core = crate::replica::state::Core<State>;
+
+/// The persistent state of Zab beside the history, and what is known of the epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Core {
-    pub(super) me: NodeId,
-    /// Whether its promises are lost. If so, it ignores candidates and counts towards no quorum.
-    pub(super) non_voting: bool,
-    /// Whether the node reported that no majority is reachable.
-    pub(super) isolated: bool,
-    pub(super) timing: Timing,
-    pub(super) prng: Prng,
+pub(crate) struct State {
     /// f.p (`acceptedEpoch`): earlier epochs are rejected, as are other claims for this one. The epoch never
     /// decreases.
     pub(super) promised: Ballot,
     /// f.a (`currentEpoch`): the epoch in which the whole log was last accepted. It retags every entry without
     /// rewriting any. accepted <= promised. If they are equal, the log is a prefix of that epoch's leader's log.
     pub(super) accepted: Ballot,
-    /// The write that holds `promised`.
-    pub(super) promised_by: Lsn,
     /// The write that holds `accepted`. All that was accepted with it was written before.
     pub(super) accepted_by: Lsn,
-    /// A non-voting replica adopted its checkpoint's epoch, and has not written that promise yet.
-    pub(super) promise_unwritten: bool,
     /// The newest epoch whose promise is durable. `durable_epoch` <= promised.
     pub(super) durable_epoch: u64,
     /// The highest epoch seen in a rejection; the next claim is above it. It is not a promise.
     pub(super) seen: u64,
-    pub(super) backoff: ElectionBackoff,
-    /// Writes up to here are durable.
-    pub(super) durable: Lsn,
-    pub(super) log: Log,
-    pub(super) trim: Trim,
     /// A commit index announced by the leader while in sync. Zero once the local one has reached it.
     pub(super) pending_commit: Index,
-    /// The id of the last read index request.
-    pub(super) ctx: Option<u64>,
 }
 
 /// A replica's role, with the state that exists only in that role.
@@ -69,17 +45,13 @@ pub(super) enum Role {
     Leader(Leader),
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Follower {
-    /// The leader, if known.
-    pub(super) leader: Option<NodeId>,
-    /// The time of the last contact with the leader; `None` once the leader is forgotten.
-    pub(super) heard: Option<Time>,
-    /// The election deadline; `None` before the first step.
-    pub(super) deadline: Option<Time>,
+pub(super) type Follower = crate::replica::role::Follower<Following>;
+
+/// What a follower knows of its leader.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Following {
     /// Whether the leader has announced that it serves (UPTODATE).
     pub(super) up_to_date: bool,
-    pub(super) reads: ReadRequests,
 }
 
 /// A prospective leader (DSN 2011, phase 1).
@@ -169,36 +141,22 @@ impl AsMut<Progress> for Peer {
     }
 }
 
-impl ReplicaCore for Core {
-    fn me(&self) -> NodeId {
-        self.me
+impl ProtocolState for State {
+    fn ballot(&self) -> Ballot {
+        self.promised
     }
 
-    fn timing(&self) -> Timing {
-        self.timing
-    }
-
-    fn log(&self) -> &Log {
-        &self.log
-    }
-
-    fn trimmed(&mut self) -> (&mut Trim, &mut Log) {
-        (&mut self.trim, &mut self.log)
-    }
-
-    fn next_read_ctx(&mut self, now: Time) -> u64 {
-        next_ctx(now, self.promised.round, &mut self.prng, &mut self.ctx)
-    }
-
-    fn send_common(&self, to: NodeId, content: CommonMessage, out: &mut Outbox) {
-        let (content, after) = match content {
-            CommonMessage::ReadAsk { ctx } => (Content::ReadAsk { ctx }, Lsn::ZERO),
-            CommonMessage::ReadAnswer { ctx, index } => {
-                (Content::ReadAnswer { ctx, index }, Lsn::ZERO)
-            }
-            CommonMessage::HandOver => (Content::HandOver, self.promised_by),
+    fn send(core: &Core, to: NodeId, message: CommonMessage, after: Lsn, out: &mut Outbox) {
+        let content = match message {
+            CommonMessage::ReadAsk { ctx } => Content::ReadAsk { ctx },
+            CommonMessage::ReadAnswer { ctx, index } => Content::ReadAnswer { ctx, index },
+            CommonMessage::HandOver => Content::HandOver,
         };
-        self.send(to, content, after, out);
+        core.send(to, content, after, out);
+    }
+
+    fn on_promise_durable(core: &mut Core) {
+        core.state.durable_epoch = core.state.promised.round;
     }
 }
 
@@ -209,70 +167,70 @@ impl Core {
         let non_voting = self.non_voting && content.counts();
         out.send(
             to,
-            ProtocolMessage::Zab(Message { ballot: self.promised, non_voting, content }),
+            ProtocolMessage::Zab(Message { ballot: self.state.promised, non_voting, content }),
             after,
         );
     }
 
     /// The log and the epoch that it was accepted in.
     pub(super) fn history(&self) -> History {
-        History { accepted: self.accepted, last: self.log.last() }
+        History { accepted: self.state.accepted, last: self.log.last() }
     }
 
     /// Whether the log was accepted in the promised epoch, so that the leader's proposals extend it.
     pub(super) fn in_sync(&self) -> bool {
-        self.accepted == self.promised
+        self.state.accepted == self.state.promised
     }
 
     /// Whether the log is in sync and that fact is durable.
     pub(super) fn accepted_here(&self) -> bool {
-        self.in_sync() && mutant!(ZabOwnSyncEarly, self.accepted_by <= self.durable, true)
+        self.in_sync() && mutant!(ZabOwnSyncEarly, self.state.accepted_by <= self.durable, true)
     }
 
     /// Persists the promise to reject earlier epochs (DSN 2011, step f.1.1). `settled` means that the ballot's owner
     /// already has a quorum. No other candidate can win the epoch then, so a promise to one is no longer binding.
     pub(super) fn promise(&mut self, ballot: Ballot, settled: bool, out: &mut Outbox) {
-        let newer = ballot.round > self.promised.round;
-        let moved = settled && ballot.round == self.promised.round && !self.in_sync();
-        invariant!(I140, newer || moved, "{ballot} after {}", self.promised);
-        self.promised = ballot;
-        self.promised_by = self.write_vote(out);
-    }
-
-    /// Whether the last promise is not durable yet. Until it is, no other candidate is supported.
-    pub(super) fn is_promising(&self) -> bool {
-        self.promised_by > self.durable
+        let newer = ballot.round > self.state.promised.round;
+        let moved = settled && ballot.round == self.state.promised.round && !self.in_sync();
+        invariant!(I140, newer || moved, "{ballot} after {}", self.state.promised);
+        self.state.promised = ballot;
+        self.promise_lsn = self.write_vote(out);
     }
 
     /// Accepts the current log in the promised epoch (step f.2.1). The entries were written earlier, so they are
     /// durable before this record.
     pub(super) fn accept(&mut self, out: &mut Outbox) {
-        invariant!(I141, self.accepted.round < self.promised.round, "{}", self.accepted);
-        self.accepted = self.promised;
-        self.accepted_by = self.write_vote(out);
+        invariant!(
+            I141,
+            self.state.accepted.round < self.state.promised.round,
+            "{}",
+            self.state.accepted
+        );
+        self.state.accepted = self.state.promised;
+        self.state.accepted_by = self.write_vote(out);
     }
 
     /// Writes a pending promise: a voter that restarts without this record counts as having lost promises.
     pub(super) fn write_pending(&mut self, out: &mut Outbox) {
         if core::mem::take(&mut self.promise_unwritten) {
-            self.promised_by = self.write_vote(out);
+            self.promise_lsn = self.write_vote(out);
         }
     }
 
     fn write_vote(&self, out: &mut Outbox) -> Lsn {
-        let promised = mutant!(ZabPromiseNotWritten, self.promised, self.accepted);
-        let body = vote_body(promised, self.accepted).into();
-        out.write(Write::Vote { ballot: self.promised, body })
+        let promised = mutant!(ZabPromiseNotWritten, self.state.promised, self.state.accepted);
+        let body = vote_body(promised, self.state.accepted).into();
+        out.write(Write::Vote { ballot: self.state.promised, body })
     }
 
     /// The write that a message asserting the promise waits for.
     pub(super) fn after_promise(&self) -> Lsn {
-        mutant!(ZabAckEpochBeforeSync, self.promised_by, Lsn::ZERO)
+        mutant!(ZabAckEpochBeforeSync, self.promise_lsn, Lsn::ZERO)
     }
 
     /// The write that a message asserting acceptance waits for. It also covers the accepted log.
     pub(super) fn after_accept(&self) -> Lsn {
-        self.accepted_by.max(self.promised_by)
+        self.state.accepted_by.max(self.promise_lsn)
     }
 
     /// Whether the log contains `place`, or a checkpoint covers it.
@@ -294,16 +252,6 @@ impl Core {
             base::sometimes!(LogTruncated);
         }
         Ok(())
-    }
-
-    /// How long a claim may take before the next one.
-    pub(super) fn retry_timeout(&mut self) -> Duration {
-        self.backoff.draw(self.timing, &mut self.prng)
-    }
-
-    /// A random duration between `least` and twice that.
-    pub(super) fn random(&mut self, least: Duration) -> Duration {
-        self.prng.span(least, least * 2)
     }
 }
 

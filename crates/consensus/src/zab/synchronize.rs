@@ -16,8 +16,8 @@ use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
 use crate::message::Responder;
 use crate::message::zab::{Content, History};
-use crate::replica::leader::ReplicaCore;
 use crate::replica::probe_timer::ProbeTimer;
+use crate::replica::replicate::Replicate;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 
@@ -41,20 +41,20 @@ impl Zab {
         if core.log.place(prev.index) != Some(prev) {
             return core.reject(from, prev, out);
         }
-        let below = core.promised.round.saturating_sub(1);
+        let below = core.state.promised.round.saturating_sub(1);
         if let Err(why) = check_entries(&core.log, core.log.commit(), below, prev, &entries) {
             return out.drop_message(why);
         }
         let matched = entries.last().map_or(prev.index, |entry| entry.index);
         core.take(entries, out);
-        let after = core.log.written(matched).max(core.promised_by);
+        let after = core.log.written(matched).max(core.promise_lsn);
         core.send(from, Content::Ack { matched }, after, out);
     }
 
     /// Z3: makes the log equal to the leader's history, then writes f.a, then acknowledges.
     pub(super) fn on_new_leader(&mut self, from: NodeId, history: Place, out: &mut Outbox) {
         let core = &mut self.core;
-        if core.in_sync() && core.accepted_by > core.durable {
+        if core.in_sync() && core.state.accepted_by > core.durable {
             return out.drop_message("that it is accepted is being written");
         }
         if !core.in_sync() {
@@ -63,7 +63,8 @@ impl Zab {
                 return out.drop_message(why);
             }
             let last = core.log.last();
-            if last.ballot.round >= core.promised.round && last.index > core.log.base().index {
+            if last.ballot.round >= core.state.promised.round && last.index > core.log.base().index
+            {
                 return out.drop_message("entries of the epoch before its history");
             }
             core.accept(out);
@@ -86,7 +87,7 @@ impl Zab {
             // This follower is late; the others already got UPTODATE.
             leader.send_tick(heard.from, &self.core, out);
         }
-        leader.maybe_commit(&mut self.core, out);
+        Self::maybe_commit(leader, &mut self.core, out);
     }
 }
 
@@ -207,16 +208,16 @@ pub(super) fn send_history(
         let Some(prev) = prev else { return };
         let (entries, bytes) = core.next_entries(progress, history.index);
         progress.on_sent(entries.last().map_or(prev.index, |entry| entry.index), bytes);
-        core.send(to, Content::Diff { prev, entries }, core.promised_by, out);
+        core.send(to, Content::Diff { prev, entries }, core.promise_lsn, out);
     }
     if let Some(prev) = progress.to_verify().and_then(|end| core.log.place(end)) {
-        core.send(to, Content::Diff { prev, entries: Vec::new() }, core.promised_by, out);
+        core.send(to, Content::Diff { prev, entries: Vec::new() }, core.promise_lsn, out);
     }
     // NEWLEADER follows the history on one connection, so its receiver has all of it unless messages were lost.
     if !progress.agrees() || progress.next() <= history.index {
         *new_leader_sent = None;
     } else if new_leader_sent.as_mut().is_none_or(ProbeTimer::take_due) {
         new_leader_sent.get_or_insert_default();
-        core.send(to, Content::NewLeader { history }, core.promised_by, out);
+        core.send(to, Content::NewLeader { history }, core.promise_lsn, out);
     }
 }

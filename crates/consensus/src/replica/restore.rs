@@ -1,0 +1,40 @@
+//! Replaces the log with a checkpoint, which is transferred outside this crate.
+
+use crate::contract::Outbox;
+use crate::entry::Place;
+use crate::members::Members;
+use crate::replica::role::Roles;
+use base::{Lsn, Time, sometimes};
+
+/// The position of a checkpoint that was restored, with the log time and the membership there.
+pub(crate) struct Checkpoint {
+    pub(crate) place: Place,
+    pub(crate) clock: u64,
+    pub(crate) members: Members,
+}
+
+/// A replica that can continue from a checkpoint.
+pub(crate) trait Restore: Roles {
+    /// See `Protocol::takes`.
+    fn takes(&self, place: Place) -> bool;
+
+    /// The state machine is now at a checkpoint that this replica takes.
+    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox);
+
+    /// Replaces a log without gaps by a checkpoint, and returns the write that records it. A leader whose log lacks
+    /// that position has been deposed without knowing it.
+    fn restore_log(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) -> Lsn {
+        let Checkpoint { place, clock, members } = checkpoint;
+        if self.core().log.place(place.index) == Some(place) {
+            sometimes!(RestoreKeptLog);
+        } else {
+            sometimes!(RestoreVoidedLog);
+            if self.leading().is_some() {
+                self.follow(now, None, out);
+            }
+        }
+        let core = self.core_mut();
+        core.trim.on_restored(place.index);
+        core.log.restore(place, clock, members, out)
+    }
+}

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::limits::{HELD_BYTES, PINNED_BYTES_MAX, TAIL_BYTES, TAIL_ENTRIES};
 use base::{Ballot, Index, Lsn, NodeId, RequestId};
 use bytes::Bytes;
+use core::fmt;
 
 /// An event that drives a replica. No input fails: an invalid message is dropped, counted and reported with a reason.
 #[derive(Clone, Debug)]
@@ -171,6 +172,26 @@ pub enum Write {
         /// Whether entries after `place` are kept. If not, all previously written entries are discarded.
         keep: bool,
     },
+}
+
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Entry { entry, cut: false, .. } => write!(f, "entry {entry}"),
+            Self::Entry { entry, cut: true, .. } => write!(f, "entry {entry}, cutting"),
+            Self::Cut { from } => write!(f, "cut from {from}"),
+            Self::Slot { entry, accepted, chosen } => {
+                write!(f, "slot {entry} under {accepted}, chosen {chosen}")
+            }
+            Self::Again { first, last, accepted, chosen } => {
+                write!(f, "{first} to {last} again under {accepted}, chosen {chosen}")
+            }
+            Self::Restore { place, keep: true } => write!(f, "restore {place}, keeping"),
+            Self::Restore { place, keep: false } => write!(f, "restore {place}"),
+            Self::Vote { ballot, .. } if ballot.node.0 == 0 => write!(f, "round {}", ballot.round),
+            Self::Vote { ballot, .. } => write!(f, "vote {ballot}"),
+        }
+    }
 }
 
 /// A message and the write it must not overtake.

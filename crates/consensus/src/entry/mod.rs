@@ -4,8 +4,10 @@
 
 pub(crate) mod encode;
 
+use alloc::string::String;
 use base::{Ballot, Index};
 use bytes::Bytes;
+use core::fmt;
 
 /// The type of an entry. The discriminant is its encoding on disk and on the wire.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -93,5 +95,29 @@ mod tests {
             |index, round| Place { ballot: Ballot::new(round, NodeId(1)), index: Index(index) };
         assert!(place(1, 3) > place(9, 2));
         assert!(place(4, 3) > place(3, 3));
+    }
+}
+
+/// Index and ballot: `i3=b2.1`.
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.ballot {
+            Ballot::ZERO => f.write_str("start"),
+            ballot => write!(f, "{}={ballot}", self.index),
+        }
+    }
+}
+
+/// Index, ballot and content: `i3=b2.1 "x"`. A long command is cut off.
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = Place { ballot: self.ballot, index: self.index };
+        let start = self.body.get(..16).unwrap_or(&self.body);
+        match self.kind {
+            EntryKind::Open => write!(f, "{at} open"),
+            EntryKind::Members => write!(f, "{at} members"),
+            EntryKind::NoOp => write!(f, "{at} no-op"),
+            EntryKind::Command => write!(f, "{at} {:?}", String::from_utf8_lossy(start)),
+        }
     }
 }

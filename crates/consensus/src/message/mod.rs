@@ -4,6 +4,7 @@
 //!
 //! May use `entry`.
 
+mod display;
 pub mod kind;
 pub mod paxos;
 pub mod raft;

@@ -254,7 +254,7 @@ fn drop_messages(world: &mut World, which: &dyn Fn(&Flight) -> bool) -> Vec<Stri
 
 fn log(world: &mut World) -> Vec<String> {
     let line = |node: &crate::world::Node| {
-        let entries: Vec<String> = node.log().iter().map(content::entry).collect();
+        let entries: Vec<String> = node.log().iter().map(ToString::to_string).collect();
         format!("  {} has {}", node.id, entries.join(", "))
     };
     world.nodes.values().map(line).collect()

@@ -10,7 +10,6 @@ pub mod delayed;
 pub mod far;
 pub mod run;
 pub mod timed;
-mod zab;
 
 use base::mutant::Mutant;
 use base::{Index, Lsn, NodeId, RequestId, Time};

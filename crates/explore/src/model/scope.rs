@@ -53,6 +53,17 @@ pub enum Sync {
     Each,
 }
 
+/// How many states a world has under one protocol.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Size {
+    /// Exhausted by `cargo test`.
+    Short,
+    /// Exhausted by `cargo xtask explore`.
+    Long,
+    /// Too large to exhaust, and used only to search for bugs.
+    Vast,
+}
+
 /// One world.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope {
@@ -60,7 +71,9 @@ pub struct Scope {
     pub name: &'static str,
     /// What it is for.
     pub about: &'static str,
-    /// The consensus protocol.
+    /// The protocols under which it is explored.
+    pub runs: &'static [(ProtocolKind, Size)],
+    /// The one of this exploration.
     pub protocol: ProtocolKind,
     /// How they vote.
     pub quorums: Quorums,
@@ -97,6 +110,7 @@ impl Scope {
 pub const QUIET: Scope = Scope {
     name: "",
     about: "",
+    runs: &[],
     protocol: ProtocolKind::Raft,
     quorums: MAJORITIES,
     start: Start::Led,

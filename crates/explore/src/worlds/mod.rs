@@ -2,27 +2,40 @@
 //!
 //! May use `model`.
 
-pub mod paxos;
-pub mod raft;
-pub mod zab;
+mod election;
+mod operation;
+mod recovery;
 
-use crate::model::scope::Scope;
+use crate::model::scope::{Scope, Size};
+use std::sync::LazyLock;
+
+/// Each world once for each protocol that runs it, the short ones first.
+static WORLDS: LazyLock<Vec<(Size, Scope)>> = LazyLock::new(|| {
+    let mut all = Vec::new();
+    for scope in [election::WORLDS, operation::WORLDS, recovery::WORLDS].concat() {
+        all.extend(scope.runs.iter().map(|&(protocol, size)| (size, Scope { protocol, ..scope })));
+    }
+    all.sort_by_key(|(size, scope)| (*size, scope.protocol as u8));
+    all
+});
+
+fn up_to(largest: Size) -> impl Iterator<Item = &'static Scope> {
+    WORLDS.iter().filter(move |(size, _)| *size <= largest).map(|(_, scope)| scope)
+}
 
 /// The worlds of `cargo test`: some seconds together.
 pub fn short() -> impl Iterator<Item = &'static Scope> {
-    [raft::SHORT, paxos::SHORT, zab::SHORT].into_iter().flatten()
+    up_to(Size::Short)
 }
 
 /// The worlds that are explored exhaustively, the short ones first.
 pub fn whole() -> impl Iterator<Item = &'static Scope> {
-    let long = [raft::LONG, paxos::LONG, zab::LONG];
-    short().chain(long.into_iter().flatten())
+    up_to(Size::Long)
 }
 
 /// All worlds, including those too large to exhaust.
 pub fn all() -> impl Iterator<Item = &'static Scope> {
-    let vast = [raft::VAST, paxos::VAST, zab::VAST];
-    whole().chain(vast.into_iter().flatten())
+    up_to(Size::Vast)
 }
 
 /// Whether the word names this world: `paxos` and `one-crash` name several, and

@@ -1,21 +1,15 @@
-//! Formats a counterexample as a readable trace.
+//! Formats a counterexample as a readable trace, in the notation of the transcripts.
 //!
 //! May use `model` and `search`.
-
-pub mod paxos;
-pub mod raft;
-pub mod words;
-pub mod zab;
 
 use crate::model::action::Action;
 use crate::model::net::SentMessage;
 use crate::model::node::{TurnEffects, read_id};
 use crate::model::quorums::NODES;
 use crate::search::{Move, Search};
-use crate::trace::words::at;
 use consensus::contract::{Answer, Refusal, Write};
-use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
+use consensus::zab::recover::read_vote;
 
 /// The steps as numbered sentences, and what broke in the last.
 #[must_use]
@@ -36,7 +30,7 @@ fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
         Action::ProtocolMessage { message, late } => {
             let SentMessage { from, message, .. } = search.message(message);
             let late = if late { ", having heard no leader for long" } else { "" };
-            format!("n{who} gets from {from}{late}: {}", self::message(&message))
+            format!("n{who} gets from {from}{late}: {message}")
         }
         Action::Sync(count) => format!("The disk of n{who} has synced {count} of its writes."),
         Action::Timer { named: 0 } => format!("The timer of n{who} is over."),
@@ -51,7 +45,7 @@ fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
         Action::Pull(of) => format!("n{who} may claim, and n{of} refuses it for what it lacks."),
         Action::Checkpoint => format!("n{who} has a checkpoint of all that it applied."),
         Action::Install { of, place } => {
-            format!("n{who} installs the checkpoint of n{of}, which ends at {}.", at(place))
+            format!("n{who} installs the checkpoint of n{of}, which ends at {place}.")
         }
         Action::Crash { keep } => {
             format!("n{who} loses its power and starts again; {keep} unsynced writes are there.")
@@ -69,37 +63,21 @@ fn follows(search: &Search<'_>, turn: &TurnEffects) -> Vec<String> {
     );
     text.extend(turn.messages.iter().map(|number| {
         let SentMessage { to, message, .. } = search.message(*number);
-        format!("sends {to}: {}", self::message(&message))
+        format!("sends {to}: {message}")
     }));
-    text.extend(
-        turn.committed.iter().map(|entry| format!("reports {} as committed", words::entry(entry))),
-    );
+    text.extend(turn.committed.iter().map(|entry| format!("reports {entry} as committed")));
     text.extend(turn.answers.iter().map(answer));
     text
 }
 
+/// A vote record of Zab also holds the epoch in which the log was accepted.
 fn write(kind: ProtocolKind, write: &Write) -> String {
     match write {
-        Write::Vote { ballot, body } => match kind {
-            ProtocolKind::Raft => raft::promise(*ballot),
-            ProtocolKind::Paxos => paxos::promise(*ballot),
-            ProtocolKind::Zab => zab::promise(body),
-        },
-        Write::Entry { entry, cut: false, .. } => words::entry(entry),
-        Write::Entry { entry, cut: true, .. } => {
-            format!("{}, cutting what stood there", words::entry(entry))
+        Write::Vote { body, .. } if kind == ProtocolKind::Zab => {
+            let (_, accepted) = read_vote(body.clone()).unwrap_or_default();
+            format!("{write}, accepted {accepted}")
         }
-        Write::Cut { from } => format!("that there is no entry at {from} or above"),
-        Write::Slot { entry, accepted, .. } => format!("{} under {accepted}", words::entry(entry)),
-        Write::Again { first, last, accepted, .. } => {
-            format!("that entries {first} to {last} are accepted under {accepted}")
-        }
-        Write::Restore { place, keep: true } => {
-            format!("that its log begins behind {}", at(*place))
-        }
-        Write::Restore { place, keep: false } => {
-            format!("that its log begins anew behind {}", at(*place))
-        }
+        _ => write.to_string(),
     }
 }
 
@@ -113,13 +91,5 @@ fn answer(answer: &Answer) -> String {
         Answer::Error { id, why: Refusal::Busy } => format!("is too busy for {}", name(*id)),
         Answer::Error { id, .. } => format!("does not take {}: it does not lead", name(*id)),
         Answer::ReadAt { id, index } => format!("answers {} with the state at {index}", name(*id)),
-    }
-}
-
-fn message(message: &ProtocolMessage) -> String {
-    match message {
-        ProtocolMessage::Raft(message) => raft::message(message),
-        ProtocolMessage::Paxos(message) => paxos::message(message),
-        ProtocolMessage::Zab(message) => zab::message(message),
     }
 }

@@ -374,6 +374,58 @@ async fn a_revocation_closes_a_connection_whose_chain_no_longer_verifies() {
     timeout(LONG, open.peer().unwrap().clone().revoked()).await.unwrap();
 }
 
+/// An intermediate CA that `parent` has signed, and a node that shows only its own certificate from that CA.
+fn intermediate(home: &Home, parent: &Issued, name: &str, subject: &str) -> (Issued, Options) {
+    let parent_key = rcgen::KeyPair::from_pem(&parent.key).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&parent.certificate, parent_key).unwrap();
+    let (mut params, key) =
+        (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, subject);
+    let certificate = params.signed_by(&key, &issuer).unwrap().pem();
+    let issued = Issued { certificate, key: key.serialize_pem() };
+    let node = Authority::load(&issued).unwrap().issue(name, Purpose::Node(&[LOCAL.into()]), YEAR);
+    home.write(name, &node.unwrap());
+    (issued, home.options(name, Role::Peer))
+}
+
+/// Every trusted certificate is a root, so a client only had to leave the revoked CA out of its chain.
+#[tokio::test]
+async fn revoking_a_trusted_intermediate_ca_stops_all_that_it_has_signed() {
+    let home = Home::new("intermediate");
+    let root = Authority::create("root", YEAR).unwrap();
+    let (revoked, direct) = intermediate(&home, &root, "direct", "issuing");
+    let (below, indirect) = intermediate(&home, &revoked, "indirect", "below");
+    let (successor, mut good) = intermediate(&home, &root, "good", "issuing");
+    let trusted = [&below, &revoked, &successor, &root].map(|it| it.certificate.as_str());
+    fs::write(home.dir.join("ca.crt"), trusted.concat()).unwrap();
+    let (root, list) = (Authority::load(&root).unwrap(), home.dir.join("crl.pem"));
+    fs::write(&list, root.revoke_nothing().unwrap()).unwrap();
+    good.files.revoked = Some(list.clone());
+    let good = security(&good);
+    let open = meet(&security(&direct), &good, LOCAL).await.1.unwrap();
+    fs::write(&list, root.revoke(&revoked.certificate, None).unwrap()).unwrap();
+    // Dialling reloads the files.
+    for bad in [security(&direct), security(&indirect)] {
+        assert!(meet(&good, &bad, LOCAL).await.0.unwrap_err().contains("is revoked"));
+        assert!(meet(&bad, &good, LOCAL).await.1.unwrap_err().contains("is revoked"));
+    }
+    timeout(LONG, open.peer().unwrap().clone().revoked()).await.unwrap();
+    assert!(meet(&good, &good, LOCAL).await.1.is_ok(), "its CA has the same name and another key");
+}
+
+/// RFC 5280, 4.2.1.12. The peer port relies on this to tell a node's certificate from a client's.
+#[tokio::test]
+async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
+    let home = Home::new("no-usage");
+    let plain = rcgen::generate_simple_self_signed([LOCAL.to_owned()]).unwrap();
+    let plain = Issued { certificate: plain.cert.pem(), key: plain.signing_key.serialize_pem() };
+    home.write("plain", &plain);
+    fs::write(home.dir.join("ca.crt"), &plain.certificate).unwrap();
+    let node = security(&home.options("plain", Role::Peer));
+    assert!(meet(&node, &node, LOCAL).await.1.unwrap().peer().unwrap().is_for_servers());
+}
+
 /// A trusted certificate is public, so showing it proves nothing.
 #[tokio::test]
 async fn a_certificate_that_is_trusted_as_itself_is_refused_without_its_key() {

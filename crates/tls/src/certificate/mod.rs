@@ -3,7 +3,6 @@
 //! The other files of this folder decide whether to trust one. They use no other folder.
 
 pub(crate) mod revocations;
-pub(crate) mod unverified;
 pub(crate) mod verifier;
 
 use rustls::pki_types::pem::PemObject;

@@ -59,9 +59,10 @@ impl Revocations {
 
     /// Whether a list names this certificate. A malformed one may be named, and so counts as revoked.
     pub(crate) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
-        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
-            return !self.0.is_empty();
-        };
+        if self.0.is_empty() {
+            return false;
+        }
+        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return true };
         let serials = self.0.get(&parsed.issuer().to_string());
         serials.is_some_and(|serials| serials.contains(&parsed.serial.to_bytes_be()))
     }

@@ -7,32 +7,57 @@
 use crate::certificate::Certificate;
 use crate::certificate::revocations::Revocations;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 use std::time::Duration;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// What the files say about the certificates of the other side.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Trust {
     /// The trusted certificates.
     pub(crate) authorities: Vec<CertificateDer<'static>>,
     /// The last list that could be loaded.
-    pub(crate) revocations: Revocations,
+    revocations: Revocations,
+    /// The trusted certificates that are revoked, or signed by one of these. Each is a root for the library, so the
+    /// other side need not show it.
+    revoked_authorities: Vec<CertificateDer<'static>>,
     /// The present list cannot be loaded, so any certificate may be revoked.
     pub(crate) is_list_unusable: bool,
 }
 
 impl Trust {
+    pub(crate) fn new(
+        authorities: Vec<CertificateDer<'static>>,
+        revocations: Revocations,
+        is_list_unusable: bool,
+    ) -> Self {
+        let mut valid = authorities.clone();
+        let mut trust =
+            Self { authorities, revocations, revoked_authorities: Vec::new(), is_list_unusable };
+        while let Some(at) = valid.iter().position(|it| trust.is_revoked(it)) {
+            trust.revoked_authorities.push(valid.swap_remove(at));
+        }
+        trust
+    }
+
+    /// Whether the list names the certificate, or a revoked CA of the trusted file has signed it.
+    pub(crate) fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.revocations.contains(certificate)
+            || self.revoked_authorities.iter().any(|issuer| is_signed_by(certificate, issuer))
+    }
+
     /// Checks that the certificate is not revoked, nor an intermediate one that came with it.
     fn check_revocation(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
     ) -> Result<(), CertificateError> {
-        if others.iter().chain([own]).any(|it| self.revocations.contains(it)) {
+        if others.iter().chain([own]).any(|it| self.is_revoked(it)) {
             return Err(CertificateError::Revoked);
         }
         // No other failure sends this error's alert, so the other side can name the cause.
@@ -45,6 +70,26 @@ impl Trust {
     fn has(&self, certificate: &CertificateDer<'_>) -> bool {
         self.authorities.iter().any(|trusted| trusted[..] == certificate[..])
     }
+}
+
+/// The name of the issuer is not enough: a CA that replaces a revoked one may have the same.
+fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
+    let [Ok((_, signed)), Ok((_, issuer))] =
+        [certificate.as_ref(), issuer.as_ref()].map(X509Certificate::from_der)
+    else {
+        return false;
+    };
+    let (key, signature) =
+        (&issuer.public_key().subject_public_key.data, &signed.signature_value.data);
+    signed.issuer().as_raw() == issuer.subject().as_raw()
+        && algorithms()
+            .all
+            .iter()
+            .any(|it| it.verify_signature(key, signed.tbs_certificate.as_ref(), signature).is_ok())
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms
 }
 
 /// Checks the dates and the purpose of a certificate that is trusted as itself.
@@ -75,7 +120,7 @@ pub(crate) struct Verifier<V: ?Sized> {
     pub(crate) chains: Arc<V>,
 }
 
-/// The methods that both kinds of verifier leave to the library.
+/// The methods by which every verifier checks that the other side has the key of its certificate.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -84,7 +129,7 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.chains.verify_tls12_signature(message, certificate, signature)
+            verify_tls12_signature(message, certificate, signature, &algorithms())
         }
 
         fn verify_tls13_signature(
@@ -93,11 +138,11 @@ macro_rules! verify_signatures {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            self.chains.verify_tls13_signature(message, certificate, signature)
+            verify_tls13_signature(message, certificate, signature, &algorithms())
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.chains.supported_verify_schemes()
+            algorithms().supported_schemes()
         }
     };
 }
@@ -142,6 +187,25 @@ impl<V: ClientCertVerifier + ?Sized> ClientCertVerifier for Verifier<V> {
         }
         self.trust.check_revocation(own, others)?;
         Ok(ClientCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}
+
+/// Accepts any server certificate, for clients whose user has disabled verification.
+#[derive(Debug)]
+pub(crate) struct Unverified;
+
+impl ServerCertVerifier for Unverified {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
     }
 
     verify_signatures!();

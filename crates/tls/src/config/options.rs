@@ -1,8 +1,7 @@
 //! Builds rustls configurations from TLS options.
 
 use crate::certificate::Certificate;
-use crate::certificate::unverified::Unverified;
-use crate::certificate::verifier::{Trust, Verifier};
+use crate::certificate::verifier::{Trust, Unverified, Verifier};
 use crate::config::files::{FileContents, Files};
 use crate::config::rules::Rules;
 use crate::error::{Error, explain};
@@ -84,7 +83,7 @@ impl Options {
             (None, _) => Vec::new(),
         };
         let revocations = self.files.revoked(contents)?;
-        let trust = Arc::new(Trust { authorities, revocations, is_list_unusable });
+        let trust = Arc::new(Trust::new(authorities, revocations, is_list_unusable));
         let accepts = match self.role {
             Role::Server { client_certificates: false } => {
                 Some(WebPkiClientVerifier::no_client_auth())
@@ -95,7 +94,7 @@ impl Options {
         let dials = match self.role {
             Role::Server { .. } => None,
             Role::Client { verify: false } => {
-                Some(Arc::new(Unverified(self.rules.provider())) as Arc<dyn ServerCertVerifier>)
+                Some(Arc::new(Unverified) as Arc<dyn ServerCertVerifier>)
             }
             Role::Peer | Role::Client { .. } => Some(self.server_verifier(&trust)?),
         };

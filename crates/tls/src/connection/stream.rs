@@ -89,7 +89,7 @@ impl Peer {
         while self.loaded.changed().await.is_ok() {
             let Loaded { trust, closes_unchecked, .. } = &**self.loaded.borrow_and_update();
             if trust.is_list_unusable && *closes_unchecked
-                || self.chain.iter().any(|it| trust.revocations.contains(it))
+                || self.chain.iter().any(|it| trust.is_revoked(it))
             {
                 return;
             }

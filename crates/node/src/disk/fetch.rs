@@ -20,6 +20,10 @@ const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 /// the transfer begins anew with the chunks that are here.
 const CHECKS_MAX: u32 = 5;
 
+/// The pause before chunks that could not be read back are fetched again doubles so often, from a quarter of an election
+/// timeout to 32 of them.
+const PAUSE_DOUBLINGS_MAX: u32 = 7;
+
 /// A node offered a checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Offer {
@@ -43,6 +47,10 @@ pub(crate) struct Fetch {
     since: Time,
     /// How often the contents were requested again since then, to see whether something was lost.
     checks: u32,
+    /// How often the fetched chunks could not be read back.
+    failures: u32,
+    /// After such a failure, nothing is requested before this time.
+    paused_until: Option<Time>,
 }
 
 #[derive(Clone, Debug)]
@@ -85,7 +93,16 @@ impl Fetch {
     /// Begins with asking for the contents.
     pub(crate) const fn new(from: NodeId, offer: Offer, now: Time) -> Self {
         let stage = FetchStage::Contents { requested: false };
-        Self { from, offer, stage, gone: false, since: now, checks: 0 }
+        Self {
+            from,
+            offer,
+            stage,
+            gone: false,
+            since: now,
+            checks: 0,
+            failures: 0,
+            paused_until: None,
+        }
     }
 
     /// The source node.
@@ -134,6 +151,13 @@ impl Fetch {
         self.stage = FetchStage::Chunks { contents, lacking, requested, saving: 0 };
     }
 
+    /// Queues chunks that could not be read back. They are requested after a pause, because the disk may keep failing.
+    pub(crate) fn on_damaged(&mut self, now: Time, patience: Duration, chunks: Vec<Chunk>) {
+        self.paused_until = Some(now + patience / 4 * (1 << self.failures));
+        self.failures = (self.failures + 1).min(PAUSE_DOUBLINGS_MAX);
+        self.on_lacking(chunks);
+    }
+
     /// A chunk was saved, or failed verification.
     pub(crate) fn on_saved(&mut self, chunk: Chunk, good: bool) {
         if let FetchStage::Chunks { lacking, saving, .. } = &mut self.stage {
@@ -171,7 +195,8 @@ impl Fetch {
 
     /// The next step. Call this after every event.
     pub(crate) fn next(&mut self, now: Time, patience: Duration) -> Option<FetchStep> {
-        if self.gone {
+        self.paused_until.take_if(|until| *until <= now);
+        if self.gone || self.paused_until.is_some() {
             return None;
         }
         if let Some(next) = self.next_of_stage() {
@@ -207,7 +232,7 @@ impl Fetch {
         }
     }
 
-    /// When to check for a loss or give up.
+    /// When to end a pause, check for a loss or give up.
     pub(crate) fn deadline(&self, patience: Duration) -> Option<Time> {
         let waits = match &self.stage {
             FetchStage::Contents { .. } => true,
@@ -215,7 +240,8 @@ impl Fetch {
             FetchStage::ChunkSearch(_) | FetchStage::Install(_) => false,
         };
         let pauses = (2 << self.checks) - 1;
-        (waits && !self.gone).then(|| self.since + patience / 2 * pauses)
+        let check = waits.then(|| self.since + patience / 2 * pauses);
+        self.paused_until.or(check).filter(|_| !self.gone)
     }
 
     /// The source no longer has `id`. Late responses about ids that are not outstanding are ignored.

@@ -266,7 +266,7 @@ impl Checkpointer {
             InstallError::Damaged(chunks) => {
                 base::sometimes!(FetchedChunkDamaged);
                 if let Some(fetch) = &mut self.fetch {
-                    fetch.on_lacking(chunks);
+                    fetch.on_damaged(turn.now, log.election_timeout, chunks);
                 }
                 self.continue_fetch(turn, log, applied);
             }

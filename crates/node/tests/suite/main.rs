@@ -17,6 +17,7 @@ mod cluster;
 mod deleted;
 mod duplicates;
 mod far;
+mod fetch;
 mod full;
 mod golden;
 mod healing;

@@ -10,6 +10,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// How long a condition may take on a very slow machine.
@@ -86,7 +87,28 @@ pub(crate) fn without_our_words(mut command: Command) -> Command {
 
 /// Runs it to its end.
 pub(crate) fn run(words: &[&str]) -> Output {
-    command().args(words).output().expect("the program runs").into()
+    output(command(), words)
+}
+
+/// Runs any program to its end.
+pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
+    program.args(words).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = program.spawn().expect("the program runs");
+    let pid = Pid::from_child(&child);
+    with_deadline(pid, || child.wait_with_output()).expect("it ends").into()
+}
+
+/// Kills the process and fails the test if `wait` blocks for longer than any condition may take.
+fn with_deadline<T>(pid: Pid, wait: impl FnOnce() -> T) -> T {
+    let (done, waiting) = mpsc::channel::<()>();
+    let watchdog = std::thread::spawn(move || {
+        let is_late = waiting.recv_timeout(PATIENCE * 2) == Err(mpsc::RecvTimeoutError::Timeout);
+        is_late.then(|| kill_process(pid, Signal::KILL))
+    });
+    let result = wait();
+    drop(done);
+    assert!(watchdog.join().expect("it ends").is_none(), "waited in vain for the process {pid}");
+    result
 }
 
 /// Waits until `holds`; the message says what did not come to be.
@@ -263,23 +285,22 @@ impl Running {
     /// The next line; empty at the end.
     pub(crate) fn line(&mut self) -> String {
         let mut line = String::new();
-        self.lines.read_line(&mut line).expect("it says something");
+        let pid = Pid::from_child(&self.child);
+        with_deadline(pid, || self.lines.read_line(&mut line)).expect("it says something");
         line.trim_end().to_owned()
     }
 
     /// Lines up to and with the first that contains `part`.
     pub(crate) fn until(&mut self, part: &str) -> Vec<String> {
         let mut lines = Vec::new();
-        loop {
-            let mut line = String::new();
-            let count = self.lines.read_line(&mut line).expect("it says something");
-            assert!(count > 0, "it ended before it said {part:?}: {lines:?}");
-            let found = line.contains(part);
-            lines.push(line.trim_end().to_owned());
-            if found {
-                return lines;
-            }
-        }
+        let found = with_deadline(Pid::from_child(&self.child), || {
+            self.lines.by_ref().lines().map_while(Result::ok).any(|line| {
+                lines.push(line.trim_end().to_owned());
+                line.contains(part)
+            })
+        });
+        assert!(found, "it ended before it said {part:?}: {lines:?}");
+        lines
     }
 
     /// Says a line to it.
@@ -290,7 +311,7 @@ impl Running {
 
     /// Its exit code.
     pub(crate) fn wait(&mut self) -> Option<i32> {
-        self.child.wait().expect("it ends").code()
+        with_deadline(Pid::from_child(&self.child), || self.child.wait()).expect("it ends").code()
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a certificate gives and what it does not, with certificates and revocation lists that OpenSSL has made.
 
-use crate::harness::{Cluster, Output, Running, command, directory, run, text, wait_until};
-use crate::tls::{certs, free, logged, output, server, showing};
+use crate::harness::{Cluster, Output, Running, command, directory, output, run, text, wait_until};
+use crate::tls::{certs, free, logged, server, showing};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,7 +2,8 @@
 //! if something is wrong with them.
 
 use crate::harness::{
-    Cluster, Output, Running, command, directory, etcdctl, run, text, wait_until, without_our_words,
+    Cluster, Output, Running, command, directory, etcdctl, output, run, text, wait_until,
+    without_our_words,
 };
 use std::fs;
 use std::io::Write;
@@ -22,10 +23,6 @@ pub(crate) fn showing(mut program: Command, dir: &Path, name: &str) -> Command {
     program.env("ETCDCTL_CERT", dir.join(format!("{name}.crt")));
     program.env("ETCDCTL_KEY", dir.join(format!("{name}.key")));
     program
-}
-
-pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
-    program.args(words).output().expect("it runs").into()
 }
 
 /// Two addresses at which nobody listens.

@@ -165,7 +165,7 @@ marks! {
     /// A node started from the older checkpoint because the newest was damaged.
     CheckpointFellBack,
     /// A node set its damaged log aside.
-    LogSetAside,
+    LogQuarantined,
     /// A node that had lost part of its log was repaired.
     RepairedFromPeers,
     /// A chunk was asked for a second time.

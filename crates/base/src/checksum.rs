@@ -1,7 +1,11 @@
-//! Provides three checksums: CRC-32C detects corruption, a 64-bit hash identifies preceding data, and BLAKE3 gives
-//! collision-resistant content ids.
+//! Provides four checksums: CRC-32C detects corruption, a 64-bit hash identifies preceding data, BLAKE3 gives
+//! collision-resistant content ids, and SHA-256 ends a backup, because external tools verify it.
 
 use crate::ChunkId;
+pub use sha2::{Digest, Sha256};
+
+/// The length of a SHA-256 digest.
+pub const SHA256_BYTES: usize = 32;
 
 /// CRC-32C (Castagnoli, RFC 3720 appendix B.4) of `bytes`.
 #[must_use]

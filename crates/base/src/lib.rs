@@ -14,7 +14,6 @@ pub mod limits;
 pub mod mutant;
 mod name;
 pub mod prng;
-pub mod sha256;
 pub mod time;
 
 pub use id::{

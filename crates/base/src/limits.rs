@@ -126,8 +126,8 @@ pub const SEQUENCE_BYTES_PER_USER_MAX: u64 = SEQUENCE_BYTES_MAX / 8;
 /// The largest reply that is cached for a retry, in bytes.
 pub const SEQUENCE_REPLY_BYTES_MAX: u64 = 64 << 10;
 
-/// How long an idle lane waits before it writes its durable watermark (DESIGN: witness).
-pub const WITNESS_DELAY: Duration = Duration::from_millis(100);
+/// How long an idle lane waits before it writes its durable watermark.
+pub const WATERMARK_DELAY: Duration = Duration::from_millis(100);
 
 /// Bytes of one segment of a lane's log, unless the options say otherwise.
 pub const SEGMENT_BYTES: u64 = 64 << 20;

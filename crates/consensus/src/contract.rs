@@ -131,7 +131,7 @@ pub enum Write {
         /// crash cannot separate them.
         cut: bool,
         /// The commit index. It refers to the entries written to this log or covered by a checkpoint.
-        chosen: Index,
+        committed: Index,
     },
     /// An entry of a log whose slots are filled in any order. It replaces only the entry at its own index.
     Slot {
@@ -140,7 +140,7 @@ pub enum Write {
         /// The ballot under which it was accepted.
         accepted: Ballot,
         /// As in [`Write::Entry`].
-        chosen: Index,
+        committed: Index,
     },
     /// Accepts an already written range of slots again, under another ballot. The range has no holes.
     Again {
@@ -151,7 +151,7 @@ pub enum Write {
         /// The new accepted ballot.
         accepted: Ballot,
         /// As in [`Write::Entry`].
-        chosen: Index,
+        committed: Index,
     },
     /// The replica's promise, in a protocol-specific encoding. The newest record wins.
     Vote {
@@ -180,11 +180,11 @@ impl fmt::Display for Write {
             Self::Entry { entry, cut: false, .. } => write!(f, "entry {entry}"),
             Self::Entry { entry, cut: true, .. } => write!(f, "entry {entry}, cutting"),
             Self::Cut { from } => write!(f, "cut from {from}"),
-            Self::Slot { entry, accepted, chosen } => {
-                write!(f, "slot {entry} under {accepted}, chosen {chosen}")
+            Self::Slot { entry, accepted, committed } => {
+                write!(f, "slot {entry} under {accepted}, chosen {committed}")
             }
-            Self::Again { first, last, accepted, chosen } => {
-                write!(f, "{first} to {last} again under {accepted}, chosen {chosen}")
+            Self::Again { first, last, accepted, committed } => {
+                write!(f, "{first} to {last} again under {accepted}, chosen {committed}")
             }
             Self::Restore { place, keep: true } => write!(f, "restore {place}, keeping"),
             Self::Restore { place, keep: false } => write!(f, "restore {place}"),
@@ -309,14 +309,14 @@ impl Outbox {
     }
 
     /// Records that the entry at `index` is accepted again. Consecutive slots are merged into one write.
-    pub fn write_again(&mut self, index: Index, accepted: Ballot, chosen: Index) -> Lsn {
+    pub fn write_again(&mut self, index: Index, accepted: Ballot, committed: Index) -> Lsn {
         if let Some(Write::Again { last, accepted: under, .. }) = self.writes.last_mut()
             && (last.next(), *under) == (index, accepted)
         {
             *last = index;
             return self.lsn;
         }
-        self.write(Write::Again { first: index, last: index, accepted, chosen })
+        self.write(Write::Again { first: index, last: index, accepted, committed })
     }
 
     /// Adds a message that must not leave before `after` is durable.
@@ -349,7 +349,7 @@ pub struct Stable {
     /// The last accepted ballot of each entry. Empty unless the protocol accepts entries more than once.
     pub accepted: Vec<Ballot>,
     /// The recovered commit index, valid for these entries. The first step reports it if it is above the checkpoint.
-    pub chosen: Index,
+    pub committed: Index,
     /// The last LSN that was read back, and is therefore durable.
     pub durable: Lsn,
 }

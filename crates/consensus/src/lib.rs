@@ -18,7 +18,7 @@ pub mod raft;
 mod replica;
 pub mod zab;
 
-pub use election::{coordinator, heal};
+pub use election::{coordinator, repair};
 pub use members::quorum;
 pub use message::kind;
 pub use replica::progress;

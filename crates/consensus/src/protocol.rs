@@ -56,11 +56,11 @@ impl Protocol {
     /// The ballot and promise for bootstrapping a group from a state that its members did not commit. Without the
     /// promise, a replica with that state would appear to have lost its promises.
     #[must_use]
-    pub fn founding(kind: ProtocolKind) -> (Ballot, Bytes) {
+    pub fn bootstrap(kind: ProtocolKind) -> (Ballot, Bytes) {
         match kind {
-            ProtocolKind::Raft => Raft::founding(),
-            ProtocolKind::Paxos => Paxos::founding(),
-            ProtocolKind::Zab => Zab::founding(),
+            ProtocolKind::Raft => Raft::bootstrap(),
+            ProtocolKind::Paxos => Paxos::bootstrap(),
+            ProtocolKind::Zab => Zab::bootstrap(),
         }
     }
 

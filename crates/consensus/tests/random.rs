@@ -107,7 +107,7 @@ struct Run {
     world: World,
     prng: Prng,
     /// The chosen log: what any node has committed.
-    chosen: Vec<Entry>,
+    committed: Vec<Entry>,
     /// In which round each of these was found to be chosen.
     rounds: Vec<u64>,
     /// Who led each round; where voters change two may lead one, under two ballots.
@@ -130,8 +130,8 @@ impl Run {
         world.retain(Retention { entries, pinned_bytes, ..Retention::default() });
         world.nodes.values_mut().for_each(|node| node.slow_disk = true);
         let weights = *prng.pick(tempers).unwrap();
-        let (chosen, rounds, leaders, reads) = Default::default();
-        Self { world, prng, chosen, rounds, leaders, reads, faults: true, weights, cut: None }
+        let (committed, rounds, leaders, reads) = Default::default();
+        Self { world, prng, committed, rounds, leaders, reads, faults: true, weights, cut: None }
     }
 
     /// Says how often the members changed.
@@ -139,8 +139,8 @@ impl Run {
         for _ in 0..STEPS {
             self.act();
         }
-        self.heal();
-        self.chosen.iter().filter(|entry| entry.kind == EntryKind::Members).count()
+        self.repair();
+        self.committed.iter().filter(|entry| entry.kind == EntryKind::Members).count()
     }
 
     /// One of the things that can happen, by the weights of this run.
@@ -231,7 +231,7 @@ impl Run {
 
     fn read(&mut self, id: u64) {
         let ask = self.world.ask();
-        self.reads.insert(ask.0, self.chosen.len());
+        self.reads.insert(ask.0, self.committed.len());
         self.feed(id, Input::Read { id: ask });
     }
 
@@ -368,8 +368,8 @@ impl Run {
             let leader = *self.leaders.entry((ballot.round, owner)).or_insert(NodeId(id));
             assert_eq!(leader, NodeId(id), "two leaders in round {}", ballot.round);
             // Leader completeness: it has all that was chosen before its round.
-            let chosen = self.chosen.iter().zip(&self.rounds);
-            let old = chosen.filter(|(_, round)| **round < ballot.round).map(|(entry, _)| entry);
+            let committed = self.committed.iter().zip(&self.rounds);
+            let old = committed.filter(|(_, round)| **round < ballot.round).map(|(entry, _)| entry);
             for entry in old.filter(|entry| entry.index >= status.first) {
                 let here = replica.entry(entry.index).is_some_and(|here| same(here, entry));
                 assert!(here, "the leader n{id} lacks {entry:?}");
@@ -382,12 +382,12 @@ impl Run {
         let log = self.world.node(id).log();
         assert!(log.last().is_some_and(|last| last.index >= upto), "committed and not there");
         for entry in log.into_iter().filter(|entry| entry.index <= upto) {
-            match self.chosen.get(entry.index.0 as usize - 1) {
-                Some(chosen) => assert_eq!(*chosen, entry, "n{id} commits something else"),
+            match self.committed.get(entry.index.0 as usize - 1) {
+                Some(committed) => assert_eq!(*committed, entry, "n{id} commits something else"),
                 None => {
-                    assert_eq!(entry.index.0, self.chosen.len() as u64 + 1);
+                    assert_eq!(entry.index.0, self.committed.len() as u64 + 1);
                     self.check_on_disks(id, &entry);
-                    self.chosen.push(entry);
+                    self.committed.push(entry);
                     let teller = self.world.nodes[&NodeId(id)].replica.as_ref().unwrap();
                     self.rounds.push(teller.status().ballot.round);
                 }
@@ -477,7 +477,7 @@ impl Run {
     }
 
     /// No more faults: within a bounded time everyone has everything.
-    fn heal(&mut self) {
+    fn repair(&mut self) {
         self.check_matching();
         (self.faults, self.cut) = (false, None);
         for id in 1..=self.world.nodes.len() as u64 {

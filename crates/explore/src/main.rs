@@ -1,7 +1,7 @@
 //! `cargo xtask explore`: checks all worlds, or the named ones.
 
 use consensus::protocol::ProtocolKind;
-use explore::model::scope::Scope;
+use explore::model::scope::WorldSpec;
 use explore::rules::{self, RULES};
 use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
@@ -24,18 +24,18 @@ granted to whoever asks, but in the worlds that say otherwise.";
 fn main() -> ExitCode {
     let names: Vec<String> = std::env::args().skip(1).collect();
     // A world that is too large to exhaust is searched only if its full name is given.
-    let selects = |name: &String, scope: &Scope| {
+    let selects = |name: &String, scope: &WorldSpec| {
         let is_whole = worlds::whole().any(|it| it.full_name() == scope.full_name());
         *name == scope.full_name() || is_whole && worlds::is(scope, name)
     };
     let unknown = names.iter().find(|name| !worlds::all().any(|it| selects(name, it)));
     if let Some(name) = unknown {
-        let known: Vec<String> = worlds::all().map(Scope::full_name).collect();
+        let known: Vec<String> = worlds::all().map(WorldSpec::full_name).collect();
         print_line(&format!("no world is called `{name}`; there are {}", known.join(", ")));
         return ExitCode::FAILURE;
     }
-    let named = |scope: &&Scope| names.iter().any(|name| selects(name, scope));
-    let wanted: Vec<&Scope> = if names.is_empty() {
+    let named = |scope: &&WorldSpec| names.iter().any(|name| selects(name, scope));
+    let wanted: Vec<&WorldSpec> = if names.is_empty() {
         worlds::whole().collect()
     } else {
         worlds::all().filter(named).collect()
@@ -58,7 +58,7 @@ fn list(rules: &[&str]) {
 }
 
 /// Whether no rule breaks and no state is left.
-fn explore(scope: &Scope) -> bool {
+fn explore(scope: &WorldSpec) -> bool {
     print_line(&format!("{}: {}\n  {:?}", scope.full_name(), scope.about, scope.budget));
     let mut search = Search::new(scope);
     let report = search.run(STATES_MAX);

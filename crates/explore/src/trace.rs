@@ -2,7 +2,7 @@
 //!
 //! May use `model` and `search`.
 
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::net::SentMessage;
 use crate::model::node::{TurnEffects, read_id};
 use crate::model::quorums::NODES;
@@ -25,33 +25,35 @@ pub fn render(search: &mut Search<'_>, steps: &[Move], what: &str) -> String {
     text + &format!("\nBroken: {what}\n")
 }
 
-fn happens(search: &Search<'_>, who: u64, action: Action) -> String {
+fn happens(search: &Search<'_>, who: u64, action: NodeAction) -> String {
     match action {
-        Action::ProtocolMessage { message, late } => {
+        NodeAction::ProtocolMessage { message, late } => {
             let SentMessage { from, message, .. } = search.message(message);
             let late = if late { ", having heard no leader for long" } else { "" };
             format!("n{who} gets from {from}{late}: {message}")
         }
-        Action::Sync(count) => format!("The disk of n{who} has synced {count} of its writes."),
-        Action::Timer { named: 0 } => format!("The timer of n{who} is over."),
-        Action::Timer { named } => {
+        NodeAction::Sync(count) => format!("The disk of n{who} has synced {count} of its writes."),
+        NodeAction::Timer { named: 0 } => format!("The timer of n{who} is over."),
+        NodeAction::Timer { named } => {
             format!("The timer of n{who} is over; who would follow it has promised {named}.")
         }
-        Action::QuorumLost => format!("n{who}, which leads, has heard no majority for long."),
-        Action::Propose(number) => format!("A client gives n{who} the command {number}."),
-        Action::Tick => format!("The heartbeat timer of n{who} fires."),
-        Action::Read(number) => format!("A client begins the read {number} at n{who}."),
-        Action::Transfer(to) => format!("n{who} is asked to hand its leadership to n{to}."),
-        Action::Pull(of) => format!("n{who} may claim, and n{of} refuses it for what it lacks."),
-        Action::Checkpoint => format!("n{who} has a checkpoint of all that it applied."),
-        Action::Install { of, place } => {
+        NodeAction::QuorumLost => format!("n{who}, which leads, has heard no majority for long."),
+        NodeAction::Propose(number) => format!("A client gives n{who} the command {number}."),
+        NodeAction::Tick => format!("The heartbeat timer of n{who} fires."),
+        NodeAction::Read(number) => format!("A client begins the read {number} at n{who}."),
+        NodeAction::Transfer(to) => format!("n{who} is asked to hand its leadership to n{to}."),
+        NodeAction::Pull(of) => {
+            format!("n{who} may claim, and n{of} refuses it for what it lacks.")
+        }
+        NodeAction::Checkpoint => format!("n{who} has a checkpoint of all that it applied."),
+        NodeAction::Install { of, place } => {
             format!("n{who} installs the checkpoint of n{of}, which ends at {place}.")
         }
-        Action::Crash { keep } => {
+        NodeAction::Crash { keep } => {
             format!("n{who} loses its power and starts again; {keep} unsynced writes are there.")
         }
-        Action::Heal => format!("n{who} has repaired its log and votes again."),
-        Action::LoseDisk => format!("n{who} loses its disk and starts again on an empty one."),
+        NodeAction::Repair => format!("n{who} has repaired its log and votes again."),
+        NodeAction::LoseDisk => format!("n{who} loses its disk and starts again on an empty one."),
     }
 }
 

@@ -6,7 +6,7 @@
 //! `TRIMARAN_MUTANT=Name,Name` hunts those alone.
 
 use base::mutant::Mutant;
-use explore::model::scope::Scope;
+use explore::model::scope::WorldSpec;
 use explore::search::{Search, SearchReport};
 use explore::{trace, worlds};
 use std::io::Write;
@@ -76,14 +76,14 @@ const HUNTS: &[(Mutant, &str)] = &[
 /// States that a bug may survive.
 const STATES_MAX: usize = 300_000;
 
-fn explore(scope: &Scope) -> (SearchReport, String) {
+fn explore(scope: &WorldSpec) -> (SearchReport, String) {
     let mut search = Search::new(scope);
     let report = search.run(STATES_MAX);
-    let told = report.violation.as_ref().map(|it| trace::render(&mut search, &it.steps, &it.what));
-    (report, told.unwrap_or_default())
+    let trace = report.violation.as_ref().map(|it| trace::render(&mut search, &it.steps, &it.what));
+    (report, trace.unwrap_or_default())
 }
 
-fn named(world: &str) -> &'static Scope {
+fn named(world: &str) -> &'static WorldSpec {
     worlds::all().find(|scope| scope.full_name() == world).expect("it exists")
 }
 
@@ -107,13 +107,13 @@ fn every_mutant_of_the_protocol_is_met() {
         }
         mutant.choose();
         let scope = named(if mutant.on() { world } else { "raft/one-read" });
-        let (report, told) = explore(scope);
+        let (report, trace) = explore(scope);
         let on = mutant.on();
         Mutant::None.choose();
         if report.violation.is_some() != on {
-            survived.push((mutant, report.line(scope), told));
+            survived.push((mutant, report.line(scope), trace));
         } else if on {
-            let broken = told.lines().last().unwrap_or_default();
+            let broken = trace.lines().last().unwrap_or_default();
             println!("{mutant:?}: caught by the exploration of {world}, {} steps", report.depth);
             println!("  {broken}");
             killed(*mutant, &format!("the world {world}"));

@@ -14,8 +14,8 @@ fn no_rule_breaks(protocol: ProtocolKind) {
         println!("{}", report.line(scope));
         let name = scope.full_name();
         if let Some(violation) = &report.violation {
-            let told = trace::render(&mut search, &violation.steps, &violation.what);
-            panic!("{name}\n{told}");
+            let trace = trace::render(&mut search, &violation.steps, &violation.what);
+            panic!("{name}\n{trace}");
         }
         assert!(report.exhausted, "{name}: more than {STATES_MAX} states");
     }

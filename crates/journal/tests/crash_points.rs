@@ -19,7 +19,7 @@ use base::prng::Prng;
 use base::{Ballot, GroupId, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
 use journal::checkpoint::{
-    Chunk, Contents, Found, Slot, find, leftovers, write_chunk, write_manifest,
+    Chunk, Contents, FoundCheckpoint, Slot, find, leftovers, write_chunk, write_manifest,
 };
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::history::GroupRecovered;
@@ -27,7 +27,7 @@ use journal::memory::{MemoryDisk, OpId, SECTOR_BYTES, SectorFate};
 use journal::record::Record;
 use journal::recover::{Recovered, recover};
 use journal::wal::{Options, Wal};
-use kit::{again, choose_mutant, cut, drain, entry, model, restore, slot, vote, witness};
+use kit::{again, choose_mutant, cut, drain, entry, model, restore, slot, vote, watermark};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -181,7 +181,7 @@ enum Step {
     Kept(Slot, Contents),
 }
 
-/// Some lives of one lane: entries, cuts, votes, witnesses, restores, checkpoints,
+/// Some lives of one lane: entries, cuts, votes, watermarkes, restores, checkpoints,
 /// segments, and restarts after a clean stop, a killed process and a power loss.
 fn record_lives(prng: &mut Prng) -> Vec<Moment> {
     let mut recorder = Recorder::new(MemoryDisk::new(), Promised::default());
@@ -211,7 +211,7 @@ fn record_lives(prng: &mut Prng) -> Vec<Moment> {
                 life.restart();
             }
             5 => {
-                life.now += base::limits::WITNESS_DELAY;
+                life.now += base::limits::WATERMARK_DELAY;
                 while life.turn(prng) {}
             }
             6..10 => {
@@ -259,7 +259,7 @@ impl Life {
         }
         for (group, kept) in find(&mut self.recorder, &kit::options().owner).unwrap() {
             let good = kept.into_iter().map(|found| match found {
-                Found::Good { slot, contents } => (slot, contents),
+                FoundCheckpoint::Good { slot, contents } => (slot, contents),
                 other => panic!("{other:?}"),
             });
             let good: Vec<_> = good.collect();
@@ -294,7 +294,7 @@ impl Life {
         let op = self.wal.next_op(self.now);
         let appended = &mut self.recorder.promised.appended;
         if self.wal.last_lsn().0 > appended.len() as u64 {
-            Rc::make_mut(appended).push(witness());
+            Rc::make_mut(appended).push(watermark());
         }
         self.fore = op.map(|op| self.recorder.begin(op));
         self.fore.is_some()
@@ -533,7 +533,7 @@ fn recovered(disk: &mut dyn Disk, promised: &Promised, before: &str) -> Recovere
     found
 }
 
-/// What is below the floor may be gone, and nothing else.
+/// What is below the log start may be gone, and nothing else.
 fn without_gone(mut whole: GroupRecovered, found: &GroupRecovered) -> GroupRecovered {
     let gone = |index: &Index| *index <= found.released && !found.entries.contains_key(index);
     whole.entries.retain(|index, _| !gone(index));
@@ -552,8 +552,8 @@ fn check_checkpoints(
     let good = |group: &GroupId| {
         let all = found.get(group).into_iter().flatten();
         all.filter_map(|it| match it {
-            Found::Good { contents, .. } => Some(contents),
-            Found::Damaged { .. } => None,
+            FoundCheckpoint::Good { contents, .. } => Some(contents),
+            FoundCheckpoint::Damaged { .. } => None,
         })
     };
     for (group, kept) in &promised.kept {

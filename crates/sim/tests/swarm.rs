@@ -54,7 +54,7 @@ const REACHED: &[Mark] = &[
     Mark::CheckpointInstalled,
     Mark::CheckpointFellBack,
     Mark::ChunkRequestedAgain,
-    Mark::LogSetAside,
+    Mark::LogQuarantined,
     Mark::RepairedFromPeers,
 ];
 

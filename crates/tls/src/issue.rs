@@ -1,6 +1,6 @@
 //! Issues certificates, for clusters without a certificate authority and for tests.
 
-use crate::certificate::revocations::Revocations;
+use crate::certificate::revocations::RevocationLists;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
@@ -166,7 +166,7 @@ fn serials_of(certificates: &str) -> Result<Vec<Vec<u8>>, String> {
 
 /// The serial numbers in one or more CRLs.
 fn serials(lists: &str) -> Result<Vec<Vec<u8>>, String> {
-    Ok(Revocations::read(lists.as_bytes())?.serials())
+    Ok(RevocationLists::read(lists.as_bytes())?.serials())
 }
 
 fn text(why: impl ToString) -> String {

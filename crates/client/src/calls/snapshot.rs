@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use base::sha256::{SHA256_BYTES, Sha256};
+use base::checksum::{Digest, SHA256_BYTES, Sha256};
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::metadata::{GROUP, PARTIAL};
@@ -88,7 +88,7 @@ impl ChecksumVerifier {
         self.last.extend_from_slice(blob);
         let more = self.last.len().saturating_sub(SHA256_BYTES);
         let rest = self.last.split_off(more);
-        self.sum.add(&self.last);
+        self.sum.update(&self.last);
         self.before += self.last.len() as u64;
         self.last = rest;
     }
@@ -98,7 +98,7 @@ impl ChecksumVerifier {
         if self.last.len() < SHA256_BYTES || !self.before.is_multiple_of(ALIGN_BYTES) {
             return Err(format!("the snapshot ends without its SHA-256 [bytes: {bytes}]"));
         }
-        match self.last[..] == self.sum.finish() {
+        match self.last[..] == self.sum.finalize()[..] {
             true => Ok(()),
             false => Err(format!("the SHA-256 of the snapshot does not match [bytes: {bytes}]")),
         }
@@ -108,7 +108,7 @@ impl ChecksumVerifier {
 #[cfg(test)]
 mod tests {
     use super::ChecksumVerifier;
-    use base::sha256::Sha256;
+    use base::checksum::{Digest, Sha256};
 
     fn checked(file: &[u8], part: usize) -> Result<(), String> {
         let mut verifier = ChecksumVerifier::default();
@@ -120,8 +120,8 @@ mod tests {
     fn only_a_file_that_ends_with_its_own_sum_is_whole() {
         let mut file = vec![7; 1024];
         let mut sum = Sha256::new();
-        sum.add(&file);
-        file.extend_from_slice(&sum.finish());
+        sum.update(&file);
+        file.extend_from_slice(&sum.finalize());
         for part in [1, 31, 32, 33, 512, 2000] {
             assert_eq!(checked(&file, part), Ok(()));
             let mut bad = file.clone();

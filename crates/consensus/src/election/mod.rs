@@ -5,4 +5,4 @@
 pub(crate) mod backoff;
 pub mod coordinator;
 pub(crate) mod handover;
-pub mod heal;
+pub mod repair;

@@ -18,7 +18,7 @@ use base::{Index, NodeId, mutant};
 
 /// A peer's report of its term and log end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SoFar {
+pub struct LogReport {
     /// The id of the request.
     pub ctx: u64,
     /// Its term.
@@ -31,7 +31,7 @@ pub struct SoFar {
     pub last: Index,
 }
 
-impl SoFar {
+impl LogReport {
     /// Builds the report for a replica with this status.
     #[must_use]
     pub const fn new(ctx: u64, status: &Status) -> Self {
@@ -42,20 +42,20 @@ impl SoFar {
 
 /// The repair state of a non-voting replica.
 #[derive(Clone, Debug)]
-pub struct Healing {
+pub struct LogRepair {
     /// Identifies this incarnation's requests. Responses to earlier incarnations are ignored.
     ctx: u64,
     me: NodeId,
     members: Members,
-    heard: BTreeMap<NodeId, SoFar>,
-    whole: bool,
+    heard: BTreeMap<NodeId, LogReport>,
+    is_complete: bool,
 }
 
-impl Healing {
+impl LogRepair {
     /// Starts a repair with no reports yet.
     #[must_use]
     pub const fn new(ctx: u64, me: NodeId, members: Members) -> Self {
-        Self { ctx, me, members, heard: BTreeMap::new(), whole: false }
+        Self { ctx, me, members, heard: BTreeMap::new(), is_complete: false }
     }
 
     /// Updates the membership.
@@ -71,7 +71,7 @@ impl Healing {
 
     /// Records a peer's report. Only a leader's first report in a term counts: it covers everything this replica can
     /// have acknowledged, and a growing log would be a moving target.
-    pub fn on_answer(&mut self, from: NodeId, report: SoFar) {
+    pub fn on_report(&mut self, from: NodeId, report: LogReport) {
         let before = self.heard.get(&from);
         let known = before.is_some_and(|it| report.leads && it.leads && it.term == report.term);
         if report.ctx == self.ctx && !known {
@@ -80,10 +80,10 @@ impl Healing {
     }
 
     /// Whether the repair is complete. Once true, it stays true.
-    pub fn is_whole(&mut self, status: &Status) -> bool {
-        self.whole |=
+    pub fn is_complete(&mut self, status: &Status) -> bool {
+        self.is_complete |=
             mutant!(RepairEndsBeforeCatchUp, self.is_caught_up(status), status.leader.is_some());
-        self.whole
+        self.is_complete
     }
 
     fn is_caught_up(&self, status: &Status) -> bool {
@@ -113,8 +113,8 @@ mod tests {
 
     const L: NodeId = NodeId(1);
 
-    fn report(term: u64) -> SoFar {
-        SoFar { ctx: 9, term, non_voting: false, leads: false, last: Index(99) }
+    fn report(term: u64) -> LogReport {
+        LogReport { ctx: 9, term, non_voting: false, leads: false, last: Index(99) }
     }
 
     fn status(term: u64, confirmed: u64) -> Status {
@@ -133,50 +133,50 @@ mod tests {
         }
     }
 
-    fn healing(heard: &[(u64, SoFar)]) -> Healing {
-        let mut healing =
-            Healing::new(9, NodeId(2), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
-        heard.iter().for_each(|(from, report)| healing.on_answer(NodeId(*from), *report));
-        healing
+    fn repair(heard: &[(u64, LogReport)]) -> LogRepair {
+        let mut repair =
+            LogRepair::new(9, NodeId(2), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
+        heard.iter().for_each(|(from, report)| repair.on_report(NodeId(*from), *report));
+        repair
     }
 
     #[test]
     fn the_leaders_log_and_no_later_term_anywhere() {
-        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
-        let whole = |heard: &[(u64, SoFar)], term, confirmed| {
-            healing(heard).is_whole(&status(term, confirmed))
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let is_complete = |heard: &[(u64, LogReport)], term, confirmed| {
+            repair(heard).is_complete(&status(term, confirmed))
         };
-        assert!(whole(&[(1, leader), (3, report(3))], 4, 7));
-        assert!(!whole(&[(1, leader), (3, report(3))], 4, 6), "it lacks an entry");
-        assert!(!whole(&[(1, leader)], 4, 7), "a vote for the silent one may be lost");
-        assert!(!whole(&[(1, leader), (3, report(5))], 4, 7), "a later term");
-        assert!(!whole(&[(1, leader), (3, report(3))], 5, 7), "the log of an earlier leader");
-        let other = SoFar { ctx: 8, ..report(3) };
-        assert!(!whole(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
-        let non_voting = SoFar { non_voting: true, ..report(3) };
-        assert!(!whole(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
+        assert!(is_complete(&[(1, leader), (3, report(3))], 4, 7));
+        assert!(!is_complete(&[(1, leader), (3, report(3))], 4, 6), "it lacks an entry");
+        assert!(!is_complete(&[(1, leader)], 4, 7), "a vote for the silent one may be lost");
+        assert!(!is_complete(&[(1, leader), (3, report(5))], 4, 7), "a later term");
+        assert!(!is_complete(&[(1, leader), (3, report(3))], 5, 7), "the log of an earlier leader");
+        let other = LogReport { ctx: 8, ..report(3) };
+        assert!(!is_complete(&[(1, leader), (3, other)], 4, 7), "said to an earlier life");
+        let non_voting = LogReport { non_voting: true, ..report(3) };
+        assert!(!is_complete(&[(1, leader), (3, non_voting)], 4, 7), "two of three have forgotten");
     }
 
     #[test]
     fn what_its_leader_writes_later_is_not_waited_for() {
-        let leader = |last| SoFar { leads: true, last: Index(last), ..report(4) };
+        let leader = |last| LogReport { leads: true, last: Index(last), ..report(4) };
         let all = [(1, leader(7)), (3, report(3)), (1, leader(9))];
-        assert!(healing(&all).is_whole(&status(4, 7)));
-        let again = SoFar { term: 6, ..leader(9) };
-        assert!(!healing(&[(1, leader(7)), (3, report(3)), (1, again)]).is_whole(&status(6, 7)));
+        assert!(repair(&all).is_complete(&status(4, 7)));
+        let again = LogReport { term: 6, ..leader(9) };
+        assert!(!repair(&[(1, leader(7)), (3, report(3)), (1, again)]).is_complete(&status(6, 7)));
     }
 
     #[test]
     fn of_five_one_other_may_be_non_voting() {
-        let mut healing =
-            Healing::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
-        let leader = SoFar { leads: true, last: Index(7), ..report(4) };
-        let all = [leader, report(1), report(4), SoFar { non_voting: true, ..report(0) }];
+        let mut repair =
+            LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
+        let leader = LogReport { leads: true, last: Index(7), ..report(4) };
+        let all = [leader, report(1), report(4), LogReport { non_voting: true, ..report(0) }];
         for (from, report) in (1..).zip(all) {
-            assert!(!healing.is_whole(&status(4, 7)));
-            healing.on_answer(NodeId(from), report);
+            assert!(!repair.is_complete(&status(4, 7)));
+            repair.on_report(NodeId(from), report);
         }
-        assert!(healing.is_whole(&status(4, 7)));
-        assert!(healing.is_whole(&status(9, 0)), "for good");
+        assert!(repair.is_complete(&status(4, 7)));
+        assert!(repair.is_complete(&status(9, 0)), "for good");
     }
 }

@@ -212,7 +212,7 @@ impl Log {
             self.cut(entry.index);
         }
         let commit = self.commit;
-        let lsn = out.write(Write::Entry { entry: entry.clone(), cut, chosen: commit });
+        let lsn = out.write(Write::Entry { entry: entry.clone(), cut, committed: commit });
         self.writes.push_back((lsn, entry.index));
         self.push_next(entry);
         cut

@@ -117,7 +117,7 @@ fn check_version(version: u8, known: u8) -> Result<(), CodecError> {
 
 /// The sender of a response, its arrival time, and whether the sender is non-voting.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Responder {
+pub(crate) struct ResponseOrigin {
     pub(crate) from: NodeId,
     pub(crate) at: Time,
     pub(crate) non_voting: bool,

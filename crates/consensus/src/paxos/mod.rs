@@ -22,18 +22,16 @@ mod restore;
 mod state;
 mod window;
 
-pub use crate::message::paxos as message;
-
 use crate::contract::{Outbox, Status};
 use crate::entry::{Entry, Place};
 use crate::members::Viewer;
 use crate::message::paxos::{Content, Message};
-use crate::message::{ProtocolMessage, Responder};
+use crate::message::{ProtocolMessage, ResponseOrigin};
 use crate::replica::Replica;
 use crate::replica::replicate::Replicate;
 use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
 use base::{Ballot, Index, Lsn, NodeId, Time, mutant};
-use state::{Core, Follower, Peer, PromisePart, Role, State};
+use state::{Core, Follower, PaxosState, PeerProgress, PromisePart, Role};
 
 /// A Multi-Paxos replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -43,9 +41,9 @@ pub struct Paxos {
 }
 
 impl Roles for Paxos {
-    type State = State;
+    type State = PaxosState;
     type Following = ();
-    type Peer = Peer;
+    type Peer = PeerProgress;
 
     fn core(&self) -> &Core {
         &self.core
@@ -134,12 +132,20 @@ impl Replica for Paxos {
                 if ballot > self.core.state.promised =>
             {
                 self.core.promise(ballot, out);
-                self.on_current_message(now, Responder { from, at: now, non_voting }, content, out);
+                self.on_current_message(
+                    now,
+                    ResponseOrigin { from, at: now, non_voting },
+                    content,
+                    out,
+                );
             }
             _ if ballot != self.core.state.promised => out.drop_message("about another ballot"),
-            content => {
-                self.on_current_message(now, Responder { from, at: now, non_voting }, content, out)
-            }
+            content => self.on_current_message(
+                now,
+                ResponseOrigin { from, at: now, non_voting },
+                content,
+                out,
+            ),
         }
     }
 
@@ -185,7 +191,7 @@ impl Paxos {
     fn on_current_message(
         &mut self,
         now: Time,
-        heard: Responder,
+        heard: ResponseOrigin,
         content: Content,
         out: &mut Outbox,
     ) {

@@ -3,7 +3,7 @@
 
 use super::Paxos;
 use super::inherited::Inherited;
-use super::state::{Core, Leader, Peer, PromisePart, PromiseProgress, Proposer, Role};
+use super::state::{Core, Leader, PeerProgress, PromisePart, PromiseProgress, Proposer, Role};
 use super::window::AcceptedSlot;
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
@@ -170,7 +170,7 @@ impl Paxos {
         let opening = Place { ballot: core.state.promised, index: core.end().next() };
         let peers = promises
             .into_iter()
-            .map(|(peer, promise)| (peer, Peer::new(promise, opening.index, now)));
+            .map(|(peer, promise)| (peer, PeerProgress::new(promise, opening.index, now)));
         self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
@@ -207,7 +207,7 @@ impl Proposer {
     }
 }
 
-impl Peer {
+impl PeerProgress {
     /// A peer with a complete promise matches up to its commit index.
     fn new(promise: PromiseProgress, opening: Index, now: Time) -> Self {
         let next = if promise.done { promise.commit.next() } else { opening };

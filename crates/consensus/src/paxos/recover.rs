@@ -1,7 +1,7 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Paxos;
-use super::state::{Core, Follower, PROMISE_VERSION, Role, State, promise_body};
+use super::state::{Core, Follower, PROMISE_VERSION, PaxosState, Role, promise_body};
 use super::window::{AcceptedSlot, SlotWindow};
 use crate::contract::{Outbox, Setup, Stable};
 use crate::message::kind::ProtocolKind;
@@ -28,8 +28,8 @@ impl Paxos {
         for (entry, accepted) in stable.entries.drain(..).zip(stable.accepted.drain(..)) {
             window.put(AcceptedSlot { entry, accepted, lsn: Lsn::ZERO });
         }
-        let chosen = stable.chosen.max(known.unwrap_or_default()).min(window.dense_end(base));
-        let state = State {
+        let chosen = stable.committed.max(known.unwrap_or_default()).min(window.dense_end(base));
+        let state = PaxosState {
             promised: promised.unwrap_or_default(),
             kept: promised.is_some() && !promise_unwritten,
             stale: stable.stale.take().is_some(),
@@ -49,8 +49,8 @@ impl Paxos {
     }
 
     /// The ballot and promise for bootstrapping a group: the first round, which has no owner.
-    pub(crate) fn founding() -> (Ballot, Bytes) {
-        let ballot = Ballot::new(FOUNDING_ROUND, NodeId::ZERO);
+    pub(crate) fn bootstrap() -> (Ballot, Bytes) {
+        let ballot = Ballot::new(BOOTSTRAP_ROUND, NodeId::ZERO);
         (ballot, promise_body(ballot, Index::ZERO).into())
     }
 
@@ -62,7 +62,7 @@ impl Paxos {
 }
 
 /// Every proposer uses a later round.
-const FOUNDING_ROUND: u64 = 1;
+const BOOTSTRAP_ROUND: u64 = 1;
 
 /// Decodes the promised ballot and the commit index at that time.
 fn read_promise(body: Bytes) -> Result<(Ballot, Index), CodecError> {

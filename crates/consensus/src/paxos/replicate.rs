@@ -2,13 +2,13 @@
 //! protocols: M3-M5).
 
 use super::Paxos;
-use super::state::{Core, Leader, Peer, Role};
+use super::state::{Core, Leader, PeerProgress, Role};
 use crate::contract::Outbox;
 use crate::election::backoff::confirm;
 use crate::entry::{Entry, EntryKind};
 use crate::log::fitting;
 use crate::members::quorum::Quorum;
-use crate::message::Responder;
+use crate::message::ResponseOrigin;
 use crate::message::paxos::Content;
 use crate::replica::progress::Progress;
 use crate::replica::replicate::Replicate;
@@ -60,7 +60,7 @@ impl Replicate for Paxos {
 
     fn send_entries(leader: &mut Leader, core: &Core, out: &mut Outbox) {
         let last = core.end();
-        for (peer, Peer { progress, .. }) in leader.peers.iter_mut() {
+        for (peer, PeerProgress { progress, .. }) in leader.peers.iter_mut() {
             progress.on_trimmed(core.log.first(), core.trim.checkpoint());
             if out.has_capacity(*peer) {
                 while progress.ready() && (progress.next() <= last || progress.unsure()) {
@@ -148,7 +148,7 @@ impl Paxos {
 
     pub(super) fn on_accepted(
         &mut self,
-        heard: Responder,
+        heard: ResponseOrigin,
         prev: Index,
         matched: Index,
         after_gap: Vec<(Index, Index)>,
@@ -229,7 +229,7 @@ impl Core {
 impl Leader {
     /// Whether a quorum has accepted the entry at `index`.
     fn is_accepted(&self, index: Index, own: Index, core: &Core) -> bool {
-        let has = |peer: &Peer| {
+        let has = |peer: &PeerProgress| {
             let within = |(first, last): &(Index, Index)| {
                 mutant!(GapAcknowledged, *first, Index::ZERO) <= index && index <= *last
             };

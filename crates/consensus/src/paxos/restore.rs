@@ -5,7 +5,7 @@ use super::state::Role;
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::message::paxos::Content;
-use crate::replica::restore::{Checkpoint, Restore};
+use crate::replica::restore::{Restore, RestorePoint};
 use crate::replica::role::Roles;
 use base::{Time, sometimes};
 
@@ -18,8 +18,8 @@ impl Restore for Paxos {
 
     /// Accepted slots above the checkpoint are kept, because each is a separate promise. A leader whose log ends
     /// earlier has been deposed without knowing it.
-    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) {
-        let Checkpoint { place, clock, members } = checkpoint;
+    fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
+        let RestorePoint { place, clock, members } = checkpoint;
         if matches!(self.role, Role::Leader(_)) && self.core.end() < place.index {
             self.follow(now, None, out);
         }

@@ -19,11 +19,11 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant, sometimes};
 /// The version of the promise record that this code writes, and the only one it reads.
 pub(super) const PROMISE_VERSION: u8 = 1;
 
-pub(super) type Core = crate::replica::state::Core<State>;
+pub(super) type Core = crate::replica::state::Core<PaxosState>;
 
 /// The acceptor's and the learner's state beside the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct State {
+pub(crate) struct PaxosState {
     /// The acceptor's promise: lower ballots are rejected. Never decreases.
     pub(super) promised: Ballot,
     /// Whether any promise is durable.
@@ -102,37 +102,37 @@ pub(super) struct PromisePart {
 }
 
 /// A leader. Its first entry follows all inherited ones, so they are chosen once it is.
-pub(super) type Leader = crate::replica::leader::Leader<Peer>;
+pub(super) type Leader = crate::replica::leader::Leader<PeerProgress>;
 
 /// A leader's state for one acceptor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Peer {
+pub(crate) struct PeerProgress {
     pub(super) progress: Progress,
     /// The ranges that it accepted after a gap, if they count towards quorums.
     pub(super) after_gap: Vec<(Index, Index)>,
 }
 
-impl From<Progress> for Peer {
+impl From<Progress> for PeerProgress {
     fn from(progress: Progress) -> Self {
         Self { progress, after_gap: Vec::new() }
     }
 }
 
-impl AsRef<Progress> for Peer {
+impl AsRef<Progress> for PeerProgress {
     fn as_ref(&self) -> &Progress {
         &self.progress
     }
 }
 
-impl AsMut<Progress> for Peer {
+impl AsMut<Progress> for PeerProgress {
     fn as_mut(&mut self) -> &mut Progress {
         &mut self.progress
     }
 }
 
-impl crate::replica::leader::PeerState for Peer {}
+impl crate::replica::leader::PeerState for PeerProgress {}
 
-impl ProtocolState for State {
+impl ProtocolState for PaxosState {
     fn ballot(&self) -> Ballot {
         self.promised
     }
@@ -239,15 +239,17 @@ impl Core {
         let (index, accepted) = (entry.index, self.state.promised);
         invariant!(I131, entry.ballot <= accepted, "{} under {accepted}", entry.ballot);
         let chosen = self.log.commit();
-        let stands = self.state.window.get(index).is_some_and(|it| it.entry.ballot == entry.ballot);
-        if stands {
+        let is_present =
+            self.state.window.get(index).is_some_and(|it| it.entry.ballot == entry.ballot);
+        if is_present {
             sometimes!(AcceptedAgain);
             let written = self.state.written;
             self.state.written =
                 mutant!(ReacceptNotPersisted, out.write_again(index, accepted, chosen), written);
             self.state.window.accept_again(index, accepted, self.state.written);
         } else {
-            self.state.written = out.write(Write::Slot { entry: entry.clone(), accepted, chosen });
+            self.state.written =
+                out.write(Write::Slot { entry: entry.clone(), accepted, committed: chosen });
             self.state.window.put(AcceptedSlot { entry, accepted, lsn: self.state.written });
         }
         if index == self.state.held.next() {

@@ -16,20 +16,18 @@ mod replicate;
 mod restore;
 mod state;
 
-pub use crate::message::raft as message;
-
 use crate::contract::{Outbox, Status};
 use crate::entry::Place;
 use crate::log::chain::PulledEntries;
 use crate::members::quorum::Tally;
 use crate::message::raft::{Content, Message};
-use crate::message::{ProtocolMessage, Responder};
+use crate::message::{ProtocolMessage, ResponseOrigin};
 use crate::replica::Replica;
 use crate::replica::progress::Progress;
 use crate::replica::replicate::Replicate;
 use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
 use base::{Ballot, Lsn, NodeId, Time, mutant};
-use state::{Core, Follower, Following, Role, State};
+use state::{Core, Follower, Following, RaftState, Role};
 
 /// A Raft replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -39,7 +37,7 @@ pub struct Raft {
 }
 
 impl Roles for Raft {
-    type State = State;
+    type State = RaftState;
     type Following = Following;
     type Peer = Progress;
 
@@ -120,7 +118,7 @@ impl Replica for Raft {
             self.core.observe_term(term);
             self.follow(now, None, out);
         }
-        let heard = Responder { from, at: now, non_voting };
+        let heard = ResponseOrigin { from, at: now, non_voting };
         match content {
             Content::VoteForced { .. } if mutant!(TransferIgnoresLog, false, true) => {
                 let last = Place { ballot: Ballot::new(term, from), ..Place::default() };

@@ -1,7 +1,7 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Raft;
-use super::state::{Core, Follower, Following, Role, State, VOTE_VERSION, vote_body};
+use super::state::{Core, Follower, Following, RaftState, Role, VOTE_VERSION, vote_body};
 use crate::contract::{Setup, Stable};
 use crate::message::kind::ProtocolKind;
 use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_reader};
@@ -23,20 +23,20 @@ impl Raft {
         let (term, vote) =
             if promise_unwritten { (stable.base.ballot.round, None) } else { (term, vote) };
         check_contiguous(&stable, term)?;
-        let state = State { term, vote, durable_term: term, led: None };
+        let state = RaftState { term, vote, durable_term: term, led: None };
         let core = Core::new(setup, stable, state, promise_unwritten);
         let state = Following { held: core.log.commit(), ..Following::default() };
         Ok(Self { core, role: Role::Follower(Follower { state, ..Follower::default() }) })
     }
 
     /// The ballot and promise for bootstrapping a group: the first term, which has no votes and no leader.
-    pub(crate) fn founding() -> (Ballot, Bytes) {
-        (Ballot::new(FOUNDING_TERM, NodeId::ZERO), vote_body(FOUNDING_TERM, None).into())
+    pub(crate) fn bootstrap() -> (Ballot, Bytes) {
+        (Ballot::new(BOOTSTRAP_TERM, NodeId::ZERO), vote_body(BOOTSTRAP_TERM, None).into())
     }
 }
 
 /// Every leader has a later term.
-const FOUNDING_TERM: u64 = 1;
+const BOOTSTRAP_TERM: u64 = 1;
 
 fn read_vote(body: Bytes) -> Result<(u64, Option<NodeId>), CodecError> {
     let mut reader = vote_reader(body, VOTE_VERSION)?;

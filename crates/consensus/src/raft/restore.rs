@@ -5,7 +5,7 @@ use super::state::Role;
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::message::raft::Content;
-use crate::replica::restore::{Checkpoint, Restore};
+use crate::replica::restore::{Restore, RestorePoint};
 use base::{Time, invariant};
 
 impl Restore for Raft {
@@ -14,7 +14,7 @@ impl Restore for Raft {
         place.ballot.round <= self.core.state.durable_term && self.core.log.takes(place)
     }
 
-    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) {
+    fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
         let place = checkpoint.place;
         let before = self.core.log.last();
         let lsn = self.restore_log(now, checkpoint, out);

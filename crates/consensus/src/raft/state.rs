@@ -14,11 +14,11 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 /// The version of the vote record that this code writes, and the only one it reads.
 pub(super) const VOTE_VERSION: u8 = 1;
 
-pub(super) type Core = crate::replica::state::Core<State>;
+pub(super) type Core = crate::replica::state::Core<RaftState>;
 
 /// The persistent state of Raft (figure 2) beside the log, and what is known of the term.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct State {
+pub(crate) struct RaftState {
     /// Never decreases. No entry in the log has a higher term.
     pub(super) term: u64,
     /// This node's vote in `term`. Once set, it does not change.
@@ -86,7 +86,7 @@ pub(super) type Leader = crate::replica::leader::Leader<Progress>;
 
 impl crate::replica::leader::PeerState for Progress {}
 
-impl ProtocolState for State {
+impl ProtocolState for RaftState {
     fn ballot(&self) -> Ballot {
         Ballot::new(self.term, self.led.unwrap_or_default())
     }

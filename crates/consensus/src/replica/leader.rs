@@ -8,7 +8,7 @@ use crate::members::quorum::Quorum;
 use crate::members::{Change, ChangeError, Fitness, Members};
 use crate::replica::peer_map::PeerMap;
 use crate::replica::progress::Progress;
-use crate::replica::read_index::{ReadOrigin, Rounds, needs_no_round};
+use crate::replica::read_index::{ReadRequester, Rounds, needs_no_round};
 use crate::replica::state::{CommonMessage, Core, ProtocolState};
 use base::time::earliest;
 use base::{Index, NodeId, Time, invariant, mutant, sometimes};
@@ -129,7 +129,7 @@ impl<P: PeerState> Leader<P> {
     /// Handles a read. `follower` is the requester, if it counts towards a quorum.
     pub(crate) fn read(
         &mut self,
-        reader: ReadOrigin,
+        reader: ReadRequester,
         follower: Option<NodeId>,
         core: &Core<impl ProtocolState>,
         out: &mut Outbox,
@@ -247,10 +247,10 @@ impl<P: PeerState> Leader<P> {
     }
 }
 
-fn answer(reader: ReadOrigin, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
+fn answer(reader: ReadRequester, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
     match reader {
-        ReadOrigin::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
-        ReadOrigin::Peer(peer, ctx) => {
+        ReadRequester::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
+        ReadRequester::Peer(peer, ctx) => {
             core.send_common(peer, CommonMessage::ReadAnswer { ctx, index }, out)
         }
     }

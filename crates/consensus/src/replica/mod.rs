@@ -21,7 +21,7 @@ use crate::election::backoff::ElectionBackoff;
 use crate::message::ProtocolMessage;
 use crate::replica::elect::Elect;
 use crate::replica::replicate::Replicate;
-use crate::replica::restore::{Checkpoint, Restore};
+use crate::replica::restore::{Restore, RestorePoint};
 use crate::replica::role::RoleView;
 use crate::replica::state::{Core, ProtocolState};
 use base::prng::Prng;
@@ -63,7 +63,7 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
             Input::Defer(defers) => self.core_mut().backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, Some(upto)),
             Input::Restore { place, clock, members } if self.takes(place) => {
-                self.restore(now, Checkpoint { place, clock, members }, out);
+                self.restore(now, RestorePoint { place, clock, members }, out);
             }
             Input::Restore { .. } => out.drop_message("a checkpoint that leads no further"),
             Input::Change { id, change } => self.change(now, id, change, out),

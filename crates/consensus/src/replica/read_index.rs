@@ -30,7 +30,7 @@ const TICKS_SILENT: u32 = 16;
 
 /// The origin of a read that waits for a read index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) enum ReadOrigin {
+pub(crate) enum ReadRequester {
     /// A read of this node.
     Local(RequestId),
     /// A follower, and the id of its request.
@@ -39,7 +39,7 @@ pub(crate) enum ReadOrigin {
 
 /// Reads that wait for the same response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct ReadBatch<N, R> {
+struct IndexBatch<N, R> {
     name: N,
     began: Time,
     readers: Vec<R>,
@@ -47,19 +47,19 @@ struct ReadBatch<N, R> {
 
 /// The batches in flight, and the reads waiting for the next one.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct ReadBatches<N, R> {
+struct IndexBatches<N, R> {
     /// In the order in which they began.
-    running: VecDeque<ReadBatch<N, R>>,
+    running: VecDeque<IndexBatch<N, R>>,
     waiting: Vec<R>,
 }
 
-impl<N, R> Default for ReadBatches<N, R> {
+impl<N, R> Default for IndexBatches<N, R> {
     fn default() -> Self {
         Self { running: VecDeque::new(), waiting: Vec::new() }
     }
 }
 
-impl<N, R: Ord> ReadBatches<N, R> {
+impl<N, R: Ord> IndexBatches<N, R> {
     fn is_full(&self) -> bool {
         let running: usize = self.running.iter().map(|batch| batch.readers.len()).sum();
         running + self.waiting.len() >= READS_WAITING_MAX
@@ -79,7 +79,7 @@ impl<N, R: Ord> ReadBatches<N, R> {
     fn begin(&mut self, now: Time, name: impl FnOnce() -> N) -> Option<&N> {
         self.due().filter(|due| *due <= now)?;
         let (name, readers) = (name(), core::mem::take(&mut self.waiting));
-        self.running.push_back(ReadBatch { name, began: now, readers });
+        self.running.push_back(IndexBatch { name, began: now, readers });
         self.running.back().map(|batch| &batch.name)
     }
 
@@ -106,7 +106,7 @@ impl<N, R: Ord> ReadBatches<N, R> {
 pub(crate) struct Rounds {
     number: u64,
     /// Keyed by round number and read index.
-    batches: ReadBatches<(u64, Index), ReadOrigin>,
+    batches: IndexBatches<(u64, Index), ReadRequester>,
 }
 
 impl Rounds {
@@ -131,7 +131,7 @@ impl Rounds {
     }
 
     /// Queues a read for the next round, or rejects it if too many are waiting.
-    pub(crate) fn wait(&mut self, reader: ReadOrigin, out: &mut Outbox) {
+    pub(crate) fn wait(&mut self, reader: ReadRequester, out: &mut Outbox) {
         if self.batches.is_full() {
             return refuse(reader, Refusal::Busy, out);
         }
@@ -153,7 +153,7 @@ impl Rounds {
         &mut self,
         members: &Members,
         followers: &PeerMap<T>,
-        mut answer: impl FnMut(ReadOrigin, Index),
+        mut answer: impl FnMut(ReadRequester, Index),
     ) {
         if self.batches.running.is_empty() {
             return;
@@ -168,7 +168,7 @@ impl Rounds {
 
     /// Completes the oldest round if it is at most `reached`, the newest one that a quorum confirmed. Returns its
     /// read index and reads.
-    fn end(&mut self, reached: u64) -> Option<(Index, Vec<ReadOrigin>)> {
+    fn end(&mut self, reached: u64) -> Option<(Index, Vec<ReadRequester>)> {
         let own = self.number;
         invariant!(I27, reached <= own, "round {reached} of {own}");
         let (number, index) = self.batches.running.front()?.name;
@@ -186,7 +186,7 @@ impl Rounds {
 /// A follower's read index requests to its leader.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct ReadRequests {
-    batches: ReadBatches<u64, RequestId>,
+    batches: IndexBatches<u64, RequestId>,
     /// Ticks spent waiting since the last response.
     silent: u32,
 }
@@ -205,7 +205,7 @@ impl ReadRequests {
     /// Queues a local read for the next request, or rejects it if too many are waiting.
     pub(crate) fn wait(&mut self, id: RequestId, out: &mut Outbox) {
         if self.batches.is_full() {
-            return refuse(ReadOrigin::Local(id), Refusal::Busy, out);
+            return refuse(ReadRequester::Local(id), Refusal::Busy, out);
         }
         self.batches.waiting.push(id);
     }
@@ -242,7 +242,7 @@ impl ReadRequests {
     /// Rejects all reads because the leader is gone.
     pub(crate) fn refuse(&mut self, leader: Option<NodeId>, out: &mut Outbox) {
         let why = Refusal::NotLeader(leader);
-        self.batches.drain().for_each(|id| refuse(ReadOrigin::Local(id), why, out));
+        self.batches.drain().for_each(|id| refuse(ReadRequester::Local(id), why, out));
     }
 }
 
@@ -253,8 +253,8 @@ pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<Nod
 }
 
 /// A follower gets no error: it retries, or learns of the next leader.
-pub(crate) fn refuse(reader: ReadOrigin, why: Refusal, out: &mut Outbox) {
-    if let ReadOrigin::Local(id) = reader {
+pub(crate) fn refuse(reader: ReadRequester, why: Refusal, out: &mut Outbox) {
+    if let ReadRequester::Local(id) = reader {
         out.answers.push(Answer::Error { id, why });
     }
 }

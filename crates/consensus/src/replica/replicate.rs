@@ -5,9 +5,9 @@ use crate::contract::{Answer, Outbox, Refusal};
 use crate::election::handover;
 use crate::entry::{EntryKind, Place};
 use crate::members::{Change, ChangeError, Due};
-use crate::message::Responder;
+use crate::message::ResponseOrigin;
 use crate::replica::leader::{Leader, PeerState};
-use crate::replica::read_index::ReadOrigin;
+use crate::replica::read_index::ReadRequester;
 use crate::replica::role::{Follower, RoleView, Roles};
 use crate::replica::state::{CommonMessage, Core, ProtocolState};
 use alloc::vec::Vec;
@@ -144,7 +144,7 @@ pub(crate) trait Replicate: Roles {
     }
 
     /// A follower has the leader's log on disk up to `matched`.
-    fn on_append_answer(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
+    fn on_append_answer(&mut self, heard: ResponseOrigin, matched: Index, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
             return out.drop_message("not leading");
         };
@@ -159,7 +159,7 @@ pub(crate) trait Replicate: Roles {
     }
 
     /// A follower's log does not contain `tried`; the logs may agree at `near`.
-    fn on_reject(&mut self, heard: Responder, tried: Index, near: Place, out: &mut Outbox) {
+    fn on_reject(&mut self, heard: ResponseOrigin, tried: Index, near: Place, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
             return out.drop_message("not leading");
         };
@@ -179,7 +179,7 @@ pub(crate) trait Replicate: Roles {
     /// A follower confirms a round. It has the leader's log up to `held`, and on disk up to `matched`.
     fn on_heartbeat_answer(
         &mut self,
-        heard: Responder,
+        heard: ResponseOrigin,
         held: Index,
         matched: Index,
         round: u64,
@@ -214,20 +214,22 @@ pub(crate) trait Replicate: Roles {
     /// A linearizable read of this node.
     fn read(&mut self, id: RequestId, out: &mut Outbox) {
         match self.parts() {
-            (RoleView::Leader(leader), core) => leader.read(ReadOrigin::Local(id), None, core, out),
+            (RoleView::Leader(leader), core) => {
+                leader.read(ReadRequester::Local(id), None, core, out)
+            }
             (RoleView::Follower(it), _) if it.leader.is_some() => it.reads.wait(id, out),
             _ => out.answers.push(Answer::Error { id, why: Refusal::NotLeader(None) }),
         }
     }
 
     /// Handles a follower's read index request.
-    fn on_read_ask(&mut self, heard: Responder, ctx: u64, out: &mut Outbox) {
-        let Responder { from, non_voting, .. } = heard;
+    fn on_read_ask(&mut self, heard: ResponseOrigin, ctx: u64, out: &mut Outbox) {
+        let ResponseOrigin { from, non_voting, .. } = heard;
         let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
         let (RoleView::Leader(leader), core) = self.parts() else {
             return out.drop_message("not leading");
         };
-        leader.read(ReadOrigin::Peer(from, ctx), follower, core, out);
+        leader.read(ReadRequester::Peer(from, ctx), follower, core, out);
     }
 
     fn on_read_answer(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {

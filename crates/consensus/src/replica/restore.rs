@@ -7,7 +7,7 @@ use crate::replica::role::Roles;
 use base::{Lsn, Time, sometimes};
 
 /// The position of a checkpoint that was restored, with the log time and the membership there.
-pub(crate) struct Checkpoint {
+pub(crate) struct RestorePoint {
     pub(crate) place: Place,
     pub(crate) clock: u64,
     pub(crate) members: Members,
@@ -19,12 +19,12 @@ pub(crate) trait Restore: Roles {
     fn takes(&self, place: Place) -> bool;
 
     /// The state machine is now at a checkpoint that this replica takes.
-    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox);
+    fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox);
 
     /// Replaces a log without gaps by a checkpoint, and returns the write that records it. A leader whose log lacks
     /// that position has been deposed without knowing it.
-    fn restore_log(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) -> Lsn {
-        let Checkpoint { place, clock, members } = checkpoint;
+    fn restore_log(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) -> Lsn {
+        let RestorePoint { place, clock, members } = checkpoint;
         if self.core().log.place(place.index) == Some(place) {
             sometimes!(RestoreKeptLog);
         } else {

@@ -86,9 +86,9 @@ impl<S: ProtocolState> Core<S> {
     /// Builds the log of `stable`. The commit index recorded there is used immediately.
     pub(crate) fn new(setup: Setup, stable: Stable, state: S, promise_unwritten: bool) -> Self {
         let Setup { me, members, timing, retention, seed, non_voting } = setup;
-        let Stable { base, base_clock, stale, entries, chosen, durable, .. } = stable;
+        let Stable { base, base_clock, stale, entries, committed, durable, .. } = stable;
         let mut log = Log::recovered((base, base_clock), members, stale, entries);
-        log.recover_commit(chosen);
+        log.recover_commit(committed);
         Self {
             me,
             lead: Lead { ballot: state.ballot(), leader: None },

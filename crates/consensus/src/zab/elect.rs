@@ -9,10 +9,10 @@
 //! the same epoch.
 
 use super::Zab;
-use super::state::{Candidate, Claimed, Core, Leader, Phase, Role};
+use super::state::{Candidate, Core, EpochPromises, Leader, Phase, Role};
 use crate::contract::Outbox;
 use crate::members::quorum::{Quorum, Tally, VoteResult};
-use crate::message::Responder;
+use crate::message::ResponseOrigin;
 use crate::message::zab::{Content, History};
 use crate::replica::elect::Elect;
 use crate::replica::progress::Progress;
@@ -195,7 +195,7 @@ impl Zab {
     }
 
     /// The responses, if this replica has requested promises for its epoch.
-    const fn claimed(&mut self) -> Option<&mut Claimed> {
+    const fn claimed(&mut self) -> Option<&mut EpochPromises> {
         let Role::Candidate(Candidate { phase, .. }) = &mut self.role else { return None };
         match phase {
             Phase::Claiming { claimed, .. } => Some(claimed),
@@ -230,7 +230,7 @@ impl Zab {
         let epoch = highest.max(self.core.state.promised.round).max(self.core.state.seen) + 1;
         self.core.promise(Ballot::new(epoch, self.core.me), false, out);
         self.core.backoff.on_written(now);
-        let phase = Phase::Claiming { claimed: Claimed::default(), forced };
+        let phase = Phase::Claiming { claimed: EpochPromises::default(), forced };
         phase.request_promises(&self.core, |_| true, out);
         self.role = Role::Candidate(Candidate { phase, deadline: now + self.core.retry_timeout() });
     }
@@ -268,7 +268,12 @@ impl Zab {
         self.core.ack_epoch(from, out);
     }
 
-    pub(super) fn on_ack_epoch(&mut self, heard: Responder, history: History, out: &mut Outbox) {
+    pub(super) fn on_ack_epoch(
+        &mut self,
+        heard: ResponseOrigin,
+        history: History,
+        out: &mut Outbox,
+    ) {
         match &mut self.role {
             Role::Leader(leader) => leader.join(heard, history, &self.core, out),
             Role::Candidate(Candidate {
@@ -333,7 +338,7 @@ impl Zab {
         let peers = core.peers().into_iter().map(peer).collect();
         let mut leader = Leader::new(peers, (history, false), core.log.clock(), now);
         for (from, history) in joined {
-            leader.join(Responder { from, at: now, non_voting: false }, history, core, out);
+            leader.join(ResponseOrigin { from, at: now, non_voting: false }, history, core, out);
             // The promise may be old.
             if let Some(peer) = leader.peers.get_mut(&from) {
                 peer.progress.mark_unheard();

@@ -19,18 +19,16 @@ mod restore;
 mod state;
 mod synchronize;
 
-pub use crate::message::zab as message;
-
 use crate::contract::{Outbox, Status};
 use crate::entry::Place;
 use crate::log::chain::PulledEntries;
 use crate::message::zab::{Content, Message};
-use crate::message::{ProtocolMessage, Responder};
+use crate::message::{ProtocolMessage, ResponseOrigin};
 use crate::replica::Replica;
 use crate::replica::replicate::Replicate;
 use crate::replica::role::{RoleMut, RoleRef, RoleView, Roles};
 use base::{Ballot, Lsn, NodeId, Time};
-use state::{Core, Follower, Following, Peer, Phase, Role, State, SyncStage};
+use state::{Core, Follower, Following, PeerProgress, Phase, Role, SyncStage, ZabState};
 
 /// A Zab replica.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -40,9 +38,9 @@ pub struct Zab {
 }
 
 impl Roles for Zab {
-    type State = State;
+    type State = ZabState;
     type Following = Following;
-    type Peer = Peer;
+    type Peer = PeerProgress;
 
     fn core(&self) -> &Core {
         &self.core
@@ -88,7 +86,7 @@ impl Replica for Zab {
         let ProtocolMessage::Zab(Message { ballot, non_voting, content }) = message else {
             return out.drop_message("of another protocol");
         };
-        let heard = Responder { from, at: now, non_voting };
+        let heard = ResponseOrigin { from, at: now, non_voting };
         match content {
             Content::Claim { history } => return self.on_claim(now, from, history, out),
             Content::CEpoch => return self.on_cepoch(now, from, ballot, out),

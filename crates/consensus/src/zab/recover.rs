@@ -1,7 +1,7 @@
 //! Rebuilds a replica from its persistent state.
 
 use super::Zab;
-use super::state::{Core, Follower, Role, State, VOTE_VERSION, vote_body};
+use super::state::{Core, Follower, Role, VOTE_VERSION, ZabState, vote_body};
 use crate::contract::{Setup, Stable};
 use crate::message::kind::ProtocolKind;
 use crate::replica::open::{OpenError, check_contiguous, check_voters, vote_reader};
@@ -22,7 +22,7 @@ impl Zab {
         let promise_unwritten = setup.non_voting && stable.base.ballot.round > promised.round;
         let promised = if promise_unwritten { stable.base.ballot } else { promised };
         check_contiguous(&stable, promised.round)?;
-        let state = State {
+        let state = ZabState {
             promised,
             accepted,
             accepted_by: Lsn::ZERO,
@@ -36,8 +36,8 @@ impl Zab {
 
     /// The ballot and promise for bootstrapping a group: the state is accepted in the first epoch, which has no
     /// leader.
-    pub(crate) fn founding() -> (Ballot, Bytes) {
-        let ballot = Ballot::new(FOUNDING_EPOCH, NodeId::ZERO);
+    pub(crate) fn bootstrap() -> (Ballot, Bytes) {
+        let ballot = Ballot::new(BOOTSTRAP_EPOCH, NodeId::ZERO);
         (ballot, vote_body(ballot, ballot).into())
     }
 
@@ -49,7 +49,7 @@ impl Zab {
 }
 
 /// Every leader has a later epoch.
-const FOUNDING_EPOCH: u64 = 1;
+const BOOTSTRAP_EPOCH: u64 = 1;
 
 /// f.p and f.a, as a vote record holds them.
 pub fn read_vote(body: Bytes) -> Result<(Ballot, Ballot), CodecError> {

@@ -5,13 +5,13 @@
 //! commit.
 
 use super::Zab;
-use super::state::{Core, Leader, Peer, Role, SyncStage};
+use super::state::{Core, Leader, PeerProgress, Role, SyncStage};
 use super::synchronize::send_history;
 use crate::contract::Outbox;
 use crate::entry::{Entry, EntryKind, Place};
 use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
-use crate::message::Responder;
+use crate::message::ResponseOrigin;
 use crate::message::zab::Content;
 use crate::replica::progress::Progress;
 use crate::replica::replicate::Replicate;
@@ -35,7 +35,7 @@ impl Replicate for Zab {
     /// inherited history is committed first, once a majority has accepted it (Z4).
     fn maybe_commit(leader: &mut Leader, core: &mut Core, out: &mut Outbox) {
         let own = if core.accepted_here() { core.log.durable() } else { Index::ZERO };
-        let matched = |id| leader.peers.get(&id).map_or(own, Peer::matched);
+        let matched = |id| leader.peers.get(&id).map_or(own, PeerProgress::matched);
         let reached = core.members().reached(Quorum::Commit, matched);
         let news = !leader.established && leader.is_accepted(core);
         if news {
@@ -162,7 +162,7 @@ impl Zab {
 
     pub(super) fn on_pong(
         &mut self,
-        heard: Responder,
+        heard: ResponseOrigin,
         held: Index,
         matched: Index,
         round: u64,
@@ -209,7 +209,7 @@ impl Leader {
     }
 }
 
-impl Peer {
+impl PeerProgress {
     /// The match index that counts towards quorums.
     const fn matched(&self) -> Index {
         if self.counts { self.progress.acks().matched } else { Index::ZERO }
@@ -218,7 +218,7 @@ impl Peer {
 
 /// Sends the entries that a follower lacks; to an observer, only committed ones. Also sends a new commit index, so
 /// that the follower's clients need not wait for the next tick.
-fn send_proposals(to: NodeId, peer: &mut Peer, core: &Core, out: &mut Outbox) {
+fn send_proposals(to: NodeId, peer: &mut PeerProgress, core: &Core, out: &mut Outbox) {
     let (progress, commit) = (&mut peer.progress, core.log.commit());
     let observer = progress.is_non_voting();
     let last = if observer { commit } else { core.log.last().index };

@@ -5,7 +5,7 @@ use super::state::{Candidate, Phase, Role};
 use crate::contract::Outbox;
 use crate::entry::Place;
 use crate::message::zab::Content;
-use crate::replica::restore::{Checkpoint, Restore};
+use crate::replica::restore::{Restore, RestorePoint};
 use base::Time;
 
 impl Restore for Zab {
@@ -18,7 +18,7 @@ impl Restore for Zab {
     }
 
     /// A follower reports its new position, and the leader continues from there.
-    fn restore(&mut self, now: Time, checkpoint: Checkpoint, out: &mut Outbox) {
+    fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
         let place = checkpoint.place;
         let lsn = self.restore_log(now, checkpoint, out);
         let core = &self.core;

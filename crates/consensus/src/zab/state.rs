@@ -16,11 +16,11 @@ use base::{Ballot, Index, Lsn, NodeId, Time, invariant, mutant};
 /// The version of the vote record that this code writes, and the only one it reads.
 pub(super) const VOTE_VERSION: u8 = 1;
 
-pub(super) type Core = crate::replica::state::Core<State>;
+pub(super) type Core = crate::replica::state::Core<ZabState>;
 
 /// The persistent state of Zab beside the history, and what is known of the epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct State {
+pub(crate) struct ZabState {
     /// f.p (`acceptedEpoch`): earlier epochs are rejected, as are other claims for this one. The epoch never
     /// decreases.
     pub(super) promised: Ballot,
@@ -69,12 +69,12 @@ pub(super) enum Phase {
         /// The highest epoch reported.
         highest: u64,
         /// The promises for its current epoch, if it requested any. Late promises still count.
-        claimed: Option<Claimed>,
+        claimed: Option<EpochPromises>,
     },
     /// Requests promises for its epoch (NEWEPOCH). It continues until a voter rejects it, since a missing promise is
     /// still being written or in flight.
     Claiming {
-        claimed: Claimed,
+        claimed: EpochPromises,
         /// Whether a leadership transfer started this election.
         forced: bool,
     },
@@ -89,7 +89,7 @@ pub(super) enum Phase {
 
 /// The answers to NEWEPOCH.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Claimed {
+pub(super) struct EpochPromises {
     pub(super) tally: Tally,
     pub(super) joined: BTreeMap<NodeId, History>,
 }
@@ -97,11 +97,11 @@ pub(super) struct Claimed {
 /// The leader of an epoch: a quorum has promised it, and the log is the history with which the
 /// epoch begins, up to its `opening`. It is `established` when a quorum has accepted that history
 /// (DSN 2011, phase 3).
-pub(super) type Leader = crate::replica::leader::Leader<Peer>;
+pub(super) type Leader = crate::replica::leader::Leader<PeerProgress>;
 
 /// A leader's state for one follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Peer {
+pub(crate) struct PeerProgress {
     pub(super) progress: Progress,
     pub(super) stage: SyncStage,
     /// Whether it acknowledged this epoch's history while it was not non-voting. Only then does its log count towards
@@ -123,25 +123,25 @@ pub(super) enum SyncStage {
     Synced,
 }
 
-impl From<Progress> for Peer {
+impl From<Progress> for PeerProgress {
     fn from(progress: Progress) -> Self {
         Self { progress, stage: SyncStage::Unknown, counts: false }
     }
 }
 
-impl AsRef<Progress> for Peer {
+impl AsRef<Progress> for PeerProgress {
     fn as_ref(&self) -> &Progress {
         &self.progress
     }
 }
 
-impl AsMut<Progress> for Peer {
+impl AsMut<Progress> for PeerProgress {
     fn as_mut(&mut self) -> &mut Progress {
         &mut self.progress
     }
 }
 
-impl ProtocolState for State {
+impl ProtocolState for ZabState {
     fn ballot(&self) -> Ballot {
         self.promised
     }

@@ -9,12 +9,12 @@
 //! that includes their common prefix. Every committed entry is in both, so the log remains valid for its old epoch.
 
 use super::Zab;
-use super::state::{Core, Leader, Peer, Role, SyncStage};
+use super::state::{Core, Leader, PeerProgress, Role, SyncStage};
 use crate::contract::{Outbox, Timing};
 use crate::entry::{Entry, Place};
 use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
-use crate::message::Responder;
+use crate::message::ResponseOrigin;
 use crate::message::zab::{Content, History};
 use crate::replica::probe_timer::ProbeTimer;
 use crate::replica::replicate::Replicate;
@@ -75,7 +75,12 @@ impl Zab {
         core.send(from, Content::AckNewLeader { matched }, after, out);
     }
 
-    pub(super) fn on_ack_new_leader(&mut self, heard: Responder, matched: Index, out: &mut Outbox) {
+    pub(super) fn on_ack_new_leader(
+        &mut self,
+        heard: ResponseOrigin,
+        matched: Index,
+        out: &mut Outbox,
+    ) {
         let Role::Leader(leader) = &mut self.role else { return out.drop_message("not leading") };
         let Some(peer) = leader.peers.get_mut(&heard.from) else { return };
         if matched > self.core.log.last().index || matched < leader.opening.index {
@@ -109,7 +114,7 @@ impl Core {
     }
 }
 
-impl crate::replica::leader::PeerState for Peer {
+impl crate::replica::leader::PeerState for PeerProgress {
     fn is_in_sync(&self) -> bool {
         self.stage == SyncStage::Synced
     }
@@ -133,9 +138,9 @@ impl crate::replica::leader::PeerState for Peer {
     }
 }
 
-impl Peer {
+impl PeerProgress {
     /// Its log is in sync with the leader's, on its disk.
-    pub(super) fn on_synced(&mut self, heard: Responder) {
+    pub(super) fn on_synced(&mut self, heard: ResponseOrigin) {
         self.progress.hear(heard.at, heard.non_voting);
         self.stage = SyncStage::Synced;
         if !self.progress.is_non_voting() {
@@ -149,7 +154,7 @@ impl Leader {
     /// match up to there; otherwise it probes the last possible match.
     pub(super) fn join(
         &mut self,
-        heard: Responder,
+        heard: ResponseOrigin,
         history: History,
         core: &Core,
         out: &mut Outbox,
@@ -193,12 +198,14 @@ impl Leader {
 /// Sends the part of the history that a follower lacks, then NEWLEADER.
 pub(super) fn send_history(
     to: NodeId,
-    peer: &mut Peer,
+    peer: &mut PeerProgress,
     history: Place,
     core: &Core,
     out: &mut Outbox,
 ) {
-    let Peer { progress, stage: SyncStage::Syncing { new_leader_sent }, .. } = peer else { return };
+    let PeerProgress { progress, stage: SyncStage::Syncing { new_leader_sent }, .. } = peer else {
+        return;
+    };
     if !out.has_capacity(to) {
         return;
     }

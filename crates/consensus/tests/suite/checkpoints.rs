@@ -6,8 +6,8 @@ use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Input, Retention, Status, Write};
 use consensus::entry::{ENTRY_COST, Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 /// What an entry takes whose body is one byte.
@@ -38,7 +38,7 @@ fn status(world: &mut World, id: u64) -> Status {
     world.replica(id).status()
 }
 
-fn tell(world: &mut World, to: u64, content: Content) -> Vec<Output> {
+fn inject(world: &mut World, to: u64, content: Content) -> Vec<Output> {
     let message = ProtocolMessage::Raft(Message { term: 1, non_voting: false, content });
     world.deliver(Flight { from: NodeId(1), to: NodeId(to), message })
 }
@@ -52,7 +52,7 @@ fn entry(index: u64, term: u64) -> Entry {
     Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: 0, body: "y".into() }
 }
 
-fn said(seen: &[Output]) -> Vec<Content> {
+fn sent(seen: &[Output]) -> Vec<Content> {
     let content = |output: &Output| match output {
         Output::ProtocolMessage { message: ProtocolMessage::Raft(message), .. } => {
             Some(message.content.clone())
@@ -226,7 +226,7 @@ fn the_leader_goes_on_when_the_restore_is_on_disk_and_not_before() {
     world.slow_disk(3, true);
     let checkpoint = world.node(1).checkpoint.clone();
     let seen = world.install(3, checkpoint);
-    assert_eq!(said(&seen), [Content::AppendAnswer { matched: Index(6) }]);
+    assert_eq!(sent(&seen), [Content::AppendAnswer { matched: Index(6) }]);
     assert!(world.net.is_empty());
     world.durable(3, Lsn(u64::MAX));
     world.settle();
@@ -298,7 +298,7 @@ fn follower() -> World {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     let entries = (1..=3).map(|index| entry(index, 1)).collect();
     let commit = Index(0);
-    tell(&mut world, 2, Content::Append { prev: Place::default(), commit, entries });
+    inject(&mut world, 2, Content::Append { prev: Place::default(), commit, entries });
     let message = ProtocolMessage::Raft(Message {
         term: 2,
         non_voting: false,
@@ -424,7 +424,7 @@ fn an_empty_log_behind_a_checkpoint_stands_votes_and_leads() {
     let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content: last });
     let seen = world.deliver(Flight { from: NodeId(2), to: NodeId(3), message });
     let no = Content::VoteAnswer { granted: false, last: place(6, 1) };
-    assert_eq!(said(&seen), [no], "its log ends at its checkpoint");
+    assert_eq!(sent(&seen), [no], "its log ends at its checkpoint");
     world.net.clear();
     world.elect(1);
     world.propose(1, "more");
@@ -443,7 +443,7 @@ fn a_message_from_below_a_checkpoint_is_answered_with_yes() {
         let entries = more.map(|index| entry(index, 1)).collect();
         let content = Content::Append { prev: place(prev, 1), commit: Index(9), entries };
         let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content });
-        said(&world.deliver(Flight { from: NodeId(1), to: NodeId(2), message }))
+        sent(&world.deliver(Flight { from: NodeId(1), to: NodeId(2), message }))
     };
     assert_eq!(append(3, 4..6), [Content::AppendAnswer { matched: Index(9) }]);
     assert_eq!(append(3, 4..10), [Content::AppendAnswer { matched: Index(9) }]);

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use consensus::contract::{Answer, Input, Refusal};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::Content;
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::Content;
 
 fn led() -> World {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);

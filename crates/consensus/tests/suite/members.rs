@@ -8,7 +8,7 @@ use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
 /// A group with a leader, for each protocol.
-fn each(count: u64, story: impl Fn(World)) {
+fn each(count: u64, scenario: impl Fn(World)) {
     choose_mutant();
     for kind in ProtocolKind::ALL {
         let mut world = World::new(*kind, count, 7);
@@ -18,7 +18,7 @@ fn each(count: u64, story: impl Fn(World)) {
         assert!(world.replica(1).status().leads, "{kind:?}");
         world.propose(1, "first");
         world.settle();
-        story(world);
+        scenario(world);
     }
 }
 
@@ -143,15 +143,15 @@ fn what_would_stop_the_group_is_refused_with_the_reason() {
 /// the new ones know. Whoever leads next ends what was begun, or nothing of it is left.
 #[test]
 fn a_change_survives_its_leader_or_never_was() {
-    for told in [&[][..], &[2], &[2, 3], &[2, 3, 4]] {
+    for informed in [&[][..], &[2], &[2, 3], &[2, 3, 4]] {
         each(3, |mut world| {
             let kind = world.kind;
             world.join(4);
             world.change(1, Change::Add(id(4), 0));
             calm(&mut world);
             world.change(1, Change::Promote(id(4)));
-            let untold: Vec<u64> = (2..=4).filter(|id| !told.contains(id)).collect();
-            world.settle_without(&untold);
+            let uninformed: Vec<u64> = (2..=4).filter(|id| !informed.contains(id)).collect();
+            world.settle_without(&uninformed);
             world.crash(1, 0);
             for _ in 0..40 {
                 world.pass(Duration::from_millis(100));
@@ -161,14 +161,17 @@ fn a_change_survives_its_leader_or_never_was() {
                 world.settle();
             }
             let leader = world.leader().unwrap_or_default();
-            assert!(leader > 1, "{kind:?}, told {told:?}: nobody leads");
+            assert!(leader > 1, "{kind:?}, told {informed:?}: nobody leads");
             let now = voters(&mut world, leader);
-            assert!(!world.replica(leader).roster().newest().is_joint(), "{kind:?}, {told:?}");
-            assert!(now == [1, 2, 3] || now == [1, 2, 3, 4], "{kind:?}, told {told:?}: {now:?}");
+            assert!(!world.replica(leader).roster().newest().is_joint(), "{kind:?}, {informed:?}");
+            assert!(
+                now == [1, 2, 3] || now == [1, 2, 3, 4],
+                "{kind:?}, told {informed:?}: {now:?}"
+            );
             let before = world.node(leader).commit;
             world.propose(leader, "goes on");
             calm(&mut world);
-            assert!(world.node(leader).commit > before, "{kind:?}, told {told:?}");
+            assert!(world.node(leader).commit > before, "{kind:?}, told {informed:?}");
             assert!(world.node(2).commit > Index(1));
         });
     }

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use consensus::contract::Input;
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 
 const BALLOT: Ballot = Ballot { round: 5, node: NodeId(2) };
 const PLACE: Place = Place { ballot: BALLOT, index: Index(300) };

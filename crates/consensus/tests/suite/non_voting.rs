@@ -6,8 +6,8 @@ use base::{Index, NodeId};
 use consensus::contract::{Answer, Input};
 use consensus::entry::{Entry, Place};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 fn led(count: u64) -> World {
@@ -29,7 +29,7 @@ fn tick(world: &mut World, id: u64, without: &[u64]) {
     world.settle_without(without);
 }
 
-fn tell(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
+fn inject(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
     let message = ProtocolMessage::Raft(Message { term, non_voting: false, content });
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
@@ -38,7 +38,7 @@ fn dropped(seen: &[Output]) -> Option<&'static str> {
     seen.iter().find_map(|output| if let Output::Dropped(why) = output { Some(*why) } else { None })
 }
 
-fn chosen(world: &mut World, id: u64) -> Vec<Entry> {
+fn committed(world: &mut World, id: u64) -> Vec<Entry> {
     let commit = world.node(id).commit;
     world.node(id).log().into_iter().filter(|entry| entry.index <= commit).collect()
 }
@@ -96,7 +96,7 @@ fn tick_between(world: &mut World, a: u64, b: u64) {
 #[test]
 fn bad_if_it_is_counted_two_entries_are_chosen_at_one_index() {
     let mut world = both_write(false);
-    let (first, third) = (chosen(&mut world, 1), chosen(&mut world, 3));
+    let (first, third) = (committed(&mut world, 1), committed(&mut world, 3));
     assert_eq!((first.len(), third.len()), (2, 2));
     assert_ne!(first[1], third[1], "what n1 acknowledged is lost");
 }
@@ -139,7 +139,7 @@ fn non_voting_it_confirms_no_lead() {
 fn votes_again(non_voting: bool) -> World {
     let mut world = voted_and_forgot(non_voting);
     let content = Content::Vote { last: Place { index: Index(9), ..Place::default() } };
-    tell(&mut world, 1, 2, 2, content);
+    inject(&mut world, 1, 2, 2, content);
     world
 }
 
@@ -166,7 +166,7 @@ fn non_voting_it_votes_for_nobody_and_takes_no_term_from_who_asks() {
     let last = Place { index: Index(9), ..Place::default() };
     for content in [Content::PreVote { last }, Content::Vote { last }, Content::VoteForced { last }]
     {
-        let seen = tell(&mut world, 1, 2, 7, content);
+        let seen = inject(&mut world, 1, 2, 7, content);
         assert_eq!((dropped(&seen), seen.len()), (Some("this replica is non-voting"), 1));
     }
 }
@@ -192,7 +192,7 @@ fn it_never_stands() {
     assert!(world.replica(2).status().non_voting);
     assert_eq!(dropped(&world.turn(2, Input::Campaign)), Some("this replica is non-voting"));
     tick(&mut world, 1, &[]);
-    let seen = tell(&mut world, 1, 2, 1, Content::TimeoutNow);
+    let seen = inject(&mut world, 1, 2, 1, Content::TimeoutNow);
     assert_eq!(dropped(&seen), Some("this replica is non-voting"));
     world.turn(2, Input::Link { peer: NodeId(1), up: false });
     for _ in 0..20 {
@@ -255,8 +255,8 @@ fn it_does_not_commit_by_what_its_leader_remembers_of_it() {
     let kind = consensus::entry::EntryKind::Command;
     let other = Entry { index: Index(1), ballot, kind, clock: 0, body: "other".into() };
     let (prev, commit) = (Place::default(), Index(0));
-    tell(&mut world, 3, 2, 0, Content::Append { prev, commit, entries: vec![other] });
-    tell(&mut world, 1, 2, 1, Content::Heartbeat { commit: Index(1), round: 0 });
+    inject(&mut world, 3, 2, 0, Content::Append { prev, commit, entries: vec![other] });
+    inject(&mut world, 1, 2, 1, Content::Heartbeat { commit: Index(1), round: 0 });
     assert_eq!(world.node(2).commit, Index(0));
     (0..4).for_each(|_| tick(&mut world, 1, &[]));
     assert_eq!(world.node(2).log(), world.node(1).log());
@@ -298,7 +298,7 @@ fn after_its_persist_vote_nobody_else_gets_its_vote_of_the_term() {
     world.turn(3, Input::RegainVote);
     let last = world.replica(1).status();
     let last = Place { ballot: last.ballot, index: last.last };
-    let seen = tell(&mut world, 2, 3, 1, Content::VoteForced { last });
+    let seen = inject(&mut world, 2, 3, 1, Content::VoteForced { last });
     assert!(!format!("{seen:?}").contains("granted: true"), "{seen:?}");
     assert_eq!(world.replica(3).status().leader, Some(NodeId(1)));
 }
@@ -310,7 +310,7 @@ fn a_heartbeat_commits_nothing_that_an_earlier_term_left_in_the_log() {
     let mut world = led(3);
     world.propose(1, "never committed");
     let last = world.replica(1).status().last;
-    tell(&mut world, 2, 1, 2, Content::Heartbeat { commit: last, round: 0 });
+    inject(&mut world, 2, 1, 2, Content::Heartbeat { commit: last, round: 0 });
     assert_eq!(world.replica(1).status().leader, Some(NodeId(2)));
     assert!(world.replica(1).status().commit < last);
 }

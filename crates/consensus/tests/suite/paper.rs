@@ -6,8 +6,8 @@ use base::{Ballot, Index, Lsn, NodeId, Time};
 use consensus::contract::{Input, Write};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 fn cluster(count: u64) -> World {
@@ -38,8 +38,8 @@ fn wake(world: &mut World, id: u64, term: u64, vote: u64, terms: &[u64]) {
     body.extend(term.to_le_bytes());
     body.extend(vote.to_le_bytes());
     let vote = Write::Vote { ballot: Ballot::new(term, NodeId(vote)), body: body.into() };
-    let (cut, chosen) = (false, Index::ZERO);
-    let entries = entries(terms).into_iter().map(|entry| Write::Entry { entry, cut, chosen });
+    let (cut, committed) = (false, Index::ZERO);
+    let entries = entries(terms).into_iter().map(|entry| Write::Entry { entry, cut, committed });
     let node = world.node(id);
     node.disk = (1..).map(Lsn).zip(std::iter::once(vote).chain(entries)).collect();
     node.lsn = node.disk.last().unwrap().0;
@@ -47,7 +47,7 @@ fn wake(world: &mut World, id: u64, term: u64, vote: u64, terms: &[u64]) {
     world.restart(id);
 }
 
-fn tell(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
+fn inject(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
     let message = ProtocolMessage::Raft(Message { term, non_voting: false, content });
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
@@ -90,7 +90,7 @@ fn append(prev: &[u64], more: &[u64], commit: u64) -> Content {
 #[test]
 fn s5_1_a_server_that_sees_a_newer_term_takes_it_over() {
     let mut world = cluster(3);
-    tell(&mut world, 2, 1, 5, append(&[], &[], 0));
+    inject(&mut world, 2, 1, 5, append(&[], &[], 0));
     assert_eq!(term(&mut world, 1), 5);
 }
 
@@ -98,7 +98,7 @@ fn s5_1_a_server_that_sees_a_newer_term_takes_it_over() {
 fn s5_1_a_leader_that_sees_a_newer_term_follows() {
     let mut world = cluster(3);
     world.elect(1);
-    tell(&mut world, 2, 1, 9, Content::TermOver);
+    inject(&mut world, 2, 1, 9, Content::TermOver);
     let status = world.replica(1).status();
     assert_eq!((status.leads, status.ballot.round), (false, 9));
 }
@@ -107,9 +107,9 @@ fn s5_1_a_leader_that_sees_a_newer_term_follows() {
 fn s5_1_a_candidate_that_sees_a_newer_term_follows() {
     let mut world = cluster(3);
     world.turn(1, Input::Campaign);
-    tell(&mut world, 2, 1, 1, Content::PreVoteAnswer { granted: true, last: Place::default() });
+    inject(&mut world, 2, 1, 1, Content::PreVoteAnswer { granted: true, last: Place::default() });
     assert_eq!(term(&mut world, 1), 1);
-    tell(&mut world, 2, 1, 2, append(&[], &[], 0));
+    inject(&mut world, 2, 1, 2, append(&[], &[], 0));
     assert_eq!(world.replica(1).status().leader, Some(NodeId(2)));
 }
 
@@ -117,7 +117,7 @@ fn s5_1_a_candidate_that_sees_a_newer_term_follows() {
 fn s5_1_a_request_with_an_old_term_is_refused_with_the_new_one() {
     let mut world = cluster(3);
     wake(&mut world, 1, 5, 0, &[1]);
-    let seen = tell(&mut world, 2, 1, 4, append(&[1], &[4], 2));
+    let seen = inject(&mut world, 2, 1, 4, append(&[1], &[4], 2));
     assert_eq!(messages(&seen), [(NodeId(2), 5, Content::TermOver)]);
     assert_eq!(terms(&mut world, 1), [1]);
 }
@@ -152,7 +152,7 @@ fn s5_2_a_follower_that_hears_nothing_stands_in_the_next_term_and_votes_for_itse
     world.now = world.replica(1).deadline().unwrap();
     world.turn(1, Input::Timeout);
     let seen =
-        tell(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
+        inject(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
     let own = Ballot::new(5, NodeId(1));
     assert!(matches!(&seen[0], Output::Write(_, Write::Vote { ballot, .. }) if *ballot == own));
     let ask = Content::Vote { last: place(&[1]) };
@@ -164,7 +164,7 @@ fn s5_2_a_majority_wins_and_less_does_not() {
     let mut world = cluster(5);
     world.turn(1, Input::Campaign);
     let yes = |world: &mut World, from, content: fn(bool, Place) -> Content| {
-        tell(world, from, 1, 1, content(true, Place::default()));
+        inject(world, from, 1, 1, content(true, Place::default()));
     };
     let pre = |granted, last| Content::PreVoteAnswer { granted, last };
     yes(&mut world, 2, pre);
@@ -181,20 +181,20 @@ fn s5_2_a_majority_wins_and_less_does_not() {
 fn s5_2_a_server_votes_once_per_term_first_come_first_served_also_after_a_crash() {
     let mut world = cluster(3);
     let ask = || Content::Vote { last: place(&[]) };
-    assert_eq!(votes(&tell(&mut world, 2, 1, 1, ask())), [true]);
-    assert_eq!(votes(&tell(&mut world, 3, 1, 1, ask())), [false]);
+    assert_eq!(votes(&inject(&mut world, 2, 1, 1, ask())), [true]);
+    assert_eq!(votes(&inject(&mut world, 3, 1, 1, ask())), [false]);
     world.crash(1, 0);
     world.restart(1);
-    assert_eq!(votes(&tell(&mut world, 3, 1, 1, ask())), [false]);
-    assert_eq!(votes(&tell(&mut world, 2, 1, 1, ask())), [true], "asked again");
-    assert_eq!(votes(&tell(&mut world, 3, 1, 2, ask())), [true], "another term");
+    assert_eq!(votes(&inject(&mut world, 3, 1, 1, ask())), [false]);
+    assert_eq!(votes(&inject(&mut world, 2, 1, 1, ask())), [true], "asked again");
+    assert_eq!(votes(&inject(&mut world, 3, 1, 2, ask())), [true], "another term");
 }
 
 #[test]
 fn s5_2_a_vote_leaves_when_it_is_on_disk_and_not_before() {
     let mut world = cluster(3);
     world.slow_disk(1, true);
-    tell(&mut world, 2, 1, 1, Content::Vote { last: place(&[]) });
+    inject(&mut world, 2, 1, 1, Content::Vote { last: place(&[]) });
     assert!(world.net.is_empty());
     world.durable(1, Lsn(1));
     assert_eq!(world.net.len(), 1);
@@ -206,8 +206,8 @@ fn s5_2_a_candidate_follows_the_leader_of_its_term_and_not_one_of_an_older_term(
         let mut world = cluster(3);
         wake(&mut world, 1, 4, 0, &[1]);
         world.turn(1, Input::Campaign);
-        tell(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
-        tell(&mut world, 3, 1, term, append(&[1], &[], 0));
+        inject(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
+        inject(&mut world, 3, 1, term, append(&[1], &[], 0));
         assert_eq!(world.replica(1).status().leader, expected, "a leader of term {term}");
     }
 }
@@ -221,9 +221,9 @@ fn s5_2_a_split_vote_ends_by_a_new_election() {
         world.turn(1, Input::Timeout);
         world.turn(1, Input::Campaign);
         let (term_asked, content) = yes(round);
-        tell(&mut world, 2, 1, term_asked, content);
+        inject(&mut world, 2, 1, term_asked, content);
         assert_eq!(term(&mut world, 1), round);
-        tell(&mut world, 2, 1, round, Content::VoteAnswer { granted: false, last: place(&[]) });
+        inject(&mut world, 2, 1, round, Content::VoteAnswer { granted: false, last: place(&[]) });
         assert!(!world.replica(1).status().leads);
         assert!(world.replica(1).deadline().is_some());
     }
@@ -233,7 +233,7 @@ fn s5_2_a_split_vote_ends_by_a_new_election() {
 fn s5_2_election_timeouts_are_drawn_from_an_interval() {
     let draw = |seed| {
         let mut world = World::new(ProtocolKind::Raft, 3, seed);
-        tell(&mut world, 2, 1, 1, append(&[], &[1], 0));
+        inject(&mut world, 2, 1, 1, append(&[], &[1], 0));
         world.replica(1).deadline().unwrap()
     };
     let times: std::collections::BTreeSet<Time> = (0..100).map(draw).collect();
@@ -282,9 +282,9 @@ fn s5_3_a_commit_takes_all_that_precedes_with_it() {
 fn s5_3_a_follower_learns_the_commit_index_and_never_beyond_what_it_verified() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2, 2]);
-    tell(&mut world, 3, 1, 3, append(&[1], &[], 3));
+    inject(&mut world, 3, 1, 3, append(&[1], &[], 3));
     assert_eq!(world.node(1).commit, Index(1), "the rest may differ");
-    tell(&mut world, 3, 1, 3, append(&[1], &[3], 3));
+    inject(&mut world, 3, 1, 3, append(&[1], &[3], 3));
     assert_eq!(world.node(1).commit, Index(2));
 }
 
@@ -311,7 +311,7 @@ fn s5_3_log_matching_a_follower_refuses_what_does_not_follow_on_its_log() {
     for (mine, prev) in [(&[1][..], &[1, 1][..]), (&[1, 1], &[1, 2])] {
         let mut world = cluster(3);
         wake(&mut world, 1, 2, 0, mine);
-        let seen = tell(&mut world, 3, 1, 3, append(prev, &[3], 0));
+        let seen = inject(&mut world, 3, 1, 3, append(prev, &[3], 0));
         let near = place(&[1, 1][..mine.len()]);
         assert_eq!(messages(&seen), [(NodeId(3), 3, Content::Reject { tried: Index(2), near })]);
         assert_eq!(terms(&mut world, 1), mine);
@@ -351,9 +351,9 @@ fn s5_3_leader_append_only_its_own_log_is_never_cut() {
     world.elect(1);
     let before = world.node(1).log();
     let near = place(&[1]);
-    tell(&mut world, 2, 1, 4, Content::Reject { tried: Index(3), near });
-    tell(&mut world, 2, 1, 4, append(&[1], &[4, 4], 3));
-    tell(&mut world, 2, 1, 4, Content::AppendAnswer { matched: Index(99) });
+    inject(&mut world, 2, 1, 4, Content::Reject { tried: Index(3), near });
+    inject(&mut world, 2, 1, 4, append(&[1], &[4, 4], 3));
+    inject(&mut world, 2, 1, 4, Content::AppendAnswer { matched: Index(99) });
     assert_eq!(world.node(1).log(), before);
 }
 
@@ -361,8 +361,8 @@ fn s5_3_leader_append_only_its_own_log_is_never_cut() {
 fn s5_3_a_late_message_cuts_nothing_that_agrees() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1]);
-    tell(&mut world, 2, 1, 2, append(&[1], &[2, 2, 2], 0));
-    let seen = tell(&mut world, 2, 1, 2, append(&[1], &[2], 0));
+    inject(&mut world, 2, 1, 2, append(&[1], &[2, 2, 2], 0));
+    let seen = inject(&mut world, 2, 1, 2, append(&[1], &[2], 0));
     assert_eq!(terms(&mut world, 1), [1, 2, 2, 2]);
     assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendAnswer { matched: Index(2) })]);
 }
@@ -371,7 +371,7 @@ fn s5_3_a_late_message_cuts_nothing_that_agrees() {
 fn s5_3_a_conflicting_entry_goes_with_all_that_follow_it() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2, 2, 2]);
-    tell(&mut world, 3, 1, 3, append(&[1, 2], &[3], 0));
+    inject(&mut world, 3, 1, 3, append(&[1, 2], &[3], 0));
     assert_eq!(terms(&mut world, 1), [1, 2, 3]);
 }
 
@@ -382,7 +382,7 @@ fn s5_3_an_answer_waits_for_the_term_as_well_as_for_the_entries() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2]);
     world.slow_disk(1, true);
-    tell(&mut world, 3, 1, 3, append(&[1], &[2], 0));
+    inject(&mut world, 3, 1, 3, append(&[1], &[2], 0));
     assert!(world.net.is_empty());
     let all = world.node(1).lsn;
     world.durable(1, all);
@@ -406,7 +406,7 @@ fn s5_4_1_a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
     for (mine, theirs, granted) in table {
         let mut world = cluster(3);
         wake(&mut world, 1, 2, 0, mine);
-        let seen = tell(&mut world, 2, 1, 3, Content::Vote { last: place(theirs) });
+        let seen = inject(&mut world, 2, 1, 3, Content::Vote { last: place(theirs) });
         assert_eq!(votes(&seen), [granted], "{theirs:?} asks {mine:?}");
     }
 }
@@ -439,11 +439,11 @@ fn s5_4_2_an_entry_of_an_earlier_term_is_not_committed_by_counting_it() {
         Content::PreVoteAnswer { granted: true, last: place(&[]) },
         Content::VoteAnswer { granted: true, last: place(&[]) },
     ] {
-        tell(&mut world, 2, 1, 3, content);
+        inject(&mut world, 2, 1, 3, content);
     }
-    tell(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(2) });
+    inject(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(2) });
     assert_eq!(world.node(1).commit, Index(0), "on two of three, but not of this term");
-    tell(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(3) });
+    inject(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(3) });
     assert_eq!(world.node(1).commit, Index(3), "and all that precedes");
 }
 
@@ -475,9 +475,9 @@ fn s5_4_3_state_machine_safety_all_commit_the_same_at_an_index() {
 #[test]
 fn s5_5_a_message_that_comes_twice_does_nothing_the_second_time() {
     let mut world = cluster(3);
-    tell(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
+    inject(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
     let before = world.node(1).disk.len();
-    let seen = tell(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
+    let seen = inject(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
     assert_eq!(world.node(1).disk.len(), before);
     assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendAnswer { matched: Index(2) })]);
 }
@@ -489,12 +489,12 @@ fn s6_a_vote_is_ignored_while_a_leader_is_heard_and_its_term_not_taken() {
     let mut world = cluster(3);
     world.elect(1);
     for id in [1, 3] {
-        let seen = tell(&mut world, 2, id, 9, Content::Vote { last: place(&[9]) });
+        let seen = inject(&mut world, 2, id, 9, Content::Vote { last: place(&[9]) });
         assert!(messages(&seen).is_empty());
         assert_eq!(term(&mut world, id), 1);
     }
     world.now += crate::world::TIMING.election;
-    let seen = tell(&mut world, 2, 3, 9, Content::Vote { last: place(&[9]) });
+    let seen = inject(&mut world, 2, 3, 9, Content::Vote { last: place(&[9]) });
     assert_eq!(votes(&seen), [true], "not heard for an election timeout");
 }
 
@@ -507,11 +507,11 @@ fn s6_a_leader_whose_link_is_closed_is_forgotten() {
         [(_, _, Content::PreVoteAnswer { granted, .. })] => granted,
         _ => panic!("one answer"),
     };
-    assert!(!answer(&tell(&mut world, 2, 3, 2, ask())));
+    assert!(!answer(&inject(&mut world, 2, 3, 2, ask())));
     world.turn(3, Input::Link { peer: NodeId(2), up: false });
-    assert!(!answer(&tell(&mut world, 2, 3, 2, ask())), "the link to another");
+    assert!(!answer(&inject(&mut world, 2, 3, 2, ask())), "the link to another");
     world.turn(3, Input::Link { peer: NodeId(1), up: false });
     let soon = world.replica(3).deadline().unwrap() - world.now;
     assert!((Duration::from_millis(10)..=Duration::from_millis(50)).contains(&soon));
-    assert!(answer(&tell(&mut world, 2, 3, 2, ask())));
+    assert!(answer(&inject(&mut world, 2, 3, 2, ask())));
 }

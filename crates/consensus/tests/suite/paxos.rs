@@ -7,7 +7,7 @@ use consensus::contract::{Answer, Input, Refusal, Write};
 use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
-use consensus::paxos::message::{Content, Message};
+use consensus::message::paxos::{Content, Message};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
 
@@ -198,8 +198,8 @@ fn what_stands_on_a_disk_is_accepted_again_by_one_small_write() {
     let second = ballot(&mut world, 2);
     let again = |it: &&(base::Lsn, Write)| matches!(it.1, Write::Again { .. });
     let written = world.node(2).disk.iter().find(again).map(|(_, write)| write.clone());
-    let (first_place, last, chosen) = (Index(2), Index(9), Index(1));
-    let expected = Write::Again { first: first_place, last, accepted: second, chosen };
+    let (first_place, last, committed) = (Index(2), Index(9), Index(1));
+    let expected = Write::Again { first: first_place, last, accepted: second, committed };
     assert_eq!(written, Some(expected));
     assert_eq!(slots(&mut world, 2), before + 1, "the opening is new");
     // A crash forgets nothing of it.

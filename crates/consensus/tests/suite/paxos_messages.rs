@@ -4,7 +4,7 @@ use base::{Ballot, Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
-use consensus::paxos::message::{Accepted, Content, Message};
+use consensus::message::paxos::{Accepted, Content, Message};
 
 const BALLOT: Ballot = Ballot { round: 7, node: NodeId(1) };
 

@@ -48,19 +48,19 @@ fn accepted(run: &Run) -> Vec<(usize, Entry, Ballot)> {
 }
 
 /// What a majority has accepted under one ballot, and the lowest of these.
-fn chosen(run: &Run) -> BTreeMap<Index, (Ballot, Entry)> {
+fn committed(run: &Run) -> BTreeMap<Index, (Ballot, Entry)> {
     let accepted = accepted(run);
-    let mut chosen: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
+    let mut committed: BTreeMap<Index, (Ballot, Entry)> = BTreeMap::new();
     for (_, entry, ballot) in &accepted {
         let same = |it: &&(usize, Entry, Ballot)| it.1.index == entry.index && it.2 == *ballot;
         let mut nodes: Vec<usize> = accepted.iter().filter(same).map(|it| it.0).collect();
         nodes.dedup();
-        let known = chosen.get(&entry.index).map(|(lowest, _)| *lowest);
+        let known = committed.get(&entry.index).map(|(lowest, _)| *lowest);
         if nodes.len() > 1 && known.is_none_or(|known| *ballot < known) {
-            chosen.insert(entry.index, (*ballot, entry.clone()));
+            committed.insert(entry.index, (*ballot, entry.clone()));
         }
     }
-    chosen
+    committed
 }
 
 /// "Only a value that has been proposed may be chosen": but for what opens a ballot or fills
@@ -68,7 +68,7 @@ fn chosen(run: &Run) -> BTreeMap<Index, (Ballot, Entry)> {
 #[test]
 fn only_a_value_that_has_been_proposed_is_chosen() {
     for run in runs() {
-        for (_, entry) in chosen(&run).values().filter(|it| it.1.kind == EntryKind::Command) {
+        for (_, entry) in committed(&run).values().filter(|it| it.1.kind == EntryKind::Command) {
             let same = |it: &crate::world::run::Broadcast| it.body.as_bytes() == entry.body;
             assert!(run.broadcast.iter().any(same), "{entry:?}");
         }
@@ -79,11 +79,11 @@ fn only_a_value_that_has_been_proposed_is_chosen() {
 #[test]
 fn only_a_single_value_is_chosen() {
     for run in runs() {
-        let (accepted, chosen) = (accepted(&run), chosen(&run));
+        let (accepted, committed) = (accepted(&run), committed(&run));
         for (node, entry, ballot) in &accepted {
             let same = |it: &&(usize, Entry, Ballot)| it.1.index == entry.index && it.2 == *ballot;
             let others = accepted.iter().filter(same).filter(|it| it.0 != *node).count();
-            if let Some((_, value)) = chosen.get(&entry.index).filter(|_| others > 0) {
+            if let Some((_, value)) = committed.get(&entry.index).filter(|_| others > 0) {
                 assert_eq!(value, entry, "two majorities");
             }
         }
@@ -94,9 +94,9 @@ fn only_a_single_value_is_chosen() {
 #[test]
 fn nobody_learns_what_is_not_chosen() {
     for run in runs() {
-        let chosen = chosen(&run);
+        let committed = committed(&run);
         for entry in run.delivered.iter().flatten() {
-            assert_eq!(chosen.get(&entry.index).map(|(_, value)| value), Some(entry));
+            assert_eq!(committed.get(&entry.index).map(|(_, value)| value), Some(entry));
         }
     }
 }
@@ -142,9 +142,9 @@ fn p1a_nothing_is_accepted_below_a_promise() {
 fn p2_what_is_chosen_is_proposed_under_every_higher_ballot() {
     let mut again = 0;
     for run in runs() {
-        let chosen = chosen(&run);
+        let committed = committed(&run);
         for (_, entry, ballot) in accepted(&run) {
-            let known = chosen.get(&entry.index).filter(|(lowest, _)| ballot > *lowest);
+            let known = committed.get(&entry.index).filter(|(lowest, _)| ballot > *lowest);
             if let Some((_, value)) = known {
                 again += 1;
                 assert_eq!(value, &entry, "under {ballot}");

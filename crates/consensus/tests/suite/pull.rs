@@ -5,8 +5,8 @@ use base::{Ballot, Index, NodeId};
 use consensus::contract::{Input, Retention};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 /// n1 leads n2 and n3 of five; n5 has missed what they have, and nobody is heard any
@@ -99,8 +99,12 @@ fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing
     let far = Place { ballot: Ballot::new(9, NodeId(3)), index: Index(9) };
     let no = Content::PreVoteAnswer { granted: false, last: far };
     let term = world.replica(2).status().ballot.round;
-    let told = Message { term, non_voting: false, content: no };
-    world.deliver(Flight { from: NodeId(3), to: NodeId(2), message: ProtocolMessage::Raft(told) });
+    let message = Message { term, non_voting: false, content: no };
+    world.deliver(Flight {
+        from: NodeId(3),
+        to: NodeId(2),
+        message: ProtocolMessage::Raft(message),
+    });
     world.pass(Duration::from_millis(300));
     let term = world.replica(2).status().ballot.round;
     let other = Ballot::new(0, NodeId(3));
@@ -108,11 +112,11 @@ fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing
     let entry = Entry { index: Index(1), ballot: other, kind: EntryKind::Command, clock: 0, body };
     let end = Place { ballot: other, index: Index(1) };
     let content = Content::Pulled { prev: Place::default(), last: end, entries: vec![entry] };
-    let told = Message { term, non_voting: false, content };
+    let message = Message { term, non_voting: false, content };
     let seen = world.deliver(Flight {
         from: NodeId(3),
         to: NodeId(2),
-        message: ProtocolMessage::Raft(told),
+        message: ProtocolMessage::Raft(message),
     });
     assert!(seen.iter().any(|it| matches!(it, Output::Dropped(_))), "{seen:?}");
     assert_eq!(last(&mut world, 2), mine);

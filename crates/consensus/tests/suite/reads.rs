@@ -8,9 +8,9 @@ use base::prng::Prng;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::{Answer, Input, Refusal};
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::Content;
+use consensus::message::{paxos, zab};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::Content;
-use consensus::{paxos, zab};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -104,11 +104,11 @@ fn asks(world: &World) -> Vec<u64> {
             _ => None,
         },
         ProtocolMessage::Paxos(message) => match message.content {
-            paxos::message::Content::ReadAsk { ctx } => Some(ctx),
+            paxos::Content::ReadAsk { ctx } => Some(ctx),
             _ => None,
         },
         ProtocolMessage::Zab(message) => match message.content {
-            zab::message::Content::ReadAsk { ctx } => Some(ctx),
+            zab::Content::ReadAsk { ctx } => Some(ctx),
             _ => None,
         },
     };

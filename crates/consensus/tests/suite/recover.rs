@@ -60,12 +60,12 @@ fn a_log_and_its_vote_come_back() {
 fn what_the_log_knows_to_be_chosen_is_told_by_the_first_step() {
     let entries = vec![entry(1, 1, 5), entry(2, 1, 5), entry(3, 1, 5)];
     let table = [(0, None), (2, Some(Index(2))), (9, Some(Index(3)))];
-    for (chosen, told) in table {
+    for (committed, message) in table {
         let found = stable(Some(vote()), entries.clone());
-        let mut raft = open(&[1, 2, 3], Stable { chosen: Index(chosen), ..found }).unwrap();
+        let mut raft = open(&[1, 2, 3], Stable { committed: Index(committed), ..found }).unwrap();
         let mut out = Outbox::default();
         raft.step(Time::ZERO, Input::Flush, &mut out);
-        assert_eq!(out.commit.take(), told, "chosen up to {chosen}");
+        assert_eq!(out.commit.take(), message, "chosen up to {committed}");
         raft.step(Time::ZERO, Input::Flush, &mut out);
         assert_eq!(out.commit, None);
     }

@@ -16,18 +16,18 @@ use std::time::Duration;
 #[test]
 fn the_cluster_says_what_is_written() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/transcripts");
-    let mut told = 0;
+    let mut actual = 0;
     for kind in ProtocolKind::ALL {
         for file in files(&root.join("shared")) {
             check(*kind, &file, &format!("> {}", kind.name()));
-            told += 1;
+            actual += 1;
         }
         for file in files(&root.join(kind.name())) {
             check(*kind, &file, ">");
-            told += 1;
+            actual += 1;
         }
     }
-    assert!(told >= 14, "only {told} transcripts were found");
+    assert!(actual >= 14, "only {actual} transcripts were found");
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -45,42 +45,42 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn check(kind: ProtocolKind, file: &Path, block: &str) {
     let text = fs::read_to_string(file).expect("the transcript can be read");
     let mut world = None;
-    let mut told = String::new();
+    let mut actual = String::new();
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
-        let _ = writeln!(told, "{line}");
+        let _ = writeln!(actual, "{line}");
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let said = command(&mut world, kind, line);
+        let printed = command(&mut world, kind, line);
         let mut blocks = blocks(&mut lines);
         match blocks.iter_mut().find(|(name, _)| name == block) {
-            Some((_, mine)) => *mine = said,
-            None => blocks.push((block.to_owned(), said)),
+            Some((_, mine)) => *mine = printed,
+            None => blocks.push((block.to_owned(), printed)),
         }
-        for (name, said) in blocks.iter().filter(|(_, said)| !said.is_empty()) {
-            let _ = writeln!(told, "{name}");
-            said.iter().for_each(|line| told.push_str(&format!("{line}\n")));
+        for (name, printed) in blocks.iter().filter(|(_, printed)| !printed.is_empty()) {
+            let _ = writeln!(actual, "{name}");
+            printed.iter().for_each(|line| actual.push_str(&format!("{line}\n")));
         }
     }
     if std::env::var_os("UPDATE_TRANSCRIPTS").is_some() {
-        return fs::write(file, &told).expect("the transcript can be written");
+        return fs::write(file, &actual).expect("the transcript can be written");
     }
-    for (number, (said, written)) in (1..).zip(told.lines().zip(text.lines())) {
-        assert_eq!(said, written, "{}:{number} as {}", file.display(), kind.name());
+    for (number, (printed, written)) in (1..).zip(actual.lines().zip(text.lines())) {
+        assert_eq!(printed, written, "{}:{number} as {}", file.display(), kind.name());
     }
-    assert_eq!(told.len(), text.len(), "{} ends early or late", file.display());
+    assert_eq!(actual.len(), text.len(), "{} ends early or late", file.display());
 }
 
 /// Takes the outputs that stand below a command, by protocol.
 fn blocks(lines: &mut std::iter::Peekable<std::str::Lines>) -> Vec<(String, Vec<String>)> {
     let mut blocks = Vec::new();
     while let Some(name) = lines.next_if(|line| line.starts_with('>')) {
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         while let Some(line) = lines.next_if(|line| line.starts_with("  ")) {
-            said.push(line.to_owned());
+            printed.push(line.to_owned());
         }
-        blocks.push((name.to_owned(), said));
+        blocks.push((name.to_owned(), printed));
     }
     blocks
 }
@@ -121,12 +121,12 @@ fn command(world: &mut Option<World>, kind: ProtocolKind, line: &str) -> Vec<Str
         }
         ["checkpoint", id] => {
             let seen = world.checkpoint(node(id));
-            tell(world, node(id), &seen)
+            describe(world, node(id), &seen)
         }
         ["install", from, "->", to] => {
             let checkpoint = world.node(node(from)).checkpoint.clone();
             let seen = world.install(node(to), checkpoint);
-            tell(world, node(to), &seen)
+            describe(world, node(to), &seen)
         }
         ["propose", id, ref bodies @ ..] => propose(world, node(id), bodies),
         ["durable", id] => durable(world, node(id), u64::MAX),
@@ -181,7 +181,7 @@ fn node(word: &str) -> u64 {
 }
 
 /// What a fast disk lets go at once is not said twice.
-fn tell(world: &mut World, id: u64, outputs: &[Output]) -> Vec<String> {
+fn describe(world: &mut World, id: u64, outputs: &[Output]) -> Vec<String> {
     let slow = world.node(id).slow_disk;
     let outputs = outputs.iter().filter(|output| slow || !matches!(output, Output::Leaves(..)));
     outputs.map(|output| content::output(NodeId(id), output)).collect()
@@ -190,7 +190,7 @@ fn tell(world: &mut World, id: u64, outputs: &[Output]) -> Vec<String> {
 fn turn(world: &mut World, id: &str, input: Input) -> Vec<String> {
     let id = node(id);
     let seen = world.turn(id, input);
-    tell(world, id, &seen)
+    describe(world, id, &seen)
 }
 
 /// Several proposals on one line arrive in one turn.
@@ -203,13 +203,13 @@ fn propose(world: &mut World, id: u64, bodies: &[&str]) -> Vec<String> {
         world.step(id, Input::Propose { id: ask, kind, body }, &mut seen);
     }
     world.end_turn(id, &mut seen);
-    tell(world, id, &seen)
+    describe(world, id, &seen)
 }
 
 fn durable(world: &mut World, id: u64, upto: u64) -> Vec<String> {
     let upto = world.node(id).lsn.min(Lsn(upto));
     let seen = world.durable(id, upto);
-    tell(world, id, &seen)
+    describe(world, id, &seen)
 }
 
 fn on_way(flight: &Flight, from: &str, to: &str) -> bool {
@@ -227,22 +227,22 @@ fn deliver(world: &mut World, which: &dyn Fn(&Flight) -> bool) -> Vec<String> {
 
 fn arrive(world: &mut World, flight: Flight) -> Vec<String> {
     let to = flight.to;
-    let mut said = vec![format!("  {}", content::flight(&flight))];
+    let mut printed = vec![format!("  {}", content::flight(&flight))];
     let seen = world.deliver(flight);
-    said.extend(tell(world, to.0, &seen).into_iter().map(|line| format!("  {line}")));
-    said
+    printed.extend(describe(world, to.0, &seen).into_iter().map(|line| format!("  {line}")));
+    printed
 }
 
 fn settle(world: &mut World, cut: &[&str]) -> Vec<String> {
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     let gone = |id: NodeId| cut.iter().any(|word| node(word) == id.0);
     while !world.net.is_empty() {
         let flight = world.net.remove(0);
         if !gone(flight.from) && !gone(flight.to) {
-            said.extend(arrive(world, flight));
+            printed.extend(arrive(world, flight));
         }
     }
-    said
+    printed
 }
 
 fn drop_messages(world: &mut World, which: &dyn Fn(&Flight) -> bool) -> Vec<String> {

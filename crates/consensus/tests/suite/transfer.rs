@@ -6,8 +6,8 @@ use base::{Ballot, Index, NodeId};
 use consensus::contract::{Answer, Input, Refusal};
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
+use consensus::message::raft::{Content, Message};
 use consensus::protocol::ProtocolKind;
-use consensus::raft::message::{Content, Message};
 use std::time::Duration;
 
 fn led(count: u64) -> World {
@@ -29,7 +29,7 @@ fn dropped(seen: &[Output]) -> Option<&'static str> {
     seen.iter().find_map(|output| if let Output::Dropped(why) = output { Some(*why) } else { None })
 }
 
-fn tell(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
+fn inject(world: &mut World, from: u64, to: u64, term: u64, content: Content) -> Vec<Output> {
     let message = ProtocolMessage::Raft(Message { term, non_voting: false, content });
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
@@ -196,9 +196,9 @@ fn what_cannot_be_done_is_dropped_by_name() {
 #[test]
 fn only_the_leader_of_the_term_tells_anybody_to_stand() {
     let mut world = led(3);
-    let seen = tell(&mut world, 2, 3, 1, Content::TimeoutNow);
+    let seen = inject(&mut world, 2, 3, 1, Content::TimeoutNow);
     assert_eq!(dropped(&seen), Some("a second leader of the term"));
-    let seen = tell(&mut world, 2, 1, 1, Content::TimeoutNow);
+    let seen = inject(&mut world, 2, 1, 1, Content::TimeoutNow);
     assert_eq!(dropped(&seen), Some("a second leader of the term"));
     world.turn(1, Input::Tick);
     world.settle();
@@ -210,13 +210,13 @@ fn only_the_leader_of_the_term_tells_anybody_to_stand() {
 fn a_forced_vote_is_given_once_and_to_a_log_that_misses_nothing() {
     let mut world = led(3);
     let forced = |last| Content::VoteForced { last };
-    assert_eq!(votes(&tell(&mut world, 2, 3, 2, forced(place(0, 0)))), [false]);
-    assert_eq!(votes(&tell(&mut world, 2, 3, 3, forced(place(1, 1)))), [true]);
-    assert_eq!(votes(&tell(&mut world, 1, 3, 3, forced(place(9, 1)))), [false], "given");
-    assert_eq!(votes(&tell(&mut world, 1, 3, 2, forced(place(9, 1)))), [false], "of an old term");
+    assert_eq!(votes(&inject(&mut world, 2, 3, 2, forced(place(0, 0)))), [false]);
+    assert_eq!(votes(&inject(&mut world, 2, 3, 3, forced(place(1, 1)))), [true]);
+    assert_eq!(votes(&inject(&mut world, 1, 3, 3, forced(place(9, 1)))), [false], "given");
+    assert_eq!(votes(&inject(&mut world, 1, 3, 2, forced(place(9, 1)))), [false], "of an old term");
     let mut world = led(3);
     assert_eq!(
-        votes(&tell(&mut world, 2, 3, 2, Content::Vote { last: place(9, 1) })),
+        votes(&inject(&mut world, 2, 3, 2, Content::Vote { last: place(9, 1) })),
         [],
         "a leader is alive"
     );

@@ -6,12 +6,12 @@ use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use base::{Ballot, Index, Lsn, NodeId};
 use consensus::contract::{Answer, Input, Refusal, Write};
 use consensus::entry::Entry;
-use consensus::heal::{Healing, SoFar};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
+use consensus::message::zab::{Content, Message};
 use consensus::protocol::ProtocolKind;
 use consensus::quorum::Voters;
-use consensus::zab::message::{Content, Message};
+use consensus::repair::{LogRepair, LogReport};
 use std::time::Duration;
 
 fn cluster(count: u64) -> World {
@@ -47,19 +47,19 @@ fn writes(seen: &[Output]) -> Vec<&Write> {
     writes
 }
 
-fn tell(world: &mut World, from: u64, to: u64, ballot: Ballot, content: Content) -> Vec<Output> {
+fn inject(world: &mut World, from: u64, to: u64, ballot: Ballot, content: Content) -> Vec<Output> {
     let message = ProtocolMessage::Zab(Message { ballot, non_voting: false, content });
     world.deliver(Flight { from: NodeId(from), to: NodeId(to), message })
 }
 
 fn answered(seen: &[Output]) -> Vec<&Content> {
-    let mut said = Vec::new();
+    let mut sent = Vec::new();
     for output in seen {
         if let Output::ProtocolMessage { message: ProtocolMessage::Zab(message), .. } = output {
-            said.push(&message.content);
+            sent.push(&message.content);
         }
     }
-    said
+    sent
 }
 
 /// n1 proposes what nobody else gets, and is gone.
@@ -202,10 +202,10 @@ fn an_epoch_is_acknowledged_only_after_the_promise_is_durable() {
 fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[3]);
-    let mut healing =
-        Healing::new(0, NodeId(3), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
+    let mut repair =
+        LogRepair::new(0, NodeId(3), Members::new(Voters::majority([1, 2, 3].map(NodeId))));
     for id in [1, 2] {
-        healing.on_answer(NodeId(id), SoFar::new(0, &world.replica(id).status()));
+        repair.on_report(NodeId(id), LogReport::new(0, &world.replica(id).status()));
     }
     // Its log equals the leader's all the time: both are empty.
     world.turn(1, Input::Tick);
@@ -214,9 +214,9 @@ fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
         world.deliver(flight);
     }
     let status = world.replica(3).status();
-    assert!(status.leader == Some(NodeId(1)) && !healing.is_whole(&status));
+    assert!(status.leader == Some(NodeId(1)) && !repair.is_complete(&status));
     world.settle();
-    assert!(healing.is_whole(&world.replica(3).status()));
+    assert!(repair.is_complete(&world.replica(3).status()));
 }
 
 /// TRUNC: a follower's entries of an epoch that came to nothing are cut, though nothing
@@ -262,20 +262,20 @@ fn a_history_that_a_later_epoch_began_without_never_comes_back() {
 fn a_lower_epoch_and_an_equal_one_of_another_owner_are_refused() {
     let mut world = cluster(3);
     let claimed = Ballot::new(5, NodeId(2));
-    let seen = tell(&mut world, 2, 1, claimed, Content::NewEpoch { forced: false });
+    let seen = inject(&mut world, 2, 1, claimed, Content::NewEpoch { forced: false });
     assert!(matches!(answered(&seen)[..], [Content::AckEpoch { .. }]), "{seen:?}");
     for (ballot, from) in [(Ballot::new(4, NodeId(3)), 3), (Ballot::new(5, NodeId(3)), 3)] {
-        let seen = tell(&mut world, from, 1, ballot, Content::NewEpoch { forced: false });
+        let seen = inject(&mut world, from, 1, ballot, Content::NewEpoch { forced: false });
         assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "{seen:?}");
         assert!(writes(&seen).is_empty(), "no promise changes");
     }
     let history = consensus::entry::Place::default();
-    let seen = tell(&mut world, 3, 1, Ballot::new(4, NodeId(3)), Content::NewLeader { history });
+    let seen = inject(&mut world, 3, 1, Ballot::new(4, NodeId(3)), Content::NewLeader { history });
     assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "{seen:?}");
     world.crash(1, 0);
     world.restart(1);
     let seen =
-        tell(&mut world, 3, 1, Ballot::new(5, NodeId(3)), Content::NewEpoch { forced: false });
+        inject(&mut world, 3, 1, Ballot::new(5, NodeId(3)), Content::NewEpoch { forced: false });
     assert!(matches!(answered(&seen)[..], [Content::EpochOver]), "also after a crash: {seen:?}");
 }
 
@@ -329,9 +329,9 @@ fn the_log_is_written_before_f_a_and_f_a_before_the_answer() {
             matches!(content(&flight), Content::Diff { .. } | Content::NewLeader { .. }),
         );
         let to = flight.to;
-        let said = world.deliver(flight);
+        let sent = world.deliver(flight);
         if to == NodeId(3) {
-            seen.extend(said);
+            seen.extend(sent);
         }
     }
     let entry = seen.iter().position(|it| matches!(it, Output::Write(_, Write::Entry { .. })));

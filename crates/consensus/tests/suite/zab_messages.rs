@@ -4,7 +4,7 @@ use base::{Ballot, Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::message::ProtocolMessage;
-use consensus::zab::message::{Content, History, Message};
+use consensus::message::zab::{Content, History, Message};
 
 const EPOCH: Ballot = Ballot { round: 7, node: NodeId(1) };
 const PLACE: Place = Place { ballot: Ballot { round: 5, node: NodeId(2) }, index: Index(10) };

@@ -14,7 +14,7 @@ const OVERHEAD: usize = 30;
 
 /// Unsent bytes from which on a connection takes no more entries, and those from which on it
 /// takes some again.
-const ROOM: [usize; 2] = [1 << 20, 256 << 10];
+const CAPACITY: [usize; 2] = [1 << 20, 256 << 10];
 
 /// What all connections are like.
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +137,7 @@ impl Far {
 
     /// When so little waits that the connection takes more.
     fn drained(&self, line: &Line) -> Time {
-        let least = self.takes(ROOM[1]);
+        let least = self.takes(CAPACITY[1]);
         Time(line.busy.0.saturating_sub(u64::try_from(least.as_nanos()).expect("it is short")))
     }
 
@@ -153,7 +153,7 @@ impl Far {
             message.encode(&mut bytes);
             let bytes = bytes.len() + OVERHEAD;
             let leaves = self.takes(bytes);
-            let most = self.takes(ROOM[0]);
+            let most = self.takes(CAPACITY[0]);
             let bulk = message.is_bulk();
             let line = self.lines.entry((from, to, bulk)).or_default();
             if bulk && line.loses > 0 {

@@ -414,11 +414,11 @@ impl Node {
         seen.extend(out.answers.iter().copied().map(Output::Answer));
         self.answers.extend(out.answers);
         for parcel in out.parcels {
-            self.post(parcel, seen, net);
+            self.route(parcel, seen, net);
         }
     }
 
-    fn post(&mut self, parcel: Parcel, seen: &mut Vec<Output>, net: &mut Vec<Flight>) {
+    fn route(&mut self, parcel: Parcel, seen: &mut Vec<Output>, net: &mut Vec<Flight>) {
         let after = parcel.after();
         let all = parcel.clone().release(Lsn(u64::MAX));
         let (to, message) = all.expect("everything is durable in the end");
@@ -443,19 +443,19 @@ impl Node {
         for (_, write) in &self.disk {
             match write {
                 Write::Vote { body, .. } => stable.vote = Some(body.clone()),
-                Write::Entry { entry, cut, chosen } => {
+                Write::Entry { entry, cut, committed } => {
                     put(&mut stable.entries, entry, *cut);
-                    stable.chosen = stable.chosen.max(*chosen);
+                    stable.committed = stable.committed.max(*committed);
                 }
-                Write::Slot { entry, accepted, chosen } => {
+                Write::Slot { entry, accepted, committed } => {
                     slots.insert(entry.index, (entry.clone(), *accepted));
-                    stable.chosen = stable.chosen.max(*chosen);
+                    stable.committed = stable.committed.max(*committed);
                 }
-                Write::Again { first, last, accepted, chosen } => {
+                Write::Again { first, last, accepted, committed } => {
                     for (_, under) in slots.range_mut(first..=last).map(|(_, slot)| slot) {
                         *under = *accepted;
                     }
-                    stable.chosen = stable.chosen.max(*chosen);
+                    stable.committed = stable.committed.max(*committed);
                 }
                 Write::Restore { place, keep: true } => {
                     stable.entries.retain(|entry| entry.index > place.index);

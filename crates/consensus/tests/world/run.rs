@@ -70,7 +70,7 @@ impl Run {
     fn propose(&mut self, world: &mut World, step: usize) {
         for id in 1..=NODES {
             let body = format!("{id} at {step}");
-            let (ask, delivered) = (world.ask(), told(world, id));
+            let (ask, delivered) = (world.ask(), committed_entries(world, id));
             let bytes = body.clone().into_bytes().into();
             world.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body: bytes });
             let accepted = world.node(id).answers.iter().find_map(|answer| match answer {
@@ -85,7 +85,7 @@ impl Run {
 
     fn look(&mut self, world: &mut World) {
         for id in 1..=NODES {
-            let delivered = told(world, id);
+            let delivered = committed_entries(world, id);
             if !delivered.is_empty() && !self.delivered.contains(&delivered) {
                 self.delivered.push(delivered);
             }
@@ -94,7 +94,7 @@ impl Run {
 }
 
 /// The commands that a node has delivered.
-fn told(world: &mut World, id: u64) -> Vec<Entry> {
+fn committed_entries(world: &mut World, id: u64) -> Vec<Entry> {
     let commit = world.node(id).commit.0;
     let replica = world.replica(id);
     let entries = (1..=commit).filter_map(|index| replica.entry(Index(index)).cloned());

@@ -4,7 +4,7 @@ use consensus::entry::Place;
 
 /// One event at one node. Every action is followed by the end of the node's turn.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Action {
+pub enum NodeAction {
     /// It receives this message, which stays in the network and may be delivered again.
     ProtocolMessage {
         /// Its number.
@@ -50,5 +50,5 @@ pub enum Action {
     /// It comes back on an empty disk, and knows it.
     LoseDisk,
     /// It has been repaired after a disk loss and regains its vote.
-    Heal,
+    Repair,
 }

@@ -15,8 +15,8 @@ pub struct DurableState {
     pub checkpoint: Place,
     /// The entries of the log that are not void, below the checkpoint too, in order.
     pub log: Vec<LogSlot>,
-    /// Everything up to here is known to be chosen, with the entries that are here.
-    pub chosen: Index,
+    /// Everything up to here is known to be committed, with the entries that are here.
+    pub committed: Index,
 }
 
 /// An entry and the ballot under which it was accepted last: its own, unless the
@@ -41,17 +41,17 @@ impl DurableState {
                 self.log.push(LogSlot { accepted: entry.ballot, entry: entry.clone() });
             }
             Write::Cut { from } => self.cut(*from),
-            Write::Slot { entry, accepted, chosen } => {
+            Write::Slot { entry, accepted, committed } => {
                 let at = self.log.partition_point(|slot| slot.entry.index < entry.index);
                 let again = self.slot(entry.index).is_some();
                 let slot = LogSlot { accepted: *accepted, entry: entry.clone() };
                 self.log.splice(at..at + usize::from(again), [slot]);
-                self.chosen = self.chosen.max(*chosen);
+                self.committed = self.committed.max(*committed);
             }
-            Write::Again { first, last, accepted, chosen } => {
+            Write::Again { first, last, accepted, committed } => {
                 let row = |slot: &&mut LogSlot| (*first..=*last).contains(&slot.entry.index);
                 self.log.iter_mut().filter(row).for_each(|slot| slot.accepted = *accepted);
-                self.chosen = self.chosen.max(*chosen);
+                self.committed = self.committed.max(*committed);
             }
             Write::Restore { place, keep: true } => {
                 self.log.retain(|slot| slot.entry.index > place.index);
@@ -69,8 +69,8 @@ impl DurableState {
     #[must_use]
     pub fn stable(&self, kind: ProtocolKind) -> Stable {
         let vote = self.vote.as_ref().map(|(_, body)| body.clone());
-        let (base, chosen) = (self.checkpoint, self.chosen);
-        let stable = Stable { vote, base, chosen, ..Stable::default() };
+        let (base, committed) = (self.checkpoint, self.committed);
+        let stable = Stable { vote, base, committed, ..Stable::default() };
         if !kind.has_gaps() && !self.goes_on() {
             let stale = self.log.last().map(|slot| slot.entry.index);
             return Stable { stale, ..stable };

@@ -1,6 +1,6 @@
 //! Holds the ghost state: history that the checks need and that no node has.
 
-use crate::model::scope::Budget;
+use crate::model::scope::ActionCounts;
 use base::NodeId;
 use consensus::entry::Entry;
 
@@ -16,5 +16,5 @@ pub struct Ghost {
     /// Pending reads, each with the committed log length at its start.
     pub reads: Vec<(u64, u64)>,
     /// The remaining budget.
-    pub left: Budget,
+    pub left: ActionCounts,
 }

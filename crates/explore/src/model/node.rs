@@ -1,12 +1,12 @@
 //! Models one node: a replica of `consensus`, its disk, and the writes and messages that wait for a sync.
 
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::class::MessageClass;
 use crate::model::disk::DurableState;
 use crate::model::intern::Interner;
 use crate::model::messages;
 use crate::model::net::SentMessage;
-use crate::model::scope::Scope;
+use crate::model::scope::WorldSpec;
 use base::{Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
@@ -77,7 +77,7 @@ impl TurnEffects {
 impl ModelNode {
     /// A node on an empty disk.
     #[must_use]
-    pub fn new(scope: &Scope, id: u64) -> Self {
+    pub fn new(scope: &WorldSpec, id: u64) -> Self {
         let id = NodeId(id);
         let opened = open(scope, id, id.0, false, Stable::default());
         let mut replica = opened.expect("an empty disk is a first start");
@@ -99,8 +99,8 @@ impl ModelNode {
     /// Applies an action and finishes the turn.
     pub fn act(
         &mut self,
-        action: &Action,
-        scope: &Scope,
+        action: &NodeAction,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
     ) -> TurnEffects {
         let mut turn = TurnEffects::default();
@@ -125,45 +125,45 @@ impl ModelNode {
 
     fn begin(
         &mut self,
-        action: &Action,
-        scope: &Scope,
+        action: &NodeAction,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
         let (now, input) = match *action {
-            Action::ProtocolMessage { message, late } => {
+            NodeAction::ProtocolMessage { message, late } => {
                 let SentMessage { from, message, .. } = messages.get(message).as_ref().clone();
                 let now = if late { NOW + TIMING.election } else { NOW };
                 (now, Input::ProtocolMessage { from, message })
             }
-            Action::Sync(count) => return self.sync(count, scope, messages, turn),
-            Action::Timer { named } => return self.timer(named, scope, messages, turn),
-            Action::QuorumLost => (NOW + TIMING.election, Input::Timeout),
-            Action::Propose(number) => {
+            NodeAction::Sync(count) => return self.sync(count, scope, messages, turn),
+            NodeAction::Timer { named } => return self.timer(named, scope, messages, turn),
+            NodeAction::QuorumLost => (NOW + TIMING.election, Input::Timeout),
+            NodeAction::Propose(number) => {
                 let (id, kind) = (RequestId(u64::from(number)), EntryKind::Command);
                 let mut body = vec![number];
                 body.resize(scope.bytes, 0);
                 (NOW, Input::Propose { id, kind, body: Bytes::from(body) })
             }
-            Action::Tick => (NOW, Input::Tick),
-            Action::Read(number) => (NOW, Input::Read { id: read_id(number) }),
-            Action::Pull(of) => return self.pull(NodeId(of), scope, messages, turn),
-            Action::Transfer(to) => (NOW, Input::Transfer { to: Some(NodeId(to)) }),
-            Action::Checkpoint => {
+            NodeAction::Tick => (NOW, Input::Tick),
+            NodeAction::Read(number) => (NOW, Input::Read { id: read_id(number) }),
+            NodeAction::Pull(of) => return self.pull(NodeId(of), scope, messages, turn),
+            NodeAction::Transfer(to) => (NOW, Input::Transfer { to: Some(NodeId(to)) }),
+            NodeAction::Checkpoint => {
                 let place = self.place(self.applied).unwrap_or(self.disk.checkpoint);
                 self.disk.checkpoint = place;
                 (NOW, Input::Trim { upto: place.index })
             }
-            Action::Install { place, .. } => {
+            NodeAction::Install { place, .. } => {
                 self.disk.checkpoint = place;
                 self.applied = place.index;
                 turn.restored = Some(place);
                 let members = Members::new(scope.quorums.voters());
                 (NOW, Input::Restore { place, clock: 0, members })
             }
-            Action::Crash { keep } => return self.crash(keep, scope, turn),
-            Action::LoseDisk => return self.lose_disk(scope, turn),
-            Action::Heal => {
+            NodeAction::Crash { keep } => return self.crash(keep, scope, turn),
+            NodeAction::LoseDisk => return self.lose_disk(scope, turn),
+            NodeAction::Repair => {
                 self.feed(NOW, Input::PersistVote, scope, messages, turn);
                 self.sync(u8::MAX, scope, messages, turn);
                 self.lost = None;
@@ -178,7 +178,7 @@ impl ModelNode {
         &mut self,
         now: Time,
         input: Input,
-        scope: &Scope,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
@@ -211,7 +211,7 @@ impl ModelNode {
     fn send_when_durable(
         &mut self,
         parcel: Parcel,
-        scope: &Scope,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
@@ -249,7 +249,7 @@ impl ModelNode {
     fn sync(
         &mut self,
         count: u8,
-        scope: &Scope,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
@@ -274,7 +274,7 @@ impl ModelNode {
     fn timer(
         &mut self,
         named: u64,
-        scope: &Scope,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
@@ -289,7 +289,7 @@ impl ModelNode {
     fn pull(
         &mut self,
         from: NodeId,
-        scope: &Scope,
+        scope: &WorldSpec,
         messages: &mut Interner<SentMessage>,
         turn: &mut TurnEffects,
     ) {
@@ -303,21 +303,21 @@ impl ModelNode {
         self.feed(NOW + TIMING.election, Input::Timeout, scope, messages, turn);
     }
 
-    fn crash(&mut self, keep: u8, scope: &Scope, turn: &mut TurnEffects) {
+    fn crash(&mut self, keep: u8, scope: &WorldSpec, turn: &mut TurnEffects) {
         for write in self.pending.drain(..).take(usize::from(keep)).collect::<Vec<_>>() {
             self.disk.put(&write);
         }
         self.restart(scope, turn);
     }
 
-    fn lose_disk(&mut self, scope: &Scope, turn: &mut TurnEffects) {
+    fn lose_disk(&mut self, scope: &WorldSpec, turn: &mut TurnEffects) {
         let disk = std::mem::take(&mut self.disk);
         // What a non-voting replica wrote never counted.
         self.lost.get_or_insert(disk);
         self.restart(scope, turn);
     }
 
-    fn restart(&mut self, scope: &Scope, turn: &mut TurnEffects) {
+    fn restart(&mut self, scope: &WorldSpec, turn: &mut TurnEffects) {
         self.pending.clear();
         self.gated.clear();
         self.incarnation += 1;
@@ -366,7 +366,7 @@ pub const fn read_id(number: u8) -> RequestId {
 }
 
 fn open(
-    scope: &Scope,
+    scope: &WorldSpec,
     me: NodeId,
     seed: u64,
     non_voting: bool,

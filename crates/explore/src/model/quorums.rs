@@ -8,7 +8,7 @@ pub const NODES: [u64; 3] = [1, 2, 3];
 
 /// How the nodes of a world vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Quorums {
+pub struct QuorumWeights {
     /// What the vote of each weighs.
     pub votes: [u32; 3],
     /// The weight needed to elect a leader.
@@ -18,9 +18,9 @@ pub struct Quorums {
 }
 
 /// Two of three, for everything.
-pub const MAJORITIES: Quorums = Quorums { votes: [1, 1, 1], claim: 2, commit: 2 };
+pub const MAJORITIES: QuorumWeights = QuorumWeights { votes: [1, 1, 1], claim: 2, commit: 2 };
 
-impl Quorums {
+impl QuorumWeights {
     /// The equivalent configuration for a replica.
     #[must_use]
     pub fn voters(&self) -> Voters {
@@ -51,7 +51,7 @@ mod tests {
     fn the_least_sets_are_found() {
         let pairs = vec![vec![0, 1], vec![0, 2], vec![1, 2]];
         assert_eq!(MAJORITIES.sets(Quorum::Commit), pairs);
-        let heavy = Quorums { votes: [2, 1, 1], claim: 2, commit: 3 };
+        let heavy = QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 };
         assert_eq!(heavy.sets(Quorum::Claim), [vec![0], vec![1, 2]]);
         assert_eq!(heavy.sets(Quorum::Commit), [vec![0, 1], vec![0, 2]]);
     }

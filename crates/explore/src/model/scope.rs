@@ -1,13 +1,13 @@
 //! Defines the bounds of a world: which actions may happen, how often and to which nodes.
 
-use crate::model::quorums::{MAJORITIES, Quorums};
+use crate::model::quorums::{MAJORITIES, QuorumWeights};
 use consensus::protocol::ProtocolKind;
 
 /// The maximum count of each action.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Budget {
+pub struct ActionCounts {
     /// Election timeouts; each begins at most one ballot.
-    pub stands: u8,
+    pub elections: u8,
     /// Commands of clients.
     pub proposals: u8,
     /// Losses of power; what was not synced may be lost.
@@ -27,7 +27,7 @@ pub struct Budget {
     /// Disks that are lost.
     pub losses: u8,
     /// Replicas that regain their vote after a disk loss.
-    pub heals: u8,
+    pub repairs: u8,
 }
 
 /// The initial state.
@@ -66,7 +66,7 @@ pub enum Size {
 
 /// One world.
 #[derive(Clone, Copy, Debug)]
-pub struct Scope {
+pub struct WorldSpec {
     /// What it is called.
     pub name: &'static str,
     /// What it is for.
@@ -76,11 +76,11 @@ pub struct Scope {
     /// The one of this exploration.
     pub protocol: ProtocolKind,
     /// How they vote.
-    pub quorums: Quorums,
+    pub quorums: QuorumWeights,
     /// Where it begins.
     pub start: Start,
     /// What may happen.
-    pub budget: Budget,
+    pub budget: ActionCounts,
     /// The nodes that may campaign after an election timeout.
     pub candidates: &'static [u64],
     /// Where clients may read.
@@ -98,7 +98,7 @@ pub struct Scope {
     pub bytes: usize,
 }
 
-impl Scope {
+impl WorldSpec {
     /// Its name among the worlds of all protocols.
     #[must_use]
     pub fn full_name(&self) -> String {
@@ -107,7 +107,7 @@ impl Scope {
 }
 
 /// Nothing happens but what a scope adds.
-pub const QUIET: Scope = Scope {
+pub const QUIET: WorldSpec = WorldSpec {
     name: "",
     about: "",
     runs: &[],
@@ -125,8 +125,8 @@ pub const QUIET: Scope = Scope {
 };
 
 /// Nothing may happen.
-pub const NOTHING: Budget = Budget {
-    stands: 0,
+pub const NOTHING: ActionCounts = ActionCounts {
+    elections: 0,
     proposals: 0,
     crashes: 0,
     ticks: 0,
@@ -136,5 +136,5 @@ pub const NOTHING: Budget = Budget {
     checkpoints: 0,
     installs: 0,
     losses: 0,
-    heals: 0,
+    repairs: 0,
 };

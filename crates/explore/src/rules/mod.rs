@@ -165,9 +165,9 @@ fn restores(ghost: &Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<Strin
     let place = turn.restored?;
     let mut before = Ballot::ZERO;
     let committed = ghost.committed.iter().any(|entry| {
-        let stands = entry.place(before);
-        before = stands.ballot;
-        stands == place
+        let elections = entry.place(before);
+        before = elections.ballot;
+        elections == place
     });
     (!committed).then(|| format!("{} installs a checkpoint of uncommitted entries", node.id))
 }

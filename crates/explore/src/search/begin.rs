@@ -2,7 +2,7 @@
 
 use super::moves::pending;
 use super::{GlobalState, Move, Search};
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::class::MessageClass;
 use crate::model::ghost::Ghost;
 use crate::model::intern::Set;
@@ -31,7 +31,7 @@ impl Search<'_> {
         if self.scope.start == Start::Cold {
             return Ok(state);
         }
-        for action in [Action::Timer { named: 0 }, Action::Tick, Action::Tick] {
+        for action in [NodeAction::Timer { named: 0 }, NodeAction::Tick, NodeAction::Tick] {
             self.settle(&mut state, action, steps)?;
         }
         state = self.quiet(state);
@@ -51,7 +51,7 @@ impl Search<'_> {
     /// n1 and n3 have two more commands on their disks, and n1 has not heard so.
     fn silence(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         for number in [1, 2] {
-            self.take(state, Move { at: 0, action: Action::Propose(number) }, steps)?;
+            self.take(state, Move { at: 0, action: NodeAction::Propose(number) }, steps)?;
         }
         self.hear(state, steps, |at, class| at == 2 && class == MessageClass::Other)
     }
@@ -60,11 +60,11 @@ impl Search<'_> {
     /// which n1 knows of: the one that opens it, or a command where none does.
     fn diverge(&mut self, state: &mut GlobalState, steps: &mut Vec<Move>) -> Result<(), String> {
         let script = [
-            (0, Action::Propose(1)),
-            (0, Action::Propose(2)),
-            (0, Action::Sync(2)),
-            (1, Action::Timer { named: 0 }),
-            (1, Action::Sync(1)),
+            (0, NodeAction::Propose(1)),
+            (0, NodeAction::Propose(2)),
+            (0, NodeAction::Sync(2)),
+            (1, NodeAction::Timer { named: 0 }),
+            (1, NodeAction::Sync(1)),
         ];
         for (at, action) in script {
             self.take(state, Move { at, action }, steps)?;
@@ -76,10 +76,10 @@ impl Search<'_> {
         })?;
         let [_, second, _] = state.nodes;
         if self.kernel.nodes.get(second).replica.status().last == Index::ZERO {
-            self.take(state, Move { at: 1, action: Action::Propose(3) }, steps)?;
-            self.take(state, Move { at: 1, action: Action::Sync(1) }, steps)?;
+            self.take(state, Move { at: 1, action: NodeAction::Propose(3) }, steps)?;
+            self.take(state, Move { at: 1, action: NodeAction::Sync(1) }, steps)?;
         }
-        self.take(state, Move { at: 0, action: Action::QuorumLost }, steps)?;
+        self.take(state, Move { at: 0, action: NodeAction::QuorumLost }, steps)?;
         // It hears of the ballot and does not follow.
         self.hear(state, steps, |at, class| match class {
             MessageClass::Claim => at == 0,
@@ -95,18 +95,18 @@ impl Search<'_> {
         steps: &mut Vec<Move>,
         gets: impl Fn(usize, MessageClass) -> bool,
     ) -> Result<(), String> {
-        let mut done: Set<(usize, Action)> = Set::default();
+        let mut done: Set<(usize, NodeAction)> = Set::default();
         loop {
             let next = self.moves(*state).into_iter().find(|step| match step.action {
-                Action::ProtocolMessage { message, .. } => {
+                NodeAction::ProtocolMessage { message, .. } => {
                     let class = messages::class(&self.kernel.messages.get(message).message);
                     gets(step.at, class) && !done.contains(&(step.at, step.action))
                 }
-                Action::Sync(_) => true,
+                NodeAction::Sync(_) => true,
                 _ => false,
             });
             let Some(step) = next else { return Ok(()) };
-            if matches!(step.action, Action::ProtocolMessage { .. }) {
+            if matches!(step.action, NodeAction::ProtocolMessage { .. }) {
                 done.insert((step.at, step.action));
             }
             self.take(state, step, steps)?;
@@ -128,11 +128,11 @@ impl Search<'_> {
     fn settle(
         &mut self,
         state: &mut GlobalState,
-        action: Action,
+        action: NodeAction,
         steps: &mut Vec<Move>,
     ) -> Result<(), String> {
         let mut next = Some(Move { at: 0, action });
-        let mut done: Set<(usize, Action)> = Set::default();
+        let mut done: Set<(usize, NodeAction)> = Set::default();
         while let Some(step) = next {
             self.take(state, step, steps)?;
             done.insert((step.at, step.action));
@@ -141,11 +141,11 @@ impl Search<'_> {
                 count == pending(self.kernel.nodes.get(node))
             };
             let follows = self.moves(*state).into_iter().filter(|step| match step.action {
-                Action::Sync(count) => synced(step, count),
-                Action::ProtocolMessage { .. } => !done.contains(&(step.at, step.action)),
+                NodeAction::Sync(count) => synced(step, count),
+                NodeAction::ProtocolMessage { .. } => !done.contains(&(step.at, step.action)),
                 _ => false,
             });
-            next = follows.max_by_key(|step| matches!(step.action, Action::Sync(_)));
+            next = follows.max_by_key(|step| matches!(step.action, NodeAction::Sync(_)));
         }
         Ok(())
     }

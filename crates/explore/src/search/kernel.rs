@@ -1,10 +1,10 @@
 //! Memoizes node transitions, so that each (node state, action) pair runs only once.
 
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::intern::{Interner, Map};
 use crate::model::net::SentMessage;
 use crate::model::node::{ModelNode, TurnEffects};
-use crate::model::scope::Scope;
+use crate::model::scope::WorldSpec;
 use crate::rules;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -31,12 +31,12 @@ pub struct Kernel {
     pub nodes: Interner<ModelNode>,
     /// The messages.
     pub messages: Interner<SentMessage>,
-    outcomes: Map<(u32, Action), Rc<Transition>>,
+    outcomes: Map<(u32, NodeAction), Rc<Transition>>,
 }
 
 impl Kernel {
     /// The transition of `node` under `action`.
-    pub fn outcome(&mut self, node: u32, action: Action, scope: &Scope) -> Rc<Transition> {
+    pub fn outcome(&mut self, node: u32, action: NodeAction, scope: &WorldSpec) -> Rc<Transition> {
         if let Some(outcome) = self.outcomes.get(&(node, action)) {
             return Rc::clone(outcome);
         }
@@ -51,7 +51,7 @@ impl Kernel {
         self.outcomes.len()
     }
 
-    fn run(&mut self, number: u32, action: Action, scope: &Scope) -> Transition {
+    fn run(&mut self, number: u32, action: NodeAction, scope: &WorldSpec) -> Transition {
         let before = Rc::clone(self.nodes.get(number));
         let messages = &mut self.messages;
         let act = AssertUnwindSafe(|| {
@@ -68,7 +68,9 @@ impl Kernel {
             }
         };
         let asked = match action {
-            Action::ProtocolMessage { message, .. } => Some(self.messages.get(message).as_ref()),
+            NodeAction::ProtocolMessage { message, .. } => {
+                Some(self.messages.get(message).as_ref())
+            }
             _ => None,
         };
         let fault = rules::of_step(&before, &after, asked, &turn);

@@ -6,12 +6,12 @@ mod begin;
 pub mod kernel;
 mod moves;
 
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::ghost::Ghost;
 use crate::model::intern::{Interner, Map, Set};
 use crate::model::net::{MessageSet, SentMessage};
 use crate::model::node::ModelNode;
-use crate::model::scope::Scope;
+use crate::model::scope::WorldSpec;
 use crate::rules;
 use crate::search::kernel::{Kernel, Transition};
 use consensus::protocol::ProtocolKind;
@@ -33,7 +33,7 @@ pub struct Move {
     /// The index of the node.
     pub at: usize,
     /// What happens to it.
-    pub action: Action,
+    pub action: NodeAction,
 }
 
 /// A path from the initial state to a violation.
@@ -67,7 +67,7 @@ pub struct SearchReport {
 impl SearchReport {
     /// The figures in one line.
     #[must_use]
-    pub fn line(&self, scope: &Scope) -> String {
+    pub fn line(&self, scope: &WorldSpec) -> String {
         let (nodes, messages, runs) = self.parts;
         format!(
             "{:<24} {:>9} states {:>10} transitions, depth {:>2}, {:>6.1} s ({nodes} nodes, {messages} messages, {runs} runs of a replica)",
@@ -83,7 +83,7 @@ impl SearchReport {
 /// An exploration of one scope.
 #[derive(Debug)]
 pub struct Search<'a> {
-    scope: &'a Scope,
+    scope: &'a WorldSpec,
     /// The election and commit quorums, as node indices.
     claims: Vec<Vec<usize>>,
     commits: Vec<Vec<usize>>,
@@ -106,7 +106,7 @@ pub struct Search<'a> {
 impl<'a> Search<'a> {
     /// Creates a search that holds only the initial state.
     #[must_use]
-    pub fn new(scope: &'a Scope) -> Self {
+    pub fn new(scope: &'a WorldSpec) -> Self {
         let mut search = Self {
             scope,
             claims: scope.quorums.sets(Quorum::Claim),
@@ -126,9 +126,9 @@ impl<'a> Search<'a> {
         let cold = search.cold();
         let mut steps = Vec::new();
         match search.start(cold, &mut steps) {
-            Ok(start) => search.push(start, 0, Move { at: 0, action: Action::Tick }),
+            Ok(start) => search.push(start, 0, Move { at: 0, action: NodeAction::Tick }),
             Err(what) => {
-                search.push(cold, 0, Move { at: 0, action: Action::Tick });
+                search.push(cold, 0, Move { at: 0, action: NodeAction::Tick });
                 search.broken = Some(Counterexample { what, steps });
             }
         }
@@ -262,7 +262,7 @@ impl<'a> Search<'a> {
         loop {
             let before = state.net;
             for step in self.moves(state) {
-                if !matches!(step.action, Action::ProtocolMessage { .. }) {
+                if !matches!(step.action, NodeAction::ProtocolMessage { .. }) {
                     continue;
                 }
                 let next = self.step(state, step).map_err(|what| (what, step))?;
@@ -331,18 +331,20 @@ impl<'a> Search<'a> {
         &mut self,
         next: &GlobalState,
         at: usize,
-        action: Action,
+        action: NodeAction,
         outcome: &Transition,
     ) -> Result<u32, String> {
-        let free =
-            matches!(action, Action::ProtocolMessage { .. } | Action::Sync(_) | Action::QuorumLost);
+        let free = matches!(
+            action,
+            NodeAction::ProtocolMessage { .. } | NodeAction::Sync(_) | NodeAction::QuorumLost
+        );
         if free && !outcome.news && !outcome.disk {
             return Ok(next.ghost);
         }
         let old = Rc::clone(self.ghosts.get(next.ghost));
         let mut ghost = old.as_ref().clone();
         spend_budget(&mut ghost, action);
-        if let Action::Read(number) = action {
+        if let NodeAction::Read(number) = action {
             let least = ghost.committed.len() as u64;
             ghost.reads.push((crate::model::node::read_id(number).0, least));
         }
@@ -384,7 +386,7 @@ fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transiti
         if beside && !outcome.turn.messages.iter().any(|message| came.contains(message)) {
             continue;
         }
-        if let Action::ProtocolMessage { message, .. } = step.action {
+        if let NodeAction::ProtocolMessage { message, .. } = step.action {
             came.insert(message);
         }
         kept.push((step, outcome));
@@ -393,21 +395,21 @@ fn needed(outcomes: Vec<(Move, Rc<Transition>, bool)>) -> Vec<(Move, Rc<Transiti
     kept
 }
 
-const fn spend_budget(ghost: &mut Ghost, action: Action) {
+const fn spend_budget(ghost: &mut Ghost, action: NodeAction) {
     let left = &mut ghost.left;
     let spent = match action {
-        Action::Timer { .. } => &mut left.stands,
-        Action::Propose(_) => &mut left.proposals,
-        Action::Crash { .. } => &mut left.crashes,
-        Action::Tick => &mut left.ticks,
-        Action::Read(_) => &mut left.reads,
-        Action::Transfer(_) => &mut left.transfers,
-        Action::Pull(_) => &mut left.pulls,
-        Action::Checkpoint => &mut left.checkpoints,
-        Action::Install { .. } => &mut left.installs,
-        Action::LoseDisk => &mut left.losses,
-        Action::Heal => &mut left.heals,
-        Action::ProtocolMessage { .. } | Action::Sync(_) | Action::QuorumLost => return,
+        NodeAction::Timer { .. } => &mut left.elections,
+        NodeAction::Propose(_) => &mut left.proposals,
+        NodeAction::Crash { .. } => &mut left.crashes,
+        NodeAction::Tick => &mut left.ticks,
+        NodeAction::Read(_) => &mut left.reads,
+        NodeAction::Transfer(_) => &mut left.transfers,
+        NodeAction::Pull(_) => &mut left.pulls,
+        NodeAction::Checkpoint => &mut left.checkpoints,
+        NodeAction::Install { .. } => &mut left.installs,
+        NodeAction::LoseDisk => &mut left.losses,
+        NodeAction::Repair => &mut left.repairs,
+        NodeAction::ProtocolMessage { .. } | NodeAction::Sync(_) | NodeAction::QuorumLost => return,
     };
     *spent = spent.saturating_sub(1);
 }

@@ -1,16 +1,16 @@
 //! Enumerates the enabled steps: message deliveries, disk syncs and actions within the remaining budget.
 
 use super::{GlobalState, Move, Search};
-use crate::model::action::Action;
+use crate::model::action::NodeAction;
 use crate::model::class::MessageClass;
 use crate::model::messages;
 use crate::model::net::{MessageSet, SentMessage};
 use crate::model::node::ModelNode;
 use crate::model::quorums::NODES;
-use consensus::heal::{Healing, SoFar};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
+use consensus::repair::{LogRepair, LogReport};
 
 impl Search<'_> {
     /// Everything that can happen next.
@@ -25,7 +25,7 @@ impl Search<'_> {
                     for late in lateness(&sent.message) {
                         moves.push(Move {
                             at,
-                            action: Action::ProtocolMessage { message, late: *late },
+                            action: NodeAction::ProtocolMessage { message, late: *late },
                         });
                     }
                 }
@@ -55,56 +55,59 @@ impl Search<'_> {
         let (left, all) = (ghost.left, scope.budget);
         let (status, pending) = (node.replica.status(), pending(node));
         let least = if scope.sync == crate::model::scope::Sync::Each { 1 } else { pending };
-        (least.max(1)..=pending).for_each(|count| push(Action::Sync(count)));
-        let stands = scope.candidates.contains(&node.id.0) && left.stands > 0;
-        if stands && !node.leads() || status.transfer.is_some() {
-            self.named(state, node).into_iter().for_each(|named| push(Action::Timer { named }));
+        (least.max(1)..=pending).for_each(|count| push(NodeAction::Sync(count)));
+        let elections = scope.candidates.contains(&node.id.0) && left.elections > 0;
+        if elections && !node.leads() || status.transfer.is_some() {
+            self.named(state, node).into_iter().for_each(|named| push(NodeAction::Timer { named }));
         }
         if node.leads() {
-            push(Action::QuorumLost);
+            push(NodeAction::QuorumLost);
         }
         if status.leads && left.proposals > 0 {
-            push(Action::Propose(NEXT_COMMAND + all.proposals - left.proposals));
+            push(NodeAction::Propose(NEXT_COMMAND + all.proposals - left.proposals));
         }
         if left.ticks > 0 {
-            push(Action::Tick);
+            push(NodeAction::Tick);
         }
         if left.reads > 0 && status.leader.is_some() && scope.reading.contains(&node.id.0) {
-            push(Action::Read(all.reads - left.reads + 1));
+            push(NodeAction::Read(all.reads - left.reads + 1));
         }
         if status.leads && left.transfers > 0 {
-            NODES.iter().filter(|to| **to != node.id.0).for_each(|to| push(Action::Transfer(*to)));
+            NODES
+                .iter()
+                .filter(|to| **to != node.id.0)
+                .for_each(|to| push(NodeAction::Transfer(*to)));
         }
         if left.pulls > 0 && !node.leads() {
-            NODES.iter().filter(|of| **of != node.id.0).for_each(|of| push(Action::Pull(*of)));
+            NODES.iter().filter(|of| **of != node.id.0).for_each(|of| push(NodeAction::Pull(*of)));
         }
         if left.checkpoints > 0 && node.applied > node.disk.checkpoint.index {
-            push(Action::Checkpoint);
+            push(NodeAction::Checkpoint);
         }
         if left.installs > 0 {
             self.installs(state, node).into_iter().for_each(&mut push);
         }
         let may_fail = scope.may_fail.contains(&node.id.0);
         if may_fail && left.crashes > 0 {
-            (0..=pending).for_each(|keep| push(Action::Crash { keep }));
+            (0..=pending).for_each(|keep| push(NodeAction::Crash { keep }));
         }
         if may_fail && left.losses > 0 {
-            push(Action::LoseDisk);
+            push(NodeAction::LoseDisk);
         }
-        if left.heals > 0 && node.non_voting() && self.is_whole(state, node) {
-            push(Action::Heal);
+        if left.repairs > 0 && node.non_voting() && self.is_whole(state, node) {
+            push(NodeAction::Repair);
         }
     }
 
     /// Whether the node would count as repaired if all others responded now.
     fn is_whole(&self, state: &GlobalState, node: &ModelNode) -> bool {
-        let mut healing = Healing::new(0, node.id, Members::new(self.scope.quorums.voters()));
+        let mut repair = LogRepair::new(0, node.id, Members::new(self.scope.quorums.voters()));
         for other in state.nodes.iter().map(|number| self.kernel.nodes.get(*number)) {
             if other.id != node.id {
-                healing.on_answer(other.id, SoFar::new(0, &other.replica.status()));
+                repair.on_report(other.id, LogReport::new(0, &other.replica.status()));
             }
         }
-        healing.is_whole(&node.replica.status())
+        repair.is_complete(&node.replica.status())
     }
 
     /// The rounds that pre-vote responses may report. Only Zab's carry one: the sender's promised epoch, now or when
@@ -121,10 +124,10 @@ impl Search<'_> {
         named
     }
 
-    fn installs(&self, state: &GlobalState, node: &ModelNode) -> Vec<Action> {
+    fn installs(&self, state: &GlobalState, node: &ModelNode) -> Vec<NodeAction> {
         let others = state.nodes.iter().map(|number| self.kernel.nodes.get(*number));
         let offered = others.filter(|other| node.replica.takes(other.disk.checkpoint));
-        offered.map(|it| Action::Install { of: it.id.0, place: it.disk.checkpoint }).collect()
+        offered.map(|it| NodeAction::Install { of: it.id.0, place: it.disk.checkpoint }).collect()
     }
 }
 

@@ -1,161 +1,161 @@
 //! Worlds with commands, reads and leadership transfers beside elections.
 
-use crate::model::quorums::Quorums;
+use crate::model::quorums::QuorumWeights;
 use crate::model::scope::Size::{Long, Short, Vast};
-use crate::model::scope::{Budget, NOTHING, QUIET, Scope, Sync};
+use crate::model::scope::{ActionCounts, NOTHING, QUIET, Sync, WorldSpec};
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 
-pub(super) const WORLDS: &[Scope] = &[
-    Scope {
+pub(super) const WORLDS: &[WorldSpec] = &[
+    WorldSpec {
         name: "command-and-crash",
         about: "a command, a second ballot and a loss of power anywhere",
         runs: &[(Raft, Long), (Zab, Long)],
-        budget: Budget { crashes: 1, proposals: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
         sync: Sync::Each,
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "command-and-crash",
         about: "a command, a second ballot, and the second leader loses its power",
         runs: &[(Paxos, Long)],
-        budget: Budget { crashes: 1, proposals: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[2],
         slow: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "gap",
         about: "two commands that overtake each other, disks that sync all that waits",
         runs: &[(Paxos, Short)],
-        budget: Budget { proposals: 2, ..NOTHING },
+        budget: ActionCounts { proposals: 2, ..NOTHING },
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "gap-and-ballot",
         about: "two commands that overtake each other and a second ballot, disks that are fast",
         runs: &[(Paxos, Long)],
-        budget: Budget { proposals: 2, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 2, elections: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "heartbeat-and-ballot",
         about: "a command, a second ballot and a heartbeat: what may be lost is sent again",
         runs: &[(Paxos, Long), (Zab, Long)],
-        budget: Budget { proposals: 1, stands: 1, ticks: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, elections: 1, ticks: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "heavy",
         about: "n1 has two votes of four and is enough to elect, as n2 and n3 are; three commit",
         runs: &[(Paxos, Short)],
-        quorums: Quorums { votes: [2, 1, 1], claim: 2, commit: 3 },
-        budget: Budget { crashes: 1, proposals: 1, stands: 1, ..NOTHING },
+        quorums: QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 },
+        budget: ActionCounts { crashes: 1, proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[2],
         slow: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "heavy-and-ballots",
         about: "the same votes, and two more ballots beside a command",
         runs: &[(Paxos, Long)],
-        quorums: Quorums { votes: [2, 1, 1], claim: 2, commit: 3 },
-        budget: Budget { proposals: 1, stands: 2, ..NOTHING },
+        quorums: QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 },
+        budget: ActionCounts { proposals: 1, elections: 2, ..NOTHING },
         candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-command",
         about: "a command, a second ballot, disks that sync write by write",
         runs: &[(Raft, Short), (Paxos, Long), (Zab, Short)],
-        budget: Budget { proposals: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         sync: Sync::Each,
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-read",
         about: "a linearizable read beside a second ballot",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
-        budget: Budget { reads: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { reads: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         reading: &[1],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-transfer",
         about: "leadership handed over beside a command",
         runs: &[(Raft, Short), (Zab, Short)],
-        budget: Budget { proposals: 1, transfers: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, transfers: 1, ..NOTHING },
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-transfer",
         about: "leadership handed over beside a command",
         runs: &[(Paxos, Short)],
-        budget: Budget { proposals: 1, transfers: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, transfers: 1, ..NOTHING },
         slow: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "read-at-follower",
         about: "a linearizable read at a follower, a command and a second ballot",
         runs: &[(Raft, Long), (Paxos, Long), (Zab, Long)],
-        budget: Budget { proposals: 1, reads: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, reads: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         reading: &[3],
         slow: &[2],
         ..QUIET
     },
     // A new epoch has no entry of its own: without a command, no read can be stale.
-    Scope {
+    WorldSpec {
         name: "reads-and-command",
         about: "two linearizable reads at the leaders, a command and a second epoch",
         runs: &[(Zab, Long)],
-        budget: Budget { proposals: 1, reads: 2, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, reads: 2, elections: 1, ..NOTHING },
         candidates: &[2],
         reading: &[1, 2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "transfer-and-crash",
         about: "leadership handed over beside a command and a loss of power",
         runs: &[(Raft, Long)],
-        budget: Budget { crashes: 1, proposals: 1, transfers: 1, ..NOTHING },
+        budget: ActionCounts { crashes: 1, proposals: 1, transfers: 1, ..NOTHING },
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "two-ballots",
         about: "two more ballots and a command, the second leader's disk syncs write by write",
         runs: &[(Raft, Vast)],
-        budget: Budget { proposals: 1, stands: 2, ..NOTHING },
+        budget: ActionCounts { proposals: 1, elections: 2, ..NOTHING },
         candidates: &[1, 2],
         slow: &[2],
         sync: Sync::Each,
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "two-commands",
         about: "two commands and a second ballot, disks that are fast",
         runs: &[(Raft, Long), (Zab, Long)],
-        budget: Budget { proposals: 2, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 2, elections: 1, ..NOTHING },
         candidates: &[2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "two-reads",
         about: "two linearizable reads at the leaders beside a second ballot",
         runs: &[(Raft, Long), (Paxos, Long), (Zab, Long)],
-        budget: Budget { reads: 2, stands: 1, ..NOTHING },
+        budget: ActionCounts { reads: 2, elections: 1, ..NOTHING },
         candidates: &[2],
         reading: &[1, 2],
         slow: &[2],

@@ -1,144 +1,144 @@
 //! Worlds in which a replica pulls a log, installs a checkpoint or loses its disk.
 
 use crate::model::scope::Size::{Long, Short, Vast};
-use crate::model::scope::{Budget, NOTHING, QUIET, Scope, Start, Sync};
+use crate::model::scope::{ActionCounts, NOTHING, QUIET, Start, Sync, WorldSpec};
 use consensus::protocol::ProtocolKind::{Paxos, Raft, Zab};
 
-pub(super) const WORLDS: &[Scope] = &[
-    Scope {
+pub(super) const WORLDS: &[WorldSpec] = &[
+    WorldSpec {
         name: "non-voting-and-command",
         about: "a disk is lost, a command and a second ballot",
         runs: &[(Raft, Long)],
-        budget: Budget { losses: 1, proposals: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { losses: 1, proposals: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[2],
         slow: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "non-voting-and-command",
         about: "a disk is lost, a command and a second ballot",
         runs: &[(Paxos, Long), (Zab, Long)],
-        budget: Budget { losses: 1, proposals: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { losses: 1, proposals: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         may_fail: &[3],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-non-voting",
         about: "a disk is lost, and a second ballot",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
-        budget: Budget { losses: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { losses: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-pull",
         about: "logs that differ, any is completed from any other, and n3 campaigns",
         runs: &[(Raft, Short)],
         start: Start::Parted,
-        budget: Budget { pulls: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { pulls: 1, elections: 1, ..NOTHING },
         candidates: &[3],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-repair",
         about: "a disk is lost, its log is repaired, and a second ballot",
         runs: &[(Raft, Short), (Paxos, Short), (Zab, Short)],
-        budget: Budget { heals: 1, losses: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { repairs: 1, losses: 1, elections: 1, ..NOTHING },
         may_fail: &[3],
         candidates: &[2],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "one-restore",
         about: "a checkpoint installed by a node whose log differs, which loses its power",
         runs: &[(Raft, Short), (Paxos, Long), (Zab, Vast)],
         start: Start::Parted,
-        budget: Budget { checkpoints: 1, crashes: 1, installs: 1, proposals: 1, ..NOTHING },
+        budget: ActionCounts { checkpoints: 1, crashes: 1, installs: 1, proposals: 1, ..NOTHING },
         may_fail: &[1],
         slow: &[1],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "pull-and-ballot",
         about: "logs that differ, any is completed from any other, and any node campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
-        budget: Budget { pulls: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { pulls: 1, elections: 1, ..NOTHING },
         candidates: &[1, 2, 3],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "pull-and-command",
         about: "a command, a second ballot, and a log completed from any other",
         runs: &[(Raft, Long)],
-        budget: Budget { proposals: 1, pulls: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { proposals: 1, pulls: 1, elections: 1, ..NOTHING },
         candidates: &[2],
         slow: &[3],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "pull-and-crash",
         about: "logs that differ, any is completed from any other, a loss of power",
         runs: &[(Raft, Long)],
         start: Start::Parted,
-        budget: Budget { crashes: 1, pulls: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { crashes: 1, pulls: 1, elections: 1, ..NOTHING },
         candidates: &[1, 3],
         sync: Sync::Each,
         slow: &[1, 3],
         may_fail: &[1, 3],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "repair-and-ballots",
         about: "a disk is lost beside a command, its log is repaired, and two more ballots",
         runs: &[(Raft, Vast)],
-        budget: Budget { heals: 1, losses: 1, proposals: 1, stands: 2, ..NOTHING },
+        budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],
         slow: &[3],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "repair-and-ballots",
         about: "a disk is lost beside a command, its log is repaired, and two more ballots",
         runs: &[(Paxos, Vast), (Zab, Vast)],
-        budget: Budget { heals: 1, losses: 1, proposals: 1, stands: 2, ..NOTHING },
+        budget: ActionCounts { repairs: 1, losses: 1, proposals: 1, elections: 2, ..NOTHING },
         may_fail: &[3],
         candidates: &[1, 2],
         slow: &[],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "restore-and-ballot",
         about: "a checkpoint for a node whose log differs, and which campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
-        budget: Budget { checkpoints: 1, installs: 1, stands: 1, ..NOTHING },
+        budget: ActionCounts { checkpoints: 1, installs: 1, elections: 1, ..NOTHING },
         candidates: &[1],
         slow: &[1],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "restore-behind",
         about: "a checkpoint for a node that lags behind two commands, its loss of power",
         runs: &[(Raft, Long)],
-        budget: Budget { checkpoints: 1, crashes: 1, installs: 1, proposals: 2, ..NOTHING },
+        budget: ActionCounts { checkpoints: 1, crashes: 1, installs: 1, proposals: 2, ..NOTHING },
         may_fail: &[3],
         slow: &[3],
         ..QUIET
     },
-    Scope {
+    WorldSpec {
         name: "two-pulls",
         about: "logs that differ, two are completed, and one node campaigns",
         runs: &[(Raft, Long)],
         start: Start::Parted,
-        budget: Budget { pulls: 2, stands: 1, ..NOTHING },
+        budget: ActionCounts { pulls: 2, elections: 1, ..NOTHING },
         candidates: &[1, 2, 3],
         slow: &[],
         ..QUIET

@@ -26,7 +26,7 @@ const REMOVED_AT_ONCE: usize = 256;
 /// A checkpoint found on disk. Only the existence and length of its chunks are checked here; their content is checked
 /// when they are opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Found {
+pub enum FoundCheckpoint {
     /// A usable checkpoint.
     Good {
         /// Its slot.
@@ -178,7 +178,7 @@ pub fn remove(files: &[String]) -> impl Iterator<Item = DiskOp> {
 pub fn find(
     disk: &mut dyn Disk,
     owner: &Owner,
-) -> Result<BTreeMap<GroupId, Vec<Found>>, CheckpointError> {
+) -> Result<BTreeMap<GroupId, Vec<FoundCheckpoint>>, CheckpointError> {
     let files = disk.list()?;
     let manifests: Vec<(GroupId, Slot)> =
         files.iter().filter_map(|(name, _)| manifest_of(name)).collect();
@@ -186,7 +186,7 @@ pub fn find(
         disk.sync(op)?;
     }
     let sizes: BTreeMap<String, u64> = files.into_iter().collect();
-    let mut found: BTreeMap<GroupId, Vec<Found>> = BTreeMap::new();
+    let mut found: BTreeMap<GroupId, Vec<FoundCheckpoint>> = BTreeMap::new();
     for (group, slot) in manifests {
         let one = check_slot(disk, owner, group, slot, &sizes)?;
         found.entry(group).or_default().push(one);
@@ -205,7 +205,7 @@ fn orphans(files: &[(String, u64)], manifests: &[(GroupId, Slot)]) -> BTreeSet<G
     groups.filter(|group| *group > GroupId::DEFAULT && !known.contains(group)).collect()
 }
 
-impl Found {
+impl FoundCheckpoint {
     /// The checkpoint's index, or the maximum if it is unknown.
     const fn index(&self) -> Index {
         match self {
@@ -221,7 +221,7 @@ fn check_slot(
     group: GroupId,
     slot: Slot,
     sizes: &BTreeMap<String, u64>,
-) -> Result<Found, CheckpointError> {
+) -> Result<FoundCheckpoint, CheckpointError> {
     let file = manifest_name(group, slot);
     // Sync before reading: a crashed process may have left the file in the page cache only.
     disk.sync(DiskOp::Write { file: file.clone(), offset: 0, parts: Vec::new() })?;
@@ -232,19 +232,19 @@ fn check_slot(
             return Err(CheckpointError::Newer { file, what, got });
         }
         DecodedManifest::Bad(why) => {
-            return Ok(Found::Damaged { slot, file, why: FileDefect::Manifest(why) });
+            return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Manifest(why) });
         }
     };
     if let Some((what, expected, got)) = owner.differs(&file_owner) {
         return Err(CheckpointError::Foreign { file, what, expected, got });
     }
     if contents.group != group {
-        return Ok(Found::Damaged { slot, file, why: FileDefect::Misnamed });
+        return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Misnamed });
     }
     let wrong = contents.chunks.iter().find_map(|chunk| wrong_file(group, slot, chunk, sizes));
     Ok(match wrong {
-        None => Found::Good { slot, contents },
-        Some((file, why)) => Found::Damaged { slot, file, why },
+        None => FoundCheckpoint::Good { slot, contents },
+        Some((file, why)) => FoundCheckpoint::Damaged { slot, file, why },
     })
 }
 

@@ -18,7 +18,7 @@ pub use chunk::{
 pub use contents::{Chunk, Contents};
 pub(crate) use find::group_of;
 pub use find::{
-    CheckpointError, FileDefect, Found, find, forget, leftovers, list, list_all, remove,
+    CheckpointError, FileDefect, FoundCheckpoint, find, forget, leftovers, list, list_all, remove,
 };
 pub use manifest::{manifest_name, write_manifest};
 pub use slot::Slot;

@@ -6,7 +6,7 @@
 //! quarantined again.
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::floor;
+use crate::format::log_start;
 use crate::format::segment;
 use crate::wal::durable_position;
 use alloc::format;
@@ -64,7 +64,7 @@ pub fn quarantine(disk: &mut dyn Disk, lane: u16, why: &str) -> Result<(), DiskE
         .filter_map(|(name, _)| Some((segment::number_of(lane, name)?, name)))
         .collect();
     segments.sort_unstable();
-    let others = [floor::file_name(lane), durable_position::file_name(lane)];
+    let others = [log_start::file_name(lane), durable_position::file_name(lane)];
     let others = others.iter().filter(|other| files.iter().any(|(name, _)| name == *other));
     for from in segments.into_iter().map(|(_, name)| name).chain(others).cloned() {
         let to = format!("{QUARANTINE_PREFIX}{from}");
@@ -79,7 +79,7 @@ pub(crate) fn is_log(name: &str) -> bool {
     let lane = name.strip_prefix("wal-").and_then(|rest| rest.split(['-', '.']).next());
     lane.and_then(|lane| lane.parse().ok()).is_some_and(|lane| {
         segment::number_of(lane, name).is_some()
-            || name == floor::file_name(lane)
+            || name == log_start::file_name(lane)
             || name == durable_position::file_name(lane)
     })
 }

@@ -17,13 +17,14 @@ pub fn is_own(name: &str) -> bool {
 mod tests {
     use super::*;
     use crate::checkpoint::Slot;
-    use crate::format::{floor, segment};
+    use crate::format::{log_start, segment};
     use crate::wal::durable_position;
     use base::{ChunkId, GroupId};
 
     #[test]
     fn a_name_that_only_resembles_ours_is_not_ours() {
-        let log = [segment::file_name(0, 26), floor::file_name(3), durable_position::file_name(0)];
+        let log =
+            [segment::file_name(0, 26), log_start::file_name(3), durable_position::file_name(0)];
         let quarantined = log.clone().map(|name| format!("lost-{name}"));
         let others = [
             checkpoint::chunk_name(GroupId(7), Slot::A, ChunkId([0xab; 32])),

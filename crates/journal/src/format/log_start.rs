@@ -1,4 +1,4 @@
-//! The floor file, which records the log start offset (the "floor") and stands in for the discarded segments. It is
+//! The floor file, which records the log start offset and stands in for the discarded segments. It is
 //! replaced atomically.
 //!
 //! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
@@ -20,7 +20,7 @@ const FLAG_BASE: u8 = 2;
 
 /// The start of a lane's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Floor {
+pub(crate) struct LogStart {
     /// The first segment.
     pub(crate) number: u64,
     /// Its generation.
@@ -65,7 +65,7 @@ impl GroupSummary {
     }
 }
 
-impl Default for Floor {
+impl Default for LogStart {
     /// The start of a new log.
     fn default() -> Self {
         let (first, durable, groups) = (Lsn(1), Lsn::ZERO, BTreeMap::new());
@@ -74,13 +74,13 @@ impl Default for Floor {
 }
 
 /// The result of decoding a floor file.
-pub(crate) enum DecodedFloor {
-    Good { owner: Owner, lane: u16, floor: Floor },
+pub(crate) enum DecodedLogStart {
+    Good { owner: Owner, lane: u16, log_start: LogStart },
     Newer { what: &'static str, got: u64 },
     Bad(CodecError),
 }
 
-/// The name of a lane's floor.
+/// The name of a lane's log start.
 #[must_use]
 pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.floor")
@@ -88,17 +88,17 @@ pub(crate) fn file_name(lane: u16) -> String {
 
 /// Encodes a floor file. It has no size limit, so that no number of groups can keep a node from starting; the
 /// metadata group bounds that number.
-pub(crate) fn encode(owner: &Owner, lane: u16, floor: &Floor) -> Bytes {
+pub(crate) fn encode(owner: &Owner, lane: u16, log_start: &LogStart) -> Bytes {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
     out.put_u16(lane);
-    out.put_u64(floor.number);
-    out.put_u64(floor.generation);
-    out.put_u64(floor.first.0);
-    out.put_u64(floor.prev_hash);
-    out.put_u64(floor.durable.0);
-    out.put_varint(floor.groups.len() as u64);
-    for (group, summary) in &floor.groups {
+    out.put_u64(log_start.number);
+    out.put_u64(log_start.generation);
+    out.put_u64(log_start.first.0);
+    out.put_u64(log_start.prev_hash);
+    out.put_u64(log_start.durable.0);
+    out.put_varint(log_start.groups.len() as u64);
+    for (group, summary) in &log_start.groups {
         out.put_u64(group.0);
         put_summary(summary, &mut out);
     }
@@ -129,18 +129,18 @@ fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
 }
 
 /// Decodes a floor file. Never panics.
-pub(crate) fn decode(content: &Bytes) -> DecodedFloor {
-    parse(content).unwrap_or_else(DecodedFloor::Bad)
+pub(crate) fn decode(content: &Bytes) -> DecodedLogStart {
+    parse(content).unwrap_or_else(DecodedLogStart::Bad)
 }
 
-fn parse(content: &Bytes) -> Result<DecodedFloor, CodecError> {
+fn parse(content: &Bytes) -> Result<DecodedLogStart, CodecError> {
     let mut reader = match open(MAGIC, content)? {
         CheckedFile::Fields(reader) => reader,
-        CheckedFile::Newer { what, got } => return Ok(DecodedFloor::Newer { what, got }),
+        CheckedFile::Newer { what, got } => return Ok(DecodedLogStart::Newer { what, got }),
     };
     let owner = take_owner(&mut reader)?;
     let lane = reader.u16()?;
-    let mut floor = Floor {
+    let mut log_start = LogStart {
         number: reader.u64()?,
         generation: reader.u64()?,
         first: Lsn(reader.u64()?),
@@ -151,13 +151,13 @@ fn parse(content: &Bytes) -> Result<DecodedFloor, CodecError> {
     for _ in 0..reader.varint()? {
         let group = GroupId(reader.u64()?);
         let summary = summary(&mut reader)?;
-        if floor.groups.last_key_value().is_some_and(|(last, _)| *last >= group) {
+        if log_start.groups.last_key_value().is_some_and(|(last, _)| *last >= group) {
             return Err(CodecError::Invalid { what: "group order", got: group.0 });
         }
-        floor.groups.insert(group, summary);
+        log_start.groups.insert(group, summary);
     }
     reader.finish()?;
-    Ok(DecodedFloor::Good { owner, lane, floor })
+    Ok(DecodedLogStart::Good { owner, lane, log_start })
 }
 
 fn summary(reader: &mut Reader) -> Result<GroupSummary, CodecError> {
@@ -190,7 +190,7 @@ mod tests {
         Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) }
     }
 
-    fn floor() -> Floor {
+    fn log_start() -> LogStart {
         let vote = Some((Ballot::new(9, NodeId(2)), Bytes::from("a promise")));
         let base = Some((Index(7), Ballot::new(8, NodeId(1))));
         let with = |vote, base| {
@@ -198,7 +198,7 @@ mod tests {
             GroupSummary { vote, base, released: Index(5), ..none }
         };
         let groups = [(0, with(None, None)), (1, with(vote, None)), (2, with(None, base))];
-        Floor {
+        LogStart {
             number: 4,
             generation: 5,
             first: Lsn(60),
@@ -210,33 +210,33 @@ mod tests {
 
     #[test]
     fn what_is_encoded_is_decoded() {
-        for floor in [floor(), Floor::default()] {
-            let DecodedFloor::Good { owner: whose, lane, floor: read } =
-                decode(&encode(&owner(), 7, &floor))
+        for log_start in [log_start(), LogStart::default()] {
+            let DecodedLogStart::Good { owner: whose, lane, log_start: read } =
+                decode(&encode(&owner(), 7, &log_start))
             else {
                 panic!("not good")
             };
-            assert_eq!((whose, lane, read), (owner(), 7, floor));
+            assert_eq!((whose, lane, read), (owner(), 7, log_start));
         }
     }
 
     #[test]
     fn every_flipped_bit_and_every_shortening_is_seen() {
-        let whole = encode(&owner(), 7, &floor());
+        let whole = encode(&owner(), 7, &log_start());
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(decode(&bytes.into()), DecodedFloor::Bad(_)), "bit {bit}");
+            assert!(matches!(decode(&bytes.into()), DecodedLogStart::Bad(_)), "bit {bit}");
         }
         for cut in 0..whole.len() {
-            assert!(matches!(decode(&whole.slice(..cut)), DecodedFloor::Bad(_)), "cut at {cut}");
+            assert!(matches!(decode(&whole.slice(..cut)), DecodedLogStart::Bad(_)), "cut at {cut}");
         }
     }
 
     /// A valid checksum lets arbitrary input reach the parser.
     #[test]
     fn any_fields_are_read_or_refused() {
-        let whole = encode(&owner(), 7, &floor());
+        let whole = encode(&owner(), 7, &log_start());
         let mut prng = base::prng::Prng::new(1);
         for _ in 0..5000 {
             let mut bytes = whole[..whole.len() - 4].to_vec();
@@ -247,11 +247,12 @@ mod tests {
             bytes.truncate(prng.below(2 * bytes.len() as u64) as usize);
             let crc = crc32c(&bytes).to_le_bytes();
             bytes.extend_from_slice(&crc);
-            if let DecodedFloor::Good { owner, lane, floor } = decode(&bytes.clone().into()) {
+            if let DecodedLogStart::Good { owner, lane, log_start } = decode(&bytes.clone().into())
+            {
                 // As in every file, the format and reserved fields are ignored.
                 bytes[8..16].copy_from_slice(&whole[8..16]);
                 let end = bytes.len() - 4;
-                assert_eq!(encode(&owner, lane, &floor)[..end], bytes[..end]);
+                assert_eq!(encode(&owner, lane, &log_start)[..end], bytes[..end]);
             }
         }
     }
@@ -259,14 +260,14 @@ mod tests {
     #[test]
     fn a_newer_one_is_named() {
         for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
-            let mut bytes = encode(&owner(), 7, &floor()).to_vec();
+            let mut bytes = encode(&owner(), 7, &log_start()).to_vec();
             bytes[at] = 9;
             let end = bytes.len() - 4;
             let crc = crc32c(&bytes[..end]).to_le_bytes();
             bytes[end..].copy_from_slice(&crc);
             let found = decode(&bytes.into());
             assert!(
-                matches!(found, DecodedFloor::Newer { what: it, got: 9 } if it == what),
+                matches!(found, DecodedLogStart::Newer { what: it, got: 9 } if it == what),
                 "{what}"
             );
         }

@@ -1,6 +1,6 @@
 //! The bytes of the log's files, and the header that all other files share (docs/formats.md). Uses no other folder.
 
-pub(crate) mod floor;
+pub(crate) mod log_start;
 pub mod record;
 pub mod reserved;
 pub mod segment;

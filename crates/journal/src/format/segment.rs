@@ -18,7 +18,7 @@ const CRC_AT: usize = HEAD_BYTES - 4;
 
 /// The header block of a segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Head {
+pub struct SegmentHead {
     /// The owner of the log.
     pub owner: Owner,
     /// The lane number.
@@ -60,7 +60,7 @@ pub enum FoundHead {
         got: u64,
     },
     /// A valid head.
-    Good(Head),
+    Good(SegmentHead),
 }
 
 /// The name of a segment's file.
@@ -79,7 +79,7 @@ pub fn number_of(lane: u16, name: &str) -> Option<u64> {
 
 /// Encodes a segment head.
 #[must_use]
-pub fn encode(head: &Head) -> Bytes {
+pub fn encode(head: &SegmentHead) -> Bytes {
     let mut block = Vec::with_capacity(HEAD_BYTES);
     block.extend_from_slice(MAGIC);
     block.put_u16(FORMAT);
@@ -120,7 +120,7 @@ pub fn decode(block: &[u8]) -> FoundHead {
     }
 }
 
-fn parse(fields: &[u8]) -> Result<Head, CodecError> {
+fn parse(fields: &[u8]) -> Result<SegmentHead, CodecError> {
     let mut reader = Reader::new(Bytes::copy_from_slice(fields));
     if reader.take(MAGIC.len())? != MAGIC[..] {
         return Err(CodecError::Trailing { left: fields.len() });
@@ -141,7 +141,7 @@ fn parse(fields: &[u8]) -> Result<Head, CodecError> {
         node: NodeId(reader.u64()?),
         incarnation: Incarnation(reader.u64()?),
     };
-    Ok(Head {
+    Ok(SegmentHead {
         owner,
         lane,
         number: reader.u64()?,
@@ -160,8 +160,8 @@ fn refuse(what: &'static str, got: u64) -> Result<(), CodecError> {
 mod tests {
     use super::*;
 
-    fn head() -> Head {
-        Head {
+    fn head() -> SegmentHead {
+        SegmentHead {
             owner: Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) },
             lane: 4,
             number: 5,

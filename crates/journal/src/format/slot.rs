@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 /// An entry accepted at one index.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Slot {
+pub struct SlotRecord {
     /// Its position in the group's log.
     pub index: Index,
     /// The ballot under which it was first proposed.
@@ -24,18 +24,18 @@ pub struct Slot {
     /// The leader's clock when it was first proposed.
     pub clock: u64,
     /// The entries on this disk are known to be committed up to this index.
-    pub chosen: Index,
+    pub committed: Index,
     /// The payload, opaque to the log.
     pub body: Bytes,
 }
 
-impl Slot {
+impl SlotRecord {
     /// The kind and the body of its record.
     #[must_use]
     pub fn record(self) -> (RecordKind, Bytes) {
-        let Self { index, ballot, accepted, entry_kind, clock, chosen, body } = self;
+        let Self { index, ballot, accepted, entry_kind, clock, committed, body } = self;
         let inherited = ballot != accepted;
-        let distance = distance(index, chosen);
+        let distance = distance(index, committed);
         let kind = RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited };
         if !inherited {
             return (kind, body);
@@ -50,14 +50,14 @@ impl Slot {
 
 /// Returns the record kind that accepts the entries `first..=last` again.
 #[must_use]
-pub fn again((first, last): (Index, Index), accepted: Ballot, chosen: Index) -> RecordKind {
-    RecordKind::Again { first, last, accepted, distance: distance(last, chosen) }
+pub fn again((first, last): (Index, Index), accepted: Ballot, committed: Index) -> RecordKind {
+    RecordKind::Again { first, last, accepted, distance: distance(last, committed) }
 }
 
 /// The distance from `index` down to the commit index, or 0 if it does not fit its field.
 #[must_use]
-pub fn distance(index: Index, chosen: Index) -> u32 {
-    u32::try_from(index.0.saturating_sub(chosen.0)).unwrap_or(0)
+pub fn distance(index: Index, committed: Index) -> u32 {
+    u32::try_from(index.0.saturating_sub(committed.0)).unwrap_or(0)
 }
 
 /// Splits an inherited entry into its original ballot and its body. The record decoder rejects shorter bodies.
@@ -71,11 +71,11 @@ pub(crate) fn open(body: &Bytes) -> (Ballot, Bytes) {
 mod tests {
     use super::*;
 
-    fn slot(ballot: u64, chosen: u64) -> Slot {
+    fn slot(ballot: u64, committed: u64) -> SlotRecord {
         let (index, accepted) = (Index(1 << 40), Ballot::new(7, NodeId(3)));
-        let (ballot, chosen) = (Ballot::new(ballot, NodeId(3)), Index(chosen));
+        let (ballot, committed) = (Ballot::new(ballot, NodeId(3)), Index(committed));
         let body = Bytes::from_static(b"what was decided");
-        Slot { index, ballot, accepted, entry_kind: 1, clock: 8, chosen, body }
+        SlotRecord { index, ballot, accepted, entry_kind: 1, clock: 8, committed, body }
     }
 
     #[test]
@@ -90,12 +90,12 @@ mod tests {
 
     #[test]
     fn what_is_chosen_is_near_or_unknown() {
-        let chosen = |last, distance| {
+        let committed = |last, distance| {
             let (first, last, accepted) = (Index(1), Index(last), Ballot::ZERO);
             RecordKind::Again { first, last, accepted, distance }.committed()
         };
-        assert_eq!(chosen(9, 4), Index(5));
-        assert_eq!(chosen(9, 0), Index(0));
-        assert_eq!(chosen(3, 4), Index(0));
+        assert_eq!(committed(9, 4), Index(5));
+        assert_eq!(committed(9, 0), Index(0));
+        assert_eq!(committed(3, 4), Index(0));
     }
 }

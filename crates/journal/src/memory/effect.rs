@@ -11,7 +11,7 @@ use core::slice;
 pub const SECTOR_BYTES: u64 = 512;
 
 /// Contents by name.
-pub(super) type Files = BTreeMap<String, FileContent>;
+pub(super) type FileMap = BTreeMap<String, FileContent>;
 
 /// The effect of a power loss on one sector of an unsynced operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,7 +25,7 @@ pub enum SectorFate {
 }
 
 /// Applies `op` completely.
-pub(super) fn keep(files: &mut Files, op: &DiskOp) {
+pub(super) fn keep(files: &mut FileMap, op: &DiskOp) {
     let DiskOp::Write { file, offset, parts } = op else {
         return apply(files, op, &mut |_| SectorFate::Kept);
     };
@@ -38,7 +38,7 @@ pub(super) fn keep(files: &mut Files, op: &DiskOp) {
 }
 
 /// Applies `op` sector by sector, as `fate` decides.
-pub(super) fn apply(files: &mut Files, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
+pub(super) fn apply(files: &mut FileMap, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => {}
         DiskOp::Create { file, size } => match fate(0) {
@@ -104,7 +104,7 @@ pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
 }
 
 /// Makes `files` the same as `others` where `op` changes something.
-pub(super) fn align(files: &mut Files, others: &mut Files, op: &DiskOp) {
+pub(super) fn align(files: &mut FileMap, others: &mut FileMap, op: &DiskOp) {
     for name in names(op) {
         match others.get_mut(name) {
             Some(content) => {

@@ -21,7 +21,7 @@ use base::GroupId;
 use base::prng::Prng;
 use bytes::Bytes;
 use content::FileContent;
-use effect::{Files, align, apply, keep, names};
+use effect::{FileMap, align, apply, keep, names};
 pub use effect::{SECTOR_BYTES, SectorFate};
 pub use pieces::LogExtent;
 use torn_write::TornWrite;
@@ -44,9 +44,9 @@ pub struct CrashLosses {
 pub struct MemoryDisk {
     /// What a reader sees. Where no unsynced operation touches a file, it is the
     /// same here and in `stable`.
-    seen: Files,
+    seen: FileMap,
     /// What survives a power loss, whatever happens.
-    stable: Files,
+    stable: FileMap,
     /// Unsynced operations, oldest first.
     unsynced: Vec<(OpId, DiskOp)>,
     /// Operations for which there was no space when they were begun.
@@ -227,7 +227,7 @@ impl MemoryDisk {
 
     /// Simulates bit rot: durably flips the bits of `mask` in one byte. Returns whether the byte exists.
     pub fn rot(&mut self, file: &str, offset: u64, mask: u8) -> bool {
-        let flip = |files: &mut Files| {
+        let flip = |files: &mut FileMap| {
             let content = files.get_mut(file).map(FileContent::own);
             let byte = content.and_then(|bytes| bytes.get_mut(offset as usize));
             byte.map(|byte| *byte ^= mask).is_some()
@@ -256,8 +256,8 @@ impl MemoryDisk {
 
     /// The groups listed in a lane's floor file.
     #[must_use]
-    pub fn groups_in_floor(&self, lane: u16) -> BTreeSet<GroupId> {
-        pieces::groups_in_floor(&self.seen, lane)
+    pub fn groups_in_log_start(&self, lane: u16) -> BTreeSet<GroupId> {
+        pieces::groups_in_log_start(&self.seen, lane)
     }
 
     /// The content of a file as a reader sees it.

@@ -1,9 +1,9 @@
 //! Locates the segment heads and records of a log, so that simulations can inject silent corruption.
 
 use super::content::FileContent;
-use crate::format::floor;
-use crate::format::floor::{DecodedFloor, Floor};
-use crate::format::record::{Found, Seal, decode};
+use crate::format::log_start;
+use crate::format::log_start::{DecodedLogStart, LogStart};
+use crate::format::record::{DecodedRecord, Seal, decode};
 use crate::format::segment;
 use crate::format::segment::{FoundHead, HEAD_BYTES};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -28,24 +28,24 @@ pub struct LogExtent {
 }
 
 /// Where a lane's log begins, if that can be read.
-fn floor(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<Floor> {
-    match floor::decode(&all(files.get(&floor::file_name(lane))?)) {
-        DecodedFloor::Good { floor, .. } => Some(floor),
+fn log_start(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<LogStart> {
+    match log_start::decode(&all(files.get(&log_start::file_name(lane))?)) {
+        DecodedLogStart::Good { log_start, .. } => Some(log_start),
         _ => None,
     }
 }
 
 /// The groups listed in the floor file.
-pub(super) fn groups_in_floor(
+pub(super) fn groups_in_log_start(
     files: &BTreeMap<String, FileContent>,
     lane: u16,
 ) -> BTreeSet<GroupId> {
-    floor(files, lane).into_iter().flat_map(|floor| floor.groups.into_keys()).collect()
+    log_start(files, lane).into_iter().flat_map(|log_start| log_start.groups.into_keys()).collect()
 }
 
 /// The heads and records of a lane's log, as recovery would read them.
 pub(super) fn pieces(files: &BTreeMap<String, FileContent>, lane: u16) -> Vec<LogExtent> {
-    let first = floor(files, lane).map_or(1, |floor| floor.number);
+    let first = log_start(files, lane).map_or(1, |log_start| log_start.number);
     let number = |name: &str| segment::number_of(lane, name).filter(|it| *it >= first);
     let live = files.iter().filter_map(|(name, it)| Some((name, number(name)?, it)));
     live.flat_map(|(name, number, content)| pieces_of(name, number, content)).collect()
@@ -69,7 +69,7 @@ fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
     let mut pieces = Vec::new();
     let mut begin = HEAD_BYTES;
     while begin < content.len()
-        && let Found::Good { link, stored, .. } = decode(&content.slice(begin..), &seal)
+        && let DecodedRecord::Good { link, stored, .. } = decode(&content.slice(begin..), &seal)
     {
         pieces.push(piece(begin, begin + stored, link.lsn, link.durable));
         begin += stored;

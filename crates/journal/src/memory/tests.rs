@@ -34,7 +34,7 @@ fn a_reader_and_the_disk_agree_when_nothing_is_under_way() {
     }
 }
 
-fn plain(files: &Files) -> Vec<(&String, &[u8])> {
+fn plain(files: &FileMap) -> Vec<(&String, &[u8])> {
     files.iter().map(|(name, content)| (name, content.bytes())).collect()
 }
 

@@ -1,7 +1,7 @@
 //! Lists and syncs the log files of a lane for recovery.
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::floor;
+use crate::format::log_start;
 use crate::format::segment;
 use crate::wal::Segment;
 use alloc::string::String;
@@ -25,7 +25,7 @@ pub(crate) struct LogEnd {
 /// The log files of a lane, all synced.
 pub(crate) struct LogFiles {
     /// The content of the floor file, if it exists.
-    pub(crate) floor: Option<Bytes>,
+    pub(crate) log_start: Option<Bytes>,
     /// The segment files, sorted by number.
     pub(crate) segments: Vec<SegmentFile>,
 }
@@ -42,13 +42,13 @@ pub(crate) fn list_and_sync(disk: &mut dyn Disk, lane: u16) -> Result<LogFiles, 
         })
         .collect();
     segments.sort_by_key(|file| file.number);
-    let floor = floor::file_name(lane);
-    let floor_bytes = listed.iter().find(|(name, _)| *name == floor).map(|(_, size)| *size);
+    let log_start = log_start::file_name(lane);
+    let log_start_bytes = listed.iter().find(|(name, _)| *name == log_start).map(|(_, size)| *size);
     let names = segments.iter().map(|file| file.name.clone());
-    for file in names.chain(floor_bytes.map(|_| floor.clone())) {
+    for file in names.chain(log_start_bytes.map(|_| log_start.clone())) {
         let sync = DiskOp::Write { file, offset: 0, parts: Vec::new() };
         base::mutant!(RecoveryDoesNotSync, disk.sync(sync)?, ());
     }
-    let floor = floor_bytes.map(|bytes| disk.read(&floor, bytes)).transpose()?;
-    Ok(LogFiles { floor, segments })
+    let log_start = log_start_bytes.map(|bytes| disk.read(&log_start, bytes)).transpose()?;
+    Ok(LogFiles { log_start, segments })
 }

@@ -1,8 +1,8 @@
 //! Log replay: computes each group's latest vote and its latest entry at each index.
 
 use crate::disk::DiskError;
-use crate::format::floor::{Floor, GroupSummary};
-use crate::format::record::{Found, Link, Record, RecordKind, Seal, decode};
+use crate::format::log_start::{GroupSummary, LogStart};
+use crate::format::record::{DecodedRecord, Record, RecordKind, RecordLink, Seal, decode};
 use crate::format::slot;
 use crate::recover::window::WindowReader;
 use crate::wal::buffer::Tail;
@@ -46,7 +46,7 @@ pub struct GroupRecovered {
     /// The lowest and highest index of the entries that were skipped because a checkpoint covers them.
     pub below: Option<(Index, Index)>,
     /// The entries in this log are known to be committed up to this index.
-    pub chosen: Index,
+    pub committed: Index,
     /// The latest entry at each index, from the requested index on. There may be gaps, which the protocol interprets.
     pub entries: BTreeMap<Index, RecoveredEntry>,
 }
@@ -54,8 +54,8 @@ pub struct GroupRecovered {
 impl GroupRecovered {
     const fn new(incarnation: Incarnation, era: Era) -> Self {
         let (vote, base, released, below) = (None, None, Index::ZERO, None);
-        let chosen = Index::ZERO;
-        Self { incarnation, era, vote, base, released, below, chosen, entries: BTreeMap::new() }
+        let committed = Index::ZERO;
+        Self { incarnation, era, vote, base, released, below, committed, entries: BTreeMap::new() }
     }
 
     /// The lowest index of an entry in the log, including skipped entries.
@@ -114,7 +114,7 @@ impl From<&GroupSummary> for GroupRecovered {
 
 /// The state accumulated by replaying the log up to some position.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct Replay {
     /// The last replayed record.
     pub(crate) tail: Tail,
     /// The highest `durable` of any record or segment head.
@@ -135,17 +135,17 @@ pub(crate) struct Unknown {
     pub(crate) got: u64,
 }
 
-impl History {
-    /// The state before the first record after the floor.
-    pub(crate) fn new(floor: Floor, checkpointed: &BTreeMap<GroupId, Index>) -> Self {
+impl Replay {
+    /// The state before the first record after the log start.
+    pub(crate) fn new(log_start: LogStart, checkpointed: &BTreeMap<GroupId, Index>) -> Self {
         let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.into());
         Self {
-            tail: Tail { lsn: floor.first.prev(), hash: floor.prev_hash },
-            recorded: floor.durable,
+            tail: Tail { lsn: log_start.first.prev(), hash: log_start.prev_hash },
+            recorded: log_start.durable,
             last_data: Lsn::ZERO,
-            groups: floor.groups.iter().map(of).collect(),
+            groups: log_start.groups.iter().map(of).collect(),
             checkpointed: checkpointed.clone(),
-            segment_index: SegmentIndex::new(floor),
+            segment_index: SegmentIndex::new(log_start),
         }
     }
 
@@ -159,30 +159,34 @@ impl History {
     ) -> Result<Result<usize, Unknown>, DiskError> {
         loop {
             match decode(&file.from(offset)?, seal) {
-                Found::Good { link, record, hash, stored } if self.follows(&link) => {
+                DecodedRecord::Good { link, record, hash, stored } if self.follows(&link) => {
                     self.tail = Tail { lsn: link.lsn, hash };
                     self.add(link, record);
                     offset += stored;
                 }
-                Found::Unknown { what, got } => return Ok(Err(Unknown { offset, what, got })),
+                DecodedRecord::Unknown { what, got } => {
+                    return Ok(Err(Unknown { offset, what, got }));
+                }
                 _ => return Ok(Ok(offset)),
             }
         }
     }
 
-    fn follows(&self, link: &Link) -> bool {
+    fn follows(&self, link: &RecordLink) -> bool {
         link.lsn == self.tail.lsn.next()
             && link.prev_hash == self.tail.hash
             && link.durable < link.lsn
     }
 
-    fn add(&mut self, link: Link, record: Record) {
+    fn add(&mut self, link: RecordLink, record: Record) {
         self.recorded = self.recorded.max(link.durable);
         self.segment_index.note(&record);
         let Record { group, incarnation, era, kind, body } = record;
         if kind.is_watermark() {
             let of_it = self.groups.get_mut(&group).filter(|it| it.incarnation == incarnation);
-            of_it.into_iter().for_each(|state| state.chosen = state.chosen.max(kind.committed()));
+            of_it
+                .into_iter()
+                .for_each(|state| state.committed = state.committed.max(kind.committed()));
             return;
         }
         self.last_data = link.lsn;
@@ -192,7 +196,7 @@ impl History {
             *state = fresh();
         }
         state.era = era;
-        state.chosen = state.chosen.max(kind.committed());
+        state.committed = state.committed.max(kind.committed());
         match kind {
             RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } => {
                 if cut {
@@ -215,7 +219,7 @@ impl History {
             RecordKind::Vote { ballot } => state.vote = Some((ballot, own_copy(&body))),
             RecordKind::Restore { index, ballot, keep } => state.restore(index, ballot, keep),
             RecordKind::Cut { index } => state.cut(index),
-            RecordKind::Witness | RecordKind::Committed { .. } => {}
+            RecordKind::Watermark | RecordKind::Committed { .. } => {}
         }
     }
 }

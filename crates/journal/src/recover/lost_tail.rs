@@ -1,11 +1,11 @@
 //! Lost-tail detection: searches past the end of the readable log for proof that durable records are missing.
 
 use crate::disk::{Disk, DiskError};
-use crate::format::record::{ALIGN, Found, Link, Seal, decode, may_begin};
+use crate::format::record::{ALIGN, DecodedRecord, RecordLink, Seal, decode, may_begin};
 use crate::format::segment;
-use crate::format::segment::{FoundHead, HEAD_BYTES, Head};
+use crate::format::segment::{FoundHead, HEAD_BYTES, SegmentHead};
 use crate::recover::files::{LogEnd, SegmentFile};
-use crate::recover::history::History;
+use crate::recover::history::Replay;
 use crate::recover::window::WindowReader;
 use crate::wal::options::Options;
 use alloc::string::String;
@@ -28,17 +28,17 @@ pub(crate) struct MissingRecords {
 pub(crate) fn find_missing(
     disk: &mut dyn Disk,
     options: &Options,
-    history: &History,
+    history: &Replay,
     position: Lsn,
     end: Option<&LogEnd>,
     later: &[SegmentFile],
 ) -> Result<Option<MissingRecords>, DiskError> {
-    let floor = history.segment_index.floor();
-    let newest = end.map_or((floor.number, floor.generation), |end| {
+    let log_start = history.segment_index.log_start();
+    let newest = end.map_or((log_start.number, log_start.generation), |end| {
         (end.segment.number, end.segment.seal.generation())
     });
     let watermark = history.recorded.max(position);
-    let mut scan = TailScan { watermark, headless: None, newest, floor: floor.number };
+    let mut scan = TailScan { watermark, headless: None, newest, log_start: log_start.number };
     if let Some(end) = end {
         let offset = end.segment.offset as usize;
         let file = WindowReader::new(disk, &end.file, end.size);
@@ -49,11 +49,11 @@ pub(crate) fn find_missing(
     for file in later {
         scan.scan_file(disk, options, history, file)?;
     }
-    let begun = options.must_exist && !later.is_empty() || floor.number > 1;
+    let begun = options.must_exist && !later.is_empty() || log_start.number > 1;
     if end.is_none() && begun {
-        // The first segment head was durable before the identity file was written, and the head at the floor was
+        // The first segment head was durable before the identity file was written, and the head at the log start was
         // durable before the floor file was written.
-        scan.watermark = scan.watermark.max(floor.first);
+        scan.watermark = scan.watermark.max(log_start.first);
     }
     if scan.watermark <= history.tail.lsn {
         return Ok(None);
@@ -61,7 +61,7 @@ pub(crate) fn find_missing(
     let (file, offset) = match (scan.headless, end) {
         (Some(file), _) => (file, 0),
         (None, Some(end)) => (end.file.clone(), end.segment.offset),
-        (None, None) => (segment::file_name(options.lane, floor.number), 0),
+        (None, None) => (segment::file_name(options.lane, log_start.number), 0),
     };
     let (from, to) = (history.tail.lsn.next(), scan.watermark);
     Ok(Some(MissingRecords { file, offset, from, to }))
@@ -76,7 +76,7 @@ struct TailScan {
     /// Number and generation of the newest segment that is known.
     newest: (u64, u64),
     /// The number of the first segment.
-    floor: u64,
+    log_start: u64,
 }
 
 impl TailScan {
@@ -86,10 +86,10 @@ impl TailScan {
         generation.saturating_add(number.saturating_sub(newest))
     }
 
-    /// Whether the head is left over from an earlier use of a recycled file: that segment is below the floor, and
+    /// Whether the head is left over from an earlier use of a recycled file: that segment is below the log start, and
     /// this one was never opened.
-    const fn is_reused(&self, head: &Head, number: u64) -> bool {
-        head.number < self.floor && head.generation < self.expected(number)
+    const fn is_reused(&self, head: &SegmentHead, number: u64) -> bool {
+        head.number < self.log_start && head.generation < self.expected(number)
     }
 
     /// Scans a segment file that replay did not reach. A head is written only after everything before it is durable,
@@ -99,7 +99,7 @@ impl TailScan {
         &mut self,
         disk: &mut dyn Disk,
         options: &Options,
-        history: &History,
+        history: &Replay,
         file: &SegmentFile,
     ) -> Result<(), DiskError> {
         let block = disk.read(&file.name, HEAD_BYTES as u64)?;
@@ -132,7 +132,7 @@ fn each_valid_link(
     mut file: WindowReader<'_>,
     seal: &Seal,
     offset: usize,
-    mut visit: impl FnMut(Link),
+    mut visit: impl FnMut(RecordLink),
 ) -> Result<(), DiskError> {
     let mut at = offset;
     loop {
@@ -147,11 +147,11 @@ fn each_valid_link(
                 continue;
             }
             let link = match decode(&window.slice(here..), seal) {
-                Found::Good { link, stored, .. } => {
+                DecodedRecord::Good { link, stored, .. } => {
                     at = begin + here + stored;
                     link
                 }
-                Found::BadBody { link, .. } => link,
+                DecodedRecord::BadBody { link, .. } => link,
                 _ => continue,
             };
             if link.durable < link.lsn {

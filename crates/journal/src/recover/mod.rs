@@ -14,14 +14,14 @@ mod lost_tail;
 mod window;
 
 use crate::disk::{Disk, DiskError, DiskOp};
-use crate::format::floor;
-use crate::format::floor::{DecodedFloor, Floor};
-use crate::format::record::{Found, Owner, decode};
+use crate::format::log_start;
+use crate::format::log_start::{DecodedLogStart, LogStart};
+use crate::format::record::{DecodedRecord, Owner, decode};
 use crate::format::segment;
-use crate::format::segment::{FoundHead, HEAD_BYTES, Head, RetiredSegment};
+use crate::format::segment::{FoundHead, HEAD_BYTES, RetiredSegment, SegmentHead};
 use crate::recover::cut::cut;
 use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
-use crate::recover::history::{GroupRecovered, History};
+use crate::recover::history::{GroupRecovered, Replay};
 use crate::recover::lost_tail::{MissingRecords, find_missing};
 use crate::recover::window::WindowReader;
 use crate::wal::durable_position::DurablePosition;
@@ -62,7 +62,7 @@ pub struct RecoveryReport {
     /// Whether a new log was created.
     pub fresh: bool,
     /// The number of the segment that the log begins with.
-    pub floor: u64,
+    pub log_start: u64,
 }
 
 /// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
@@ -104,7 +104,7 @@ pub enum RecoverError {
         got: u64,
     },
     /// The floor file, which records the log start offset, is corrupt.
-    Floor {
+    LogStart {
         /// The file.
         file: String,
         /// What is wrong with it.
@@ -147,7 +147,7 @@ impl fmt::Display for RecoverError {
                 "{file} was written by a newer version ({what} {got} at byte {offset}); start \
                  that version or a later one"
             ),
-            Self::Floor { file, why } => write!(
+            Self::LogStart { file, why } => write!(
                 f,
                 "{file}, which says where the log begins, is damaged ({why}); restore the file, or \
                  let this node join again as a new replica with an empty data directory"
@@ -171,11 +171,12 @@ pub fn recover(
     checkpointed: &BTreeMap<GroupId, Index>,
 ) -> Result<Recovered, RecoverError> {
     let synced = list_and_sync(disk, options.lane)?;
-    let floor = synced.floor.as_ref().map(|content| read_floor(content, options)).transpose()?;
-    let floor = floor.unwrap_or_default();
+    let log_start =
+        synced.log_start.as_ref().map(|content| read_log_start(content, options)).transpose()?;
+    let log_start = log_start.unwrap_or_default();
     let (below, files): (Vec<SegmentFile>, Vec<SegmentFile>) =
-        synced.segments.into_iter().partition(|file| file.number < floor.number);
-    let mut history = History::new(floor, checkpointed);
+        synced.segments.into_iter().partition(|file| file.number < log_start.number);
+    let mut history = Replay::new(log_start, checkpointed);
     let mut end: Option<LogEnd> = None;
     let mut read = 0;
     while let Some(file) = files.get(read)
@@ -210,17 +211,17 @@ pub fn recover(
     }
 }
 
-fn read_floor(content: &Bytes, options: &Options) -> Result<Floor, RecoverError> {
-    let file = floor::file_name(options.lane);
-    match floor::decode(content) {
-        DecodedFloor::Good { owner, lane, floor } => {
+fn read_log_start(content: &Bytes, options: &Options) -> Result<LogStart, RecoverError> {
+    let file = log_start::file_name(options.lane);
+    match log_start::decode(content) {
+        DecodedLogStart::Good { owner, lane, log_start } => {
             check_owner(&file, &owner, lane, options)?;
-            Ok(floor)
+            Ok(log_start)
         }
-        DecodedFloor::Newer { what, got } => {
+        DecodedLogStart::Newer { what, got } => {
             Err(RecoverError::Newer { file, offset: 0, what, got })
         }
-        DecodedFloor::Bad(why) => Err(RecoverError::Floor { file, why }),
+        DecodedLogStart::Bad(why) => Err(RecoverError::LogStart { file, why }),
     }
 }
 
@@ -230,8 +231,8 @@ fn next_head(
     file: &SegmentFile,
     options: &Options,
     end: Option<&LogEnd>,
-    history: &History,
-) -> Result<Option<Head>, RecoverError> {
+    history: &Replay,
+) -> Result<Option<SegmentHead>, RecoverError> {
     let head = match segment::decode(&disk.read(&file.name, HEAD_BYTES as u64)?) {
         FoundHead::Good(head) => head,
         FoundHead::Newer { what, got } => {
@@ -239,11 +240,11 @@ fn next_head(
         }
         FoundHead::Nothing | FoundHead::Bad => return Ok(None),
     };
-    let floor = history.segment_index.floor();
-    if head.number >= floor.number {
+    let log_start = history.segment_index.log_start();
+    if head.number >= log_start.number {
         check_owner(&file.name, &head.owner, head.lane, options)?;
     }
-    let (number, generation) = end.map_or((floor.number, floor.generation), |end| {
+    let (number, generation) = end.map_or((log_start.number, log_start.generation), |end| {
         (end.segment.number + 1, end.segment.seal.generation() + 1)
     });
     let fits = file.number == number
@@ -272,8 +273,8 @@ fn check_owner(
 fn replay(
     disk: &mut dyn Disk,
     file: &SegmentFile,
-    head: &Head,
-    history: &mut History,
+    head: &SegmentHead,
+    history: &mut Replay,
 ) -> Result<LogEnd, RecoverError> {
     let size = file.size.min(head.size);
     let mut segment = Segment::new(head);
@@ -293,7 +294,7 @@ fn replay(
 fn finish(
     disk: &mut dyn Disk,
     options: &Options,
-    history: History,
+    history: Replay,
     end: &LogEnd,
     maintenance: Maintenance,
 ) -> Result<Recovered, RecoverError> {
@@ -302,18 +303,18 @@ fn finish(
     let cut_bytes = cut(disk, &end.file, &rest, offset, &end.segment.seal)?;
     if cut_bytes > 0 {
         match decode(&rest, &end.segment.seal) {
-            Found::Nothing => sometimes!(StaleTail),
+            DecodedRecord::Nothing => sometimes!(StaleTail),
             _ => sometimes!(TornTail),
         }
     }
-    let floor = history.segment_index.floor();
+    let log_start = history.segment_index.log_start();
     let report = RecoveryReport {
-        segments: end.segment.number - floor.number + 1,
-        records: history.tail.lsn.next().0 - floor.first.0,
+        segments: end.segment.number - log_start.number + 1,
+        records: history.tail.lsn.next().0 - log_start.first.0,
         watermark: history.recorded,
         cut_bytes,
         fresh: false,
-        floor: floor.number,
+        log_start: log_start.number,
     };
     Ok(recovered(options, history, end.segment, maintenance, report))
 }
@@ -322,9 +323,9 @@ fn finish(
 fn begin(
     disk: &mut dyn Disk,
     options: &Options,
-    mut history: History,
+    mut history: Replay,
 ) -> Result<Recovered, RecoverError> {
-    let head = Head {
+    let head = SegmentHead {
         owner: options.owner,
         lane: options.lane,
         number: 1,
@@ -336,19 +337,20 @@ fn begin(
     let file = segment::file_name(head.lane, head.number);
     disk.sync(DiskOp::Create { file: file.clone(), size: head.size })?;
     disk.sync(DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] })?;
-    let report = RecoveryReport { fresh: true, segments: 1, floor: 1, ..RecoveryReport::default() };
+    let report =
+        RecoveryReport { fresh: true, segments: 1, log_start: 1, ..RecoveryReport::default() };
     history.segment_index.open(&head);
     Ok(recovered(options, history, Segment::new(&head), Maintenance::default(), report))
 }
 
 fn recovered(
     options: &Options,
-    history: History,
+    history: Replay,
     segment: Segment,
     mut maintenance: Maintenance,
     report: RecoveryReport,
 ) -> Recovered {
-    let History { tail, recorded, last_data, groups, segment_index, .. } = history;
+    let Replay { tail, recorded, last_data, groups, segment_index, .. } = history;
     // The replayed records are durable, but no watermark on disk may record that yet.
     let due = (last_data > recorded).then_some(Time::ZERO);
     maintenance.position.wanted = last_data;

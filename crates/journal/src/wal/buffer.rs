@@ -1,6 +1,6 @@
 //! The write buffer for group commit: records that arrive while the disk is busy form the next write.
 
-use crate::format::record::{ALIGN, Link, Record, Seal, encode_header};
+use crate::format::record::{ALIGN, Record, RecordLink, Seal, encode_header};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use base::Lsn;
@@ -88,7 +88,7 @@ impl WriteBatch {
         let free_bytes = free_bytes.min(DISK_OP_BYTES_MAX);
         while let Some(record) = buffer.pop_within(free_bytes - batch.bytes) {
             let durable = base::mutant!(TornWriteTakenForCorruption, durable, tail.lsn);
-            let link = Link { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
+            let link = RecordLink { lsn: tail.lsn.next(), durable, prev_hash: tail.hash };
             tail.hash = encode_header(&record, &link, seal, &mut scratch);
             tail.lsn = link.lsn;
             batch.last = link.lsn;

@@ -1,9 +1,9 @@
-//! Log file maintenance, kept off the write path: preallocates the next segment, advances the floor, recycles or
+//! Log file maintenance, kept off the write path: preallocates the next segment, advances the log start, recycles or
 //! removes obsolete segment files, and writes the durable position.
 
 use crate::disk::DiskOp;
-use crate::format::floor;
-use crate::format::floor::Floor;
+use crate::format::log_start;
+use crate::format::log_start::LogStart;
 use crate::format::segment;
 use crate::format::segment::RetiredSegment;
 use crate::wal::durable_position::DurablePosition;
@@ -18,9 +18,9 @@ use base::{Lsn, sometimes};
 pub(crate) struct Maintenance {
     /// The size of the next segment's file, if it exists.
     next: Option<u64>,
-    /// A file below the floor that will be recycled.
+    /// A file below the log start that will be recycled.
     spare: Option<RetiredSegment>,
-    /// Files below the floor that will be removed.
+    /// Files below the log start that will be removed.
     stale: Vec<RetiredSegment>,
     /// There was no space for the next segment's file.
     disk_full: bool,
@@ -33,16 +33,16 @@ pub(crate) struct Maintenance {
 enum MaintenanceTask {
     /// Creates or recycles the next segment's file. `next` and `spare` are restored if the disk is full.
     Prepare { size: u64, next: Option<u64>, spare: Option<RetiredSegment> },
-    /// Writes a new floor. Until that completes, the segments below it still belong to the log.
-    Raise(Floor),
-    /// Files below the floor are removed.
+    /// Writes a new log start. Until that completes, the segments below it still belong to the log.
+    Raise(LogStart),
+    /// Files below the log start are removed.
     Remove,
     /// The durable position is written.
     Position,
 }
 
 impl Maintenance {
-    /// Starts from what recovery found: the size of the next segment's file, the files below the floor, and the
+    /// Starts from what recovery found: the size of the next segment's file, the files below the log start, and the
     /// durable position.
     pub(crate) fn new(
         options: &Options,
@@ -91,10 +91,10 @@ impl Maintenance {
         if self.disk_full && !self.stale.is_empty() {
             return Some(vec![self.remove(options)]);
         }
-        if let Some(floor) = segment_index.next_floor(durable) {
-            let file = floor::file_name(options.lane);
-            let content = floor::encode(&options.owner, options.lane, &floor);
-            self.task = Some(MaintenanceTask::Raise(floor));
+        if let Some(log_start) = segment_index.next_log_start(durable) {
+            let file = log_start::file_name(options.lane);
+            let content = log_start::encode(&options.owner, options.lane, &log_start);
+            self.task = Some(MaintenanceTask::Raise(log_start));
             return Some(vec![DiskOp::Replace { file, content }]);
         }
         if !self.stale.is_empty() {
@@ -134,9 +134,9 @@ impl Maintenance {
             Some(MaintenanceTask::Prepare { size, .. }) => {
                 (self.next, self.disk_full) = (Some(size), false)
             }
-            Some(MaintenanceTask::Raise(floor)) => {
+            Some(MaintenanceTask::Raise(log_start)) => {
                 sometimes!(SegmentRetired);
-                let below = segment_index.raise(floor);
+                let below = segment_index.raise(log_start);
                 self.retire(options, below);
             }
             Some(MaintenanceTask::Remove | MaintenanceTask::Position) => {}

@@ -15,7 +15,7 @@ pub(crate) mod segment_index;
 use crate::disk::{DiskDone, DiskError, DiskOp};
 use crate::format::record::{ORIGIN_BYTES, Record, RecordKind, Seal};
 use crate::format::segment;
-use crate::format::segment::{HEAD_BYTES, Head};
+use crate::format::segment::{HEAD_BYTES, SegmentHead};
 use crate::wal::buffer::{Buffer, Tail, WriteBatch};
 use crate::wal::maintenance::Maintenance;
 pub use crate::wal::options::Options;
@@ -24,13 +24,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use base::limits::{DISK_OP_BYTES_MAX, ENTRY_BYTES_MAX, WITNESS_DELAY};
+use base::limits::{DISK_OP_BYTES_MAX, ENTRY_BYTES_MAX, WATERMARK_DELAY};
 use base::time::earliest;
 use base::{GroupId, Incarnation, Index, Lsn, Time, invariant, sometimes};
 use core::time::Duration;
 
 /// The longest that an idle lane delays its watermark record, however slow the disk is.
-const WITNESS_DELAY_MAX: Duration = Duration::from_secs(10);
+const WATERMARK_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// How often the durable position is written while writes do not pause.
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// The segment that `head` begins, without a record.
-    pub(crate) fn new(head: &Head) -> Self {
+    pub(crate) fn new(head: &SegmentHead) -> Self {
         let seal = Seal::new(&head.owner, head.lane, head.generation);
         Self { number: head.number, size: head.size, offset: HEAD_BYTES as u64, seal }
     }
@@ -88,7 +88,7 @@ impl Segment {
 #[derive(Debug)]
 enum InFlightOp {
     /// The next segment's head is written.
-    Open(Head),
+    Open(SegmentHead),
     /// Records are being written. The batch's `parts` were moved into the disk operation.
     Write(WriteBatch),
 }
@@ -186,7 +186,7 @@ impl Wal {
     /// How long an idle lane delays watermark records. It grows with disk latency, because new records queue behind
     /// that write: on a slow disk, every step of an election would.
     fn watermark_delay(&self) -> Duration {
-        (self.write_latency * 8).clamp(WITNESS_DELAY, WITNESS_DELAY_MAX)
+        (self.write_latency * 8).clamp(WATERMARK_DELAY, WATERMARK_DELAY_MAX)
     }
 
     /// The LSN of the newest record, durable or not. Do not cache it: [`Self::next_op`] appends watermark records.
@@ -353,7 +353,7 @@ impl Wal {
         Ok(self.durable)
     }
 
-    fn on_opened(&mut self, head: &Head) {
+    fn on_opened(&mut self, head: &SegmentHead) {
         sometimes!(SegmentOpened);
         self.segment = Segment::new(head);
         self.file = segment::file_name(head.lane, head.number);
@@ -427,7 +427,7 @@ impl Wal {
     /// corrupt, never torn.
     fn write_head(&mut self, size: u64) -> DiskOp {
         invariant!(I37, self.durable == self.tail.lsn);
-        let head = Head {
+        let head = SegmentHead {
             owner: self.options.owner,
             lane: self.options.lane,
             number: self.segment.number + 1,

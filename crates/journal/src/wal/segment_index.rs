@@ -1,9 +1,9 @@
 //! Decides which segments the log still needs, by tracking each group's records per segment and how far checkpoints
 //! cover them.
 
-use crate::format::floor::{Floor, GroupSummary};
+use crate::format::log_start::{GroupSummary, LogStart};
 use crate::format::record::{Record, RecordKind};
-use crate::format::segment::{Head, RetiredSegment};
+use crate::format::segment::{RetiredSegment, SegmentHead};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, Index, Lsn, invariant};
@@ -12,8 +12,8 @@ use bytes::Bytes;
 /// The segments of the log, oldest first; records go to the last.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SegmentIndex {
-    /// The floor that is on disk.
-    floor: Floor,
+    /// The log start that is on disk.
+    log_start: LogStart,
     segments: VecDeque<LiveSegment>,
     /// Checkpoints hold the entries up to here.
     released: BTreeMap<GroupId, Index>,
@@ -23,7 +23,7 @@ pub(crate) struct SegmentIndex {
     releasing: BTreeMap<GroupId, (Lsn, Index)>,
     /// The latest incarnation of each replica, to which `released` refers.
     incarnations: BTreeMap<GroupId, Incarnation>,
-    /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next floor, and
+    /// Deleted groups, each with the last LSN at the time of deletion. They are left out of the next log start, and
     /// removed from this map once no segment has a record of them.
     deleted: BTreeMap<GroupId, Lsn>,
     /// Caches that no segment can be discarded, until something changes.
@@ -32,7 +32,7 @@ pub(crate) struct SegmentIndex {
 
 #[derive(Clone, Debug)]
 struct LiveSegment {
-    head: Head,
+    head: SegmentHead,
     groups: BTreeMap<GroupId, GroupUsage>,
 }
 
@@ -54,18 +54,18 @@ struct Invalidation {
 }
 
 impl SegmentIndex {
-    pub(crate) fn new(floor: Floor) -> Self {
+    pub(crate) fn new(log_start: LogStart) -> Self {
         let of = |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.released);
-        let released = floor.groups.iter().map(of).collect();
+        let released = log_start.groups.iter().map(of).collect();
         let incarnation =
             |(group, summary): (&GroupId, &GroupSummary)| (*group, summary.incarnation);
-        let incarnations = floor.groups.iter().map(incarnation).collect();
+        let incarnations = log_start.groups.iter().map(incarnation).collect();
         let (segments, releasing, deleted) = Default::default();
-        Self { floor, segments, released, releasing, incarnations, deleted, settled: false }
+        Self { log_start, segments, released, releasing, incarnations, deleted, settled: false }
     }
 
-    pub(crate) const fn floor(&self) -> &Floor {
-        &self.floor
+    pub(crate) const fn log_start(&self) -> &LogStart {
+        &self.log_start
     }
 
     /// Bytes of all segments' files.
@@ -74,7 +74,7 @@ impl SegmentIndex {
     }
 
     /// Adds a new active segment.
-    pub(crate) fn open(&mut self, head: &Head) {
+    pub(crate) fn open(&mut self, head: &SegmentHead) {
         self.settled = false;
         self.segments.push_back(LiveSegment { head: *head, groups: BTreeMap::new() });
     }
@@ -130,9 +130,9 @@ impl SegmentIndex {
         }
     }
 
-    /// Returns a higher floor if the oldest segments are not needed. A segment's truncations and votes count only
+    /// Returns a higher log start if the oldest segments are not needed. A segment's truncations and votes count only
     /// once the next segment is open, because then they are durable.
-    pub(crate) fn next_floor(&mut self, durable: Lsn) -> Option<Floor> {
+    pub(crate) fn next_log_start(&mut self, durable: Lsn) -> Option<LogStart> {
         self.apply_due_releases(durable);
         if self.settled {
             return None;
@@ -140,9 +140,13 @@ impl SegmentIndex {
         let count = self.unneeded();
         self.settled = count == 0;
         let head = self.segments.get(count).filter(|_| count > 0)?.head;
-        invariant!(I100, head.number > self.floor.number, "the log begins later, never earlier");
+        invariant!(
+            I100,
+            head.number > self.log_start.number,
+            "the log begins later, never earlier"
+        );
         invariant!(I101, head.first.prev() <= durable, "what the floor sums up is durable");
-        let mut groups = self.floor.groups.clone();
+        let mut groups = self.log_start.groups.clone();
         for live in self.segments.iter().take(count) {
             for (group, usage) in &live.groups {
                 let gone = usage.highest.unwrap_or_default().min(self.released_of(*group));
@@ -152,28 +156,28 @@ impl SegmentIndex {
         }
         let is_deleted = |group: &GroupId| self.deleted.contains_key(group);
         groups.retain(|group, _| !is_deleted(group));
-        let Head { number, generation, first, prev_hash, .. } = head;
-        Some(Floor { number, generation, first, prev_hash, durable, groups })
+        let SegmentHead { number, generation, first, prev_hash, .. } = head;
+        Some(LogStart { number, generation, first, prev_hash, durable, groups })
     }
 
-    /// Adopts a floor that has become durable, and returns the segments below it.
-    pub(crate) fn raise(&mut self, floor: Floor) -> Vec<RetiredSegment> {
-        let below = |live: &&LiveSegment| live.head.number < floor.number;
+    /// Adopts a log start that has become durable, and returns the segments below it.
+    pub(crate) fn raise(&mut self, log_start: LogStart) -> Vec<RetiredSegment> {
+        let below = |live: &&LiveSegment| live.head.number < log_start.number;
         let retired =
             |live: &LiveSegment| RetiredSegment { number: live.head.number, size: live.head.size };
         let gone = self.segments.iter().filter(below).map(retired).collect();
-        self.segments.retain(|live| live.head.number >= floor.number);
-        (self.floor, self.settled) = (floor, false);
+        self.segments.retain(|live| live.head.number >= log_start.number);
+        (self.log_start, self.settled) = (log_start, false);
         self.forget_deleted();
         gone
     }
 
-    /// Forgets the deleted groups that no longer appear in the floor or in any segment.
+    /// Forgets the deleted groups that no longer appear in the log start or in any segment.
     fn forget_deleted(&mut self) {
-        let Self { floor, segments, released, incarnations, deleted, .. } = self;
+        let Self { log_start, segments, released, incarnations, deleted, .. } = self;
         deleted.retain(|group, last| {
-            let stays = *last > floor.durable
-                || floor.groups.contains_key(group)
+            let stays = *last > log_start.durable
+                || log_start.groups.contains_key(group)
                 || segments.iter().any(|live| live.groups.contains_key(group));
             if !stays {
                 released.remove(group);
@@ -239,7 +243,7 @@ impl GroupUsage {
             }
             RecordKind::Cut { index } => self.void(index),
             // `Again` has no effect without the slot records that it refers to, and those are older.
-            RecordKind::Again { .. } | RecordKind::Witness | RecordKind::Committed { .. } => {}
+            RecordKind::Again { .. } | RecordKind::Watermark | RecordKind::Committed { .. } => {}
         }
     }
 

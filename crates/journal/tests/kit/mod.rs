@@ -8,7 +8,7 @@ use bytes::Bytes;
 use journal::disk::{Disk, DiskOp};
 use journal::history::{GroupRecovered, RecoveredEntry};
 use journal::record::{ORIGIN_BYTES, Owner, Record, RecordKind};
-use journal::slot::{self, Slot};
+use journal::slot::{self, SlotRecord};
 use journal::wal::{Options, Wal};
 use std::collections::BTreeMap;
 
@@ -37,14 +37,14 @@ pub(crate) fn entry(group: u64, index: u64, cut: bool, body: &[u8]) -> Record {
 }
 
 /// An entry that stands for itself, proposed in round 4 and accepted in a later one.
-pub(crate) fn slot(group: u64, index: u64, round: u64, chosen: u64, body: &[u8]) -> Record {
-    let (kind, body) = Slot {
+pub(crate) fn slot(group: u64, index: u64, round: u64, committed: u64, body: &[u8]) -> Record {
+    let (kind, body) = SlotRecord {
         index: Index(index),
         ballot: Ballot::new(4, NodeId(3)),
         accepted: Ballot::new(round, NodeId(3)),
         entry_kind: 1,
         clock: 8,
-        chosen: Index(chosen),
+        committed: Index(committed),
         body: Bytes::copy_from_slice(body),
     }
     .record();
@@ -52,9 +52,9 @@ pub(crate) fn slot(group: u64, index: u64, round: u64, chosen: u64, body: &[u8])
 }
 
 /// Slots from one index to another are accepted once more.
-pub(crate) fn again(group: u64, (first, last): (u64, u64), round: u64, chosen: u64) -> Record {
+pub(crate) fn again(group: u64, (first, last): (u64, u64), round: u64, committed: u64) -> Record {
     let accepted = Ballot::new(round, NodeId(3));
-    let kind = slot::again((Index(first), Index(last)), accepted, Index(chosen));
+    let kind = slot::again((Index(first), Index(last)), accepted, Index(committed));
     Record { kind, ..entry(group, 0, false, b"") }
 }
 
@@ -72,12 +72,12 @@ pub(crate) fn cut(group: u64, index: u64) -> Record {
     Record { kind: RecordKind::Cut { index: Index(index) }, ..entry(group, 0, false, b"") }
 }
 
-pub(crate) fn witness() -> Record {
+pub(crate) fn watermark() -> Record {
     Record {
         group: GroupId(0),
         incarnation: Incarnation(0),
         era: Era(0),
-        kind: RecordKind::Witness,
+        kind: RecordKind::Watermark,
         body: Bytes::new(),
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn maintenance(wal: &mut Wal, disk: &mut dyn Disk) -> Vec<DiskOp> {
 /// What the first records of a log add up to, read as naively as possible: for
 /// each group everything is looked up from the end.
 pub(crate) fn model(records: &[Record]) -> BTreeMap<GroupId, GroupRecovered> {
-    let real = records.iter().filter(|record| record.kind != RecordKind::Witness);
+    let real = records.iter().filter(|record| record.kind != RecordKind::Watermark);
     let groups: std::collections::BTreeSet<GroupId> = real.map(|record| record.group).collect();
     groups.into_iter().map(|group| (group, model_of(group, records))).collect()
 }
@@ -121,7 +121,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     let mine: Vec<(Lsn, &Record)> = (1..)
         .map(Lsn)
         .zip(records)
-        .filter(|(_, record)| record.group == group && record.kind != RecordKind::Witness)
+        .filter(|(_, record)| record.group == group && record.kind != RecordKind::Watermark)
         .collect();
     let newest = mine.last().unwrap().1;
     let first = mine.iter().rposition(|(_, record)| record.incarnation != newest.incarnation);
@@ -136,13 +136,13 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     });
     let mut entries = BTreeMap::new();
     let mut bound = Index(u64::MAX);
-    let mut floor = None;
-    let mut chosen = 0;
+    let mut log_start = None;
+    let mut committed = 0;
     // Newest first: what is said last of a place counts.
     let mut again = Vec::new();
     for (lsn, record) in mine.iter().rev() {
         if let RecordKind::Again { first, last, accepted, distance } = record.kind {
-            chosen = chosen.max(if distance == 0 { 0 } else { last.0 - u64::from(distance) });
+            committed = committed.max(if distance == 0 { 0 } else { last.0 - u64::from(distance) });
             again.push((first..=last, accepted));
         }
         let under = |index, accepted| {
@@ -150,7 +150,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             newest.map_or(accepted, |(_, accepted)| *accepted)
         };
         if let RecordKind::Restore { index, keep, .. } = record.kind {
-            floor = floor.max(Some(index));
+            log_start = log_start.max(Some(index));
             bound = if keep { bound } else { Index(0) };
         }
         if let RecordKind::Cut { index } = record.kind {
@@ -159,7 +159,7 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
         if let RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } = record.kind {
             let (era, body, lsn) = (record.era, record.body.clone(), *lsn);
             let accepted = under(index, ballot);
-            if floor < Some(index) && index < bound {
+            if log_start < Some(index) && index < bound {
                 let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
@@ -168,12 +168,13 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
         if let RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited } =
             record.kind
         {
-            chosen = chosen.max(if distance == 0 { 0 } else { index.0 - u64::from(distance) });
+            committed =
+                committed.max(if distance == 0 { 0 } else { index.0 - u64::from(distance) });
             let (era, lsn) = (record.era, *lsn);
             let body = record.body.slice(if inherited { ORIGIN_BYTES } else { 0 }..);
             let ballot = if inherited { Ballot::new(4, NodeId(3)) } else { accepted };
             let accepted = under(index, accepted);
-            if floor < Some(index) && index < bound {
+            if log_start < Some(index) && index < bound {
                 let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
@@ -181,6 +182,6 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
     }
     let (incarnation, era) = (newest.incarnation, newest.era);
     let (released, below) = (Index(0), None);
-    let chosen = Index(chosen);
-    GroupRecovered { incarnation, era, vote, base, released, below, chosen, entries }
+    let committed = Index(committed);
+    GroupRecovered { incarnation, era, vote, base, released, below, committed, entries }
 }

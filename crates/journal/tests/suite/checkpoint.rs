@@ -5,8 +5,8 @@ use base::prng::Prng;
 use base::{Ballot, ChunkId, ClusterId, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use journal::checkpoint::{
-    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, FileDefect, Found, Slot,
-    chunk_name, find, forget, leftovers, manifest_name, open_chunk, read_chunk, write_chunk,
+    CHUNK_HEAD_BYTES, CheckpointError, Chunk, ChunkError, Contents, FileDefect, FoundCheckpoint,
+    Slot, chunk_name, find, forget, leftovers, manifest_name, open_chunk, read_chunk, write_chunk,
     write_manifest,
 };
 use journal::disk::{Disk, DiskDone, DiskOp};
@@ -47,8 +47,8 @@ const fn slot(index: u64) -> Slot {
     if index.is_multiple_of(2) { Slot::B } else { Slot::A }
 }
 
-fn good(contents: Contents) -> Found {
-    Found::Good { slot: slot(contents.index.0), contents }
+fn good(contents: Contents) -> FoundCheckpoint {
+    FoundCheckpoint::Good { slot: slot(contents.index.0), contents }
 }
 
 fn store(disk: &mut MemoryDisk, index: u64, chunks: &[u64]) -> Contents {
@@ -62,7 +62,7 @@ fn store(disk: &mut MemoryDisk, index: u64, chunks: &[u64]) -> Contents {
     contents
 }
 
-fn only(disk: &mut MemoryDisk) -> Vec<Found> {
+fn only(disk: &mut MemoryDisk) -> Vec<FoundCheckpoint> {
     find(disk, &owner()).unwrap().remove(&GROUP).unwrap_or_default()
 }
 
@@ -230,7 +230,7 @@ fn every_flipped_bit_of_a_manifest_leaves_the_older_one() {
         disk.put(&name, content);
         let found = only(&mut disk);
         assert!(
-            matches!(&found[0], Found::Damaged { file, why: FileDefect::Manifest(_), .. } if *file == name),
+            matches!(&found[0], FoundCheckpoint::Damaged { file, why: FileDefect::Manifest(_), .. } if *file == name),
             "{found:?}"
         );
         assert_eq!(found[1..], [good(old.clone())]);
@@ -252,7 +252,8 @@ fn a_manifest_under_the_name_of_another_group_is_not_taken() {
     let other = manifest_name(GroupId(99), Slot::B);
     disk.put(&other, &content);
     let found = find(&mut disk, &owner()).unwrap();
-    let damaged = Found::Damaged { slot: Slot::B, file: other, why: FileDefect::Misnamed };
+    let damaged =
+        FoundCheckpoint::Damaged { slot: Slot::B, file: other, why: FileDefect::Misnamed };
     assert_eq!(found[&GroupId(99)], [damaged]);
 }
 
@@ -266,10 +267,10 @@ fn a_chunk_that_is_gone_or_shorter_is_named() {
     disk.put(&name, &whole[..whole.len() - 1]);
     let (expected, got) = (whole.len() as u64, whole.len() as u64 - 1);
     let why = FileDefect::Length { expected, got };
-    let found = Found::Damaged { slot: Slot::B, file: name.clone(), why };
+    let found = FoundCheckpoint::Damaged { slot: Slot::B, file: name.clone(), why };
     assert_eq!(only(&mut disk), [found, good(old.clone())]);
     disk.sync(DiskOp::remove(name.clone())).unwrap();
-    let found = Found::Damaged { slot: Slot::B, file: name, why: FileDefect::Missing };
+    let found = FoundCheckpoint::Damaged { slot: Slot::B, file: name, why: FileDefect::Missing };
     assert_eq!(only(&mut disk), [found, good(old)]);
 }
 
@@ -374,6 +375,8 @@ fn any_bytes_in_a_file_end_in_an_answer() {
         bytes.extend_from_slice(&crc);
         disk.put(&manifest_name(GROUP, Slot::A), &bytes);
         let found = find(&mut disk, &owner());
-        assert!(!matches!(&found, Ok(all) if matches!(all[&GROUP][0], Found::Good { .. })));
+        assert!(
+            !matches!(&found, Ok(all) if matches!(all[&GROUP][0], FoundCheckpoint::Good { .. }))
+        );
     }
 }

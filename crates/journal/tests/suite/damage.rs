@@ -1,12 +1,12 @@
 //! Damage is named, with its place, and never taken for a tear: whatever single
-//! bit of a record at or below the witness flips, recovery says which record.
+//! bit of a record at or below the watermark flips, recovery says which record.
 
-use crate::kit::{choose_mutant, drain, entry, model, vote, witness};
+use crate::kit::{choose_mutant, drain, entry, model, vote, watermark};
 use base::prng::Prng;
 use base::{Lsn, Time};
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
-use journal::record::{Found, HEADER_BYTES, Record, Seal, decode};
+use journal::record::{DecodedRecord, HEADER_BYTES, Record, Seal, decode};
 use journal::recover::{RecoverError, recover};
 use journal::segment::{self, FoundHead, HEAD_BYTES};
 use journal::wal::Options;
@@ -16,7 +16,7 @@ fn options() -> Options {
     Options { segment_bytes: 8 << 10, must_exist: true, ..crate::kit::options() }
 }
 
-/// A log over several segments, idle until its witness was written.
+/// A log over several segments, idle until its watermark was written.
 fn idle_log() -> (MemoryDisk, Vec<Record>) {
     let mut disk = MemoryDisk::new();
     let begun = Options { must_exist: false, ..options() };
@@ -33,7 +33,7 @@ fn idle_log() -> (MemoryDisk, Vec<Record>) {
         }
     }
     drain(&mut wal, &mut disk, Time(u64::MAX));
-    appended.push(witness());
+    appended.push(watermark());
     (disk, appended)
 }
 
@@ -56,7 +56,8 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
         all.push(Stretch { file: file.clone(), start: 0, end: HEAD_BYTES, lsn: head.first });
         let seal = Seal::new(&head.owner, head.lane, head.generation);
         let mut start = HEAD_BYTES;
-        while let Found::Good { link, stored, .. } = decode(&content.slice(start..), &seal) {
+        while let DecodedRecord::Good { link, stored, .. } = decode(&content.slice(start..), &seal)
+        {
             let end = start + stored;
             all.push(Stretch { file: file.clone(), start, end, lsn: link.lsn });
             start = end;
@@ -66,16 +67,16 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
 }
 
 #[test]
-fn a_flipped_bit_at_or_below_the_witness_is_named() {
+fn a_flipped_bit_at_or_below_the_watermark_is_named() {
     choose_mutant();
     let (mut disk, _) = idle_log();
-    let witness =
+    let watermark =
         recover(&mut disk.clone(), &options(), &BTreeMap::new()).unwrap().report.watermark;
     let stretches = stretches(&mut disk);
-    assert_eq!((witness, stretches.last().unwrap().lsn), (Lsn(24), Lsn(25)));
+    assert_eq!((watermark, stretches.last().unwrap().lsn), (Lsn(24), Lsn(25)));
     let mut prng = Prng::new(1);
     let mut flips = 0;
-    for stretch in stretches.iter().filter(|stretch| stretch.lsn <= witness) {
+    for stretch in stretches.iter().filter(|stretch| stretch.lsn <= watermark) {
         for at in stretch.start..stretch.end {
             // Every byte of a record's header, and some of what is long and alike.
             if at - stretch.start >= HEADER_BYTES && !prng.chance(1, 9) {
@@ -91,7 +92,7 @@ fn a_flipped_bit_at_or_below_the_witness_is_named() {
             };
             let place = (&file, offset as usize, from);
             assert_eq!(place, (&stretch.file, stretch.start, stretch.lsn), "at {at}");
-            assert!(to >= witness, "{stretch:?}: only up to {to}");
+            assert!(to >= watermark, "{stretch:?}: only up to {to}");
             for (file, _) in rotten.list().unwrap() {
                 assert_eq!(rotten.content(&file), before.content(&file), "{file} was changed");
             }
@@ -102,7 +103,7 @@ fn a_flipped_bit_at_or_below_the_witness_is_named() {
 }
 
 #[test]
-fn a_lost_sector_at_or_below_the_witness_is_named() {
+fn a_lost_sector_at_or_below_the_watermark_is_named() {
     let (mut disk, _) = idle_log();
     for stretch in stretches(&mut disk).iter().filter(|stretch| stretch.lsn <= Lsn(24)) {
         let mut rotten = disk.clone();
@@ -115,10 +116,10 @@ fn a_lost_sector_at_or_below_the_witness_is_named() {
     }
 }
 
-/// Rot above the witness looks like a tear, and is cut like one: this is what
+/// Rot above the watermark looks like a tear, and is cut like one: this is what
 /// the promise leaves out.
 #[test]
-fn above_the_witness_a_flip_is_a_torn_write() {
+fn above_the_watermark_a_flip_is_a_torn_write() {
     let (mut disk, appended) = idle_log();
     let last = stretches(&mut disk).pop().unwrap();
     disk.rot(&last.file, last.start as u64 + 20, 4);

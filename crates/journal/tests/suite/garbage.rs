@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use journal::memory::MemoryDisk;
-use journal::record::{Found, Link, RecordKind, Seal, decode, encode_header};
+use journal::record::{DecodedRecord, RecordKind, RecordLink, Seal, decode, encode_header};
 use journal::recover::recover;
 use journal::wal::Options;
 use journal::{identity, segment};
@@ -68,17 +68,17 @@ proptest! {
             (*kind, *clock, ballot.round) = (entry_kind, numbers[5], numbers[6]);
         }
         let lsn = base::Lsn(numbers[7].max(1));
-        let link = Link { lsn, durable: lsn.prev(), prev_hash: numbers[6] };
+        let link = RecordLink { lsn, durable: lsn.prev(), prev_hash: numbers[6] };
         let mut bytes = Vec::new();
         let hash = encode_header(&record, &link, &seal, &mut bytes);
         bytes.extend_from_slice(&body);
         bytes.resize(record.stored_bytes(), 0);
         let found = decode(&Bytes::from(bytes.clone()), &seal);
         let stored = record.stored_bytes();
-        prop_assert_eq!(&found, &Found::Good { link, record, hash, stored });
+        prop_assert_eq!(&found, &DecodedRecord::Good { link, record, hash, stored });
 
         let other = Seal::new(&crate::kit::options().owner, 4, numbers[0]);
-        prop_assert_eq!(decode(&bytes.into(), &other), Found::BadHeader);
+        prop_assert_eq!(decode(&bytes.into(), &other), DecodedRecord::BadHeader);
     }
 
     #[test]
@@ -88,13 +88,13 @@ proptest! {
     ) {
         let seal = Seal::new(&crate::kit::options().owner, 3, 1);
         let record = crate::kit::slot(1, index, round, index.saturating_sub(behind.into()), &body);
-        let link = Link { lsn: base::Lsn(2), durable: base::Lsn(1), prev_hash: 6 };
+        let link = RecordLink { lsn: base::Lsn(2), durable: base::Lsn(1), prev_hash: 6 };
         let mut bytes = Vec::new();
         let hash = encode_header(&record, &link, &seal, &mut bytes);
         bytes.extend_from_slice(&record.body);
         bytes.resize(record.stored_bytes(), 0);
         let stored = record.stored_bytes();
         let found = decode(&Bytes::from(bytes), &seal);
-        prop_assert_eq!(&found, &Found::Good { link, record, hash, stored });
+        prop_assert_eq!(&found, &DecodedRecord::Good { link, record, hash, stored });
     }
 }

@@ -79,7 +79,7 @@ fn a_slot_takes_one_place_and_voids_nothing_above_it() {
         [(1, 4, b"a"), (2, 6, b"x"), (3, 4, b"c"), (4, 4, b"d"), (7, 6, b"far away")];
     assert_eq!(found.collect::<Vec<_>>(), expected);
     assert!(group.entries.values().all(|it| it.ballot.round == 4), "each was proposed in round 4");
-    assert_eq!(group.chosen, Index(2), "what the record of 4 says");
+    assert_eq!(group.committed, Index(2), "what the record of 4 says");
 }
 
 /// Nothing of the entries is written a second time. What comes later says so anew.
@@ -99,7 +99,7 @@ fn a_row_of_slots_is_accepted_once_more() {
     let expected: [(u64, u64, &[u8]); 4] =
         [(4, 4, b"once"), (7, 4, b"once"), (7, 4, b"once"), (9, 4, b"new")];
     assert_eq!(found.collect::<Vec<_>>(), expected);
-    assert_eq!(group.chosen, Index(1));
+    assert_eq!(group.committed, Index(1));
 }
 
 #[test]
@@ -241,13 +241,13 @@ fn one_operation_at_a_time_and_what_arrives_meanwhile_is_the_next() {
 }
 
 #[test]
-fn an_idle_log_writes_one_witness_and_no_second() {
+fn an_idle_log_writes_one_watermark_and_no_second() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(wal.deadline(), None);
     wal.append(entry(1, 1, false, b"a"));
     drain(&mut wal, &mut disk, Time(0));
-    let due = Time::ZERO + base::limits::WITNESS_DELAY;
+    let due = Time::ZERO + base::limits::WATERMARK_DELAY;
     assert_eq!(wal.deadline(), Some(due));
     assert_eq!(wal.next_op(Time(due.0 - 1)), None);
     assert_eq!(drain(&mut wal, &mut disk, due).len(), 1);
@@ -257,22 +257,22 @@ fn an_idle_log_writes_one_witness_and_no_second() {
     assert_eq!((found.report.watermark, found.wal.deadline()), (Lsn(1), None));
 }
 
-/// What follows a write on a slow disk does not find it busy with a witness.
+/// What follows a write on a slow disk does not find it busy with a watermark.
 #[test]
-fn an_idle_log_on_a_slow_disk_waits_longer_with_its_witness() {
+fn an_idle_log_on_a_slow_disk_waits_longer_with_its_watermark() {
     let ms = |count| Time::ZERO + Duration::from_millis(count);
-    for (sync, witness) in [(1, 101), (500, 4_500), (60_000, 70_000)] {
+    for (sync, watermark) in [(1, 101), (500, 4_500), (60_000, 70_000)] {
         let mut disk = MemoryDisk::new();
         let mut wal = start(&mut disk).wal;
         wal.append(entry(1, 1, false, b"a"));
         let write = wal.next_op(ms(0)).unwrap();
         wal.on_done(ms(sync), disk.perform(write)).unwrap();
         wal.committed(ms(sync), GroupId(1), Incarnation(1), Index(1));
-        assert_eq!(wal.deadline(), Some(ms(witness)), "a sync of {sync} ms");
+        assert_eq!(wal.deadline(), Some(ms(watermark)), "a sync of {sync} ms");
     }
 }
 
-/// With the next entry of the group, or with the witness: no sync is for it alone.
+/// With the next entry of the group, or with the watermark: no sync is for it alone.
 #[test]
 fn what_is_known_to_be_committed_is_written_with_what_else_is() {
     let (mut disk, group, life) = (MemoryDisk::new(), GroupId(1), Incarnation(1));
@@ -281,13 +281,13 @@ fn what_is_known_to_be_committed_is_written_with_what_else_is() {
     wal.append(entry(2, 1, false, b"a"));
     drain(&mut wal, &mut disk, Time(0));
     wal.committed(Time(0), group, life, Index(1));
-    let due = Time::ZERO + base::limits::WITNESS_DELAY;
+    let due = Time::ZERO + base::limits::WATERMARK_DELAY;
     assert_eq!((wal.deadline(), wal.next_op(Time(due.0 - 1))), (Some(due), None));
     assert_eq!(drain(&mut wal, &mut disk, due).len(), 1, "the witness says it");
     assert_eq!(wal.deadline(), None);
     let found = start(&mut disk);
     assert_eq!(
-        (found.groups[&group].chosen, found.groups[&GroupId(2)].chosen),
+        (found.groups[&group].committed, found.groups[&GroupId(2)].committed),
         (Index(1), Index(0))
     );
 
@@ -301,9 +301,9 @@ fn what_is_known_to_be_committed_is_written_with_what_else_is() {
     wal.append(next);
     let before = wal.last_lsn();
     drain(&mut wal, &mut disk, due);
-    drain(&mut wal, &mut disk, due + base::limits::WITNESS_DELAY);
+    drain(&mut wal, &mut disk, due + base::limits::WATERMARK_DELAY);
     assert_eq!(wal.last_lsn(), before.next(), "one witness, and no record for the group");
-    assert_eq!(start(&mut disk).groups[&group].chosen, Index(2));
+    assert_eq!(start(&mut disk).groups[&group].committed, Index(2));
 }
 
 #[test]

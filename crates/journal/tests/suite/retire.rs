@@ -42,7 +42,7 @@ fn segments(disk: &mut MemoryDisk) -> Vec<u64> {
     files.iter().filter_map(|(name, _)| segment::number_of(0, name)).collect()
 }
 
-/// A log of several segments whose front is retired: the floor is at segment 4.
+/// A log of several segments whose front is retired: the log start is at segment 4.
 fn retired() -> (MemoryDisk, Wal) {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
@@ -60,7 +60,7 @@ fn what_checkpoints_hold_goes_and_promises_stay() {
     let stored = wal.stored_bytes();
     let found = start(&mut disk);
     let (one, two) = (&found.groups[&ONE], &found.groups[&TWO]);
-    assert!(found.report.floor > 2, "{:?}", found.report);
+    assert!(found.report.log_start > 2, "{:?}", found.report);
     assert_eq!(stored, found.report.segments * (8 << 10));
     assert_eq!((one.released.next(), one.first()), (one.first().unwrap(), one.first()));
     assert!(one.released <= Index(9) && one.entries.contains_key(&Index(10)));
@@ -95,7 +95,7 @@ fn one_group_that_was_not_released_keeps_the_log() {
     assert_eq!(disk.content(FLOOR), None);
     wal.release(TWO, Index(1));
     drain(&mut wal, &mut disk, Time(1));
-    assert!(start(&mut disk).report.floor > 2);
+    assert!(start(&mut disk).report.log_start > 2);
 }
 
 /// A shard took over a checkpoint and moved away, and the node started again: entries below that checkpoint
@@ -113,12 +113,12 @@ fn a_group_without_a_checkpoint_keeps_no_log() {
     wal.release_held(TWO);
     wal.release(ONE, Index(11));
     write(&mut wal, &mut disk, 12, 12);
-    assert!(start(&mut disk).report.floor > 2);
+    assert!(start(&mut disk).report.log_start > 2);
 }
 
 /// Their votes would be kept for ever, and their entries would keep the log.
 #[test]
-fn a_floor_leaves_out_deleted_groups() {
+fn a_log_start_leaves_out_deleted_groups() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     for group in 2..200 {
@@ -182,7 +182,7 @@ fn void_entries_do_not_keep_the_log() {
             wal.append(Record { incarnation, ..entry(1, 20 + index, false, &[1; 1800]) });
         }
         drain(&mut wal, &mut disk, Time(1));
-        assert!(start(&mut disk).report.floor > 2, "{last:?}");
+        assert!(start(&mut disk).report.log_start > 2, "{last:?}");
     }
 }
 
@@ -195,7 +195,7 @@ fn the_base_of_a_group_outlives_its_segment() {
     wal.release(ONE, Index(11));
     drain(&mut wal, &mut disk, Time(1));
     let found = start(&mut disk);
-    assert!(found.report.floor > 2);
+    assert!(found.report.log_start > 2);
     assert_eq!(found.groups[&TWO].base, Some((Index(40), Ballot::new(5, NodeId(3)))));
 }
 
@@ -278,20 +278,20 @@ fn a_file_that_was_made_ahead_is_found_again() {
 }
 
 #[test]
-fn a_damaged_floor_refuses_by_name() {
+fn a_damaged_log_start_refuses_by_name() {
     let (disk, _) = retired();
     let whole = disk.content(FLOOR).unwrap().to_vec();
     for bit in 0..whole.len() * 8 {
         let mut rotten = disk.clone();
         assert!(rotten.rot(FLOOR, bit as u64 / 8, 1 << (bit % 8)));
         let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
-        assert!(matches!(&error, RecoverError::Floor { file, .. } if file == FLOOR), "{error}");
+        assert!(matches!(&error, RecoverError::LogStart { file, .. } if file == FLOOR), "{error}");
         assert!(error.to_string().contains(FLOOR));
     }
 }
 
 #[test]
-fn a_floor_of_another_node_is_refused_by_name() {
+fn a_log_start_of_another_node_is_refused_by_name() {
     let (disk, _) = retired();
     let mut other = options();
     other.owner.node = NodeId(4);
@@ -301,17 +301,17 @@ fn a_floor_of_another_node_is_refused_by_name() {
 }
 
 #[test]
-fn a_segment_that_is_missing_at_the_floor_or_without_one_is_named() {
+fn a_segment_that_is_missing_at_the_log_start_or_without_one_is_named() {
     let (disk, _) = retired();
-    let floor = start(&mut disk.clone()).report.floor;
+    let log_start = start(&mut disk.clone()).report.log_start;
     let mut missing = disk.clone();
-    missing.sync(DiskOp::remove(segment::file_name(0, floor))).unwrap();
+    missing.sync(DiskOp::remove(segment::file_name(0, log_start))).unwrap();
     let mut headless = disk.clone();
-    headless.rot(&segment::file_name(0, floor), 70, 1);
+    headless.rot(&segment::file_name(0, log_start), 70, 1);
     for mut rotten in [missing, headless] {
         let error = recover(&mut rotten, &options(), &BTreeMap::new()).unwrap_err();
         let RecoverError::Damage { file, offset, from, .. } = &error else { panic!("{error}") };
-        assert_eq!((file, *offset), (&segment::file_name(0, floor), 0));
+        assert_eq!((file, *offset), (&segment::file_name(0, log_start), 0));
         assert!(*from > Lsn(1));
     }
     let mut bare = disk;
@@ -320,18 +320,18 @@ fn a_segment_that_is_missing_at_the_floor_or_without_one_is_named() {
     assert!(matches!(error, RecoverError::Damage { .. }), "{error}");
 }
 
-/// The power may go between the floor and the removal of what is below it.
+/// The power may go between the log start and the removal of what is below it.
 #[test]
-fn what_is_left_below_the_floor_is_ignored_and_cleared() {
+fn what_is_left_below_the_log_start_is_ignored_and_cleared() {
     let (disk, _) = retired();
-    let floor = start(&mut disk.clone()).report.floor;
+    let log_start = start(&mut disk.clone()).report.log_start;
     let mut disk = disk;
-    for number in 1..floor {
+    for number in 1..log_start {
         disk.put(&segment::file_name(0, number), &[number as u8; 5000]);
     }
     let mut wal = start(&mut disk).wal;
     drain(&mut wal, &mut disk, Time(u64::MAX));
-    assert!(segments(&mut disk).iter().filter(|number| **number < floor).count() <= 1);
+    assert!(segments(&mut disk).iter().filter(|number| **number < log_start).count() <= 1);
     start(&mut disk);
 }
 

@@ -1,5 +1,5 @@
 //! Gives a node its vote back after it has started with a new disk ([`crate::control::eligibility`]) or a damaged log
-//! ([`consensus::heal`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
+//! ([`consensus::repair`]), and takes it away when its peers show that data was lost ([`crate::replica::rollback`]).
 
 use super::shards::ShardReconciler;
 use crate::control::eligibility::Eligibility;
@@ -200,7 +200,8 @@ impl Repair {
             // No short circuit: each replica remembers the moment at which it was complete.
             let mut complete = true;
             for Replica { healing, log, .. } in host.groups.all_mut() {
-                complete &= healing.as_mut().is_none_or(|it| it.is_whole(&log.protocol().status()));
+                complete &=
+                    healing.as_mut().is_none_or(|it| it.is_complete(&log.protocol().status()));
             }
             // An older copy of the directory lacks the shards that the node has got since.
             if complete && ShardReconciler::has_all(host) {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
-use journal::checkpoint::{self, Chunk, Contents, Found};
+use journal::checkpoint::{self, Chunk, Contents, FoundCheckpoint};
 use journal::disk::{Disk, DiskDone, DiskError};
 use journal::record::Owner;
 use metadata::keyspace::ServiceKind;
@@ -41,14 +41,14 @@ pub(crate) fn restore(
     disk: &mut dyn Disk,
     owner: &Owner,
     group: GroupId,
-    found: Vec<Found>,
+    found: Vec<FoundCheckpoint>,
 ) -> Result<Restored, DiskError> {
     let mut damaged = Vec::new();
     let mut found = found.into_iter();
     while let Some(next) = found.next() {
         let kept = match next {
-            Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
-            Found::Damaged { file, why, .. } => {
+            FoundCheckpoint::Good { slot, contents } => StoredCheckpoint { contents, slot },
+            FoundCheckpoint::Damaged { file, why, .. } => {
                 base::sometimes!(CheckpointFellBack);
                 damaged.push(format!("{file}: {why}"));
                 continue;
@@ -90,10 +90,14 @@ pub(crate) fn restored(
 
 /// The older checkpoint if all of it is intact, or what is wrong with it. Nothing on disk records that an earlier
 /// start found it damaged, and it must not pass for a fallback.
-fn verify(disk: &mut dyn Disk, owner: &Owner, found: Found) -> Result<StoredCheckpoint, String> {
+fn verify(
+    disk: &mut dyn Disk,
+    owner: &Owner,
+    found: FoundCheckpoint,
+) -> Result<StoredCheckpoint, String> {
     let kept = match found {
-        Found::Good { slot, contents } => StoredCheckpoint { contents, slot },
-        Found::Damaged { file, why, .. } => return Err(format!("{file}: {why}")),
+        FoundCheckpoint::Good { slot, contents } => StoredCheckpoint { contents, slot },
+        FoundCheckpoint::Damaged { file, why, .. } => return Err(format!("{file}: {why}")),
     };
     for chunk in &kept.contents.chunks {
         // The start does not need this checkpoint, so not even a read error ends it.

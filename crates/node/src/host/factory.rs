@@ -9,10 +9,10 @@ use crate::state::FIRST_ERA;
 use base::prng::Prng;
 use base::{GroupId, Time};
 use consensus::contract::{Retention, Setup, Stable, Timing};
-use consensus::heal::Healing;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use consensus::protocol::{OpenError, Protocol};
+use consensus::repair::LogRepair;
 use journal::record::Owner;
 
 /// The settings shared by all replicas of a node.
@@ -65,7 +65,7 @@ impl Factory {
         protocol.set_incarnation(incarnation.0);
         let sender = Sender { incarnation, ..self.sender(group) };
         let process = prng.next();
-        let healing = healing.then(|| Healing::new(process, me, members));
+        let healing = healing.then(|| LogRepair::new(process, me, members));
         let log = ReplicatedLog::new(protocol, &setup, sender, retained, limits.pending_bytes, now);
         let mut replica = Replica::new(log, state, &setup, first, process, limits, healing);
         behind.into_iter().for_each(|bytes| replica.checkpoints.stored.on_entry(bytes));

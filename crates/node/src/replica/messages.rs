@@ -9,7 +9,7 @@ use crate::replica::read::pending::ReadOrigin;
 use crate::replica::turn::TurnContext;
 use base::{Incarnation, NodeId};
 use consensus::contract::Input;
-use consensus::heal::SoFar;
+use consensus::repair::LogReport;
 
 impl Replica {
     /// Handles a message from another replica of the group.
@@ -81,12 +81,12 @@ impl Replica {
             }
             PeerMessage::Gone { id } => checkpoints.on_gone(applied, from, Some(id)),
             PeerMessage::PositionQuery { ctx } => {
-                let position = SoFar::new(ctx, &log.protocol().status());
+                let position = LogReport::new(ctx, &log.protocol().status());
                 log.send(turn, from, PeerMessage::PositionAnswer(position));
             }
             PeerMessage::PositionAnswer(progress) => {
                 if let Some(healing) = self.healing.as_mut().filter(|_| !another) {
-                    healing.on_answer(from, progress);
+                    healing.on_report(from, progress);
                 }
             }
             // The caller or the lane handles these.

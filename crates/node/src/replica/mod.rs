@@ -42,8 +42,8 @@ use bytes::Bytes;
 use checkpoints::Checkpointer;
 use consensus::contract::{Answer, Input, Lead, Setup};
 use consensus::entry::{Entry, EntryKind, Place};
-use consensus::heal::Healing;
 use consensus::members::{self, Members};
+use consensus::repair::LogRepair;
 use core::time::Duration;
 use journal::checkpoint::Contents;
 use leadership::LeadershipPolicy;
@@ -83,7 +83,7 @@ pub(crate) struct Replica {
     /// The node may have lost its votes. It proposes no housekeeping commands.
     non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
-    pub(crate) healing: Option<Healing>,
+    pub(crate) healing: Option<LogRepair>,
     /// The peers that have committed other entries, and from which index on. Their messages are dropped.
     contradicted: BTreeMap<NodeId, Index>,
     /// Set while the log is applied at the start of the process.
@@ -99,7 +99,7 @@ impl Replica {
         initial_members: Members,
         process: u64,
         limits: Limits,
-        healing: Option<Healing>,
+        healing: Option<LogRepair>,
     ) -> Self {
         Self {
             state: AppliedState::new(state.machine, state.place, state.clock, limits.service),

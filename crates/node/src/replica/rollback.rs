@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 use base::{Ballot, GroupId, Index, NodeId, mutant};
 use consensus::contract::Input;
 use consensus::entry::Place;
-use consensus::heal::Healing;
 use consensus::quorum::Quorum;
+use consensus::repair::LogRepair;
 
 /// What a replica has learned that concerns its whole node, with a description for operators.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Replica {
         let is_repairable = self.log.sender.group == reminded || self.can_repair(self.log.me);
         if self.healing.is_none() && is_repairable {
             self.non_voting = true;
-            self.healing = Some(Healing::new(ctx, self.log.me, self.log.members().clone()));
+            self.healing = Some(LogRepair::new(ctx, self.log.me, self.log.members().clone()));
             self.step(turn, Input::LoseVote);
         }
     }

@@ -1,7 +1,7 @@
 //! A cluster that begins with the state of another one.
 
 use crate::harness::{Cluster, KEYSPACE, about, plain, revision};
-use base::sha256::Sha256;
+use base::checksum::{Digest, Sha256};
 use base::{GroupId, Revision, WatchKey};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskOp};
@@ -50,10 +50,10 @@ fn backup(cluster: &mut Cluster, at: usize) -> Vec<u8> {
     let mut writing = Writing::new(made_in, KEYSPACE, snapshot);
     let (mut file, mut sum) = (Vec::new(), Sha256::new());
     while let Some(part) = writing.next_part() {
-        sum.add(&part);
+        sum.update(&part);
         file.extend_from_slice(&part);
     }
-    file.extend_from_slice(&sum.finish());
+    file.extend_from_slice(&sum.finalize());
     file
 }
 

@@ -6,9 +6,9 @@ use super::layout::{LISTED_BYTES, TOTALS_BYTES, padding};
 use super::write::contents;
 use base::ChunkId;
 use base::checksum::content_id;
+use base::checksum::{Digest, SHA256_BYTES, Sha256};
 use base::codec::Reader;
 use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
-use base::sha256::{SHA256_BYTES, Sha256};
 use bytes::Bytes;
 use journal::checkpoint::{Chunk, Contents};
 
@@ -111,7 +111,7 @@ impl Reading {
             return Err(if short { BackupError::Short } else { BackupError::Long });
         }
         if !matches!(self.stage, ReadStage::Sum(_)) {
-            self.sum.add(bytes);
+            self.sum.update(bytes);
         }
         self.read += bytes.len() as u64;
         let (stage, found) = self.next(bytes)?;
@@ -144,7 +144,7 @@ impl Reading {
                 (ReadStage::Sum(totals), None)
             }
             ReadStage::Sum(totals) => {
-                let sum = core::mem::take(&mut self.sum).finish();
+                let sum: [u8; SHA256_BYTES] = core::mem::take(&mut self.sum).finalize().into();
                 check(bytes[..] == sum, "SHA-256")?;
                 (ReadStage::Done, Some(Found::End(Totals { sum, ..totals })))
             }

@@ -1,7 +1,7 @@
 //! Tests that backups round-trip and that other input is rejected.
 
 use super::*;
-use base::sha256::Sha256;
+use base::checksum::{Digest, Sha256};
 use base::{Ballot, ClusterId, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
 use consensus::entry::Place;
@@ -35,10 +35,10 @@ fn written(snapshot: Snapshot) -> Vec<u8> {
     };
     let (mut file, mut sum) = (Vec::new(), Sha256::new());
     while let Some(part) = writing.next_part() {
-        sum.add(&part);
+        sum.update(&part);
         file.extend_from_slice(&part);
     }
-    file.extend_from_slice(&sum.finish());
+    file.extend_from_slice(&sum.finalize());
     assert_eq!(file.len() as u64, size);
     file
 }

@@ -157,7 +157,7 @@ impl Importer {
             return Ok(());
         }
         self.states.insert(group);
-        let (ballot, promise) = Protocol::founding(protocol);
+        let (ballot, promise) = Protocol::bootstrap(protocol);
         let (index, clock, chunks) = (head.place.index, head.clock, Vec::new());
         let protocol = protocol as u8;
         let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
@@ -269,7 +269,7 @@ impl Importer {
     /// Writes the metadata group's first checkpoint, with the imported keyspaces and users.
     fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
-        let (ballot, promise) = Protocol::founding(protocol);
+        let (ballot, promise) = Protocol::bootstrap(protocol);
         let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
         let (index, clock, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
         let (protocol, members) = (protocol as u8, Bytes::new());

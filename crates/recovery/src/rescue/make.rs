@@ -72,7 +72,7 @@ pub fn make(
             true => GroupCopy::empty(group, service.unwrap_or_default(), copy.protocol),
             false => copy,
         };
-        let (ballot, promise) = Protocol::founding(copy.protocol);
+        let (ballot, promise) = Protocol::bootstrap(copy.protocol);
         let contents = write_chunks(disk, &owner, (group, copy), &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),

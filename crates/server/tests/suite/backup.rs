@@ -1,7 +1,7 @@
 //! A backup as clients are sent it: whole, countable, and nobody's burden.
 
 use crate::world::{World, put};
-use base::sha256::Sha256;
+use base::checksum::{Digest, Sha256};
 use bytes::Bytes;
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb as wire;
@@ -50,8 +50,8 @@ fn a_backup_counts_down_and_ends_with_the_sum_of_itself() {
     assert_eq!(file.len() % 512, 32);
     let (before, sum) = file.split_at(file.len() - 32);
     let mut expected = Sha256::new();
-    expected.add(before);
-    assert_eq!(sum, expected.finish());
+    expected.update(before);
+    assert_eq!(sum, &expected.finalize()[..]);
     let (mut reading, mut rest) = (Reading::new(), Bytes::from(file));
     let mut found = Vec::new();
     while reading.wants() > 0 {

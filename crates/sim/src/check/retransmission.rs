@@ -7,7 +7,7 @@ use base::{GroupId, Index};
 use bytes::Bytes;
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
-use consensus::{paxos, raft, zab};
+use consensus::message::{paxos, raft, zab};
 use node::event::Class;
 use node::peer::summary::{What, frame_summary};
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,23 +88,19 @@ impl RetransmissionChecker {
 fn entries(message: &ProtocolMessage) -> Option<(bool, u64, &[Entry])> {
     match message {
         ProtocolMessage::Raft(it) => match &it.content {
-            raft::message::Content::Append { entries, .. } => Some((false, it.term, entries)),
-            raft::message::Content::Pulled { entries, .. } => Some((true, it.term, entries)),
+            raft::Content::Append { entries, .. } => Some((false, it.term, entries)),
+            raft::Content::Pulled { entries, .. } => Some((true, it.term, entries)),
             _ => None,
         },
         ProtocolMessage::Paxos(it) => match &it.content {
-            paxos::message::Content::Accept { entries, .. } => {
-                Some((false, it.ballot.round, entries))
-            }
+            paxos::Content::Accept { entries, .. } => Some((false, it.ballot.round, entries)),
             _ => None,
         },
         ProtocolMessage::Zab(it) => match &it.content {
-            zab::message::Content::Diff { entries, .. }
-            | zab::message::Content::Proposal { entries, .. }
-            | zab::message::Content::Inform { entries, .. } => {
-                Some((false, it.ballot.round, entries))
-            }
-            zab::message::Content::Pulled { entries, .. } => Some((true, it.ballot.round, entries)),
+            zab::Content::Diff { entries, .. }
+            | zab::Content::Proposal { entries, .. }
+            | zab::Content::Inform { entries, .. } => Some((false, it.ballot.round, entries)),
+            zab::Content::Pulled { entries, .. } => Some((true, it.ballot.round, entries)),
             _ => None,
         },
     }

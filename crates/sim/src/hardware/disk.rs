@@ -204,7 +204,7 @@ impl SimDisk {
     #[must_use]
     pub fn held(&self) -> StoredGroups {
         let (checkpoints, floor) =
-            (self.memory.groups_with_checkpoints(), self.memory.groups_in_floor(0));
+            (self.memory.groups_with_checkpoints(), self.memory.groups_in_log_start(0));
         StoredGroups { checkpoints, floor }
     }
 

@@ -19,9 +19,9 @@ const INDIRECT: &str = "a list in it revokes certificates of another issuer, whi
 
 /// The serial numbers of revoked certificates, by the name of their issuer.
 #[derive(Debug, Default)]
-pub(crate) struct Revocations(BTreeMap<String, BTreeSet<Vec<u8>>>);
+pub(crate) struct RevocationLists(BTreeMap<String, BTreeSet<Vec<u8>>>);
 
-impl Revocations {
+impl RevocationLists {
     /// Reads all lists of a file. One that cannot be read fails the whole file.
     pub(crate) fn read(text: &[u8]) -> Result<Self, &'static str> {
         let mut all = Self::default();

@@ -5,7 +5,7 @@
 //! a CA, which the library never accepts at the end of a chain.
 
 use crate::certificate::Certificate;
-use crate::certificate::revocations::Revocations;
+use crate::certificate::revocations::RevocationLists;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -22,7 +22,7 @@ pub(crate) struct Trust {
     /// The trusted certificates.
     pub(crate) authorities: Vec<CertificateDer<'static>>,
     /// The last list that could be loaded.
-    revocations: Revocations,
+    revocations: RevocationLists,
     /// The trusted certificates that are revoked, or signed by one of these. Each is a root for the library, so the
     /// other side need not show it.
     revoked_authorities: Vec<CertificateDer<'static>>,
@@ -33,7 +33,7 @@ pub(crate) struct Trust {
 impl Trust {
     pub(crate) fn new(
         authorities: Vec<CertificateDer<'static>>,
-        revocations: Revocations,
+        revocations: RevocationLists,
         is_list_unusable: bool,
     ) -> Self {
         let mut valid = authorities.clone();

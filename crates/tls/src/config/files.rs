@@ -1,6 +1,6 @@
 //! Reads certificates, keys and certificate revocation lists (CRLs) from files.
 
-use crate::certificate::revocations::Revocations;
+use crate::certificate::revocations::RevocationLists;
 use crate::error::Error;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -115,11 +115,11 @@ impl Files {
     }
 
     /// The entries of all revocation lists.
-    pub(crate) fn revoked(&self, contents: &FileContents) -> Result<Revocations, Error> {
+    pub(crate) fn revoked(&self, contents: &FileContents) -> Result<RevocationLists, Error> {
         let (Some(path), Some(text)) = (&self.revoked, &contents.revoked) else {
-            return Ok(Revocations::default());
+            return Ok(RevocationLists::default());
         };
-        Revocations::read(text).map_err(|why| Error::content(path, why))
+        RevocationLists::read(text).map_err(|why| Error::content(path, why))
     }
 }
 

@@ -10,20 +10,20 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_rustls::TlsStream;
 
-type Session = Arc<Mutex<Connection>>;
+type SharedSession = Arc<Mutex<Connection>>;
 
 /// The sending half.
 #[derive(Debug)]
 pub struct Sending {
     socket: OwnedWriteHalf,
-    session: Option<Session>,
+    session: Option<SharedSession>,
 }
 
 /// The receiving half, which only detects that the connection has closed.
 #[derive(Debug)]
 pub struct Receiving {
     socket: OwnedReadHalf,
-    session: Option<Session>,
+    session: Option<SharedSession>,
 }
 
 impl Stream {
@@ -130,7 +130,7 @@ impl Receiving {
     }
 }
 
-fn lock(session: &Session) -> MutexGuard<'_, Connection> {
+fn lock(session: &SharedSession) -> MutexGuard<'_, Connection> {
     session.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

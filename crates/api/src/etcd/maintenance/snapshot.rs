@@ -2,7 +2,7 @@
 
 use crate::etcd::STORAGE_VERSION;
 use alloc::vec::Vec;
-use base::sha256::{SHA256_BYTES, Sha256};
+use base::checksum::{Digest, SHA256_BYTES, Sha256};
 use bytes::Bytes;
 use proto::etcdserverpb::SnapshotResponse;
 
@@ -29,7 +29,7 @@ impl Blobs {
 
     /// Appends bytes and returns the responses that are ready.
     pub fn add(&mut self, mut bytes: &[u8]) -> Vec<SnapshotResponse> {
-        self.sum.add(bytes);
+        self.sum.update(bytes);
         let mut responses = Vec::new();
         while !bytes.is_empty() {
             let capacity = BLOB_BYTES_MAX - self.pending.len();
@@ -46,7 +46,7 @@ impl Blobs {
     /// Returns the last responses; `None` if the file did not have the announced size.
     pub fn finish(mut self) -> Option<Vec<SnapshotResponse>> {
         let mut responses: Vec<_> = self.cut().into_iter().collect();
-        responses.push(response(Bytes::copy_from_slice(&self.sum.finish()), 0));
+        responses.push(response(Bytes::copy_from_slice(&self.sum.finalize()), 0));
         (self.remaining == 0).then_some(responses)
     }
 
@@ -78,8 +78,8 @@ mod tests {
             responses.extend(blobs.finish().unwrap());
             let sum = responses.pop().unwrap();
             let mut expected = Sha256::new();
-            expected.add(&file);
-            assert_eq!((&sum.blob[..], sum.remaining_bytes), (&expected.finish()[..], 0));
+            expected.update(&file);
+            assert_eq!((&sum.blob[..], sum.remaining_bytes), (&expected.finalize()[..], 0));
             let (mut whole, mut left) = (Vec::new(), size);
             for response in &responses {
                 assert!((1..=BLOB_BYTES_MAX).contains(&response.blob.len()));

@@ -30,14 +30,18 @@ pub fn grant_pre_vote(question: &ProtocolMessage, named: u64) -> ProtocolMessage
     }
 }
 
-/// Reports a violation if a message asserts state that is not on its sender's disk. `chosen` is the sender's commit
+/// Reports a violation if a message asserts state that is not on its sender's disk. `committed` is the sender's commit
 /// index.
 #[must_use]
-pub fn check_durability(sent: &SentMessage, disk: &DurableState, chosen: Index) -> Option<String> {
+pub fn check_durability(
+    sent: &SentMessage,
+    disk: &DurableState,
+    committed: Index,
+) -> Option<String> {
     let SentMessage { from, to, message } = sent;
     match message {
         ProtocolMessage::Raft(message) => raft::check_durability(*from, disk, *to, message),
-        ProtocolMessage::Paxos(message) => paxos::check_durability(*from, disk, chosen, message),
+        ProtocolMessage::Paxos(message) => paxos::check_durability(*from, disk, committed, message),
         ProtocolMessage::Zab(message) => zab::check_durability(*from, disk, message),
     }
 }

@@ -1,6 +1,6 @@
 //! The record format: a fixed-size header, then the body, each with a checksum. See docs/reference/formats.md.
 
-use super::types::{Link, Record, RecordKind, Seal};
+use super::types::{Record, RecordKind, RecordLink, Seal};
 use alloc::vec::Vec;
 use base::checksum::{crc32c, crc32c_append, hash64};
 use base::codec::{CodecError, Reader, Writer};
@@ -26,7 +26,7 @@ const FLAG_KEEP: u16 = 2;
 const FLAG_INHERITED: u16 = 4;
 const KIND_ENTRY: u8 = 1;
 const KIND_VOTE: u8 = 2;
-const KIND_WITNESS: u8 = 3;
+const KIND_WATERMARK: u8 = 3;
 const KIND_RESTORE: u8 = 4;
 const KIND_CUT: u8 = 6;
 const KIND_SLOT: u8 = 5;
@@ -52,7 +52,7 @@ pub const fn stored_bytes(body: usize) -> usize {
 
 /// The result of decoding at an offset where a record may begin.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Found {
+pub enum DecodedRecord {
     /// Zeros: nothing was written here.
     Nothing,
     /// Not a valid header of this segment.
@@ -60,7 +60,7 @@ pub enum Found {
     /// A valid header with a corrupt body.
     BadBody {
         /// Its position in the log.
-        link: Link,
+        link: RecordLink,
         /// The bytes it takes, or would take.
         stored: usize,
     },
@@ -74,7 +74,7 @@ pub enum Found {
     /// A record.
     Good {
         /// Its position in the log.
-        link: Link,
+        link: RecordLink,
         /// The record. Its body is a slice of the bytes given to [`decode`].
         record: Record,
         /// The hash that the next record carries as `prev_hash`.
@@ -85,7 +85,7 @@ pub enum Found {
 }
 
 /// Writes the header of `record` to `out` and returns its hash.
-pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8>) -> u64 {
+pub fn encode_header(record: &Record, link: &RecordLink, seal: &Seal, out: &mut Vec<u8>) -> u64 {
     base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
     let (kind, entry_kind, index, ballot, clock, flags) = match record.kind {
@@ -94,8 +94,8 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
             (KIND_ENTRY, entry_kind, index, ballot, clock, if cut { FLAG_CUT } else { 0 })
         }
         RecordKind::Vote { ballot } => (KIND_VOTE, 0, Index::ZERO, ballot, 0, 0),
-        RecordKind::Witness => (KIND_WITNESS, 0, Index::ZERO, Ballot::ZERO, 0, 0),
-        RecordKind::Committed { index } => (KIND_WITNESS, 0, index, Ballot::ZERO, 0, 0),
+        RecordKind::Watermark => (KIND_WATERMARK, 0, Index::ZERO, Ballot::ZERO, 0, 0),
+        RecordKind::Committed { index } => (KIND_WATERMARK, 0, index, Ballot::ZERO, 0, 0),
         RecordKind::Restore { index, ballot, keep } => {
             (KIND_RESTORE, 0, index, ballot, 0, if keep { FLAG_KEEP } else { 0 })
         }
@@ -143,15 +143,15 @@ pub fn encode_header(record: &Record, link: &Link, seal: &Seal, out: &mut Vec<u8
 
 /// Decodes the record at the start of `bytes`, which extend to the end of the segment. Never panics.
 #[must_use]
-pub fn decode(bytes: &Bytes, seal: &Seal) -> Found {
+pub fn decode(bytes: &Bytes, seal: &Seal) -> DecodedRecord {
     let Some(header) = header_of(bytes, seal) else {
         let front = bytes.get(..HEADER_BYTES.min(bytes.len())).unwrap_or_default();
-        return if is_zero(front) { Found::Nothing } else { Found::BadHeader };
+        return if is_zero(front) { DecodedRecord::Nothing } else { DecodedRecord::BadHeader };
     };
     match parse(bytes.slice_ref(header)) {
         Ok(fields) => with_body(bytes, header, fields),
-        Err(CodecError::Invalid { what, got }) => Found::Unknown { what, got },
-        Err(_) => Found::BadHeader,
+        Err(CodecError::Invalid { what, got }) => DecodedRecord::Unknown { what, got },
+        Err(_) => DecodedRecord::BadHeader,
     }
 }
 
@@ -178,7 +178,7 @@ fn header_of<'a>(bytes: &'a [u8], seal: &Seal) -> Option<&'a [u8]> {
 
 /// The fields of a header, all but the body.
 struct HeaderFields {
-    link: Link,
+    link: RecordLink,
     group: GroupId,
     incarnation: Incarnation,
     era: Era,
@@ -203,7 +203,7 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
     let index = Index(reader.u64()?);
     let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
     let clock = reader.u64()?;
-    let link = Link { lsn, durable, prev_hash: reader.u64()? };
+    let link = RecordLink { lsn, durable, prev_hash: reader.u64()? };
     let body_bytes = reader.u32()? as usize;
     let body_crc = reader.u32()?;
     let flags = reader.u16()?;
@@ -221,8 +221,8 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
             RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }
         }
         KIND_VOTE => RecordKind::Vote { ballot },
-        KIND_WITNESS if index == Index::ZERO => RecordKind::Witness,
-        KIND_WITNESS => RecordKind::Committed { index },
+        KIND_WATERMARK if index == Index::ZERO => RecordKind::Watermark,
+        KIND_WATERMARK => RecordKind::Committed { index },
         KIND_RESTORE => RecordKind::Restore { index, ballot, keep: flags & FLAG_KEEP != 0 },
         KIND_CUT => RecordKind::Cut { index },
         KIND_SLOT => {
@@ -245,7 +245,7 @@ fn expect(what: &'static str, wanted: u64, got: u64) -> Result<(), CodecError> {
     if wanted == got { Ok(()) } else { Err(CodecError::Invalid { what, got }) }
 }
 
-fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> Found {
+fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> DecodedRecord {
     let HeaderFields { link, group, incarnation, era, kind, body_bytes, body_crc } = fields;
     let stored = stored_bytes(body_bytes);
     let end = HEADER_BYTES + body_bytes;
@@ -254,9 +254,9 @@ fn with_body(bytes: &Bytes, header: &[u8], fields: HeaderFields) -> Found {
     match (body, padding) {
         (Some(body), Some(padding)) if crc32c(body) == body_crc && is_zero(padding) => {
             let record = Record { group, incarnation, era, kind, body: bytes.slice_ref(body) };
-            Found::Good { link, record, hash: hash64(header), stored }
+            DecodedRecord::Good { link, record, hash: hash64(header), stored }
         }
-        _ => Found::BadBody { link, stored },
+        _ => DecodedRecord::BadBody { link, stored },
     }
 }
 
@@ -281,7 +281,7 @@ mod tests {
     fn stored(body: &[u8]) -> Vec<u8> {
         let kind = RecordKind::Vote { ballot: Ballot::new(6, NodeId(2)) };
         let record = Record { kind, body: Bytes::copy_from_slice(body), ..Record::watermark() };
-        let link = Link { lsn: Lsn(9), durable: Lsn(8), prev_hash: 7 };
+        let link = RecordLink { lsn: Lsn(9), durable: Lsn(8), prev_hash: 7 };
         let mut bytes = Vec::new();
         encode_header(&record, &link, &seal(), &mut bytes);
         bytes.extend_from_slice(body);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     /// Checks `bytes` as a header of so many words, with the checksum made good.
-    fn with_good_crc(mut bytes: Vec<u8>, words: u8) -> Found {
+    fn with_good_crc(mut bytes: Vec<u8>, words: u8) -> DecodedRecord {
         bytes[5] = words;
         let crc = crc32c_append(seal().seed, &bytes[4..usize::from(words) * ALIGN]);
         bytes[..4].copy_from_slice(&crc.to_le_bytes());
@@ -306,8 +306,10 @@ mod tests {
             bytes[bit / 8] ^= 1 << (bit % 8);
             let found = decode(&bytes.into(), &seal());
             match bit / 8 < HEADER_BYTES {
-                true => assert_eq!(found, Found::BadHeader, "bit {bit}"),
-                false => assert!(matches!(found, Found::BadBody { .. }), "bit {bit}: {found:?}"),
+                true => assert_eq!(found, DecodedRecord::BadHeader, "bit {bit}"),
+                false => {
+                    assert!(matches!(found, DecodedRecord::BadBody { .. }), "bit {bit}: {found:?}")
+                }
             }
         }
     }
@@ -316,18 +318,18 @@ mod tests {
     fn a_record_that_ends_early_still_says_whose_it_was() {
         let whole = Bytes::from(stored(b"a promise"));
         for cut in HEADER_BYTES..whole.len() {
-            let Found::BadBody { link, .. } = decode(&whole.slice(..cut), &seal()) else {
+            let DecodedRecord::BadBody { link, .. } = decode(&whole.slice(..cut), &seal()) else {
                 panic!("cut at {cut}")
             };
             assert_eq!(link.lsn, Lsn(9));
         }
-        assert_eq!(decode(&whole.slice(..HEADER_BYTES - 1), &seal()), Found::BadHeader);
+        assert_eq!(decode(&whole.slice(..HEADER_BYTES - 1), &seal()), DecodedRecord::BadHeader);
     }
 
     #[test]
     fn zeros_are_nothing() {
         for length in [0, 8, HEADER_BYTES, 4096] {
-            assert_eq!(decode(&vec![0; length].into(), &seal()), Found::Nothing);
+            assert_eq!(decode(&vec![0; length].into(), &seal()), DecodedRecord::Nothing);
         }
     }
 
@@ -338,10 +340,10 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[at] = 200;
             let got = 200;
-            assert_eq!(with_good_crc(bytes, HEADER_WORDS), Found::Unknown { what, got });
+            assert_eq!(with_good_crc(bytes, HEADER_WORDS), DecodedRecord::Unknown { what, got });
         }
         let (what, got) = ("header length", 15);
-        assert_eq!(with_good_crc(whole, 15), Found::Unknown { what, got });
+        assert_eq!(with_good_crc(whole, 15), DecodedRecord::Unknown { what, got });
     }
 
     proptest! {
@@ -358,7 +360,7 @@ mod tests {
                 bytes[6] %= 8;
                 bytes[104..106].fill(0);
             }
-            prop_assert_ne!(with_good_crc(bytes, words), Found::BadHeader);
+            prop_assert_ne!(with_good_crc(bytes, words), DecodedRecord::BadHeader);
         }
     }
 }

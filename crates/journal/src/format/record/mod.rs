@@ -7,7 +7,7 @@ mod layout;
 mod types;
 
 pub use layout::{
-    ALIGN, FORMAT, Found, HEADER_BYTES, ORIGIN_BYTES, decode, encode_header, stored_bytes,
+    ALIGN, DecodedRecord, FORMAT, HEADER_BYTES, ORIGIN_BYTES, decode, encode_header, stored_bytes,
 };
 pub(crate) use layout::{is_zero, looks_begun, may_begin};
-pub use types::{Link, Owner, Record, RecordKind, Seal};
+pub use types::{Owner, Record, RecordKind, RecordLink, Seal};

@@ -30,7 +30,7 @@ pub enum RecordKind {
         ballot: Ballot,
     },
     /// A watermark record: it carries only the `durable` of its header. Written by the log itself.
-    Witness,
+    Watermark,
     /// A watermark record that also carries a group's commit index. Written by the log itself if no entry carries
     /// that index in time.
     Committed {
@@ -99,7 +99,7 @@ pub struct Record {
 impl RecordKind {
     /// Whether this is a watermark record. No group requested it, so losing it loses no data.
     pub(crate) const fn is_watermark(self) -> bool {
-        matches!(self, Self::Witness | Self::Committed { .. })
+        matches!(self, Self::Watermark | Self::Committed { .. })
     }
 
     /// The commit index that the record carries, or zero.
@@ -113,7 +113,7 @@ impl RecordKind {
             | Self::Slot { index, distance, .. }
             | Self::Again { last: index, distance, .. } => below(index, distance),
             Self::Committed { index } => index,
-            Self::Vote { .. } | Self::Witness | Self::Restore { .. } | Self::Cut { .. } => {
+            Self::Vote { .. } | Self::Watermark | Self::Restore { .. } | Self::Cut { .. } => {
                 Index::ZERO
             }
         }
@@ -126,7 +126,7 @@ impl Record {
             group: GroupId(0),
             incarnation: Incarnation(0),
             era: Era(0),
-            kind: RecordKind::Witness,
+            kind: RecordKind::Watermark,
             body: Bytes::new(),
         }
     }
@@ -134,7 +134,7 @@ impl Record {
 
 /// A record's position in the hash chain of the lane's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Link {
+pub struct RecordLink {
     /// One more than the LSN of the previous record.
     pub lsn: Lsn,
     /// Everything up to here was known durable when this was written.

@@ -56,7 +56,7 @@ impl LogOpener {
             Err(why) if self.must_exist && self.has_peers && is_damage(why) => why.to_string(),
             _ => return found,
         };
-        base::sometimes!(LogSetAside);
+        base::sometimes!(LogQuarantined);
         let lacks =
             states.iter().map(|(group, it)| format!(" {group} {} and up", it.place.index.next()));
         let why = format!("{}; what is lacking is in{}", brief(&why), lacks.collect::<String>());
@@ -123,7 +123,7 @@ fn is_damage(why: &BootError) -> bool {
     match why {
         BootError::Recover(why) => matches!(
             why,
-            RecoverError::Damage { .. } | RecoverError::Floor { .. } | RecoverError::Gone
+            RecoverError::Damage { .. } | RecoverError::LogStart { .. } | RecoverError::Gone
         ),
         BootError::Log { why, .. } => *why == MISSING,
         _ => false,
@@ -176,6 +176,6 @@ fn stable(
         let (ballot, clock, body) = (entry.ballot, entry.clock, entry.body);
         entries.push(Entry { index, ballot, kind, clock, body });
     }
-    let chosen = found.chosen;
-    Ok(Stable { vote, entries, accepted, chosen, ..empty })
+    let committed = found.committed;
+    Ok(Stable { vote, entries, accepted, committed, ..empty })
 }

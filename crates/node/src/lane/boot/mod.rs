@@ -212,7 +212,7 @@ fn report(
         "{} records in {} segments from number {} on, {} bytes of a torn end cut",
         recovered.report.records,
         recovered.report.segments,
-        recovered.report.floor,
+        recovered.report.log_start,
         recovered.report.cut_bytes
     );
     if let Some(damage) = healing {

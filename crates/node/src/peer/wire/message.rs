@@ -13,8 +13,8 @@ use base::codec::CodecError;
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::Place;
-use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
+use consensus::repair::LogReport;
 use service::request::{Answer, Query};
 
 /// One message in a frame, with the identity of the sending replica.
@@ -121,7 +121,7 @@ pub(crate) enum PeerMessage {
         ctx: u64,
     },
     /// The sender's log position.
-    PositionAnswer(SoFar),
+    PositionAnswer(LogReport),
     /// Reminds a follower whose log seems too short of what it has acknowledged.
     Acknowledged(Acknowledged),
     /// Answers that reminder: the entries are lost, and no repair is possible.

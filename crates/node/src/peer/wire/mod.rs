@@ -15,8 +15,8 @@ use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{Ballot, ChunkId, Era, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
 use consensus::entry::Place;
-use consensus::heal::SoFar;
 use consensus::message::ProtocolMessage;
+use consensus::repair::LogReport;
 use core::time::Duration;
 pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PeerMessage};
 use metadata::codec::{put_strings, take_strings};
@@ -208,8 +208,8 @@ fn put_place(frame: &mut Vec<u8>, place: Option<(Index, Ballot)>) -> u8 {
     KIND_FORWARDED
 }
 
-fn put_position(frame: &mut Vec<u8>, position: &SoFar) -> u8 {
-    let SoFar { ctx, term, non_voting, leads, last } = *position;
+fn put_position(frame: &mut Vec<u8>, position: &LogReport) -> u8 {
+    let LogReport { ctx, term, non_voting, leads, last } = *position;
     frame.put_u64(ctx);
     frame.put_u64(term);
     frame.put_u8(u8::from(non_voting));
@@ -217,10 +217,10 @@ fn put_position(frame: &mut Vec<u8>, position: &SoFar) -> u8 {
     put_number(frame, last.0, KIND_POSITION_ANSWER)
 }
 
-fn take_position(body: &mut Reader) -> Result<SoFar, CodecError> {
+fn take_position(body: &mut Reader) -> Result<LogReport, CodecError> {
     let (ctx, term) = (body.u64()?, body.u64()?);
     let (non_voting, leads) = (body.u8()? != 0, body.u8()? != 0);
-    Ok(SoFar { ctx, term, non_voting, leads, last: Index(body.u64()?) })
+    Ok(LogReport { ctx, term, non_voting, leads, last: Index(body.u64()?) })
 }
 
 fn put_timeline(frame: &mut Vec<u8>, timeline: &Timeline) -> u8 {
@@ -490,7 +490,7 @@ mod tests {
             envelope(PeerMessage::RolledBack { ballot }),
             envelope(PeerMessage::Timeline(Timeline::starting_at(last))),
             envelope(PeerMessage::PositionQuery { ctx: 7 }),
-            envelope(PeerMessage::PositionAnswer(SoFar {
+            envelope(PeerMessage::PositionAnswer(LogReport {
                 ctx: 7,
                 term: 3,
                 non_voting: true,

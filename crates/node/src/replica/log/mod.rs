@@ -18,7 +18,7 @@ use consensus::members::Members;
 use consensus::protocol::Protocol;
 use core::time::Duration;
 use journal::record::{Record, RecordKind};
-use journal::slot::{self, Slot};
+use journal::slot::{self, SlotRecord};
 
 /// A consensus protocol and its pending output.
 ///
@@ -240,18 +240,18 @@ impl ReplicatedLog {
 
 fn record_of(write: Write) -> (RecordKind, Bytes) {
     match write {
-        Write::Entry { entry, cut, chosen } => {
+        Write::Entry { entry, cut, committed } => {
             let Entry { index, ballot, kind, clock, body } = entry;
-            let (entry_kind, distance) = (kind as u8, slot::distance(index, chosen));
+            let (entry_kind, distance) = (kind as u8, slot::distance(index, committed));
             (RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }, body)
         }
-        Write::Slot { entry, accepted, chosen } => {
+        Write::Slot { entry, accepted, committed } => {
             let Entry { index, ballot, kind, clock, body } = entry;
             let entry_kind = kind as u8;
-            Slot { index, ballot, accepted, entry_kind, clock, chosen, body }.record()
+            SlotRecord { index, ballot, accepted, entry_kind, clock, committed, body }.record()
         }
-        Write::Again { first, last, accepted, chosen } => {
-            (slot::again((first, last), accepted, chosen), Bytes::new())
+        Write::Again { first, last, accepted, committed } => {
+            (slot::again((first, last), accepted, committed), Bytes::new())
         }
         Write::Vote { ballot, body } => (RecordKind::Vote { ballot }, body),
         Write::Cut { from } => (RecordKind::Cut { index: from }, Bytes::new()),

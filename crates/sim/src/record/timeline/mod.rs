@@ -364,7 +364,7 @@ mod tests {
     use super::*;
     use base::Index;
     use consensus::entry::Place;
-    use consensus::raft::message::{Content, Message};
+    use consensus::message::raft::{Content, Message};
 
     #[test]
     fn a_disabled_timeline_records_nothing() {

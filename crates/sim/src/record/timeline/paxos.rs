@@ -1,7 +1,7 @@
 //! Describes Multi-Paxos messages for diagrams.
 
 use super::EventKind;
-use consensus::paxos::message::{Content, Message};
+use consensus::message::paxos::{Content, Message};
 
 /// What it is, in which round, and its words.
 pub(super) fn message(message: &Message) -> (EventKind, u64, String) {

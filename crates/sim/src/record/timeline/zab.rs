@@ -2,7 +2,7 @@
 
 use super::EventKind;
 use consensus::entry::{Entry, Place};
-use consensus::zab::message::{Content, Message};
+use consensus::message::zab::{Content, Message};
 
 /// What kind of message it is, its epoch, and what it says.
 pub(super) fn message(message: &Message) -> (EventKind, u64, String) {

@@ -75,7 +75,7 @@ impl Roles for Raft {
 impl Replica for Raft {
     fn write_recovered(&mut self, out: &mut Outbox) {
         self.core.log.void_stale(out);
-        // A term seen in a later message is not written yet.
+        // Only in the first step: a term seen later in a message stays unwritten until it is needed.
         if let Role::Follower(Follower { deadline: None, .. }) = self.role {
             self.core.write_pending(out);
         }

@@ -7,7 +7,6 @@ pub(crate) mod elect;
 pub(crate) mod leader;
 pub(crate) mod open;
 pub(crate) mod peer_map;
-pub(crate) mod probe_timer;
 pub mod progress;
 pub(crate) mod read_index;
 pub(crate) mod replicate;

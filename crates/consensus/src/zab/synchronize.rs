@@ -16,7 +16,7 @@ use crate::log::chain::{after_base, check_entries};
 use crate::members::quorum::Quorum;
 use crate::message::ResponseOrigin;
 use crate::message::zab::{Content, History};
-use crate::replica::probe_timer::ProbeTimer;
+use crate::replica::progress::probe_timer::ProbeTimer;
 use crate::replica::replicate::Replicate;
 use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time, invariant, mutant, sometimes};

@@ -2,13 +2,13 @@
 
 use crate::model::disk::{DurableState, LogSlot};
 use crate::model::ghost::Ghost;
+use crate::model::messages::zab::history;
 use crate::model::net::SentMessage;
 use base::Ballot;
 use consensus::contract::Status;
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
-use consensus::message::zab::{Content, History, Message};
-use consensus::zab::recover::read_vote;
+use consensus::message::zab::{Content, Message};
 
 /// The rules, as they are printed.
 pub const RULES: &[&str] = &[
@@ -23,14 +23,6 @@ pub const RULES: &[&str] = &[
     "the history that is sent with a promise is the one on disk",
     "NEWLEADER is acknowledged, and a follower in sync, when the log and f.a are on disk",
 ];
-
-/// The log that a disk gives back, and the epoch that it was accepted in.
-#[must_use]
-pub fn history(disk: &DurableState) -> History {
-    let vote = disk.vote.as_ref().and_then(|(_, body)| read_vote(body.clone()).ok());
-    let accepted = vote.map(|(_, accepted)| accepted).unwrap_or_default();
-    History { accepted, last: disk.last() }
-}
 
 /// Whether the best history of these has the entry.
 #[must_use]

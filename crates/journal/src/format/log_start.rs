@@ -80,7 +80,7 @@ pub(crate) enum DecodedLogStart {
     Bad(CodecError),
 }
 
-/// The name of a lane's log start.
+/// The name of a lane's floor file.
 #[must_use]
 pub(crate) fn file_name(lane: u16) -> String {
     format!("wal-{lane}.floor")

@@ -2,9 +2,9 @@
 
 use crate::model::class::MessageClass;
 use crate::model::disk::DurableState;
-use crate::rules::zab::history;
 use base::{Ballot, Index, NodeId};
-use consensus::message::zab::{Content, Message};
+use consensus::message::zab::{Content, History, Message};
+use consensus::zab::recover::read_vote;
 
 /// The class of a message.
 #[must_use]
@@ -75,4 +75,12 @@ pub fn check_durability(id: NodeId, disk: &DurableState, message: &Message) -> O
         }
         _ => None,
     }
+}
+
+/// The log that a disk gives back, and the epoch that it was accepted in.
+#[must_use]
+pub fn history(disk: &DurableState) -> History {
+    let vote = disk.vote.as_ref().and_then(|(_, body)| read_vote(body.clone()).ok());
+    let accepted = vote.map(|(_, accepted)| accepted).unwrap_or_default();
+    History { accepted, last: disk.last() }
 }

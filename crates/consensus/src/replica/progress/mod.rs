@@ -1,8 +1,10 @@
 //! Tracks replication progress and flow control for one follower.
 
+pub(crate) mod probe_timer;
+
 use crate::contract::Timing;
 use crate::election::handover::Lag;
-use crate::replica::probe_timer::ProbeTimer;
+use crate::replica::progress::probe_timer::ProbeTimer;
 use alloc::collections::VecDeque;
 use base::limits::{
     HELD_PIECE_BYTES_MAX, HELD_UNSYNCED_BYTES_MAX, INFLIGHT_BYTES_MAX, INFLIGHT_MESSAGES_MAX,

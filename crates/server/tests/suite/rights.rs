@@ -101,6 +101,7 @@ pub(crate) async fn prepare(client: &mut SendRequest<Bytes>) {
 }
 
 /// Each call with a message that needs the right. Those that end something come last.
+#[expect(clippy::too_many_lines, reason = "one row for each call")]
 fn table() -> Vec<(&'static str, For, Bytes)> {
     let b = || Bytes::from_static(b"b1");
     let name = || String::from("few");

@@ -1,5 +1,5 @@
 //! Bad histories first: one good history, made by hand, and what becomes of it
-//! when one thing in it is wrong. All judges together must see each.
+//! when one thing in it is wrong. The checkers must detect each.
 //!
 //! What is judged while a run goes on (two leaders of a term, unequal states,
 //! two entries at one index, no progress) has its bad histories beside it, in

@@ -1,4 +1,4 @@
-//! A good run, damaged in one place that a seed chooses: the judges must see it.
+//! A good run, damaged in one place that a seed chooses: the checkers must detect it.
 //!
 //! Some damage cannot be seen, because nobody was promised anything about it;
 //! each such kind says why, and how often it was seen is printed.

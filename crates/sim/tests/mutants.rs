@@ -1,4 +1,4 @@
-//! Can the checkers see? Deliberate bugs are let loose, and some world must catch each.
+//! Enables one mutant at a time, and requires that some run detects it.
 //!
 //! The bugs are built in by `cargo xtask mutants` alone; in every other build
 //! they cannot be switched on, and that is what is tested there. `mutants.txt` says
@@ -113,7 +113,7 @@ fn killed(name: &str, by: &str) {
     }
 }
 
-/// What a bug breaks is told by the few steps that it takes.
+/// Shrinking leaves the few steps that a bug needs.
 #[test]
 fn what_a_mutant_breaks_is_made_small() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);

@@ -61,6 +61,7 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "kv", "its tests send commands of etcd's data model"),
     ("recovery", "kv", "its tests save states of etcd's data model"),
     ("node", "recovery", "its tests restore clusters"),
+    ("cli", "base", "its torture test draws faults from a seed"),
 ];
 
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.

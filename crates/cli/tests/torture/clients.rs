@@ -2,7 +2,7 @@
 
 use crate::check::COUNTERS;
 use crate::history::{Event, Held, Leased, Notes, Outcome, Read, Step, Watched, Write};
-use crate::seed::Seed;
+use base::prng::Prng;
 use client::mvccpb::event::EventType;
 use client::wire::request_op::Request;
 use client::wire::{
@@ -109,15 +109,15 @@ fn put(key: &str, value: &str) -> PutRequest {
 }
 
 /// Puts and deletions of keys that all writers share.
-pub(crate) async fn write(world: Shared, number: usize, mut seed: Seed) {
+pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
     let client = world.client(number);
     for count in 0u64.. {
         if world.stopped() {
             return;
         }
-        let key = format!("{PREFIX}shared/{}", seed.below(SHARED_KEYS));
+        let key = format!("{PREFIX}shared/{}", prng.below(SHARED_KEYS));
         let begun = world.notes.now();
-        if seed.one_in(10) {
+        if prng.chance(1, 10) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
             match client.delete(request).await {
                 Ok(answer) if answer.deleted == 0 => {
@@ -225,11 +225,11 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
 }
 
 /// Reads of both kinds at one node.
-pub(crate) async fn read(world: Shared, at: usize, mut seed: Seed) {
+pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
     let client = world.client_of(at);
     while !world.stopped() {
-        let key = format!("{PREFIX}shared/{}", seed.below(SHARED_KEYS));
-        let linearizable = !seed.one_in(3);
+        let key = format!("{PREFIX}shared/{}", prng.below(SHARED_KEYS));
+        let linearizable = !prng.chance(1, 3);
         look(&world, &client, &key, linearizable).await;
         sleep(PAUSE).await;
     }
@@ -249,13 +249,13 @@ pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
 }
 
 /// Drops history that the historian has been told.
-pub(crate) async fn compact(world: Shared, mut seed: Seed) {
+pub(crate) async fn compact(world: Shared, mut prng: Prng) {
     let client = world.client(1);
     while !world.stopped() {
-        sleep(Duration::from_millis(200 + seed.below(600))).await;
+        sleep(Duration::from_millis(200 + prng.below(600))).await;
         let revision = world.told.load(Ordering::Relaxed) - 50;
         if revision > 1 {
-            let physical = seed.one_in(2);
+            let physical = prng.chance(1, 2);
             let request = CompactionRequest { revision, physical };
             let done = client.compact(request).await.is_ok();
             world.compactions.fetch_add(u64::from(done), Ordering::Relaxed);
@@ -266,7 +266,7 @@ pub(crate) async fn compact(world: Shared, mut seed: Seed) {
 /// A watch of a prefix from a revision on. It is dropped now and then, and
 /// resumed by hand at another node; those who `lag` begin where history is
 /// gone, again and again.
-pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: bool, mut seed: Seed) {
+pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: bool, mut prng: Prng) {
     let historian = number == 0;
     let mut watched = Watched { prefix, ..Watched::default() };
     let mut next = 1i64;
@@ -280,8 +280,8 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
             ..WatchCreateRequest::default()
         };
         let mut watch =
-            world.client(number + usize::try_from(seed.below(3)).expect("small")).watch(request);
-        let life = 20 + seed.below(400);
+            world.client(number + usize::try_from(prng.below(3)).expect("small")).watch(request);
+        let life = 20 + prng.below(400);
         for _ in 0..life {
             let stopped = world.stopped();
             let patience = Duration::from_millis(if stopped { 1500 } else { 3000 });
@@ -305,7 +305,7 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
         world.resumed_watches.fetch_add(1, Ordering::Relaxed);
         if lag && !world.stopped() {
             // Long enough that history it has not seen is dropped.
-            sleep(Duration::from_millis(500 + seed.below(2500))).await;
+            sleep(Duration::from_millis(500 + prng.below(2500))).await;
         }
     }
     watched.upto = next - 1;

@@ -15,13 +15,12 @@ mod harness;
 mod history;
 mod nodes;
 mod proof;
-mod seed;
 
+use base::prng::Prng;
 use clients::{PREFIX, Shared, World};
 use harness::wait_until;
 use nodes::{NODES, Nodes};
 use proof::Proof;
-use seed::Seed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -105,11 +104,11 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
     let world = World::new(nodes.endpoints());
     let tasks = start(&world, &runtime, seed);
     let mut faults = BTreeMap::<String, u64>::new();
-    let mut chance = Seed(seed);
+    let mut prng = Prng::new(seed);
     for round in 1..=rounds {
         progress(&world, &mut nodes);
         let long_for_sure = round % LONG_EVERY == 2;
-        let what = one_round(&mut nodes, &runtime, &mut chance, &world, long_for_sure);
+        let what = one_round(&mut nodes, &runtime, &mut prng, &world, long_for_sure);
         *faults.entry(what).or_default() += 1;
         if long && round % TOLD_EVERY == 0 {
             let so_far = Proof::of(&world, &nodes).so_far();
@@ -135,14 +134,14 @@ fn torture(name: &str, rounds: u64, seed: u64, long: bool) {
 }
 
 fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
-    let chance = |number: u64| Seed(seed.wrapping_mul(1000) + number);
+    let prng = |number: u64| Prng::new(seed.wrapping_mul(1000) + number);
     let mut tasks = Vec::new();
     for at in 0..OWN {
-        tasks.push(runtime.spawn(clients::write(world.clone(), at, chance(at as u64))));
+        tasks.push(runtime.spawn(clients::write(world.clone(), at, prng(at as u64))));
         tasks.push(runtime.spawn(clients::count(world.clone(), at)));
     }
     for at in 0..NODES {
-        tasks.push(runtime.spawn(clients::read(world.clone(), at, chance(10 + at as u64))));
+        tasks.push(runtime.spawn(clients::read(world.clone(), at, prng(10 + at as u64))));
     }
     let prefixes = [
         ("", false),
@@ -154,14 +153,14 @@ fn start(world: &Shared, runtime: &Runtime, seed: u64) -> Vec<JoinHandle<()>> {
     ];
     for (number, (prefix, lag)) in prefixes.into_iter().enumerate() {
         let prefix = format!("{PREFIX}{prefix}");
-        let watch = clients::watch(world.clone(), number, prefix, lag, chance(20 + number as u64));
+        let watch = clients::watch(world.clone(), number, prefix, lag, prng(20 + number as u64));
         tasks.push(runtime.spawn(watch));
     }
     for number in 0..4 {
         tasks.push(runtime.spawn(clients::hold(world.clone(), number, number % 2 == 0)));
     }
     tasks.push(runtime.spawn(clients::load(world.clone())));
-    tasks.push(runtime.spawn(clients::compact(world.clone(), chance(40))));
+    tasks.push(runtime.spawn(clients::compact(world.clone(), prng(40))));
     tasks
 }
 
@@ -179,19 +178,19 @@ fn progress(world: &Shared, nodes: &mut Nodes) {
 fn one_round(
     nodes: &mut Nodes,
     runtime: &Runtime,
-    chance: &mut Seed,
+    prng: &mut Prng,
     world: &Shared,
     long_for_sure: bool,
 ) -> String {
     let leader = nodes.wait_for_a_leader(runtime);
-    let other = 1 + usize::try_from(chance.below(2)).expect("small");
-    let victim = if chance.one_in(2) { leader } else { (leader + other) % NODES };
+    let other = 1 + usize::try_from(prng.below(2)).expect("small");
+    let victim = if prng.chance(1, 2) { leader } else { (leader + other) % NODES };
     let who = if victim == leader { "the leader" } else { "a follower" };
     // Sometimes it is back before the others have noticed much.
-    let brief = chance.one_in(4).then(|| Duration::from_millis(chance.below(600)));
+    let brief = prng.chance(1, 4).then(|| Duration::from_millis(prng.below(600)));
     let brief = brief.filter(|_| !long_for_sure);
-    let kill = chance.one_in(2);
-    let long = long_for_sure || (brief.is_none() && chance.one_in(6));
+    let kill = prng.chance(1, 2);
+    let long = long_for_sure || (brief.is_none() && prng.chance(1, 6));
     if kill {
         nodes.kill(victim)
     } else {

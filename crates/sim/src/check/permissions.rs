@@ -40,7 +40,7 @@ impl ExpectedPermission {
         let lost = self.lost? + if weak { WEAK } else { Duration::ZERO };
         let what =
             || format!("served, though the right to it was lost {:.1?} before", asked - lost);
-        (asked > lost).then(|| Violation::new("rights", what()))
+        (asked > lost).then(|| Violation::new("permissions", what()))
     }
 
     /// All keys of the keyspace were read.
@@ -49,7 +49,7 @@ impl ExpectedPermission {
         let held = self.held.get_or_insert_with(|| found.to_vec());
         let what =
             || format!("it holds {found:?}, and held {held:?} when nobody could write any more");
-        (held != found).then(|| Violation::new("rights", what()))
+        (held != found).then(|| Violation::new("permissions", what()))
     }
 }
 
@@ -65,7 +65,7 @@ pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
         | Response::Service(Answer::Kv(Reply { result: Err(KvError::RightsChanged), .. })) => None,
         served => {
             let what = format!("{} served a caller without a user: {served:?}", name(node));
-            Some(Violation::new("rights", what))
+            Some(Violation::new("permissions", what))
         }
     }
 }

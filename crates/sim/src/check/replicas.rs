@@ -46,7 +46,7 @@ impl ReplicaCountChecker {
         let what = format!(
             "{group} was on {before:?} and is on {holders:?}: {alive} was never declared dead"
         );
-        Some(Violation::new("copies", what))
+        Some(Violation::new("replicas", what))
     }
 }
 

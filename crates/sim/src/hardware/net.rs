@@ -275,7 +275,7 @@ mod tests {
         let frame = Bytes::from_static(b"any frame at all");
         let mut net = net(10_000);
         for _ in 0..200 {
-            let corrupted_frame = net.corrupt(&frame).expect("every frame is spoilt");
+            let corrupted_frame = net.corrupt(&frame).expect("every frame is corrupted");
             assert!(corrupted_frame == frame || crc32c(&corrupted_frame) != crc32c(&frame));
         }
     }

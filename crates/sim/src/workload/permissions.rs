@@ -153,7 +153,7 @@ impl PermissionWorkload {
         let Some(Sent { node, actor, at, kind }) = self.pending.take(id) else { return };
         if let Some(found) = self.check_response((node, at), kind, response, world) {
             let what = format!("{}, asked for {kind:?}: {}", name(node), found.what);
-            world.violations.push(Violation::new("rights", what));
+            world.violations.push(Violation::new("permissions", what));
         }
         self.schedule_next(actor, world);
     }
@@ -166,7 +166,7 @@ impl PermissionWorkload {
             "{node} does not serve a user within {ELECTIONS_MAX} election timeouts, at {stage:?}{}",
             world.shards()
         );
-        Some(Violation::new("rights", what))
+        Some(Violation::new("permissions", what))
     }
 
     /// Sends an actor's next request.
@@ -337,7 +337,7 @@ impl PermissionWorkload {
             _ => None,
         };
 
-        let wrong = |what: String| Some(Violation::new("rights", what));
+        let wrong = |what: String| Some(Violation::new("permissions", what));
         match (asked, answer) {
             (PermissionRequest::Use { weak }, _) if done.is_some() => {
                 self.served = self.served.map(|served| served + usize::from(served == node));

@@ -158,7 +158,7 @@ impl World {
         });
         self.host_mut(node).disk.degrade_disk(disk_fault, until);
         self.trace.add(now, Traced::DegradeDisk, &[node as u64, until.0], || {
-            format!("sick  {node} {content}")
+            format!("disk  {node} {content}")
         });
     }
 
@@ -249,7 +249,7 @@ impl World {
                 &mut self.counts.corrupted_checkpoints
             }
         } += 1;
-        let content = || format!("rot   {} {corruption:?} {what}", name(node));
+        let content = || format!("disk  {} {corruption:?} {what}", name(node));
         self.record_event(EventKind::Disk, node, content);
         self.trace.add(self.now, Traced::Corrupt, &[node as u64], content);
     }

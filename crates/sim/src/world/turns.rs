@@ -262,7 +262,7 @@ impl World {
             self.timeline.lost(frame_events);
             self.counts.corrupted += 1;
             self.trace.add(self.now, Traced::BadChecksum, &[from as u64, to as u64], || {
-                format!("spoil {from} to {to}: the checksum does not fit")
+                format!("drop  {from} to {to}: the checksum does not fit")
             });
             self.hang_up(&route);
         } else {

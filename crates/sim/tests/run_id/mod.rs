@@ -1,4 +1,4 @@
-//! Where a deliberate bug is hunted, and where it died last.
+//! The runs in which a mutant is searched for, beginning with the one that last detected it.
 
 use core::fmt;
 use sim::Options;

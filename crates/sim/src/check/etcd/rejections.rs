@@ -19,7 +19,7 @@ pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
         Outcome::Failed(RequestError::NoSuchKeyspace) => true,
         _ => false,
     };
-    let what = |op: &Op| Violation::new("refused", format!("there was no reason to: {op:?}"));
+    let what = |op: &Op| Violation::new("rejections", format!("there was no reason to: {op:?}"));
     ops.iter().filter(unjustified).map(what).collect()
 }
 

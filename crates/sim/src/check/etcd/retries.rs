@@ -28,12 +28,12 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
         if let Some(done) = done.get(number)
             && answered != Some(&Response::Service(Answer::Kv(done.reply.clone())))
         {
-            found.push(Violation::new("numbers", format!("{op:?} was done before: {done:?}")));
+            found.push(Violation::new("retries", format!("{op:?} was done before: {done:?}")));
         }
         let other = first.entry(*number).or_insert(op);
         if other.outcome != op.outcome {
             let what = format!("{number:?} was answered twice: {other:?} and {op:?}");
-            found.push(Violation::new("numbers", what));
+            found.push(Violation::new("retries", what));
         }
     }
     found
@@ -43,7 +43,7 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
 #[must_use]
 pub fn check_own_reply(sent_put: bool, reply: &OpReply) -> Option<Violation> {
     let what = || format!("it got the reply to another user's write of that number: {reply:?}");
-    (sent_put != matches!(reply, OpReply::Put { .. })).then(|| Violation::new("numbers", what()))
+    (sent_put != matches!(reply, OpReply::Put { .. })).then(|| Violation::new("retries", what()))
 }
 
 /// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's

@@ -33,7 +33,7 @@ pub fn check(ops: &[Op]) -> Vec<Violation> {
         // A lease ends by itself, an alarm is raised by itself.
         let call = first_non_linearizable(calls, matches!(subject, Subject::Alarm(_)))?;
         let what = format!("{subject:?}: no order fits {:?}", ops.get(call.place));
-        Some(Violation::new("ephemeral", what))
+        Some(Violation::new("unversioned", what))
     };
     subjects.iter().filter_map(wrong).collect()
 }

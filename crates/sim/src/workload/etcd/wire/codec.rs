@@ -36,7 +36,7 @@ impl Codec {
     /// A message as bytes.
     pub(crate) fn bytes(&mut self, message: &impl Message) -> Bytes {
         self.buffer.reserve(message.encoded_len());
-        message.encode(&mut self.buffer).expect("there is room for it");
+        message.encode(&mut self.buffer).expect("the space was reserved");
         self.buffer.split().freeze()
     }
 }

@@ -272,9 +272,9 @@ fn a_write_that_is_done_twice() {
 #[test]
 fn a_number_that_is_done_twice() {
     let twice = says(|it| answer(it, RETRY).revision = Revision(6));
-    assert!(twice.contains("numbers:") && twice.contains("was done before"), "{twice}");
+    assert!(twice.contains("retries:") && twice.contains("was done before"), "{twice}");
     let other = says(|it| answer(it, FIRST_TRY).result = Err(KvError::NoSpace));
-    assert!(other.contains("numbers:") && other.contains("was answered twice"), "{other}");
+    assert!(other.contains("retries:") && other.contains("was answered twice"), "{other}");
 }
 
 #[test]
@@ -454,7 +454,7 @@ fn a_lease_that_is_renewed_after_its_end() {
         it.history.ops.extend([seen, late]);
     });
     assert!(renewed.contains("linear: "), "{renewed}");
-    assert!(renewed.contains("ephemeral: Lease(7)"), "without the log too: {renewed}");
+    assert!(renewed.contains("unversioned: Lease(7)"), "without the log too: {renewed}");
 }
 
 #[test]
@@ -470,5 +470,5 @@ fn a_refusal_without_a_reason() {
         (op.outcome, op.complete) = (Outcome::Failed(RequestError::NoSpace), Some(at(700)));
         it.history.ops.push(op);
     });
-    assert!(refused.contains("refused: there was no reason"), "{refused}");
+    assert!(refused.contains("rejections: there was no reason"), "{refused}");
 }

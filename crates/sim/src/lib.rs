@@ -5,7 +5,7 @@
 //! only their environment is simulated.
 //!
 //! Each folder uses only those before it: [`record`], [`params`], [`hardware`], [`check`], [`world`], `workload`,
-//! [`faults`], [`mod@run`], [`mod@swarm`].
+//! [`faults`], [`mod@run`], [`swarm`].
 
 pub mod check;
 pub mod faults;
@@ -18,4 +18,3 @@ mod workload;
 pub mod world;
 
 pub use run::{Options, run};
-pub use swarm::swarm;

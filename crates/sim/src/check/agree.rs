@@ -1,8 +1,7 @@
 //! Checks agreement: replicas at the same index have the same state and identical checkpoints, and each term has at
 //! most one leader.
 
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::{GroupId, Index};
 use std::collections::BTreeMap;
 

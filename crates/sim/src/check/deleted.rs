@@ -1,8 +1,7 @@
 //! Checks that a deleted keyspace leaves nothing behind, and is empty when re-created under the same name.
 
 use crate::hardware::disk::StoredGroups;
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::GroupId;
 use std::collections::BTreeSet;
 

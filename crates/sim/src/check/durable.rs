@@ -1,7 +1,6 @@
 //! Checks that every node ends up with every entry that any node applied.
 
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::Index;
 
 /// Checks each node's applied index. The entries themselves are compared as they are applied.

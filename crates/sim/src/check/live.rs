@@ -1,7 +1,6 @@
 //! Checks liveness: the cluster must recover in bounded time after all faults are healed.
 
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::{GroupId, Index};
 use core::fmt;
 use core::time::Duration;

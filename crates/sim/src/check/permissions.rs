@@ -4,8 +4,7 @@
 //! Both responses and contents are checked: while the permission is revoked, the keys must not change, however long a
 //! write was in flight.
 
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::Time;
 use core::time::Duration;
 use kv::command::{KvError, Reply};

@@ -4,8 +4,7 @@
 use crate::hardware::net::Links;
 use crate::params::ProgressDeadlines;
 use crate::params::quorums::voter;
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::{Index, Time};
 use consensus::quorum::{Quorum, Voters};
 use core::time::Duration;

@@ -1,13 +1,11 @@
 //! Checks for needless retransmission. A live connection delivers everything, so resending an entry wastes bandwidth
 //! and delays new entries on a slow link.
 
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::{GroupId, Index};
 use bytes::Bytes;
 use consensus::entry::Entry;
-use consensus::message::ProtocolMessage;
-use consensus::message::{paxos, raft, zab};
+use consensus::message::{ProtocolMessage, paxos, raft, zab};
 use node::event::Class;
 use node::peer::summary::{What, frame_summary};
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,9 +11,8 @@ use core::time::Duration;
 use metadata::bootstrap::{MemberSpec, QuorumSpec};
 use node::event::{Action, Event, Member};
 use node::job::Job;
-use node::lane::Lane;
-use node::lane::boot;
 use node::lane::boot::{BootOptions, Joining, Timing};
+use node::lane::{Lane, boot};
 use std::collections::{BTreeMap, VecDeque};
 
 /// One machine.

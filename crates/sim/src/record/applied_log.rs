@@ -3,9 +3,8 @@
 //! An entry that any node has applied is committed for ever. Applying a different entry at the same index violates
 //! state machine safety (Raft, figure 3).
 
-use crate::record::Violation;
 use crate::record::history::Timestamp;
-use crate::record::name;
+use crate::record::{Violation, name};
 use base::{GroupId, Index};
 use consensus::entry::Entry;
 use std::collections::BTreeMap;

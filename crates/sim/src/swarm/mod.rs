@@ -109,12 +109,6 @@ pub struct Progress {
     pub counts: Counts,
 }
 
-/// Runs every seed of the range, one after the other.
-#[must_use]
-pub fn swarm(seeds: Range<u64>) -> SwarmReport {
-    swarm_with(seeds, &Options::default(), 1, &|_| ())
-}
-
 /// Runs the seeds on `jobs` threads and reports progress after each. Every run is single-threaded, so the result does
 /// not depend on `jobs`.
 #[must_use]

@@ -11,8 +11,7 @@
 use super::pending::{Pending, Sent};
 use super::{Driver, Signal, Workload};
 use crate::check::deleted::{ExpectedContents, leftovers};
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;

@@ -12,8 +12,7 @@
 
 use super::{Driver, Workload};
 use crate::hardware::host::peer_url;
-use crate::record::Violation;
-use crate::record::name;
+use crate::record::{Violation, name};
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;

@@ -1,8 +1,7 @@
 //! Collects the results of a run and passes them to all end-of-run checkers.
 
 use super::lease::ExpiryBounds;
-use super::linear::Housekeeping;
-use super::linear::unversioned;
+use super::linear::{Housekeeping, unversioned};
 use super::replay::Replay;
 use super::{clock, lease, linear, rejections, retries, watch};
 use crate::check::durable;

@@ -4,9 +4,8 @@ mod paxos;
 mod raft;
 mod zab;
 
-use crate::record::history;
 use crate::record::history::{History, Outcome};
-use crate::record::name;
+use crate::record::{history, name};
 use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;

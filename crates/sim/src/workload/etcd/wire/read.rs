@@ -6,8 +6,7 @@ use bytes::Bytes;
 use kv::command::{Alarm, AlarmKind, KeyValue, LeaseStatus, OpReply, RangeReply, Reply, TxnReply};
 use node::event::{Answer, Response};
 use proto::etcdserverpb as wire;
-use proto::etcdserverpb::AlarmType;
-use proto::etcdserverpb::response_op;
+use proto::etcdserverpb::{AlarmType, response_op};
 use proto::mvccpb;
 
 /// What was read, or what is wrong with the message.

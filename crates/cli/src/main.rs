@@ -8,7 +8,6 @@ mod failure;
 mod help;
 mod offline;
 mod os;
-mod outage;
 mod output;
 mod print;
 mod server;

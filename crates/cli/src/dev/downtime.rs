@@ -3,8 +3,8 @@
 use super::cluster::node::DevNode;
 use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
+use crate::dev::outage::{LIMIT, TIMEOUT, first_write};
 use crate::failure::Failure;
-use crate::outage::{LIMIT, TIMEOUT, first_write};
 use crate::output::{Out, write};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};

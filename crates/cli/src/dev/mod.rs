@@ -7,6 +7,7 @@ mod banner;
 pub(crate) mod cluster;
 mod downtime;
 mod members;
+mod outage;
 mod prompt;
 mod stop;
 mod up;

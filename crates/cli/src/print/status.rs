@@ -155,6 +155,7 @@ mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
+            replica: None,
         };
         ClusterHealth::new((1..=3).map(node).collect(), "zab", None)
     }

@@ -72,6 +72,12 @@ impl Members {
         self.by
     }
 
+    /// The weights and thresholds of the voters; during a change, those of the outgoing ones.
+    #[must_use]
+    pub const fn quorums(&self) -> &Voters {
+        &self.voters
+    }
+
     /// Whether the voters are changing.
     #[must_use]
     pub const fn is_joint(&self) -> bool {

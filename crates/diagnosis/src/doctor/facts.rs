@@ -119,6 +119,7 @@ pub(super) mod tests {
                 ..StatusResponse::default()
             }),
             misrouted_url: None,
+            replica: None,
         };
         (1..=count).map(node).collect()
     }
@@ -172,6 +173,7 @@ pub(super) mod tests {
             member: Member { peer_urls: vec![url.into()], ..Member::default() },
             status: None,
             misrouted_url: None,
+            replica: None,
         };
         for (url, expected) in [
             ("http://10.0.0.1:2380", "10.0.0.1"),

@@ -1,14 +1,12 @@
 //! Derives the health of a keyspace from the replicas and leaders of its shards.
 
 use super::node::{NodeHealth, leader};
+use super::quorum::{FLEXIBLE_PROTOCOL, majorities, tolerated_losses, weight};
 use crate::cluster_status::ClusterStatus;
 use proto::trimaranpb::{Keyspace, Shard};
 
 /// The group of the keyspace `default`, which every member holds.
 pub(super) const DEFAULT: u64 = 1;
-
-/// The most replicas among which losses are tried: the voters of two memberships during a change.
-const SEARCHED_MAX: usize = 14;
 
 /// The overall health, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -64,28 +62,26 @@ pub struct KeyspaceHealth {
     pub bytes: u64,
 }
 
-const fn majority(of: usize) -> usize {
-    of / 2 + 1
-}
-
 /// What is known of the replicas of a shard.
 struct Replicas {
     /// The planned number of replicas.
     wanted: usize,
-    /// The current number of voters.
-    voters: usize,
-    /// Voters that are reachable and count towards a quorum.
-    there: usize,
-    /// Voters whose reachability is unknown.
-    unknown: usize,
-    /// Further reachable voters whose disks are stalled.
-    stalled: usize,
-    /// Reachable voters that lag, and need time before they can replace another.
-    behind: usize,
+    /// How many voters are not known to be missing.
+    present: usize,
+    /// The weight that a write needs now: a commit quorum, and without a leader an election quorum too.
+    needed: u32,
+    /// The weight of the voters that are reachable and count towards a quorum.
+    there: u32,
+    /// The weight of the voters whose reachability is unknown.
+    unknown: u32,
+    /// The weight of further reachable voters whose disks are stalled.
+    stalled: u32,
+    /// Whether a reachable voter lags, and needs time before it can replace another.
+    behind: bool,
     /// How many arbitrary replicas can be lost.
     spare: usize,
-    /// Reachable voters whose disks are full.
-    full: usize,
+    /// Whether the disk of a reachable voter is full.
+    full: bool,
     /// Whether broken links between replicas lower `spare`.
     divided: bool,
     led: bool,
@@ -98,59 +94,56 @@ impl Replicas {
     fn of(
         group: u64,
         planned: &[u64],
-        cluster_status: Option<&ClusterStatus>,
+        status: Option<&ClusterStatus>,
         nodes: &[NodeHealth],
     ) -> Self {
-        let held = cluster_status.and_then(|cluster_status| cluster_status.of(group));
+        let held = status.and_then(|status| status.of(group));
         let reported = held.filter(|held| !held.voters.is_empty());
         let voters = reported.map_or(planned, |held| &held.voters);
-        let answers = |id: u64| nodes.iter().any(|it| it.member.id == id && it.status.is_some());
-        let unseen = |id: u64| nodes.iter().any(|it| it.member.id == id && it.has_no_usable_url());
-        let is_there =
-            |id: u64| reported.map_or_else(|| answers(id), |it| it.reached.contains(&id));
-        let counts = |id: u64| {
-            !cluster_status.is_some_and(|cluster_status| cluster_status.is_non_voting(id, group))
-                && !nodes
-                    .iter()
-                    .any(|it| it.member.id == id && it.has_no_vote() && group == DEFAULT)
+        let local = nodes.iter().find_map(|it| it.replica.as_ref().filter(|it| it.group == group));
+        let quorums = held.or(local).and_then(|held| held.quorums.clone());
+        let quorums = quorums.unwrap_or_else(|| majorities(voters));
+        let is = |id: u64, has: fn(&NodeHealth) -> bool| {
+            nodes.iter().any(|node| node.member.id == id && has(node))
         };
-        let there = voters.iter().filter(|id| is_there(**id) && counts(**id));
-        let is_stalled = |id: &&u64| reported.is_some_and(|held| held.stalled.contains(id));
-        let stalled = there.clone().filter(is_stalled).count();
-        let is_full = |id: &&u64| reported.is_some_and(|held| held.full.contains(id));
-        let full = there.clone().filter(|id| is_full(id) && !is_stalled(id)).count();
-        let is_behind = |id: &&u64| reported.is_some_and(|held| held.behind.contains(id));
-        let usable = there.clone().filter(|id| !is_full(id) && !is_stalled(id));
-        let behind = usable.clone().filter(is_behind).count();
-        let is_deaf = |id: &&u64| nodes.iter().any(|it| it.member.id == **id && it.has_no_leader());
+        let is_there = |id: u64| match reported {
+            Some(held) => held.reached.contains(&id),
+            None => is(id, |node| node.status.is_some()),
+        };
+        let is_non_voting = |id: u64| {
+            status.is_some_and(|status| status.is_non_voting(id, group))
+                || group == DEFAULT && is(id, NodeHealth::has_no_vote)
+        };
+        let there = voters.iter().filter(|id| is_there(**id) && !is_non_voting(**id));
+        let (stalled, there): (Vec<u64>, Vec<u64>) =
+            there.partition(|id| reported.is_some_and(|held| held.stalled.contains(id)));
+        let (full, usable): (Vec<u64>, Vec<u64>) =
+            there.iter().partition(|id| reported.is_some_and(|held| held.full.contains(id)));
+        let (behind, mut in_sync): (Vec<u64>, Vec<u64>) =
+            usable.iter().partition(|id| reported.is_some_and(|held| held.behind.contains(id)));
         // These can acknowledge a write now: they hear a leader, keep up, and have a working disk with space.
-        let in_sync: Vec<u64> =
-            usable.filter(|id| !is_behind(id) && !is_deaf(id)).copied().collect();
-        let needed = majority(voters.len());
-        let reaches =
-            |from, to| cluster_status.is_none_or(|status| status.reaches(group, from, to));
-        let spare = tolerated_losses(&in_sync, needed, reaches);
-        let divided = spare < in_sync.len().saturating_sub(needed);
-        let there = there.count() - stalled;
-        let unknown = match reported {
-            Some(_) => 0,
-            None => voters.iter().filter(|id| unseen(**id)).count(),
-        };
+        in_sync.retain(|id| !is(*id, NodeHealth::has_no_leader));
+        let reaches = |from, to| status.is_none_or(|status| status.reaches(group, from, to));
+        let spare = tolerated_losses(&in_sync, &quorums, reaches);
+        let is_unknown = |id: &u64| reported.is_none() && is(*id, NodeHealth::has_no_usable_url);
+        let unknown: Vec<u64> = voters.iter().copied().filter(is_unknown).collect();
         let leader = match held {
             None if group == DEFAULT => leader(nodes).unwrap_or_default(),
             _ => held.map_or(0, |held| held.leader),
         };
+        let led = leader != 0 && is_there(leader);
         Self {
             wanted: planned.len(),
-            voters: voters.len(),
-            there,
-            unknown,
-            stalled,
-            behind,
+            present: there.len() + unknown.len() + stalled.len(),
+            needed: if led { quorums.commit } else { quorums.elect.max(quorums.commit) },
+            there: weight(&quorums, &there),
+            unknown: weight(&quorums, &unknown),
+            stalled: weight(&quorums, &stalled),
+            behind: !behind.is_empty(),
             spare,
-            full,
-            divided,
-            led: leader != 0 && is_there(leader),
+            full: !full.is_empty(),
+            divided: spare < tolerated_losses(&in_sync, &quorums, |_, _| true),
+            led,
             read_only: held.is_some_and(|held| held.read_only),
         }
     }
@@ -164,17 +157,17 @@ impl KeyspaceHealth {
 
     /// Adds a shard to the counts.
     fn add(&mut self, it: &Replicas) {
-        let (needed, perhaps) = (majority(it.voters), it.there + it.unknown);
+        let (needed, perhaps) = (it.needed, it.there + it.unknown);
         let (lost, unknown) = (perhaps < needed, it.there < needed && needed <= perhaps);
         self.shards += 1;
         self.lost += usize::from(lost);
         self.stalled += usize::from(lost && needed <= perhaps + it.stalled);
         self.unknown += usize::from(unknown);
         self.led += usize::from(it.led && !lost);
-        self.under_replicated += usize::from(perhaps + it.stalled < it.wanted);
+        self.under_replicated += usize::from(it.present < it.wanted);
         self.read_only += usize::from(it.read_only);
-        self.behind += usize::from(it.behind > 0);
-        self.full += usize::from(it.full > 0);
+        self.behind += usize::from(it.behind);
+        self.full += usize::from(it.full);
         self.divided += usize::from(it.divided);
         self.spare = self.spare.min(it.spare);
     }
@@ -222,24 +215,6 @@ impl KeyspaceHealth {
     }
 }
 
-/// How many arbitrary `replicas` can be lost while one remains that reaches `needed` of the remaining ones. The leader
-/// alone cannot tell: it reaches all of them, but does not know whether they reach each other.
-fn tolerated_losses(replicas: &[u64], needed: usize, reaches: impl Fn(u64, u64) -> bool) -> usize {
-    // Sets are bit masks over `replicas`. A group has few voters, so every set of losses is tried.
-    let replicas = replicas.get(..SEARCHED_MAX).unwrap_or(replicas);
-    let reached = |from: &u64| {
-        let all = replicas.iter().enumerate().filter(|(_, to)| from == *to || reaches(*from, **to));
-        all.fold(0_u32, |set, (at, _)| set | 1 << at)
-    };
-    let reached: Vec<u32> = replicas.iter().map(reached).collect();
-    let stops = |lost: &u32| {
-        let mut remaining = reached.iter().enumerate().filter(|(at, _)| lost & 1 << at == 0);
-        !remaining.any(|(_, set)| (set & !lost).count_ones() as usize >= needed)
-    };
-    let fewest = (0..1_u32 << replicas.len()).filter(stops).map(u32::count_ones).min();
-    fewest.unwrap_or_default().saturating_sub(1) as usize
-}
-
 /// The health of `default`, which every voter holds.
 pub(super) fn default(
     nodes: &[NodeHealth],
@@ -249,7 +224,16 @@ pub(super) fn default(
     let mut health = KeyspaceHealth::new("default", protocol);
     let voters = nodes.iter().filter(|node| node.votes()).map(|node| node.member.id);
     let voters: Vec<u64> = voters.collect();
-    health.add(&Replicas::of(DEFAULT, &voters, cluster_status, nodes));
+    let mut replicas = Replicas::of(DEFAULT, &voters, cluster_status, nodes);
+    let has_quorums = cluster_status.is_some() || nodes.iter().any(|node| node.replica.is_some());
+    if protocol == FLEXIBLE_PROTOCOL && !has_quorums {
+        // Any quorums are possible: no loss is known to be safe, and a leader may commit without a majority.
+        replicas.spare = 0;
+        if replicas.led {
+            replicas.unknown = replicas.needed;
+        }
+    }
+    health.add(&replicas);
     let sizes = nodes.iter().filter_map(|node| Some(node.status.as_ref()?.db_size_in_use));
     health.bytes = sizes.max().unwrap_or_default().try_into().unwrap_or_default();
     health

@@ -3,6 +3,7 @@
 
 mod keyspace;
 mod node;
+mod quorum;
 
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
@@ -12,6 +13,7 @@ use node::leader;
 pub use node::{NO_VOTE, NodeHealth};
 use proto::etcdserverpb::Member;
 use proto::trimaranpb::OpenPorts;
+pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -219,8 +221,8 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
     })
 }
 
-/// Whether a majority of the voters may be up.
-pub fn may_have_majority(nodes: &[NodeHealth]) -> bool {
+/// Whether enough voters may be up for a write.
+pub fn may_have_quorum(nodes: &[NodeHealth]) -> bool {
     default(nodes, "", None).lost == 0
 }
 
@@ -243,7 +245,7 @@ mod tests {
     use super::*;
     use keyspace::DEFAULT;
     use proto::etcdserverpb::StatusResponse;
-    use proto::trimaranpb::{Held, Keyspace, Shard};
+    use proto::trimaranpb::{Held, Keyspace, Quorums, Shard};
 
     /// `count` members, of which the first `up` respond; n1 leads.
     fn nodes(count: u64, up: u64) -> Vec<NodeHealth> {
@@ -256,6 +258,7 @@ mod tests {
             },
             status: (id <= up).then(|| StatusResponse { leader: 1, ..StatusResponse::default() }),
             misrouted_url: None,
+            replica: None,
         };
         (1..=count).map(node).collect()
     }
@@ -374,7 +377,7 @@ mod tests {
     fn a_member_without_a_url_is_unknown_until_others_report_it() {
         let mut young = nodes(3, 1);
         young[1..].iter_mut().for_each(|node| node.member.client_urls.clear());
-        assert!(may_have_majority(&young) && !may_have_majority(&nodes(3, 1)));
+        assert!(may_have_quorum(&young) && !may_have_quorum(&nodes(3, 1)));
         assert_eq!(judged(young.clone(), None).0, HealthState::Unknown);
         let mut cluster_status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
         cluster_status.add(vec![led(DEFAULT, &[1, 2, 3], &[2, 1, 3])], Some(1));
@@ -471,6 +474,27 @@ mod tests {
         let (state, _, problems) = judged(nodes(3, 3), Some(cluster_status));
         let expected = vec!["orders: writes that need space are refused".to_owned()];
         assert_eq!((state, problems), (HealthState::ReadOnly, expected));
+    }
+
+    #[test]
+    fn configured_quorums_and_weights_count() {
+        let with = |up: u64, (elect, commit), weights: &[u32], leader| {
+            let members = vec![1, 2, 3, 4, 5];
+            let quorums = Some(Quorums { elect, commit, members, weights: weights.to_vec() });
+            let reached: Vec<u64> = (1..=up).collect();
+            let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+            let held = Held { leader, quorums, ..led(DEFAULT, &[1, 2, 3, 4, 5], &reached) };
+            status.add(vec![held], Some(1));
+            let health = ClusterHealth::new(nodes(5, up), "paxos", Some(status));
+            (health.state, health.spare)
+        };
+        assert_eq!(with(5, (4, 2), &[1; 5], 1), (HealthState::Healthy, 1));
+        assert_eq!(with(2, (4, 2), &[1; 5], 1), (HealthState::Degraded, 0));
+        assert_eq!(with(3, (4, 2), &[1; 5], 0), (HealthState::NoQuorum, 0));
+        assert_eq!(with(5, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Healthy, 1));
+        assert_eq!(with(2, (4, 4), &[3, 1, 1, 1, 1], 1), (HealthState::Degraded, 0));
+        let unreported = ClusterHealth::new(nodes(5, 2), "paxos", None);
+        assert_eq!((unreported.state, unreported.spare), (HealthState::Unknown, 0));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Describes the health of one member: whether it responds, and which leader it follows.
 
 use proto::etcdserverpb::{Member, StatusResponse};
+use proto::trimaranpb::Held;
 
 /// The prefix of the error of a member that does not vote because its data directory is new.
 pub const NO_VOTE: &str = "this member has no vote";
@@ -14,6 +15,8 @@ pub struct NodeHealth {
     pub status: Option<StatusResponse>,
     /// If it is unreachable: one of its URLs at which another member responded.
     pub misrouted_url: Option<String>,
+    /// Its report of its replica of `default`, if requested. It tells the quorums even if the cluster has no leader.
+    pub replica: Option<Held>,
 }
 
 impl NodeHealth {

@@ -10,6 +10,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
+use consensus::members::quorum::Quorum;
 use metadata::state::change::Change;
 use service::request::{Command, Envelope, Query};
 use service::state::Summary;
@@ -216,6 +217,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
         let Status { leader, term, state, .. } = replica.status();
         let Summary { revision, keys, bytes, alarms, .. } = state;
         let members = replica.log.members();
+        let voters = members.quorums();
         ShardStatus {
             group,
             leader,
@@ -230,6 +232,8 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),
+            weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
+            quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
         }
     };
     Response::Shards(host.groups.range(GroupId::DEFAULT..).map(status).collect())

@@ -135,6 +135,10 @@ pub struct ShardStatus {
     pub behind: Vec<NodeId>,
     /// The voters whose disks are full.
     pub full: Vec<NodeId>,
+    /// The weight of each voter, if the group does not decide by majorities of equal votes.
+    pub weights: Vec<(NodeId, u32)>,
+    /// The total weight that elects a leader, and the one that commits a write.
+    pub quorums: (u32, u32),
 }
 
 /// The lengths of a lane's queues.

@@ -169,4 +169,23 @@ pub struct Held {
     /// Members with a vote whose disks have no space: they take no writes that need some.
     #[prost(uint64, repeated, tag = "13")]
     pub full: ::prost::alloc::vec::Vec<u64>,
+    /// Absent if majorities of equal votes decide.
+    #[prost(message, optional, tag = "14")]
+    pub quorums: ::core::option::Option<Quorums>,
+}
+/// The quorums of a Multi-Paxos group that was created with `--quorums` or `--votes`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quorums {
+    /// The total weight that elects a leader.
+    #[prost(uint32, tag = "1")]
+    pub elect: u32,
+    /// The total weight that commits a write.
+    #[prost(uint32, tag = "2")]
+    pub commit: u32,
+    /// The voters.
+    #[prost(uint64, repeated, tag = "3")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    /// Their weights, in the same order.
+    #[prost(uint32, repeated, tag = "4")]
+    pub weights: ::prost::alloc::vec::Vec<u32>,
 }

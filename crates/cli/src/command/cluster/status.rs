@@ -9,10 +9,14 @@ use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print;
 use client::Client;
+use client::own::Held;
 use client::wire::{AuthStatusRequest, Member};
 use diagnosis::address::{address_of, is_loopback};
-use diagnosis::health::{ClusterHealth, HealthState, NodeHealth, may_have_majority};
+use diagnosis::health::{
+    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
+};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub(crate) async fn run(
@@ -49,21 +53,29 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     let (mut members, source) = members(context).await?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let time_limit = context.timeouts.dial;
-    let responses = join_all(members.iter().map(|member| reach(context, member)));
+    let responses = join_all(members.iter().map(|member| {
+        let reaching = reach(context, member);
+        async move {
+            let reached = reaching.await?;
+            let replica = default_replica(&reached, time_limit).await;
+            Ok::<_, Option<String>>((reached, replica))
+        }
+    }));
     let (responses, clusters) = tokio::join!(responses, clusters(context, &members));
     let (mut nodes, mut protocol) = (Vec::with_capacity(members.len()), None);
     for (member, response) in members.into_iter().zip(responses) {
-        let (status, misrouted_url) = match response {
-            Some(Ok(Reached { status, protocol: reported, .. })) => {
-                protocol = protocol.or(reported);
-                (Some(status), None)
+        let mut node = NodeHealth { member, status: None, misrouted_url: None, replica: None };
+        match response {
+            Some(Ok((reached, replica))) => {
+                protocol = protocol.or(reached.protocol);
+                (node.status, node.replica) = (Some(reached.status), replica);
             }
-            silent => (None, silent.and_then(Result::err).flatten()),
-        };
-        nodes.push(NodeHealth { member, status, misrouted_url });
+            failed => node.misrouted_url = failed.and_then(Result::err).flatten(),
+        }
+        nodes.push(node);
     }
-    // Listing keyspaces needs a majority; without one the request would only time out.
-    let cluster_status = if may_have_majority(&nodes) {
+    // Listing keyspaces needs a quorum; without one the request would only time out.
+    let cluster_status = if may_have_quorum(&nodes) {
         let there = nodes.iter().filter(|node| node.status.is_some());
         let there = there.map(|node| node.member.clone()).collect();
         // Each member has its time to be reached, to list the keyspaces, and to fall back to its own copy.
@@ -77,6 +89,13 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
         .with_member_list_from(source)
         .with_clusters(clusters);
     Ok(ClusterHealth { has_users, ..health })
+}
+
+/// A member's report of its replica of `default`, if its protocol allows quorums other than majorities.
+async fn default_replica(member: &Reached, time_limit: Duration) -> Option<Held> {
+    member.protocol.as_deref().filter(|protocol| *protocol == FLEXIBLE_PROTOCOL)?;
+    let report = timeout(time_limit, member.client.local_keyspaces()).await.ok()?.ok()?;
+    report.held.into_iter().min_by_key(|held| held.group)
 }
 
 /// The addresses that answer for each cluster id, of the endpoints and the members' client URLs. A member's loopback

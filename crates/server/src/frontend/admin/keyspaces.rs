@@ -140,6 +140,10 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
     let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
+    let (elect, commit) = held.quorums;
+    let (members, weights) = held.weights.iter().map(|(node, weight)| (node.0, *weight)).unzip();
+    let quorums =
+        (!held.weights.is_empty()).then_some(wire::Quorums { elect, commit, members, weights });
     wire::Held {
         group: group.0,
         leader: leader.map_or(0, |leader| leader.0),
@@ -154,5 +158,6 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         stalled: ids(held.stalled),
         behind: ids(held.behind),
         full: ids(held.full),
+        quorums,
     }
 }

@@ -264,7 +264,7 @@ fn only_a_certificate_for_the_address_of_a_member_opens_the_peer_port() {
     let (_n1, log) = start("n1", (&client1, &peer1), "member");
     for impostor in ["app", "other"] {
         let _n2 = start("n2", (&client2, &peer2), impostor);
-        logged(&log, &format!(r#"its certificate is that of \"{impostor}\""#));
+        logged(&log, &format!(r#"its certificate was issued to \"{impostor}\""#));
     }
     let _n2 = start("n2", (&client2, &peer2), "member");
     logged(&log, "ready to serve client requests");

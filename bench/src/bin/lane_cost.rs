@@ -10,12 +10,12 @@
 
 use base::{GroupId, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
+use etcd::{Command, KeyRange, Put, Query, RangeQuery};
 use journal::disk::{DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, KeyRange, Put, Query, RangeQuery};
 use metadata::bootstrap::MemberSpec;
 use metadata::users::{Access, Permission, Scope, UsersChange};
-use node::event::{self, Action, Answer, Body, Caller, Event, Request, Response};
+use node::event::{Action, Body, Caller, Event, Request, Response, ServiceResponse};
 use node::lane::boot::{BootOptions, Booted, Timing, boot};
 use std::time::Duration;
 
@@ -220,12 +220,13 @@ impl World {
                     let other = self.nodes.iter().position(|node| node.me == to);
                     self.mail[other.expect("a member")].push(Event::Frame { from, frame });
                 }
-                Action::Reply { answer: Response::Service(Answer::Kv(reply)), .. }
-                    if reply.result.is_ok() =>
-                {
+                Action::Respond {
+                    response: Response::Service(ServiceResponse::Etcd(reply)),
+                    ..
+                } if reply.result.is_ok() => {
                     self.answered += 1;
                 }
-                Action::Reply { answer: Response::Users(Ok(_)), .. } => self.answered += 1,
+                Action::Respond { response: Response::Users(Ok(_)), .. } => self.answered += 1,
                 Action::Job(mut job) => {
                     while job.next_op().is_some() {
                         job.on_done(DiskDone::Synced);
@@ -233,7 +234,7 @@ impl World {
                     self.mail[at].push(Event::JobDone(job.finish()));
                 }
                 Action::Note(_) | Action::Watch { .. } => {}
-                Action::Reply { answer, .. } => panic!("not done: {answer:?}"),
+                Action::Respond { response, .. } => panic!("not done: {response:?}"),
                 Action::Identity(_) => {}
                 Action::Halt(why) => panic!("{} stopped: {why:?}", NAMES[at]),
             }
@@ -303,5 +304,5 @@ fn put(number: u64) -> Request {
 
 fn get(number: u64) -> Request {
     let query = Query::Range(RangeQuery::of(KeyRange::One(key(number))));
-    request(Body::Read(event::Query::Kv(query).into()))
+    request(Body::Read(query.into()))
 }

@@ -8,10 +8,12 @@
 use base::KeyspaceId;
 use base::prng::Prng;
 use bytes::Bytes;
-use kv::command::{Command, Envelope, KeyRange, Put, RangeQuery};
-use kv::encode::encode;
-use kv::machine::Machine;
-use kv::snapshot::SnapshotRestore;
+use etcd::Machine;
+use etcd::{Command, KeyRange, Put, RangeQuery};
+use model::Envelope;
+use model::contract::DataModel;
+use model::machine::entry::{decode, encode};
+use model::machine::snapshot::{Frozen, Restore};
 use std::hint::black_box;
 use std::time::Instant;
 
@@ -39,19 +41,24 @@ fn reads(machine: &Machine, keys: u64) {
     let mut prng = Prng::new(1);
     measure("  get", 200_000, |_| {
         let query = query(KeyRange::One(key(prng.below(keys))), 0);
-        black_box(machine.query(&query));
+        black_box(machine.query(&etcd::Query::Range(query)));
     });
     measure("  page of 500 with the count of all", 200, |_| {
-        black_box(machine.query(&query(KeyRange::From(Bytes::from_static(b"\0")), 500)));
+        black_box(
+            machine
+                .query(&etcd::Query::Range(query(KeyRange::From(Bytes::from_static(b"\0")), 500))),
+        );
     });
     measure("  page of 500 with the count of half", 200, |_| {
         let (start, end) = (key(keys / 4), key(keys / 4 * 3));
-        black_box(machine.query(&query(KeyRange::Span { start, end }, 500)));
+        black_box(machine.query(&etcd::Query::Range(query(KeyRange::Span { start, end }, 500))));
     });
     measure("  count of half", 200, |_| {
         let (start, end) = (key(keys / 4), key(keys / 4 * 3));
         let range = KeyRange::Span { start, end };
-        black_box(machine.query(&RangeQuery { count_only: true, ..query(range, 0) }));
+        black_box(
+            machine.query(&etcd::Query::Range(RangeQuery { count_only: true, ..query(range, 0) })),
+        );
     });
 }
 
@@ -64,20 +71,20 @@ fn writes(machine: &mut Machine, keys: u64) {
     drop(snapshot);
     measure("  encode and decode alone", puts, |_| {
         let body = body(prng.below(keys));
-        black_box(kv::encode::decode(body).unwrap());
+        black_box(decode::<etcd::Data>(body).unwrap());
     });
 }
 
 fn snapshots(machine: &Machine, keys: u64) -> Machine {
     // As a checkpoint does it: each chunk is gone before the next is made.
-    let (start, mut frozen) = (Instant::now(), machine.freeze());
+    let (start, mut frozen) = (Instant::now(), Frozen::of(machine));
     let bytes: usize = std::iter::from_fn(|| Some(frozen.next_chunk()?.len())).sum();
     let taken = start.elapsed();
-    let mut frozen = machine.freeze();
+    let mut frozen = Frozen::of(machine);
     let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk()).collect();
     println!("  freeze: {taken:?}, {bytes} bytes in {} chunks", chunks.len());
     let (start, resident) = (Instant::now(), resident_bytes());
-    let mut restore = SnapshotRestore::new(KeyspaceId(0));
+    let mut restore = Restore::<etcd::Data>::new(KeyspaceId(0));
     chunks.iter().for_each(|chunk| restore.add(chunk).unwrap());
     let added = start.elapsed();
     let restored = restore.finish().unwrap();
@@ -92,14 +99,14 @@ fn snapshots(machine: &Machine, keys: u64) -> Machine {
 
 fn put(machine: &mut Machine, number: u64) {
     let body = body(number);
-    black_box(machine.apply(machine.applied().next(), 0, &body).unwrap());
+    black_box(machine.apply(machine.applied().next(), 0, &body, &|| true).unwrap().unwrap());
 }
 
 fn body(number: u64) -> Bytes {
     static VALUE: [u8; VALUE_BYTES] = [b'v'; VALUE_BYTES];
     let value = Some(Bytes::from_static(&VALUE));
     let put = Put { key: key(number), value, lease: Some(0), want_previous: false };
-    encode(&Envelope::default(), &Command::Put(put))
+    encode::<etcd::Data>(&Envelope::default(), &Command::Put(put))
 }
 
 /// 24 bytes, as a short path would have.

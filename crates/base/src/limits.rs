@@ -112,7 +112,7 @@ pub const WATCH_BACKLOG_BYTES_MAX: u64 = 64 << 20;
 pub const LEASE_TTL_S_MAX: u64 = 9_000_000_000;
 
 /// Leases that one log entry expires (etcd's limit per round).
-pub const LEASES_PER_EXPIRE_MAX: usize = 500;
+pub const SESSIONS_PER_ENTRY_MAX: usize = 500;
 
 /// Clients whose last sequence number a keyspace remembers.
 pub const SEQUENCES_MAX: usize = 10_000;

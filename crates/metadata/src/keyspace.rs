@@ -7,8 +7,8 @@ pub use cluster::partition::Partition;
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use core::fmt;
-pub use service::request::ServiceKind;
-use service::shards::Shards;
+use model::Shards;
+pub use service::ServiceKind;
 
 /// A keyspace other than `default`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
-    Level, Queues, RequestError, Response, ShardStatus, Status, WatchEvent,
+    NO_TERM, Queues, Response, Served, ShardStatus, Status, WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
@@ -16,10 +16,11 @@ use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};
 pub use metadata::users::Caller;
 use metadata::users::Identity;
-pub use service::request::{
-    Answer, Command, Filter, KeyRange, LeaseQuery, Need, Query, WatchChanges,
+pub use model::{
+    BadRequest, Consistency, Forbidden, KeyRange, Need, RequestError, Summary, Unavailable,
+    UnknownOutcome,
 };
-pub use service::state::Summary;
+pub use service::{Command, Events, Filter, Query, ServiceResponse};
 
 /// An input to a lane.
 ///
@@ -72,7 +73,7 @@ pub enum Event {
         /// Whether it has capacity. A new connection always has.
         free: bool,
     },
-    /// A client request. It gets exactly one [`Action::Reply`], unless [`Event::Forget`] cancels that.
+    /// A client request. It gets exactly one [`Action::Respond`], unless [`Event::Forget`] cancels that.
     Request {
         /// Identifies the response; never reused.
         id: RequestId,
@@ -145,14 +146,14 @@ pub enum Action {
     Identity(Identity),
     /// Replace the set of peers, which is initially the one given at startup.
     Peers(Vec<Peer>),
-    /// Answer a client's request.
-    Reply {
+    /// Respond to a client's request.
+    Respond {
         /// The request.
         id: RequestId,
-        /// The term that clients see.
-        term: u64,
-        /// The answer.
-        answer: Response,
+        /// Where in which log it was served; `None` exactly if the response is [`Response::Error`].
+        served: Option<Served>,
+        /// The response.
+        response: Response,
     },
     /// Deliver a watch event.
     Watch {

@@ -1,25 +1,33 @@
-//! A minimal service: a counter that clients add to and watch. It is an example and a test of the service interface;
-//! no client API exposes it.
+//! A minimal service: a counter that clients add to and watch. It is an example and a test of [`model::contract`]; no
+//! client API exposes it.
 
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
-use base::{Index, KeyspaceId, Revision};
+use base::Revision;
+use base::codec::{Reader, Writer};
 use bytes::Bytes;
-use kv::command::Envelope;
-use kv::watch::Compacted;
-
-/// The first bytes of a counter's snapshot.
-pub(crate) const MAGIC: &[u8; 6] = b"TRIMCT";
+use model::chunk::{SnapshotError, refuse_if};
+use model::codec::{Codec, Read};
+use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
+use model::{KeyRange, Limits, Need, Summary};
 
 /// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
 
-/// Adds to a counter.
+/// Adds to the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Add(pub i64);
+pub struct Command(pub i64);
 
-/// The value of a counter at one revision.
+/// Reads the counter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Query;
+
+/// Watches every change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WatchFilter;
+
+/// The value of the counter at one revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Count {
     /// It grows by one with every change.
@@ -29,105 +37,248 @@ pub struct Count {
 }
 
 /// The state of a counter.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Counter {
-    keyspace: KeyspaceId,
-    applied: Index,
+#[derive(Clone, Debug, Default)]
+pub struct Data {
     now: Count,
     /// The newest changes, oldest first.
     history: VecDeque<Count>,
 }
 
-impl Add {
-    pub(crate) fn encode(self, envelope: &Envelope) -> Bytes {
-        let mut bytes = Vec::with_capacity(16);
-        bytes.put_u64(envelope.keyspace.0);
-        bytes.put_u64(self.0.cast_unsigned());
-        bytes.into()
-    }
-}
+/// A counter has no limits to enforce.
+#[derive(Debug)]
+pub struct Policy;
 
-impl Counter {
-    pub(crate) const fn new(keyspace: KeyspaceId) -> Self {
-        let now = Count { revision: Revision::ZERO, sum: 0 };
-        Self { keyspace, applied: Index::ZERO, now, history: VecDeque::new() }
-    }
+pub(crate) type Machine = model::machine::Machine<Data>;
+pub(crate) type Response = Count;
+pub(crate) type Change = Count;
+pub(crate) type Events = Arc<[Count]>;
 
-    pub(crate) const fn applied(&self) -> Index {
-        self.applied
-    }
+impl DataModel for Data {
+    const SERVICE: u8 = 2;
+    type Command = Command;
+    type Query = Query;
+    type Response = Count;
+    type Filter = WatchFilter;
 
-    pub(crate) const fn count(&self) -> Count {
-        self.now
-    }
-
-    pub(crate) const fn skip(&mut self, index: Index) {
-        self.applied = index;
-    }
-
-    pub(crate) fn decode(&self, body: &Bytes) -> Result<Add, CodecError> {
-        let mut reader = Reader::new(body.clone());
-        let (keyspace, add) = (reader.u64()?, reader.u64()?.cast_signed());
-        reader.finish()?;
-        if keyspace != self.keyspace.0 {
-            return Err(CodecError::Invalid { what: "keyspace", got: keyspace });
-        }
-        Ok(Add(add))
-    }
-
-    pub(crate) fn apply(&mut self, index: Index, body: &Bytes) -> Result<Count, CodecError> {
-        let Add(more) = self.decode(body)?;
-        self.applied = index;
+    fn apply(&mut self, add: &Command, _: u64, _: &dyn Fn() -> bool) -> Executed<Count> {
         self.now =
-            Count { revision: self.now.revision.next(), sum: self.now.sum.wrapping_add(more) };
+            Count { revision: self.now.revision.next(), sum: self.now.sum.wrapping_add(add.0) };
         self.history.push_back(self.now);
         if self.history.len() > HISTORY_MAX {
             self.history.pop_front();
         }
-        Ok(self.now)
+        Executed { response: self.now, is_dropped: false }
     }
 
-    /// At most `most` changes from revision `from` on.
-    pub(crate) fn changes(&self, from: Revision, most: usize) -> Result<Vec<Count>, Compacted> {
+    fn query(&self, _: &Query) -> Count {
+        self.now
+    }
+
+    fn rejection(&self, _: &Command, _: bool) -> Option<Count> {
+        None
+    }
+
+    fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Count>, NotRetained> {
         let oldest = self.history.front().map_or(self.now.revision.next(), |first| first.revision);
         if from < oldest && from > Revision::ZERO {
-            return Err(Compacted { oldest });
+            return Err(NotRetained { oldest });
         }
-        let wanted = self.history.iter().filter(|change| change.revision >= from);
-        Ok(wanted.take(most.max(1)).copied().collect())
+        Ok(self.history.iter().copied().filter(move |change| change.revision >= from))
     }
 
-    /// Bumps the revision and discards the history, keeping the sum.
-    pub(crate) fn raise(&mut self, by: u64) {
+    fn changes(
+        &self,
+        _: &WatchFilter,
+        from: Revision,
+        most: usize,
+    ) -> Result<Page<Events>, NotRetained> {
+        let events: Events = self.changes_since(from)?.take(most.max(1)).collect();
+        let next = events.last().unwrap_or(&self.now).revision.next().max(from);
+        Ok(Page { visited: events.len(), events, next })
+    }
+
+    fn revision(&self) -> Revision {
+        self.now.revision
+    }
+
+    fn summary(&self) -> Summary {
+        Summary { revision: self.now.revision, keys: 1, ..Summary::default() }
+    }
+
+    fn hash(&self) -> u64 {
+        let mut bytes = Vec::new();
+        self.put_head(&mut bytes);
+        base::checksum::hash64(&bytes)
+    }
+
+    fn raise(&mut self, by: u64) {
         self.now.revision = Revision(self.now.revision.0.saturating_add(by));
         self.history.clear();
     }
+}
 
-    /// The state as one chunk.
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = MAGIC.to_vec();
-        for number in [self.keyspace.0, self.applied.0, self.history.len() as u64] {
-            bytes.put_u64(number);
-        }
-        for Count { revision, sum } in self.history.iter().chain([&self.now]) {
-            bytes.put_u64(revision.0);
-            bytes.put_u64(sum.cast_unsigned());
-        }
-        bytes.into()
+/// The whole state fits in the first chunk.
+impl Checkpoint for Data {
+    type Cursor = ();
+    type Partial = Self;
+
+    fn freeze(&self) -> Self {
+        self.clone()
     }
 
-    pub(crate) fn restore(keyspace: KeyspaceId, chunk: &Bytes) -> Result<Self, CodecError> {
-        let mut reader = Reader::new(chunk.clone());
-        reader.take(MAGIC.len())?;
-        let (of, applied, changes) = (reader.u64()?, Index(reader.u64()?), reader.u64()?);
-        if of != keyspace.0 || changes > HISTORY_MAX as u64 {
-            return Err(CodecError::Invalid { what: "head of a counter", got: of });
-        }
-        let mut count =
-            || Ok(Count { revision: Revision(reader.u64()?), sum: reader.u64()?.cast_signed() });
-        let history = (0..changes).map(|_| count()).collect::<Result<_, CodecError>>()?;
-        let now = count()?;
-        reader.finish()?;
-        Ok(Self { keyspace, applied, now, history })
+    fn put_head(&self, out: &mut Vec<u8>) {
+        self.now.put(out);
+        Vec::from(self.history.clone()).put(out);
+    }
+
+    fn next_chunk(&mut self, (): &mut ()) -> Option<Bytes> {
+        None
+    }
+
+    fn take_head(head: &mut Reader, _: u64) -> Result<Self, SnapshotError> {
+        let (now, history) = (Count::take(head)?, Vec::take(head)?);
+        refuse_if(history.len() > HISTORY_MAX, "the history is too long")?;
+        Ok(Self { now, history: history.into() })
+    }
+
+    fn add_chunk(_: &mut Self, got: u8, _: Reader) -> Result<(), SnapshotError> {
+        Err(SnapshotError::Kind { got })
+    }
+
+    fn finish(partial: Self) -> Result<Self, SnapshotError> {
+        Ok(partial)
+    }
+}
+
+impl model::machine::Policy<Data> for Policy {
+    fn new(_: Limits) -> Self {
+        Self
+    }
+
+    fn has_space(&mut self, _: &Machine, _: &Command) -> bool {
+        true
+    }
+}
+
+impl Operation for Command {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        need(Need::User);
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        false
+    }
+}
+
+impl contract::Command for Command {
+    fn name(&self) -> &'static str {
+        "Add"
+    }
+
+    fn is_free(&self) -> bool {
+        true
+    }
+
+    fn copied_bytes(&self) -> usize {
+        0
+    }
+}
+
+impl Operation for Query {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        need(Need::User);
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        false
+    }
+}
+
+impl contract::Query for Query {
+    type Response = Count;
+}
+
+impl contract::Response for Count {
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    fn is_ok(&self) -> bool {
+        true
+    }
+
+    fn bytes(&self) -> u64 {
+        size_of::<Self>() as u64
+    }
+}
+
+impl contract::Change for Count {
+    fn key(&self) -> &[u8] {
+        &[]
+    }
+
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    fn bytes(&self) -> u64 {
+        0
+    }
+}
+
+impl contract::Filter for WatchFilter {
+    type Change = Count;
+    type Events = Events;
+
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        need(Need::User);
+    }
+
+    fn keys(&self) -> KeyRange {
+        KeyRange::From(Bytes::new())
+    }
+
+    fn select<'a>(&self, changes: impl Iterator<Item = &'a Count>) -> Events {
+        changes.copied().collect()
+    }
+}
+
+impl Codec for Command {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        i64::take(reader).map(Self)
+    }
+}
+
+impl Codec for Query {
+    fn put(&self, _: &mut Vec<u8>) {}
+
+    fn take(_: &mut Reader) -> Read<Self> {
+        Ok(Self)
+    }
+}
+
+impl Codec for Count {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u64(self.revision.0);
+        self.sum.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok(Self { revision: Revision(reader.u64()?), sum: i64::take(reader)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_watch_of_a_counter_goes_on_from_where_there_is_nothing_yet() {
+        let page = Data::default().changes(&WatchFilter, Revision::ZERO, 9).unwrap();
+        assert!(page.events.is_empty() && page.next > Revision::ZERO);
     }
 }

@@ -1,27 +1,18 @@
-//! The services that nodes replicate, and the only interface through which `node` knows them.
+//! The list of data models that nodes replicate, and the only interface through which `node` knows them.
 //!
-//! A service is a deterministic state machine with its own data model. `node` feeds it log entries and passes
-//! requests and responses through without interpreting them:
-//!
-//! ```text
-//!   request     Command, Query    which shards they need, how answers of several are merged
-//!   replica     State             apply, query, changes for watches, snapshot and restore
-//!               Volatile          what a node does beside that: it counts time, proposes housekeeping
-//! ```
-//!
-//! Each type is an enum with one variant for each service, so a new service is a module (or a crate) and
-//! a variant in [`request`], [`state`] and, if it needs the clock, [`volatile`]. [`counter`] is the smallest
-//! one: read it first.
+//! Each type here is an enum with one variant for each service. It implements the same trait of [`model::contract`] as
+//! its variants do, or has the same methods. To add a service, name it in `list`; the compiler says what it lacks.
+//! [`counter`] is the smallest one: read it first.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
 
 pub mod counter;
-mod etcd;
-pub mod merge;
-pub mod references;
-pub mod remote;
+mod list;
 pub mod request;
-pub mod shards;
-pub mod state;
-pub mod volatile;
+pub mod sharding;
+mod state;
+
+pub use list::ServiceKind;
+pub use request::{Change, Command, Events, Filter, Query, ServiceResponse};
+pub use state::{Policy, Restore, State, StateSnapshot};

@@ -14,17 +14,21 @@
 use base::{Ballot, Index, KeyspaceId, NodeId, Revision, Time};
 use consensus::entry::{Entry, EntryKind};
 use core::time::Duration;
-use kv::command::{
-    Command, Compact, Compare, CompareHow, CompareWith, Envelope, KeyRange, KeyValue, KvError,
-    LeaseGrant, LeaseStatus, OpReply, Put, Query, RangeQuery, Reply, Txn, TxnOp,
+use etcd::LeaseQuery;
+use etcd::{
+    Command, Compact, Compare, CompareHow, CompareWith, KeyRange, KeyValue, KvError, LeaseGrant,
+    LeaseStatus, OpResult, Put, Query, RangeQuery, Txn, TxnOp,
 };
-use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
+use model::Envelope;
+use model::Unavailable;
+use node::event::{Consistency, RequestError, Response, ServiceResponse};
 use sim::check::etcd::evidence::Evidence;
 use sim::check::etcd::lease::ExpiryBounds;
 use sim::check::etcd::linear::Housekeeping;
 use sim::check::etcd::model::Model;
 use sim::check::etcd::replay;
 use sim::record::applied_log::AppliedEntry;
+use sim::record::history::without_revision;
 use sim::record::history::{
     History, Op, Operation, Outcome, SequenceNumber, Timestamp, WatchHistory,
 };
@@ -83,7 +87,7 @@ impl HistoryBuilder {
             ballot: Ballot::new(1, NodeId(1)),
             kind: EntryKind::Command,
             clock: time,
-            body: kv::encode::encode(&envelope, command),
+            body: model::machine::entry::encode::<etcd::Data>(&envelope, command),
         };
         self.log.push(AppliedEntry { entry, at: at(time) });
     }
@@ -92,23 +96,23 @@ impl HistoryBuilder {
     fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
         let asked = self.ops.len();
         self.line(Some(asked), number, from + 5, &command);
-        let reply = self.model.apply(number, from + 5, &command);
+        let reply = self.model.apply(number, from + 5, &command).unwrap();
         self.op(
             Operation::Write(command, number),
             from,
             from + 10,
-            Response::Service(Answer::Kv(reply)),
+            Response::Service(ServiceResponse::Etcd(reply)),
         );
     }
 
-    fn read(&mut self, from: u64, query: RangeQuery, level: Level) {
+    fn read(&mut self, from: u64, query: RangeQuery, level: Consistency) {
         let query = Query::Range(query);
         let reply = self.model.read(self.model.revision(), &self.model.unversioned(), &query);
         self.op(
             Operation::Read(query, level),
             from,
             from + 10,
-            Response::Service(Answer::Kv(reply)),
+            Response::Service(ServiceResponse::Etcd(reply)),
         );
     }
 
@@ -119,7 +123,7 @@ impl HistoryBuilder {
             what,
             from,
             from + 10,
-            Response::Service(Answer::Lease { status, keys: Vec::new() }),
+            without_revision(OpResult::Lease { status, keys: Vec::new() }),
         );
     }
 }
@@ -140,7 +144,7 @@ const LOST: usize = 13;
 fn good() -> Evidence {
     let mut scribe = HistoryBuilder::default();
     let (k, all) = (KeyRange::One("k".into()), KeyRange::From("\0".into()));
-    let strict = Level::Linearizable;
+    let strict = Consistency::Linearizable;
     scribe.write(None, 10, Command::Put(put("k", "a")));
     scribe.write(None, 30, Command::Put(put("k", "b")));
     scribe.read(50, range(k.clone(), None), strict);
@@ -155,7 +159,7 @@ fn good() -> Evidence {
     let numbered = Command::Put(put("k", "c"));
     scribe.write(Some((9, 1)), 580, numbered.clone());
     scribe.write(Some((9, 1)), 600, numbered);
-    scribe.read(620, range(all.clone(), None), Level::Serializable);
+    scribe.read(620, range(all.clone(), None), Consistency::Serializable);
     scribe.write(None, 640, Command::Put(put("k", "lost")));
     let lost = scribe.ops.last_mut().expect("it was asked");
     (lost.outcome, lost.complete) = (Outcome::Unknown, None);
@@ -191,16 +195,16 @@ fn says(damage: impl FnOnce(&mut Evidence)) -> String {
     evidence.check_all().iter().map(|it| format!("{it}\n")).collect()
 }
 
-fn answer(evidence: &mut Evidence, op: usize) -> &mut Reply {
+fn answer(evidence: &mut Evidence, op: usize) -> &mut etcd::Response {
     match &mut evidence.history.ops[op].outcome {
-        Outcome::Ok(Response::Service(Answer::Kv(reply))) => reply,
+        Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) => reply,
         other => panic!("{other:?} is no answer of the keyspace"),
     }
 }
 
 fn pairs(evidence: &mut Evidence, op: usize) -> &mut Vec<KeyValue> {
     match &mut answer(evidence, op).result {
-        Ok(OpReply::Range(range)) => &mut range.kvs,
+        Ok(OpResult::Range(range)) => &mut range.kvs,
         other => panic!("{other:?} is no range"),
     }
 }
@@ -245,8 +249,9 @@ fn a_write_that_one_node_does_not_hold_in_the_end() {
 fn a_stale_read() {
     let stale = says(|it| {
         let old = answer(it, READ_OLD).clone();
-        let OpReply::Range(old) = old.result.expect("a range") else { panic!("a range") };
-        *answer(it, READ_B) = Reply { revision: Revision(2), result: Ok(OpReply::Range(old)) };
+        let OpResult::Range(old) = old.result.expect("a range") else { panic!("a range") };
+        *answer(it, READ_B) =
+            etcd::Response { revision: Revision(2), result: Ok(OpResult::Range(old)) };
     });
     assert!(stale.contains("linear") && stale.contains("stale"), "{stale}");
 }
@@ -280,7 +285,8 @@ fn a_number_that_is_done_twice() {
 #[test]
 fn a_write_that_was_said_not_to_be_done() {
     let there = says(|it| {
-        it.history.ops[LOST].outcome = Outcome::Failed(RequestError::NoLeader);
+        it.history.ops[LOST].outcome =
+            Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
         it.history.ops[LOST].complete = Some(at(650));
     });
     assert!(there.contains("reported as failed"), "{there}");
@@ -450,7 +456,7 @@ fn a_lease_that_is_renewed_after_its_end() {
         let mut seen = late.clone();
         (seen.invoke, seen.complete) = (at(1_520), Some(at(1_530)));
         seen.what = Operation::Leases;
-        seen.outcome = Outcome::Ok(Response::Service(Answer::Leases(Vec::new())));
+        seen.outcome = Outcome::Ok(without_revision(OpResult::Leases(Vec::new())));
         it.history.ops.extend([seen, late]);
     });
     assert!(renewed.contains("linear: "), "{renewed}");
@@ -467,7 +473,8 @@ fn log_time_that_goes_back_or_is_too_fast() {
 fn a_refusal_without_a_reason() {
     let refused = says(|it| {
         let mut op = it.history.ops[LOST].clone();
-        (op.outcome, op.complete) = (Outcome::Failed(RequestError::NoSpace), Some(at(700)));
+        (op.outcome, op.complete) =
+            (Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace)), Some(at(700)));
         it.history.ops.push(op);
     });
     assert!(refused.contains("rejections: there was no reason"), "{refused}");

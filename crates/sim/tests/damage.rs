@@ -12,8 +12,10 @@
 use base::prng::Prng;
 use base::{Index, Revision};
 use core::time::Duration;
-use kv::command::{Command, KeyValue, KvError, OpReply, Query, Reply};
-use node::event::{Answer, Level, RequestError, Response};
+use etcd::{Command, KeyValue, KvError, OpResult, Query};
+use model::BadRequest;
+use model::Unavailable;
+use node::event::{Consistency, RequestError, Response, ServiceResponse};
 use sim::check::etcd::evidence::Evidence;
 use sim::check::etcd::replay::Replay;
 use sim::params::Theme;
@@ -64,7 +66,8 @@ fn kinds() -> Vec<EventKind> {
             let Some(asked) = prng.pick(&places).and_then(|place| asked(it, *place)) else {
                 return false;
             };
-            it.history.ops[asked].outcome = Outcome::Failed(RequestError::NoLeader);
+            it.history.ops[asked].outcome =
+                Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
             true
         }),
         always("an answer names another revision", |it, prng| {
@@ -89,7 +92,7 @@ fn kinds() -> Vec<EventKind> {
         always("a read shows another version", |it, prng| pair(it, prng, |kv| kv.version += 1)),
         always("a read lacks a pair", |it, prng| {
             reply(it, prng, read_pairs, |reply, prng| {
-                let Ok(OpReply::Range(range)) = &mut reply.result else { return false };
+                let Ok(OpResult::Range(range)) = &mut reply.result else { return false };
                 range.kvs.remove(prng.below(range.kvs.len() as u64) as usize);
                 true
             })
@@ -165,8 +168,12 @@ fn kinds() -> Vec<EventKind> {
         mostly("a lease ends half a second sooner", "it may have ended late", |it, prng| {
             let ends = |it: &Evidence, place: usize| {
                 let body = it.log[place].entry.body.clone();
-                let command = kv::encode::decode(body).map(|(_, command)| command);
-                matches!(command, Ok(Command::LeaseExpire { .. }))
+                let command =
+                    model::machine::entry::decode::<etcd::Data>(body).map(|(_, command)| command);
+                matches!(
+                    command,
+                    Ok(model::machine::entry::Payload::Command(Command::LeaseExpire { .. }))
+                )
             };
             let all: Vec<usize> = (0..it.log.len()).filter(|place| ends(it, *place)).collect();
             let Some(place) = prng.pick(&all).copied() else { return false };
@@ -184,15 +191,18 @@ fn kinds() -> Vec<EventKind> {
             "it may have ended just then",
             |it, prng| {
                 let renewed = |op: &Op| match &op.outcome {
-                    Outcome::Ok(Response::Service(Answer::Lease { status, .. })) => {
-                        status.ttl_s > 0
-                    }
+                    Outcome::Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
+                        result: Ok(OpResult::Lease { status, .. }),
+                        ..
+                    }))) => status.ttl_s > 0,
                     _ => false,
                 };
                 let all: Vec<usize> = ops(it, renewed);
                 let Some(place) = prng.pick(&all).copied() else { return false };
-                let Outcome::Ok(Response::Service(Answer::Lease { status, keys })) =
-                    &mut it.history.ops[place].outcome
+                let Outcome::Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
+                    result: Ok(OpResult::Lease { status, keys }),
+                    ..
+                }))) = &mut it.history.ops[place].outcome
                 else {
                     return false;
                 };
@@ -215,7 +225,8 @@ fn kinds() -> Vec<EventKind> {
         always("a refusal has no reason", |it, prng| {
             let all = ops(it, |op| matches!(op.outcome, Outcome::Unknown));
             let Some(place) = prng.pick(&all).copied() else { return false };
-            it.history.ops[place].outcome = Outcome::Failed(RequestError::NoSuchKeyspace);
+            it.history.ops[place].outcome =
+                Outcome::Failed(RequestError::Bad(BadRequest::NoSuchKeyspace));
             true
         }),
     ]
@@ -223,7 +234,7 @@ fn kinds() -> Vec<EventKind> {
 
 /// Which request an entry is for.
 fn asked(it: &Evidence, line: usize) -> Option<usize> {
-    let (envelope, _) = kv::encode::decode(it.log[line].entry.body.clone()).ok()?;
+    let envelope = model::machine::entry::envelope(&it.log[line].entry.body).ok()?;
     usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
 }
 
@@ -271,18 +282,19 @@ fn reply(
     it: &mut Evidence,
     prng: &mut Prng,
     which: fn(&Op, &Response) -> bool,
-    change: fn(&mut Reply, &mut Prng) -> bool,
+    change: fn(&mut etcd::Response, &mut Prng) -> bool,
 ) -> bool {
     let fits = |op: &Op| {
         op.answered().is_some_and(|(_, answer)| {
             let good =
-                matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok());
+                matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
             good && which(op, answer)
         })
     };
     let all = ops(it, fits);
     let Some(place) = prng.pick(&all).copied() else { return false };
-    let Outcome::Ok(Response::Service(Answer::Kv(reply))) = &mut it.history.ops[place].outcome
+    let Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) =
+        &mut it.history.ops[place].outcome
     else {
         return false;
     };
@@ -290,7 +302,10 @@ fn reply(
 }
 
 fn read_pairs(op: &Op, answer: &Response) -> bool {
-    let Response::Service(Answer::Kv(Reply { result: Ok(OpReply::Range(range)), .. })) = answer
+    let Response::Service(ServiceResponse::Etcd(etcd::Response {
+        result: Ok(OpResult::Range(range)),
+        ..
+    })) = answer
     else {
         return false;
     };
@@ -298,7 +313,7 @@ fn read_pairs(op: &Op, answer: &Response) -> bool {
 }
 
 fn read_old(op: &Op, answer: &Response) -> bool {
-    let Response::Service(Answer::Kv(reply)) = answer else { return false };
+    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { return false };
     match &op.what {
         Operation::Read(Query::Range(query), _) => {
             query.revision.is_some_and(|at| at < reply.revision)
@@ -310,11 +325,12 @@ fn read_old(op: &Op, answer: &Response) -> bool {
 fn pair(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool {
     let all = ops(it, |op| op.answered().is_some_and(|(_, answer)| read_pairs(op, answer)));
     let Some(place) = prng.pick(&all).copied() else { return false };
-    let Outcome::Ok(Response::Service(Answer::Kv(reply))) = &mut it.history.ops[place].outcome
+    let Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) =
+        &mut it.history.ops[place].outcome
     else {
         return false;
     };
-    let Ok(OpReply::Range(range)) = &mut reply.result else { return false };
+    let Ok(OpResult::Range(range)) = &mut reply.result else { return false };
     let place = prng.below(range.kvs.len() as u64) as usize;
     change(&mut range.kvs[place]);
     true
@@ -325,10 +341,13 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
     let replay = Replay::new(&it.log).expect("a log");
     let mut before = Vec::new();
     for (place, op) in it.history.ops.iter().enumerate() {
-        let Operation::Read(query @ Query::Range(range), Level::Linearizable) = &op.what else {
+        let Operation::Read(query @ Query::Range(range), Consistency::Linearizable) = &op.what
+        else {
             continue;
         };
-        let Some((_, Response::Service(Answer::Kv(reply)))) = op.answered() else { continue };
+        let Some((_, Response::Service(ServiceResponse::Etcd(reply)))) = op.answered() else {
+            continue;
+        };
         let old = replay.steps.iter().rposition(|step| step.revision < reply.revision);
         let Some(step) = old.and_then(|place| replay.steps.get(place)) else { continue };
         let answer = replay.model.read(step.revision, &step.unversioned, query);
@@ -337,7 +356,7 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
         }
     }
     let Some((place, answer)) = prng.pick(&before).cloned() else { return false };
-    it.history.ops[place].outcome = Outcome::Ok(Response::Service(Answer::Kv(answer)));
+    it.history.ops[place].outcome = Outcome::Ok(Response::Service(ServiceResponse::Etcd(answer)));
     true
 }
 

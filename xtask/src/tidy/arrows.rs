@@ -8,22 +8,24 @@ use super::{Diagnostic, tokens};
 const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("consensus", &["base"]),
-    ("kv", &["base"]),
+    ("model", &["base", "cluster"]),
+    ("etcd", &["base", "model"]),
     ("cluster", &["base"]),
     ("journal", &["base"]),
     ("proto", &[]),
-    ("api", &["base", "kv", "proto"]),
-    ("service", &["base", "kv", "cluster"]),
-    ("metadata", &["base", "consensus", "cluster", "journal", "service"]),
-    ("node", &["base", "consensus", "cluster", "journal", "service", "metadata"]),
-    ("recovery", &["base", "consensus", "journal", "service", "metadata", "node"]),
+    ("api", &["base", "model", "etcd", "proto"]),
+    ("service", &["base", "model", "etcd"]),
+    ("metadata", &["base", "consensus", "cluster", "journal", "model", "service"]),
+    ("node", &["base", "consensus", "cluster", "journal", "model", "service", "metadata"]),
+    ("recovery", &["base", "consensus", "journal", "model", "service", "metadata", "node"]),
     ("tls", &[]),
     ("diagnosis", &["proto"]),
     (
         "server",
         &[
             "base",
-            "kv",
+            "model",
+            "etcd",
             "journal",
             "metadata",
             "node",
@@ -39,7 +41,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
         &[
             "base",
             "consensus",
-            "kv",
+            "model",
+            "etcd",
             "journal",
             "service",
             "metadata",
@@ -58,15 +61,14 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 
 /// Dependencies for tests only: from, to, reason.
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
-    ("node", "kv", "its tests send commands of etcd's data model"),
-    ("recovery", "kv", "its tests save states of etcd's data model"),
+    ("node", "etcd", "its tests send commands of etcd's data model"),
+    ("recovery", "etcd", "its tests save states of etcd's data model"),
     ("node", "recovery", "its tests restore clusters"),
     ("cli", "base", "its torture test draws faults from a seed"),
 ];
 
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.
 const NARROW: &[(&str, &str, &[&str], &str)] = &[
-    ("api", "kv", &["command"], "an API's quirk reaches the log only as a command"),
     ("client", "cluster", &["partition"], "a caller finds the shard of a key, it plans nothing"),
     ("server", "journal", &["disk"], "the server performs disk operations, it does not read logs"),
     (
@@ -92,7 +94,8 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
     ("consensus", &["bytes"]),
-    ("kv", &["bytes"]),
+    ("model", &["bytes"]),
+    ("etcd", &["bytes"]),
     ("cluster", &[]),
     ("journal", &["bytes"]),
     ("proto", &["prost", "tonic", "tonic-prost"]),
@@ -218,9 +221,9 @@ mod tests {
 
     #[test]
     fn pure_crates_link_few_external_crates() {
-        assert!(refused("kv", "imbl", DependencyKind::Normal, false));
-        assert!(refused("kv", "tokio", DependencyKind::Normal, false));
-        assert!(!refused("kv", "proptest", DependencyKind::Dev, false));
+        assert!(refused("etcd", "imbl", DependencyKind::Normal, false));
+        assert!(refused("etcd", "tokio", DependencyKind::Normal, false));
+        assert!(!refused("etcd", "proptest", DependencyKind::Dev, false));
         assert!(refused("api", "protox", DependencyKind::Build, false));
         assert!(refused("sim", "tokio", DependencyKind::Normal, false));
         assert!(!refused("server", "tokio", DependencyKind::Normal, false));
@@ -232,10 +235,6 @@ mod tests {
 
     #[test]
     fn a_restricted_dependency_allows_only_its_modules() {
-        let api = "crates/api/src/etcd/kv/mod.rs";
-        assert_eq!(messages(api, "use kv::command::{Command, Reply};").len(), 0);
-        assert_eq!(messages(api, "use kv::{command::Command, watch::Event};").len(), 1);
-        assert_eq!(messages(api, "fn a(b: kv::commander::B) {}").len(), 1);
         assert_eq!(
             messages("crates/client/src/retry/call.rs", "use cluster::partition::Slot;").len(),
             0

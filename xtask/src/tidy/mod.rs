@@ -19,7 +19,8 @@ use xtask::Result;
 const PURE_CRATES: &[&str] = &[
     "base",
     "consensus",
-    "kv",
+    "model",
+    "etcd",
     "cluster",
     "journal",
     "service",

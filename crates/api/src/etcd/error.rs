@@ -2,7 +2,8 @@
 
 use alloc::borrow::Cow;
 use base::mutant;
-use kv::command::{KvError, RequestError};
+use etcd::KvError;
+use model::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
 
 /// The codes of gRPC, by their numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -266,13 +267,10 @@ impl From<KvError> for Status {
             KvError::DuplicateKey => Self::DUPLICATE_KEY,
             KvError::Compacted { .. } => Self::COMPACTED,
             KvError::FutureRevision => Self::FUTURE_REVISION,
-            KvError::RightsChanged => Self::AUTH_OLD_REVISION,
             KvError::LeaseExists => Self::LEASE_EXISTS,
             KvError::LeaseTtlTooLarge => Self::LEASE_TTL_TOO_LARGE,
             KvError::NoSpace => Self::NO_SPACE,
             KvError::Corrupt => Self::CORRUPT,
-            KvError::SequenceOld { .. } => Self::SEQUENCE_OLD,
-            KvError::SequenceGap { .. } => Self::SEQUENCE_GAP,
         }
     }
 }
@@ -282,30 +280,40 @@ impl From<KvError> for Status {
 impl From<RequestError> for Status {
     fn from(why: RequestError) -> Self {
         match why {
-            RequestError::NoLeader => Self::NO_LEADER,
-            RequestError::LeaderChanged => {
-                mutant!(UnknownOutcomeReportedAsFailure, Self::LEADER_CHANGED, Self::NO_LEADER)
-            }
-            RequestError::TimedOut => Self::TIMED_OUT,
-            RequestError::OutcomeLost => Self::OUTCOME_LOST,
-            RequestError::TooManyRequests => Self::TOO_MANY_REQUESTS,
-            RequestError::NoSpace => Self::NO_SPACE,
-            RequestError::TooLarge => Self::TOO_LARGE,
-            RequestError::NoSuchKeyspace => Self::KEYSPACE_NOT_FOUND,
-            RequestError::SeveralShards => Self::SEVERAL_SHARDS,
-            RequestError::LeaseIdTaken => Self::LEASE_ID,
-            RequestError::Elsewhere => Self::ELSEWHERE,
-            RequestError::Stopped => Self::STOPPED,
-            RequestError::NotLeader => Self::NOT_LEADER,
-            RequestError::BadTransferee => Self::BAD_TRANSFEREE,
-            RequestError::AtRisk => Self::UNHEALTHY,
-            RequestError::LearnerBehind => Self::LEARNER_BEHIND,
-            RequestError::Fixed => Self::NOT_CAPABLE,
-            RequestError::RightsChanged => Self::AUTH_OLD_REVISION,
-            RequestError::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
-            RequestError::Unauthenticated => Self::USER_EMPTY,
-            RequestError::Denied => Self::PERMISSION_DENIED,
-            RequestError::TokenInvalid => Self::INVALID_TOKEN,
+            RequestError::Bad(why) => match why {
+                BadRequest::SequenceOld => Self::SEQUENCE_OLD,
+                BadRequest::SequenceGap => Self::SEQUENCE_GAP,
+                BadRequest::TooLarge => Self::TOO_LARGE,
+                BadRequest::NoSuchKeyspace => Self::KEYSPACE_NOT_FOUND,
+                BadRequest::SeveralShards => Self::SEVERAL_SHARDS,
+                BadRequest::SessionIdChosen => Self::LEASE_ID,
+                BadRequest::BadTransferee => Self::BAD_TRANSFEREE,
+                BadRequest::FixedMembership => Self::NOT_CAPABLE,
+            },
+            RequestError::Forbidden(why) => match why {
+                Forbidden::Unauthenticated => Self::USER_EMPTY,
+                Forbidden::Denied => Self::PERMISSION_DENIED,
+                Forbidden::TokenInvalid => Self::INVALID_TOKEN,
+            },
+            RequestError::Unavailable(why) => match why {
+                Unavailable::NoLeader => Self::NO_LEADER,
+                Unavailable::TooManyRequests => Self::TOO_MANY_REQUESTS,
+                Unavailable::NoSpace => Self::NO_SPACE,
+                Unavailable::Elsewhere => Self::ELSEWHERE,
+                Unavailable::NotLeader => Self::NOT_LEADER,
+                Unavailable::AtRisk => Self::UNHEALTHY,
+                Unavailable::LearnerBehind => Self::LEARNER_BEHIND,
+                Unavailable::RightsChanged => Self::AUTH_OLD_REVISION,
+                Unavailable::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
+            },
+            RequestError::Unknown(why) => match why {
+                UnknownOutcome::LeaderChanged => {
+                    mutant!(UnknownOutcomeReportedAsFailure, Self::LEADER_CHANGED, Self::NO_LEADER)
+                }
+                UnknownOutcome::TimedOut => Self::TIMED_OUT,
+                UnknownOutcome::OutcomeLost => Self::OUTCOME_LOST,
+                UnknownOutcome::Stopped => Self::STOPPED,
+            },
         }
     }
 }
@@ -352,43 +360,59 @@ mod tests {
     #[test]
     fn what_the_node_refuses_has_etcds_code_and_text() {
         let table = [
-            (RequestError::NoLeader, 14, "etcdserver: no leader"),
-            (RequestError::LeaderChanged, 14, "etcdserver: leader changed"),
-            (RequestError::TimedOut, 14, "etcdserver: request timed out"),
+            (RequestError::Unavailable(Unavailable::NoLeader), 14, "etcdserver: no leader"),
             (
-                RequestError::OutcomeLost,
+                RequestError::Unknown(UnknownOutcome::LeaderChanged),
+                14,
+                "etcdserver: leader changed",
+            ),
+            (RequestError::Unknown(UnknownOutcome::TimedOut), 14, "etcdserver: request timed out"),
+            (
+                RequestError::Unknown(UnknownOutcome::OutcomeLost),
                 14,
                 "etcdserver: request timed out, possibly due to connection lost",
             ),
-            (RequestError::TooManyRequests, 8, "etcdserver: too many requests"),
-            (RequestError::TooLarge, 3, "etcdserver: request is too large"),
-            (RequestError::Stopped, 14, "etcdserver: server stopped"),
             (
-                RequestError::SeveralShards,
+                RequestError::Unavailable(Unavailable::TooManyRequests),
+                8,
+                "etcdserver: too many requests",
+            ),
+            (RequestError::Bad(BadRequest::TooLarge), 3, "etcdserver: request is too large"),
+            (RequestError::Unknown(UnknownOutcome::Stopped), 14, "etcdserver: server stopped"),
+            (
+                RequestError::Bad(BadRequest::SeveralShards),
                 9,
                 "etcdserver: keys are in several shards of this keyspace, send one request for each shard",
             ),
             (
-                RequestError::LeaseIdTaken,
+                RequestError::Bad(BadRequest::SessionIdChosen),
                 3,
                 "etcdserver: this keyspace assigns lease IDs itself, request ID 0",
             ),
             (
-                RequestError::Elsewhere,
+                RequestError::Unavailable(Unavailable::Elsewhere),
                 14,
                 "etcdserver: shard is held by other members, connect to one of them",
             ),
-            (RequestError::NoSuchKeyspace, 5, "etcdserver: requested keyspace not found"),
-            (RequestError::NoSpace, 8, "etcdserver: mvcc: database space exceeded"),
-            (RequestError::NotLeader, 9, "etcdserver: not leader"),
-            (RequestError::BadTransferee, 9, "etcdserver: bad leader transferee"),
-            (RequestError::AtRisk, 14, "etcdserver: unhealthy cluster"),
             (
-                RequestError::LearnerBehind,
+                RequestError::Bad(BadRequest::NoSuchKeyspace),
+                5,
+                "etcdserver: requested keyspace not found",
+            ),
+            (
+                RequestError::Unavailable(Unavailable::NoSpace),
+                8,
+                "etcdserver: mvcc: database space exceeded",
+            ),
+            (RequestError::Unavailable(Unavailable::NotLeader), 9, "etcdserver: not leader"),
+            (RequestError::Bad(BadRequest::BadTransferee), 9, "etcdserver: bad leader transferee"),
+            (RequestError::Unavailable(Unavailable::AtRisk), 14, "etcdserver: unhealthy cluster"),
+            (
+                RequestError::Unavailable(Unavailable::LearnerBehind),
                 9,
                 "etcdserver: can only promote a learner member which is in sync with leader",
             ),
-            (RequestError::Fixed, 9, "etcdserver: not capable"),
+            (RequestError::Bad(BadRequest::FixedMembership), 9, "etcdserver: not capable"),
         ];
         for (error, code, text) in table {
             assert_eq!(seen(error), (code, text.into()));

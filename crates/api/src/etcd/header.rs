@@ -1,7 +1,7 @@
 //! Converts response headers, numbers and key-value pairs to their wire form.
 
 use base::{ClusterId, NodeId, Revision};
-use kv::command::KeyValue;
+use etcd::KeyValue;
 use proto::{etcdserverpb, mvccpb};
 
 /// The response header: the responding member and its revision.

@@ -11,7 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::LEASE_TTL_S_MAX;
 use bytes::Bytes;
-use kv::command::{Command, LeaseGrant, LeaseStatus, OpReply, Reply};
+use etcd::{Command, LeaseGrant, LeaseStatus, OpResult};
 use proto::etcdserverpb as wire;
 use proto::metadata::KEYSPACE;
 
@@ -38,9 +38,12 @@ pub const fn revoke(request: wire::LeaseRevokeRequest) -> KvRequest {
 }
 
 /// The response to `LeaseGrant`.
-pub fn granted(response: Reply, header: Header) -> Result<wire::LeaseGrantResponse, Status> {
+pub fn granted(
+    response: etcd::Response,
+    header: Header,
+) -> Result<wire::LeaseGrantResponse, Status> {
     match response.result? {
-        OpReply::LeaseGrant { id, ttl_s } => Ok(wire::LeaseGrantResponse {
+        OpResult::LeaseGrant { id, ttl_s } => Ok(wire::LeaseGrantResponse {
             header: Some(header.at(response.revision).wire()),
             id,
             ttl: signed(ttl_s),
@@ -51,9 +54,12 @@ pub fn granted(response: Reply, header: Header) -> Result<wire::LeaseGrantRespon
 }
 
 /// The response to `LeaseRevoke`.
-pub fn revoked(response: Reply, header: Header) -> Result<wire::LeaseRevokeResponse, Status> {
+pub fn revoked(
+    response: etcd::Response,
+    header: Header,
+) -> Result<wire::LeaseRevokeResponse, Status> {
     match response.result? {
-        OpReply::LeaseRevoke => {
+        OpResult::LeaseRevoke => {
             Ok(wire::LeaseRevokeResponse { header: Some(header.at(response.revision).wire()) })
         }
         _ => Err(Status::WRONG_RESPONSE),

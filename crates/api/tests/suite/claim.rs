@@ -3,14 +3,14 @@
 use api::etcd::error::{Code, Status};
 use api::etcd::kv::KvRequest;
 use api::etcd::recipe::claim::{Claim, Won};
-use api::etcd::recipe::{Next, Outcome};
-use api::etcd::recipe::{election, lock};
+use api::etcd::recipe::{Next, Outcome, election, lock};
 use base::Revision;
 use bytes::Bytes;
-use kv::command::{
-    Command, CompareWith, KeyRange, KeyValue, KvError, OpReply, Query, RangeReply, Reply,
-    RequestError, TxnOp, TxnReply,
+use etcd::{
+    Command, CompareWith, KeyRange, KeyValue, KvError, OpResult, Query, RangeResult, TxnOp,
+    TxnResult,
 };
+use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
 use proto::v3lockpb::LockRequest;
 
 const LEASE: i64 = 0x2a;
@@ -25,18 +25,18 @@ fn kv(key: &'static str, create: u64) -> KeyValue {
     KeyValue { key, create, modified, version: 1, lease: LEASE, value, extension }
 }
 
-fn found(kv: Option<KeyValue>) -> OpReply {
-    OpReply::Range(RangeReply { kvs: kv.into_iter().collect(), more: false, count: 1 })
+fn found(kv: Option<KeyValue>) -> OpResult {
+    OpResult::Range(RangeResult { kvs: kv.into_iter().collect(), more: false, count: 1 })
 }
 
-fn said(revision: u64, replies: Vec<OpReply>) -> Outcome {
-    let result = Ok(OpReply::Txn(TxnReply { succeeded: true, replies }));
-    Outcome::Reply(Reply { revision: Revision(revision), result })
+fn said(revision: u64, results: Vec<OpResult>) -> Outcome {
+    let result = Ok(OpResult::Txn(TxnResult { succeeded: true, results }));
+    Outcome::Response(etcd::Response { revision: Revision(revision), result })
 }
 
 /// The answer to whoever queues.
 fn placed(revision: u64, before: Option<KeyValue>, first: KeyValue) -> Outcome {
-    said(revision, vec![OpReply::Put { previous: before }, found(Some(first))])
+    said(revision, vec![OpResult::Put { previous: before }, found(Some(first))])
 }
 
 /// The answer to whoever looks.
@@ -89,8 +89,8 @@ fn waiting(lease: i64) -> Claim {
     let mut claim = claim(lease);
     claim.begin();
     if lease == 0 {
-        let result = Ok(OpReply::LeaseGrant { id: LEASE, ttl_s: 60 });
-        claim.step(Outcome::Reply(Reply { revision: Revision(8), result }), true);
+        let result = Ok(OpResult::LeaseGrant { id: LEASE, ttl_s: 60 });
+        claim.step(Outcome::Response(etcd::Response { revision: Revision(8), result }), true);
     }
     let looks = claim.step(placed(9, None, kv("job/1", 5)), true);
     assert!(matches!(looks, Next::Send(KvRequest::Read { query: Query::Txn(_), .. })), "{looks:?}");
@@ -142,8 +142,16 @@ fn who_waits_no_longer_leaves_the_queue() {
         revoke,
         "his lease was made for him alone"
     );
-    assert_eq!(command(claim.step(Outcome::Error(RequestError::LeaderChanged), false)), revoke);
-    assert_eq!(failed(claim.step(Outcome::Error(RequestError::Stopped), false)).0, Code::Canceled);
+    assert_eq!(
+        command(
+            claim.step(Outcome::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged)), false)
+        ),
+        revoke
+    );
+    assert_eq!(
+        failed(claim.step(Outcome::Error(RequestError::Unknown(UnknownOutcome::Stopped)), false)).0,
+        Code::Canceled
+    );
 }
 
 #[test]
@@ -163,7 +171,7 @@ fn a_lost_leader_is_not_the_end_and_a_lost_cluster_is() {
     let first = claim.begin();
     let mut tries = 1;
     let end = loop {
-        match claim.step(Outcome::Error(RequestError::TimedOut), true) {
+        match claim.step(Outcome::Error(RequestError::Unknown(UnknownOutcome::TimedOut)), true) {
             again @ Next::Send(_) => assert_eq!(again, first),
             end => break end,
         }
@@ -176,18 +184,22 @@ fn a_lost_leader_is_not_the_end_and_a_lost_cluster_is() {
 fn refusals_have_etcds_words_and_name_the_way_out() {
     let mut claim = claim(LEASE);
     claim.begin();
-    let gone = Reply { revision: Revision(9), result: Err(KvError::LeaseNotFound) };
-    let end = failed(claim.step(Outcome::Reply(gone), true));
+    let gone = etcd::Response { revision: Revision(9), result: Err(KvError::LeaseNotFound) };
+    let end = failed(claim.step(Outcome::Response(gone), true));
     assert_eq!(end, (Code::Unknown, "etcdserver: requested lease not found".into()));
     claim.begin();
-    let (code, text) = failed(claim.step(Outcome::Error(RequestError::SeveralShards), true));
+    let (code, text) =
+        failed(claim.step(Outcome::Error(RequestError::Bad(BadRequest::SeveralShards)), true));
     assert!(code == Code::FailedPrecondition && text.contains("--partition /"), "{text}");
 }
 
 #[test]
 fn a_member_that_cannot_watch_a_shard_looks_now_and_then() {
     let mut claim = waiting(LEASE);
-    assert_eq!(claim.step(Outcome::Error(RequestError::Elsewhere), true), Next::Pause);
+    assert_eq!(
+        claim.step(Outcome::Error(RequestError::Unavailable(Unavailable::Elsewhere)), true),
+        Next::Pause
+    );
     assert!(matches!(claim.step(Outcome::Lost, true), Next::Send(KvRequest::Read { .. })));
 }
 

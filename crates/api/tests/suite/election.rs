@@ -9,10 +9,10 @@ use api::etcd::recipe::{Next, Outcome};
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
 use core::convert::Infallible;
-use kv::command::{
-    Change, Changes, KeyRange, KeyValue, KvError, OpReply, Query, RangeReply, Reply, RequestError,
-    TxnOp, TxnReply,
+use etcd::{
+    Change, Changes, KeyRange, KeyValue, KvError, OpResult, Query, RangeResult, TxnOp, TxnResult,
 };
+use model::{RequestError, Unavailable};
 use proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
 
 const HEADER: Header =
@@ -24,14 +24,14 @@ fn kv(key: &'static str, create: u64, modified: u64) -> KeyValue {
     KeyValue { key, create, modified, version: 1, lease: 4, value, extension }
 }
 
-fn reply(revision: u64, succeeded: bool, replies: Vec<OpReply>) -> Reply {
-    let result = Ok(OpReply::Txn(TxnReply { succeeded, replies }));
-    Reply { revision: Revision(revision), result }
+fn reply(revision: u64, succeeded: bool, results: Vec<OpResult>) -> etcd::Response {
+    let result = Ok(OpResult::Txn(TxnResult { succeeded, results }));
+    etcd::Response { revision: Revision(revision), result }
 }
 
 fn leads(revision: u64, kv: Option<KeyValue>) -> Outcome {
-    let found = RangeReply { kvs: kv.into_iter().collect(), ..RangeReply::default() };
-    Outcome::Reply(reply(revision, true, vec![OpReply::Range(found)]))
+    let found = RangeResult { kvs: kv.into_iter().collect(), ..RangeResult::default() };
+    Outcome::Response(reply(revision, true, vec![OpResult::Range(found)]))
 }
 
 fn happened(all: &[(KeyValue, bool)]) -> Outcome {
@@ -92,10 +92,11 @@ fn what_history_does_not_know_any_more_is_not_told_twice() {
     let gone = happened(&[(kv("boss/a", 0, 21), true)]);
     assert_eq!(looks(observer.step(gone, &mut seen)), Some(21));
     let compacted = Err(KvError::Compacted { oldest: Revision(30) });
-    let compacted = Reply { revision: Revision(31), result: compacted };
-    assert_eq!(looks(observer.step(Outcome::Reply(compacted), &mut seen)), None);
+    let compacted = etcd::Response { revision: Revision(31), result: compacted };
+    assert_eq!(looks(observer.step(Outcome::Response(compacted), &mut seen)), None);
     // Whoever cannot watch it here goes to another member.
-    let end = observer.step(Outcome::Error(RequestError::Elsewhere), &mut seen);
+    let end =
+        observer.step(Outcome::Error(RequestError::Unavailable(Unavailable::Elsewhere)), &mut seen);
     assert_eq!(end, Next::End(Err(Status::ELSEWHERE)));
 }
 
@@ -114,6 +115,6 @@ fn only_who_leads_proclaims_and_nobody_resigns_for_others() {
     ] {
         assert_eq!(missing.unwrap_err().text, "\"leader\" field must be provided");
     }
-    let nobody = reply(9, true, vec![OpReply::Range(RangeReply::default())]);
+    let nobody = reply(9, true, vec![OpResult::Range(RangeResult::default())]);
     assert_eq!(election::leads(nobody, HEADER), Err(Status::NOBODY_ELECTED));
 }

@@ -1,14 +1,15 @@
 //! Requests of the KV service: what they become, and why they are refused.
 
-use ::kv::command::{
-    Command, CompareHow, CompareWith, DeleteRange, KeyRange, Level, Put, Query, RangeQuery, Sort,
-    SortTarget, Txn, TxnOp,
-};
 use api::etcd::error::Status;
 use api::etcd::kv::{self, KvRequest, TXN_DEPTH_MAX};
 use base::Revision;
 use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
 use bytes::Bytes;
+use etcd::{
+    Command, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Query, RangeQuery, Sort,
+    SortTarget, Txn, TxnOp,
+};
+use model::Consistency;
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
@@ -58,7 +59,7 @@ fn written(ask: Result<KvRequest, Status>) -> Command {
     }
 }
 
-fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Level) {
+fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Consistency) {
     match ask {
         Ok(KvRequest::Read { query: Query::Txn(txn), level }) => (txn, level),
         other => panic!("not a transaction that reads: {other:?}"),
@@ -68,9 +69,9 @@ fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Level) {
 #[test]
 fn a_range_is_linearizable_unless_it_says_otherwise() {
     let ask = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
-    assert_eq!(kv::range(range_of("k")), Ok(ask(Level::Linearizable)));
+    assert_eq!(kv::range(range_of("k")), Ok(ask(Consistency::Linearizable)));
     let serializable = RangeRequest { serializable: true, ..range_of("k") };
-    assert_eq!(kv::range(serializable), Ok(ask(Level::Serializable)));
+    assert_eq!(kv::range(serializable), Ok(ask(Consistency::Serializable)));
 }
 
 #[test]
@@ -96,7 +97,7 @@ fn a_range_carries_every_field() {
         create: (3, 4),
         ..RangeQuery::of(KeyRange::Span { start: bytes("k"), end: bytes("z") })
     };
-    let ask = KvRequest::Read { query: Query::Range(query), level: Level::Linearizable };
+    let ask = KvRequest::Read { query: Query::Range(query), level: Consistency::Linearizable };
     assert_eq!(kv::range(request), Ok(ask));
 }
 
@@ -206,7 +207,7 @@ fn a_transaction_of_ranges_is_a_read() {
     let (txn, level) = read_txn(kv::txn(request));
     assert_eq!(txn.success, [TxnOp::Range(query_of("a"))]);
     assert_eq!(txn.failure, [TxnOp::Range(query_of("b"))]);
-    assert_eq!(level, Level::Linearizable);
+    assert_eq!(level, Consistency::Linearizable);
 }
 
 #[test]
@@ -224,13 +225,13 @@ fn old_state_answers_a_transaction_only_of_serializable_ranges_without_compariso
     let old = op(Request::RequestRange(RangeRequest { serializable: true, ..range_of("k") }));
     let compare = Compare { key: bytes("k"), ..Default::default() };
     let level = |request| read_txn(kv::txn(request)).1;
-    assert_eq!(level(txn_of(vec![])), Level::Serializable);
-    assert_eq!(level(txn_of(vec![old.clone()])), Level::Serializable);
-    assert_eq!(level(txn_of(vec![old.clone(), range_op("k")])), Level::Linearizable);
+    assert_eq!(level(txn_of(vec![])), Consistency::Serializable);
+    assert_eq!(level(txn_of(vec![old.clone()])), Consistency::Serializable);
+    assert_eq!(level(txn_of(vec![old.clone(), range_op("k")])), Consistency::Linearizable);
     let branch = TxnRequest { failure: vec![range_op("k")], ..txn_of(vec![old.clone()]) };
-    assert_eq!(level(branch), Level::Linearizable);
+    assert_eq!(level(branch), Consistency::Linearizable);
     let compared = TxnRequest { compare: vec![compare], ..txn_of(vec![old]) };
-    assert_eq!(level(compared), Level::Linearizable);
+    assert_eq!(level(compared), Consistency::Linearizable);
 }
 
 #[test]
@@ -304,7 +305,7 @@ fn an_operation_without_content_and_a_key_that_is_empty_are_refused_in_both_bran
     assert_eq!(kv::txn(nameless), Err(Status::EMPTY_KEY));
 }
 
-fn compared(compare: Compare) -> Result<::kv::command::Compare, Status> {
+fn compared(compare: Compare) -> Result<::etcd::Compare, Status> {
     let compare = Compare { key: bytes("k"), ..compare };
     match kv::txn(TxnRequest { compare: vec![compare], ..Default::default() })? {
         KvRequest::Read { query: Query::Txn(mut txn), .. } => Ok(txn.compare.remove(0)),

@@ -6,7 +6,7 @@ use api::etcd::kv::KvRequest;
 use api::etcd::lease;
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
-use kv::command::{Command, KvError, LeaseGrant, LeaseStatus, OpReply, Reply};
+use etcd::{Command, KvError, LeaseGrant, LeaseStatus, OpResult};
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest};
 
 const HEADER: Header =
@@ -14,8 +14,8 @@ const HEADER: Header =
 
 const FLOOR_S: u64 = 2;
 
-fn reply(result: Result<OpReply, KvError>) -> Reply {
-    Reply { revision: Revision(11), result }
+fn reply(result: Result<OpResult, KvError>) -> etcd::Response {
+    etcd::Response { revision: Revision(11), result }
 }
 
 fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
@@ -53,7 +53,7 @@ fn an_id_is_handed_on_as_it_is_and_zero_is_left_to_the_node() {
 #[test]
 fn a_grant_is_answered_with_what_was_given() {
     let response =
-        lease::granted(reply(Ok(OpReply::LeaseGrant { id: 5, ttl_s: 60 })), HEADER).unwrap();
+        lease::granted(reply(Ok(OpResult::LeaseGrant { id: 5, ttl_s: 60 })), HEADER).unwrap();
     assert_eq!((response.id, response.ttl, response.error.as_str()), (5, 60, ""));
     assert_eq!(response.header.unwrap().revision, 11);
 }
@@ -62,7 +62,7 @@ fn a_grant_is_answered_with_what_was_given() {
 fn a_revocation_is_answered_at_its_revision() {
     let ask = lease::revoke(LeaseRevokeRequest { id: -4 });
     assert_eq!(ask, KvRequest::Write(Command::LeaseRevoke { id: -4 }));
-    let response = lease::revoked(reply(Ok(OpReply::LeaseRevoke)), HEADER).unwrap();
+    let response = lease::revoked(reply(Ok(OpResult::LeaseRevoke)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
 }
 
@@ -78,9 +78,9 @@ fn refusals_have_etcds_codes() {
 
 #[test]
 fn an_answer_of_another_kind_is_a_mistake_of_ours() {
-    let granted = lease::granted(reply(Ok(OpReply::LeaseRevoke)), HEADER);
+    let granted = lease::granted(reply(Ok(OpResult::LeaseRevoke)), HEADER);
     assert_eq!(granted, Err(Status::WRONG_RESPONSE));
-    let revoked = lease::revoked(reply(Ok(OpReply::Compact)), HEADER);
+    let revoked = lease::revoked(reply(Ok(OpResult::Compact)), HEADER);
     assert_eq!(revoked, Err(Status::WRONG_RESPONSE));
 }
 

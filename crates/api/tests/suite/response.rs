@@ -5,7 +5,7 @@ use api::etcd::header::Header;
 use api::etcd::kv::response;
 use base::{ClusterId, NodeId, Revision};
 use bytes::Bytes;
-use kv::command::{KeyValue, KvError, OpReply, RangeReply, Reply, TxnReply};
+use etcd::{KeyValue, KvError, OpResult, RangeResult, TxnResult};
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::response_op::Response;
 
@@ -24,20 +24,20 @@ fn pair(key: &'static str) -> KeyValue {
     }
 }
 
-fn reply(op: OpReply) -> Reply {
-    Reply { revision: Revision(9), result: Ok(op) }
+fn reply(op: OpResult) -> etcd::Response {
+    etcd::Response { revision: Revision(9), result: Ok(op) }
 }
 
-fn range_reply() -> OpReply {
-    OpReply::Range(RangeReply { kvs: vec![pair("a")], more: true, count: 5 })
+fn range_reply() -> OpResult {
+    OpResult::Range(RangeResult { kvs: vec![pair("a")], more: true, count: 5 })
 }
 
-fn deletion(deleted: u64) -> OpReply {
-    OpReply::DeleteRange { deleted, previous: vec![] }
+fn deletion(deleted: u64) -> OpResult {
+    OpResult::DeleteRange { deleted, previous: vec![] }
 }
 
-fn txn_reply(replies: Vec<OpReply>) -> OpReply {
-    OpReply::Txn(TxnReply { succeeded: true, replies })
+fn txn_reply(results: Vec<OpResult>) -> OpResult {
+    OpResult::Txn(TxnResult { succeeded: true, results })
 }
 
 fn full_header() -> Option<ResponseHeader> {
@@ -48,7 +48,7 @@ fn full_header() -> Option<ResponseHeader> {
 fn a_header_shows_the_revision_of_the_answer() {
     let header = response::range(reply(range_reply()), HEADER).unwrap().header;
     assert_eq!(header, full_header());
-    let header = response::put(reply(OpReply::Put { previous: None }), HEADER).unwrap().header;
+    let header = response::put(reply(OpResult::Put { previous: None }), HEADER).unwrap().header;
     assert_eq!(header, full_header());
     let header = response::delete_range(reply(deletion(0)), HEADER).unwrap().header;
     assert_eq!(header, full_header());
@@ -66,15 +66,15 @@ fn a_range_shows_pairs_more_and_count() {
 
 #[test]
 fn a_put_shows_the_pair_before_if_there_is_one() {
-    let none = response::put(reply(OpReply::Put { previous: None }), HEADER).unwrap();
+    let none = response::put(reply(OpResult::Put { previous: None }), HEADER).unwrap();
     assert_eq!(none.prev_kv, None);
-    let some = OpReply::Put { previous: Some(pair("a")) };
+    let some = OpResult::Put { previous: Some(pair("a")) };
     assert_eq!(response::put(reply(some), HEADER).unwrap().prev_kv.unwrap().version, 2);
 }
 
 #[test]
 fn a_deletion_shows_how_many_and_which() {
-    let op = OpReply::DeleteRange { deleted: 2, previous: vec![pair("a"), pair("b")] };
+    let op = OpResult::DeleteRange { deleted: 2, previous: vec![pair("a"), pair("b")] };
     let response = response::delete_range(reply(op), HEADER).unwrap();
     assert_eq!(response.deleted, 2);
     let keys: Vec<_> = response.prev_kvs.into_iter().map(|kv| kv.key).collect();
@@ -83,7 +83,7 @@ fn a_deletion_shows_how_many_and_which() {
 
 /// The header of every response of a transaction, those inside a transaction
 /// inside it too.
-fn inner_headers(replies: Vec<OpReply>) -> Vec<ResponseHeader> {
+fn inner_headers(results: Vec<OpResult>) -> Vec<ResponseHeader> {
     fn collect(response: Response, into: &mut Vec<ResponseHeader>) {
         match response {
             Response::ResponseRange(range) => into.extend(range.header),
@@ -98,7 +98,7 @@ fn inner_headers(replies: Vec<OpReply>) -> Vec<ResponseHeader> {
         }
     }
     let mut headers = Vec::new();
-    for op in response::txn(reply(txn_reply(replies)), HEADER).unwrap().responses {
+    for op in response::txn(reply(txn_reply(results)), HEADER).unwrap().responses {
         collect(op.response.unwrap(), &mut headers);
     }
     headers
@@ -115,7 +115,7 @@ fn inside_a_transaction_that_reads_headers_show_its_revision_alone() {
 
 #[test]
 fn before_the_first_change_of_a_transaction_headers_show_the_revision_before_it() {
-    let put = OpReply::Put { previous: None };
+    let put = OpResult::Put { previous: None };
     let ops = vec![range_reply(), deletion(0), put, range_reply()];
     assert_eq!(inner_headers(ops), [only(8), only(8), only(9), only(9)]);
     let ops = vec![range_reply(), deletion(1), range_reply()];
@@ -124,14 +124,14 @@ fn before_the_first_change_of_a_transaction_headers_show_the_revision_before_it(
 
 #[test]
 fn a_transaction_inside_has_an_empty_header_and_its_operations_do_not() {
-    let put = OpReply::Put { previous: None };
+    let put = OpResult::Put { previous: None };
     let ops = vec![txn_reply(vec![range_reply(), put]), range_reply()];
     assert_eq!(inner_headers(ops), [only(0), only(8), only(9), only(9)]);
 }
 
 #[test]
 fn a_refusal_keeps_its_text() {
-    let refused = Reply { revision: Revision(9), result: Err(KvError::FutureRevision) };
+    let refused = etcd::Response { revision: Revision(9), result: Err(KvError::FutureRevision) };
     assert_eq!(response::range(refused, HEADER), Err(Status::FUTURE_REVISION));
 }
 

@@ -1,6 +1,5 @@
 //! Whatever bytes a stranger sends: decoded or refused, translated or refused, never a panic.
 
-use ::kv::command::LeaseStatus;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::maintenance::{alarm, downgrade};
@@ -8,6 +7,7 @@ use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use api::etcd::{health, kv, lease, maintenance};
 use base::{ClusterId, NodeId, Revision, WatchKey};
 use bytes::Bytes;
+use etcd::LeaseStatus;
 use proptest::prelude::*;
 use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;

@@ -8,7 +8,7 @@ use api::etcd::kv::response;
 use api::etcd::maintenance::alarm;
 use api::etcd::maintenance::alarm::AlarmOperation;
 use base::{ClusterId, NodeId, Revision};
-use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact, KvError, OpReply, Reply};
+use etcd::{Alarm, AlarmChange, AlarmKind, Command, Compact, KvError, OpResult};
 use proto::etcdserverpb::{AlarmRequest, AlarmResponse, CompactionRequest};
 
 const HEADER: Header =
@@ -18,8 +18,8 @@ const GET: i32 = 0;
 const ACTIVATE: i32 = 1;
 const DEACTIVATE: i32 = 2;
 
-fn reply(result: Result<OpReply, KvError>) -> Reply {
-    Reply { revision: Revision(11), result }
+fn reply(result: Result<OpResult, KvError>) -> etcd::Response {
+    etcd::Response { revision: Revision(11), result }
 }
 
 fn asked(action: i32, alarm: i32) -> AlarmOperation {
@@ -62,12 +62,12 @@ fn without_an_alarm_or_an_action_that_exists_nothing_is_done() {
 
 #[test]
 fn a_change_is_answered_with_the_alarms_that_changed() {
-    let response = alarm::changed(reply(Ok(OpReply::Alarm(vec![FULL]))), HEADER).unwrap();
+    let response = alarm::changed(reply(Ok(OpResult::Alarm(vec![FULL]))), HEADER).unwrap();
     assert_eq!(shown(&response), [(4, 1)]);
     assert_eq!(response.header.unwrap().revision, 11);
-    let none = alarm::changed(reply(Ok(OpReply::Alarm(Vec::new()))), HEADER).unwrap();
+    let none = alarm::changed(reply(Ok(OpResult::Alarm(Vec::new()))), HEADER).unwrap();
     assert!(none.alarms.is_empty());
-    let other = alarm::changed(reply(Ok(OpReply::Compact)), HEADER);
+    let other = alarm::changed(reply(Ok(OpResult::Compact)), HEADER);
     assert_eq!(other, Err(Status::WRONG_RESPONSE));
 }
 
@@ -90,13 +90,13 @@ fn what_lies_before_zero_is_compacted_since_ever() {
 
 #[test]
 fn a_compaction_is_answered_at_the_revision_of_now() {
-    let response = response::compact(reply(Ok(OpReply::Compact)), HEADER).unwrap();
+    let response = response::compact(reply(Ok(OpResult::Compact)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
     let oldest = Revision(8);
     let compacted = response::compact(reply(Err(KvError::Compacted { oldest })), HEADER);
     assert_eq!(compacted, Err(Status::COMPACTED));
     let future = response::compact(reply(Err(KvError::FutureRevision)), HEADER);
     assert_eq!(future, Err(Status::FUTURE_REVISION));
-    let other = response::compact(reply(Ok(OpReply::LeaseRevoke)), HEADER);
+    let other = response::compact(reply(Ok(OpResult::LeaseRevoke)), HEADER);
     assert_eq!(other, Err(Status::WRONG_RESPONSE));
 }

@@ -7,7 +7,7 @@ use api::etcd::watch::fragment::PART_BYTES_MAX;
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream};
 use base::{ClusterId, NodeId, Revision, WatchKey};
 use bytes::Bytes;
-use kv::command::{Change, Changes, KeyRange, KeyValue};
+use etcd::{Change, Changes, KeyRange, KeyValue};
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{

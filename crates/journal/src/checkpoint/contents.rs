@@ -7,9 +7,7 @@ use base::limits::{CHUNK_BYTES_MAX, CHUNKS_MAX};
 use base::{Ballot, ChunkId, GroupId, Index, NodeId};
 use bytes::Bytes;
 
-const FORMAT: u16 = 1;
-/// The format that adds the group's protocol and membership.
-const FORMAT_OF_GROUP: u16 = 2;
+const FORMAT: u16 = 3;
 /// The encoded size of one entry in the chunk list.
 const LISTED_BYTES: usize = 36;
 
@@ -35,8 +33,9 @@ pub struct Contents {
     pub clock: u64,
     /// The chunks of the state, in order; at most [`CHUNKS_MAX`].
     pub chunks: Vec<Chunk>,
-    /// The group's protocol, as numbered by `consensus`. 0 in a backup, and in checkpoints from versions in which all
-    /// groups of a cluster used the same protocol.
+    /// The group's data model, as numbered by `service`; 0 for the metadata group.
+    pub service: u8,
+    /// The group's protocol, as numbered by `consensus`.
     pub protocol: u8,
     /// The group's membership at that entry, encoded as in membership entries; empty if not recorded.
     pub members: Bytes,
@@ -47,7 +46,7 @@ impl Contents {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(64 + self.chunks.len() * LISTED_BYTES);
-        out.put_u16(if self.is_anonymous() { FORMAT } else { FORMAT_OF_GROUP });
+        out.put_u16(FORMAT);
         out.put_u64(self.group.0);
         out.put_u64(self.index.0);
         out.put_u64(self.ballot.round);
@@ -58,10 +57,9 @@ impl Contents {
             out.extend_from_slice(&chunk.id.0);
             out.put_u32(chunk.bytes);
         }
-        if !self.is_anonymous() {
-            out.put_u8(self.protocol);
-            out.put_bytes(&self.members);
-        }
+        out.put_u8(self.service);
+        out.put_u8(self.protocol);
+        out.put_bytes(&self.members);
         out.into()
     }
 
@@ -69,8 +67,7 @@ impl Contents {
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let format = reader.u16()?;
-        let known = [FORMAT, FORMAT_OF_GROUP].contains(&format);
-        refuse("format of contents", u64::from(format), !known)?;
+        refuse("format of contents", u64::from(format), format != FORMAT)?;
         let group = GroupId(reader.u64()?);
         let index = Index(reader.u64()?);
         let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
@@ -82,23 +79,9 @@ impl Contents {
             return Err(CodecError::Short { wanted, left: reader.left() });
         }
         let chunks = (0..count).map(|_| listed(&mut reader)).collect::<Result<_, _>>()?;
-        let (protocol, members) = match format {
-            FORMAT => (0, Bytes::new()),
-            _ => (reader.u8()?, reader.bytes()?),
-        };
+        let (service, protocol, members) = (reader.u8()?, reader.u8()?, reader.bytes()?);
         reader.finish()?;
-        let contents = Self { group, index, ballot, clock, chunks, protocol, members };
-        refuse(
-            "format of contents",
-            u64::from(format),
-            format != FORMAT && contents.is_anonymous(),
-        )?;
-        Ok(contents)
-    }
-
-    /// Whether neither protocol nor membership is recorded.
-    const fn is_anonymous(&self) -> bool {
-        self.protocol == 0 && self.members.is_empty()
+        Ok(Self { group, index, ballot, clock, chunks, service, protocol, members })
     }
 
     /// The content hash: checkpoints with equal ids are identical.
@@ -145,7 +128,8 @@ mod tests {
             ballot: Ballot::new(5, NodeId(3)),
             clock: 77,
             chunks: plain.iter().map(chunk).collect(),
-            protocol: 0,
+            service: 1,
+            protocol: 1,
             members: Bytes::new(),
         }
     }

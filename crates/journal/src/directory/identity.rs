@@ -85,8 +85,8 @@ pub enum IdentityError {
     Disk(DiskError),
     /// The file has the wrong magic number.
     NotOurs,
-    /// A newer build wrote it.
-    Newer {
+    /// An older or newer build wrote it.
+    OtherVersion {
         /// The name of the unsupported field.
         what: &'static str,
         /// Its value.
@@ -113,10 +113,10 @@ impl fmt::Display for IdentityError {
         match self {
             Self::Disk(error) => error.fmt(f),
             Self::NotOurs => write!(f, "{FILE} is not of this program: choose another directory"),
-            Self::Newer { what, got } => write!(
+            Self::OtherVersion { what, got } => write!(
                 f,
-                "{FILE} was written by a newer version ({what} {got}); start that version or a \
-                 later one"
+                "{FILE} was written by another version of Trimaran ({what} {got}), which this one cannot \
+                 read; start that version instead"
             ),
             Self::Damaged(why) => write!(
                 f,
@@ -198,7 +198,7 @@ pub fn decode(content: &Bytes) -> Result<Identity, IdentityError> {
     let mut reader = Reader::new(content.slice_ref(fields));
     reader.take(MAGIC.len())?;
     let features = take_features(&mut reader, QUORUMS | JOINED)?
-        .map_err(|(what, got)| IdentityError::Newer { what, got })?;
+        .map_err(|(what, got)| IdentityError::OtherVersion { what, got })?;
     let identity = parse(&mut reader, features)?;
     reader.finish()?;
     Ok(identity)
@@ -326,8 +326,8 @@ mod tests {
             let crc = crc32c(&bytes[..end]).to_le_bytes();
             bytes[end..].copy_from_slice(&crc);
             let error = decode(&bytes.into()).unwrap_err();
-            assert_eq!(error, IdentityError::Newer { what, got: 9 });
-            assert!(error.to_string().contains("start that version or a later one"));
+            assert_eq!(error, IdentityError::OtherVersion { what, got: 9 });
+            assert!(error.to_string().contains("start that version"));
         }
     }
 

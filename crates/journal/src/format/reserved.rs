@@ -7,7 +7,8 @@ use base::codec::{CodecError, Reader, Writer};
 use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 
-const FORMAT: u16 = 1;
+/// Until the first release, a build reads only the format that it writes.
+const FORMAT: u16 = 2;
 
 /// Writes the common header, up to the cluster id, without feature bits.
 pub fn put_reserved(magic: &[u8; 8], cluster: ClusterId, out: &mut Vec<u8>) {
@@ -27,7 +28,7 @@ pub(crate) fn put_featured(magic: &[u8; 8], features: u64, cluster: ClusterId, o
     out.put_u64(cluster.0);
 }
 
-/// Reads the fields between the magic number and the cluster id. Returns the first that needs a newer version, if
+/// Reads the fields between the magic number and the cluster id. Returns the first that needs another version, if
 /// any.
 pub fn take_newer(reader: &mut Reader) -> Result<Option<(&'static str, u64)>, CodecError> {
     take_features(reader, 0).map(Result::err)
@@ -43,7 +44,7 @@ pub(crate) fn take_features(
     reader.u32()?;
     let [features, cipher, key] = [reader.u64()?, reader.u64()?, reader.u64()?];
     let newer = [
-        ("format", u64::from(least_reader), least_reader > FORMAT),
+        ("format", u64::from(least_reader), least_reader != FORMAT),
         ("feature bits", features, features & !known != 0),
         ("cipher", cipher, cipher != 0),
         ("key id", key, key != 0),

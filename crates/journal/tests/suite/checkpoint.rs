@@ -37,6 +37,7 @@ fn contents(index: u64, chunks: &[u64]) -> Contents {
         ballot: Ballot::new(5, NodeId(3)),
         clock: 77,
         chunks: chunks.iter().map(|at| chunk(&plain(*at))).collect(),
+        service: 1,
         protocol: 3,
         members: Bytes::from("n1 n2 n3"),
     }

@@ -8,8 +8,7 @@ use crate::codec::{
 use crate::keyspace::Keyspace;
 use crate::member::Member;
 use crate::state::keyspaces::{put_keyspace, take_keyspace};
-use crate::users::Caller;
-use crate::users::UsersChange;
+use crate::users::{Caller, UsersChange};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
@@ -19,21 +18,15 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
 
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 const KIND_BOOTSTRAP: u8 = 1;
-/// The same with the protocol, if that is not Raft.
-const KIND_BOOTSTRAP_OF: u8 = 4;
-/// The same with the quorums, if those are not majorities.
-const KIND_BOOTSTRAP_COUNTED: u8 = 5;
 const KIND_PUBLISH: u8 = 2;
 const KIND_INCARNATION: u8 = 3;
 const KIND_JOIN: u8 = 6;
 const KIND_PROMOTE: u8 = 7;
-const KIND_LEAVE: u8 = 8;
 const KIND_MOVE: u8 = 9;
 const KIND_NAME: u8 = 10;
 const KIND_CREATE_KEYSPACE: u8 = 11;
-const KIND_REMOVE_KEYSPACE: u8 = 12;
 const KIND_ASSIGN: u8 = 13;
 const KIND_SETTLED: u8 = 14;
 const KIND_DRAIN: u8 = 15;
@@ -43,17 +36,7 @@ const KIND_REMOVE: u8 = 18;
 const KIND_DELETE_KEYSPACE: u8 = 19;
 const KIND_CLEARED: u8 = 20;
 const KIND_USERS: u8 = 21;
-const KIND_CHECKED: u8 = 22;
 const KIND_REQUESTED: u8 = 23;
-
-/// On whose authority a change is in the log.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Authority {
-    /// The caller, whose rights are checked when the change is applied.
-    Caller(Caller),
-    /// The auth revision at which a node authorized it. Only older versions write this; its semantics must not change.
-    Revision(u64),
-}
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -78,9 +61,6 @@ pub enum Change {
     Join(Member),
     /// Promotes a learner to a voter.
     Promote(NodeId),
-    /// Removes a member, and also the replicas that it was about to replace. Only older versions write this; its
-    /// semantics must not change.
-    Leave(NodeId),
     /// Removes a member permanently.
     Remove {
         /// Which member.
@@ -104,8 +84,6 @@ pub enum Change {
     },
     /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
     CreateKeyspace(Keyspace),
-    /// Deletes a keyspace and frees its name at once. Only older versions write this; its semantics must not change.
-    RemoveKeyspace(KeyspaceId),
     /// Deletes a keyspace and its data. The name is free once its nodes have confirmed the deletion.
     DeleteKeyspace(KeyspaceId),
     /// Confirms that a node has removed all keyspaces deleted up to an index.
@@ -159,7 +137,7 @@ pub enum Change {
 impl Change {
     /// Whether it changes the set of members or voters.
     pub const fn is_of_members(&self) -> bool {
-        matches!(self, Self::Join(_) | Self::Promote(_) | Self::Leave(_) | Self::Remove { .. })
+        matches!(self, Self::Join(_) | Self::Promote(_) | Self::Remove { .. })
     }
 
     /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
@@ -185,10 +163,6 @@ impl Change {
             }
             Self::Promote(node) => {
                 bytes.put_u8(KIND_PROMOTE);
-                bytes.put_u64(node.0);
-            }
-            Self::Leave(node) => {
-                bytes.put_u8(KIND_LEAVE);
                 bytes.put_u64(node.0);
             }
             Self::Remove { node, dead } => {
@@ -221,10 +195,6 @@ impl Change {
             Self::CreateKeyspace(keyspace) => {
                 bytes.put_u8(KIND_CREATE_KEYSPACE);
                 put_keyspace(bytes, keyspace);
-            }
-            Self::RemoveKeyspace(id) => {
-                bytes.put_u8(KIND_REMOVE_KEYSPACE);
-                bytes.put_u64(id.0);
             }
             Self::DeleteKeyspace(id) => {
                 bytes.put_u8(KIND_DELETE_KEYSPACE);
@@ -271,18 +241,17 @@ impl Change {
         Self::decode_authorized(body).map(|(_, change)| change)
     }
 
-    /// Decodes a change and its authority.
-    pub fn decode_authorized(body: &Bytes) -> Result<(Authority, Self), CodecError> {
+    /// Decodes a change and the caller whose rights are checked when it is applied.
+    pub fn decode_authorized(body: &Bytes) -> Result<(Caller, Self), CodecError> {
         let mut reader = Reader::new(body.clone());
-        let authority = match (reader.u8()?, reader.u8()?) {
-            (VERSION, KIND_CHECKED) => Authority::Revision(reader.varint()?),
-            (VERSION, KIND_REQUESTED) => Authority::Caller(match reader.bytes()? {
+        let caller = match (reader.u8()?, reader.u8()?) {
+            (VERSION, KIND_REQUESTED) => match reader.bytes()? {
                 name if name.is_empty() => Caller::Anonymous,
                 name => Caller::User { name, since: reader.varint()? },
-            }),
-            _ => return Ok((Authority::Caller(Caller::Node), Self::take(body)?)),
+            },
+            _ => return Ok((Caller::Node, Self::take(body)?)),
         };
-        Ok((authority, Self::take(&reader.rest())?))
+        Ok((caller, Self::take(&reader.rest())?))
     }
 
     /// Encodes the change with the caller that has requested it.
@@ -308,17 +277,7 @@ impl Change {
             return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
         }
         let change = match reader.u8()? {
-            KIND_BOOTSTRAP => Self::Bootstrap(take_bootstrap(&mut reader, ProtocolKind::Raft)?),
-            kind @ (KIND_BOOTSTRAP_OF | KIND_BOOTSTRAP_COUNTED) => {
-                let got = reader.u8()?;
-                let invalid = CodecError::Invalid { what: "protocol", got: got.into() };
-                let protocol = ProtocolKind::from_u8(got).ok_or(invalid)?;
-                let mut record = take_bootstrap(&mut reader, protocol)?;
-                if kind == KIND_BOOTSTRAP_COUNTED {
-                    record.voters = take_quorums(&mut reader, &record.voters)?;
-                }
-                Self::Bootstrap(record)
-            }
+            KIND_BOOTSTRAP => Self::Bootstrap(take_bootstrap(&mut reader)?),
             KIND_PUBLISH => Self::Publish {
                 node: NodeId(reader.u64()?),
                 client_urls: take_strings(&mut reader)?,
@@ -332,7 +291,6 @@ impl Change {
                 Self::Join(Member { learner: reader.u8()? != 0, ..member })
             }
             KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),
-            KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
             KIND_REMOVE => Self::Remove { node: NodeId(reader.u64()?), dead: reader.u8()? != 0 },
             KIND_MOVE => {
                 Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
@@ -341,7 +299,6 @@ impl Change {
                 Self::Name { node: NodeId(reader.u64()?), name: take_string(&mut reader)? }
             }
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
-            KIND_REMOVE_KEYSPACE => Self::RemoveKeyspace(KeyspaceId(reader.u64()?)),
             KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
             KIND_CLEARED => {
                 Self::Cleared { node: NodeId(reader.u64()?), until: Index(reader.u64()?) }
@@ -371,27 +328,25 @@ impl Change {
 }
 
 fn put_bootstrap(bytes: &mut Vec<u8>, record: &Bootstrap) {
-    let counted = !record.voters.is_majority();
-    match record.protocol {
-        ProtocolKind::Raft if !counted => bytes.put_u8(KIND_BOOTSTRAP),
-        protocol => {
-            let kind = if counted { KIND_BOOTSTRAP_COUNTED } else { KIND_BOOTSTRAP_OF };
-            bytes.put_u8(kind);
-            bytes.put_u8(protocol as u8);
-        }
-    }
+    bytes.put_u8(KIND_BOOTSTRAP);
+    bytes.put_u8(record.protocol as u8);
     bytes.put_bytes(record.token.as_bytes());
     bytes.put_varint(record.members.len() as u64);
     record.members.iter().for_each(|member| put_member(bytes, member));
-    if counted {
+    bytes.put_u8(u8::from(record.voters.is_majority()));
+    if !record.voters.is_majority() {
         put_quorums(bytes, &record.voters);
     }
 }
 
-fn take_bootstrap(reader: &mut Reader, protocol: ProtocolKind) -> Result<Bootstrap, CodecError> {
+fn take_bootstrap(reader: &mut Reader) -> Result<Bootstrap, CodecError> {
+    let got = reader.u8()?;
+    let protocol = ProtocolKind::from_u8(got)
+        .ok_or(CodecError::Invalid { what: "protocol", got: got.into() })?;
     let token = take_string(reader)?;
     let members = take_list(reader, VOTERS_MAX, take_member)?;
-    let voters = Voters::majority(members.iter().map(|member| member.id));
+    let majority = Voters::majority(members.iter().map(|member| member.id));
+    let voters = if reader.u8()? != 0 { majority } else { take_quorums(reader, &majority)? };
     Ok(Bootstrap { token, protocol, members, voters, joined: None })
 }
 

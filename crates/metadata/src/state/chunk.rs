@@ -12,22 +12,14 @@ use base::limits::{GONE_MAX, LEARNERS_MAX, VOTERS_MAX};
 use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
-/// The base format.
-const CHUNK_VERSION: u8 = 1;
-/// Adds learners and removed members.
-const CHUNK_VERSION_CHANGED: u8 = 2;
-/// Adds keyspaces other than `default`.
-const CHUNK_VERSION_KEYSPACES: u8 = 3;
-/// Adds tombstones of deleted keyspaces.
-const CHUNK_VERSION_TOMBSTONES: u8 = 4;
-/// Adds users and roles.
-const CHUNK_VERSION_USERS: u8 = 5;
+/// The format that is written. A reader refuses every other one.
+const FORMAT: u8 = 6;
 
 impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
-        bytes.put_u8(self.version());
+        bytes.put_u8(FORMAT);
         bytes.put_u64(self.applied.0);
         bytes.put_varint(self.members.len() as u64);
         self.put_state(&mut bytes);
@@ -38,7 +30,7 @@ impl Metadata {
     pub fn decode(chunk: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(chunk.clone());
         let version = reader.u8()?;
-        if !(CHUNK_VERSION..=CHUNK_VERSION_USERS).contains(&version) {
+        if version != FORMAT {
             return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
         }
         let applied = Index(reader.u64()?);
@@ -46,23 +38,13 @@ impl Metadata {
             let member = take_member(reader)?;
             let client_urls = take_strings(reader)?;
             let incarnation = Incarnation(reader.u64()?);
-            let learner = version > CHUNK_VERSION && reader.u8()? != 0;
+            let learner = reader.u8()? != 0;
             Ok((Member { client_urls, learner, ..member }, incarnation))
         })?;
         let gone = |reader: &mut Reader| Ok((NodeId(reader.u64()?), take_strings(reader)?));
-        let gone = match version {
-            CHUNK_VERSION => BTreeMap::new(),
-            _ => take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect(),
-        };
-        let keyspaces = match version {
-            CHUNK_VERSION | CHUNK_VERSION_CHANGED => Keyspaces::default(),
-            _ => Keyspaces::take(&mut reader, version >= CHUNK_VERSION_TOMBSTONES)?,
-        };
-        let users = match version {
-            CHUNK_VERSION_USERS => Users::take(&mut reader)?,
-            _ => Users::default(),
-        };
-        let users = Box::new(users);
+        let gone = take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect();
+        let (keyspaces, users) =
+            (Keyspaces::take(&mut reader)?, Box::new(Users::take(&mut reader)?));
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
@@ -71,44 +53,19 @@ impl Metadata {
         Ok(Self { members, incarnations, gone, keyspaces, users, changed: applied, applied })
     }
 
-    /// The oldest format version that can represent this state.
-    fn version(&self) -> u8 {
-        if !self.users.is_untouched() {
-            CHUNK_VERSION_USERS
-        } else if !self.keyspaces.tombstones.is_empty() {
-            CHUNK_VERSION_TOMBSTONES
-        } else if !self.keyspaces.is_untouched() {
-            CHUNK_VERSION_KEYSPACES
-        } else if self.gone.is_empty() && self.members.values().all(|member| !member.learner) {
-            CHUNK_VERSION
-        } else {
-            CHUNK_VERSION_CHANGED
-        }
-    }
-
     pub(super) fn put_state(&self, bytes: &mut Vec<u8>) {
-        let version = self.version();
-        let first = version == CHUNK_VERSION;
         for member in self.members.values() {
             put_member(bytes, member);
             put_strings(bytes, &member.client_urls);
             bytes.put_u64(self.incarnation(member.id).unwrap_or_default().0);
-            if !first {
-                bytes.put_u8(u8::from(member.learner));
-            }
+            bytes.put_u8(u8::from(member.learner));
         }
-        if !first {
-            bytes.put_varint(self.gone.len() as u64);
-            for (node, urls) in &self.gone {
-                bytes.put_u64(node.0);
-                put_strings(bytes, urls);
-            }
+        bytes.put_varint(self.gone.len() as u64);
+        for (node, urls) in &self.gone {
+            bytes.put_u64(node.0);
+            put_strings(bytes, urls);
         }
-        if version >= CHUNK_VERSION_KEYSPACES {
-            self.keyspaces.put(bytes, version >= CHUNK_VERSION_TOMBSTONES);
-        }
-        if version == CHUNK_VERSION_USERS {
-            self.users.put(bytes);
-        }
+        self.keyspaces.put(bytes);
+        self.users.put(bytes);
     }
 }

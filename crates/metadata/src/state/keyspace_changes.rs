@@ -1,7 +1,6 @@
 //! Validates keyspace changes against the membership and applies them.
 
-use super::ChangeOutcome;
-use super::Metadata;
+use super::{ChangeOutcome, Metadata};
 use crate::keyspace::KeyspaceError;
 use crate::member::Member;
 use crate::state::change::Change;
@@ -51,13 +50,6 @@ impl Metadata {
                 let done = if fit { Ok(()) } else { Err(KeyspaceError::Nodes) };
                 let done = done.and_then(|()| self.keyspaces.place(index, group, &nodes));
                 Some(self.keyspaces_or(done))
-            }
-            Change::RemoveKeyspace(id) => {
-                let removed = self.keyspaces.remove(id);
-                if removed.is_ok() {
-                    self.users.forget_keyspace(id);
-                }
-                Some(self.keyspaces_or(removed.map(drop)))
             }
             Change::DeleteKeyspace(id) => {
                 let deleted = self.keyspaces.delete(index, id);

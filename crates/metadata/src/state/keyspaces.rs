@@ -35,11 +35,6 @@ impl Default for Keyspaces {
 }
 
 impl Keyspaces {
-    /// Whether no keyspace was ever created and no node is drained.
-    pub(super) fn is_untouched(&self) -> bool {
-        self.next == FIRST_GROUP && self.drained.is_empty()
-    }
-
     /// Whether the node must hold no shards.
     pub fn is_drained(&self, node: NodeId) -> bool {
         self.drained.contains(&node)
@@ -249,7 +244,7 @@ impl Keyspaces {
         }
     }
 
-    pub(super) fn put(&self, bytes: &mut Vec<u8>, tombstones: bool) {
+    pub(super) fn put(&self, bytes: &mut Vec<u8>) {
         bytes.put_varint(self.next.0);
         bytes.put_varint(self.all.len() as u64);
         for keyspace in self.all.values() {
@@ -269,13 +264,11 @@ impl Keyspaces {
             }
         }
         put_nodes(bytes, &self.drained.iter().copied().collect::<Vec<_>>());
-        if tombstones {
-            self.tombstones.put(bytes);
-        }
+        self.tombstones.put(bytes);
     }
 
-    /// Reads them; `tombstones` says whether there are any.
-    pub(super) fn take(reader: &mut Reader, tombstones: bool) -> Result<Self, CodecError> {
+    /// The inverse of [`Keyspaces::put`].
+    pub(super) fn take(reader: &mut Reader) -> Result<Self, CodecError> {
         let next = GroupId(reader.varint()?);
         let all = take_list(reader, KEYSPACES_MAX, |reader| {
             let mut keyspace = take_keyspace(reader)?;
@@ -293,7 +286,7 @@ impl Keyspaces {
             Ok((keyspace.id, keyspace))
         })?;
         let drained = take_nodes(reader)?.into_iter().collect();
-        let tombstones = if tombstones { Tombstones::take(reader)? } else { Tombstones::default() };
+        let tombstones = Tombstones::take(reader)?;
         let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
         let places = all.values().flat_map(places).collect();
         Ok(Self { all, next, places, drained, tombstones })
@@ -450,8 +443,8 @@ pub(super) mod tests {
         assign(&mut all, 6, &[1, 2, 4]);
         all.drain(NodeId(3), true);
         let mut bytes = Vec::new();
-        all.put(&mut bytes, !all.tombstones.is_empty());
+        all.put(&mut bytes);
         let mut reader = Reader::new(bytes::Bytes::from(bytes));
-        assert_eq!(Keyspaces::take(&mut reader, false), Ok(all));
+        assert_eq!(Keyspaces::take(&mut reader), Ok(all));
     }
 }

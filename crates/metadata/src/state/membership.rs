@@ -35,14 +35,6 @@ impl Metadata {
         Ok(())
     }
 
-    /// Removes a member with the semantics of older versions.
-    pub(super) fn leave(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
-        self.may_leave(node)?;
-        self.keyspaces.on_left(index, node);
-        self.forget(node);
-        Ok(())
-    }
-
     /// Removes a member, which must hold no shards unless it is dead. A concurrent plan may assign it a shard while
     /// it drains, and only this check can detect that.
     pub(super) fn remove(

@@ -11,8 +11,7 @@ mod tombstones;
 
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::{Keyspace, KeyspaceError};
-use crate::member::Member;
-use crate::member::MemberError;
+use crate::member::{Member, MemberError};
 use crate::state::change::Change;
 use crate::users::{Users, UsersChange, UsersError};
 use alloc::boxed::Box;
@@ -206,7 +205,6 @@ impl Metadata {
                 joined
             }
             Change::Promote(node) => self.promote(node),
-            Change::Leave(node) => self.leave(index, node),
             Change::Remove { node, dead } => self.remove(index, node, dead),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
             other => return self.apply_to_keyspaces(index, other),
@@ -302,7 +300,6 @@ pub struct LocalNode {
 mod tests {
     use super::*;
     use crate::bootstrap::MemberSpec;
-    use crate::state::change::Authority;
     use crate::users::Caller;
     use base::limits::GONE_MAX;
     use consensus::kind::ProtocolKind;
@@ -330,7 +327,6 @@ mod tests {
         let members = [
             Change::Join(joiner(9, true)),
             Change::Promote(NodeId(9)),
-            Change::Leave(NodeId(9)),
             Change::Remove { node: NodeId(9), dead: true },
             Change::Move { node: NodeId(9), peer_urls: vec!["http://d:3".into()] },
             Change::Name { node: NodeId(9), name: "d".into() },
@@ -343,13 +339,8 @@ mod tests {
                 [Caller::Anonymous, Caller::User { name: "ann".into(), since: 5 }, Caller::Node]
             {
                 let decoded = Change::decode_authorized(&change.encode_for(&caller));
-                assert_eq!(decoded, Ok((Authority::Caller(caller), change.clone())));
+                assert_eq!(decoded, Ok((caller, change.clone())));
             }
-            let older = [&[1, 22, 5], &bytes[..]].concat().into();
-            assert_eq!(
-                Change::decode_authorized(&older),
-                Ok((Authority::Revision(5), change.clone()))
-            );
             assert_eq!(Change::decode(&bytes), Ok(change));
             for cut in 0..bytes.len() {
                 assert!(Change::decode(&bytes.slice(..cut)).is_err(), "cut at {cut}");
@@ -396,7 +387,7 @@ mod tests {
         let (metadata, announced) = changed(vec![
             Change::Join(joiner(9, true)),
             Change::Promote(node),
-            Change::Leave(node),
+            Change::Remove { node, dead: true },
             Change::Join(joiner(9, false)),
         ]);
         let counted = |answer: &Option<ChangeOutcome>| match answer {
@@ -419,7 +410,7 @@ mod tests {
         let (mut metadata, _) = changed(Vec::new());
         for id in (10..GONE_MAX as u64 + 30).rev() {
             metadata.apply(Index(2), Some(Change::Join(joiner(id, true))));
-            metadata.apply(Index(3), Some(Change::Leave(NodeId(id))));
+            metadata.apply(Index(3), Some(Change::Remove { node: NodeId(id), dead: true }));
             assert!(metadata.gone(NodeId(id)).is_some(), "{id}");
         }
         assert_eq!(metadata.gone.len(), GONE_MAX);
@@ -453,9 +444,12 @@ mod tests {
         let twice = Member { id: NodeId(10), ..joiner(9, false) };
         assert_eq!(unchanged(Change::Join(twice)), Some(MemberError::UrlsTaken));
         assert_eq!(unchanged(Change::Promote(NodeId(9))), Some(MemberError::NotLearner));
-        assert_eq!(unchanged(Change::Leave(NodeId(8))), Some(MemberError::Unknown));
-        assert_eq!(unchanged(Change::Leave(me)), None);
-        let alone = changed(vec![Change::Leave(me)]).1.pop().flatten();
+        assert_eq!(
+            unchanged(Change::Remove { node: NodeId(8), dead: true }),
+            Some(MemberError::Unknown)
+        );
+        assert_eq!(unchanged(Change::Remove { node: me, dead: true }), None);
+        let alone = changed(vec![Change::Remove { node: me, dead: true }]).1.pop().flatten();
         assert_eq!(alone, Some(ChangeOutcome::Members(Err(MemberError::LastVoter))));
         let mut many: Vec<_> = (2..=7).map(|id| Change::Join(joiner(id, false))).collect();
         many.push(Change::Join(joiner(8, false)));

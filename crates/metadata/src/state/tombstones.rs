@@ -48,10 +48,6 @@ impl RemainingHolders {
 }
 
 impl Tombstones {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
@@ -141,7 +137,7 @@ mod tests {
         all.on_cleared(NodeId(1), Index(9));
         assert_eq!((all.newest_of(NodeId(1)), is_free(&all)), (None, false));
         all.on_cleared(NodeId(3), Index(12));
-        assert!(is_free(&all) && all.is_empty());
+        assert!(is_free(&all) && all == Tombstones::default());
     }
 
     #[test]

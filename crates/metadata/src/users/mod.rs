@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::KeyspaceId;
 use base::limits::{USER_NAME_BYTES_MAX, USERS_BYTES_MAX};
 use bytes::Bytes;
-pub use service::request::Need;
+pub use model::Need;
 
 /// The user, and the role, that may do everything.
 pub const ROOT: &[u8] = b"root";
@@ -25,7 +25,7 @@ pub enum Caller {
     User {
         /// Its name.
         name: Bytes,
-        /// The auth revision ([`UsersAnswer::Status`]) at which the token was issued; `u64::MAX` for a
+        /// The auth revision ([`UsersResponse::Status`]) at which the token was issued; `u64::MAX` for a
         /// certificate, which has none.
         since: u64,
     },
@@ -186,7 +186,7 @@ pub enum UsersQuery {
 
 /// The response to a change or query of users and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum UsersAnswer {
+pub enum UsersResponse {
     /// The request succeeded.
     Done,
     /// The authentication status.
@@ -471,7 +471,7 @@ impl Users {
         Ok(())
     }
 
-    /// The revision that [`UsersAnswer::Status`] will report after the current change.
+    /// The revision that [`UsersResponse::Status`] will report after the current change.
     const fn next(&self) -> u64 {
         self.shown() + 1
     }
@@ -486,12 +486,13 @@ impl Users {
     }
 
     /// Answers a query. The caller's right to it is checked elsewhere.
-    pub fn query(&self, query: &UsersQuery) -> Result<UsersAnswer, UsersError> {
-        let names =
-            |names: &mut dyn Iterator<Item = &Bytes>| UsersAnswer::Names(names.cloned().collect());
+    pub fn query(&self, query: &UsersQuery) -> Result<UsersResponse, UsersError> {
+        let names = |names: &mut dyn Iterator<Item = &Bytes>| {
+            UsersResponse::Names(names.cloned().collect())
+        };
         Ok(match query {
             UsersQuery::Status => {
-                UsersAnswer::Status { enabled: self.enabled, revision: self.shown() }
+                UsersResponse::Status { enabled: self.enabled, revision: self.shown() }
             }
             UsersQuery::User(name) => {
                 names(&mut self.users.get(name).ok_or(UsersError::UserUnknown)?.roles.iter())
@@ -502,7 +503,7 @@ impl Users {
             {
                 let (key, range_end) = (Bytes::new(), Bytes::from_static(&[0]));
                 let scope = Scope { keyspace: *keyspace, key, range_end };
-                UsersAnswer::Permissions([Permission { scope, access: Access::ReadWrite }].into())
+                UsersResponse::Permissions([Permission { scope, access: Access::ReadWrite }].into())
             }
             UsersQuery::Role(name, keyspace) => {
                 let role = self.roles.get(name).ok_or(UsersError::RoleUnknown)?.iter();
@@ -511,14 +512,14 @@ impl Users {
                     scope: scope.clone(),
                     access: *access,
                 };
-                UsersAnswer::Permissions(there.map(permission).collect())
+                UsersResponse::Permissions(there.map(permission).collect())
             }
             UsersQuery::Roles => names(&mut self.roles.keys()),
-            UsersQuery::Right(_) => UsersAnswer::Done,
+            UsersQuery::Right(_) => UsersResponse::Done,
             UsersQuery::Login(_) if !self.enabled => return Err(UsersError::Disabled),
             UsersQuery::Login(name) => {
                 let user = self.users.get(name).ok_or(UsersError::UserUnknown)?;
-                UsersAnswer::Login { password: user.password.clone(), revision: self.shown() }
+                UsersResponse::Login { password: user.password.clone(), revision: self.shown() }
             }
         })
     }

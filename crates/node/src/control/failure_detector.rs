@@ -13,8 +13,7 @@
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::peer::heartbeat::Activity;
-use crate::peer::heartbeat::{DiskHealth, GroupHeartbeat};
+use crate::peer::heartbeat::{Activity, DiskHealth, GroupHeartbeat};
 use crate::peer::redial::Redial;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;

@@ -1,7 +1,6 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
 
-use crate::event::Peer;
-use crate::event::{Action, Halt, Member, Note};
+use crate::event::{Action, Halt, Member, Note, Peer};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::peer::addresses::PeerRef;

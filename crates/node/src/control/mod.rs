@@ -17,7 +17,7 @@ mod repair;
 pub(crate) mod scheduler;
 pub(crate) mod shards;
 
-use crate::event::{Action, Member, MemberChange, Note, Response};
+use crate::event::{Action, Member, MemberChange, Note, Request, Response};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::job::{Job, StoredCheckpoint};
@@ -93,7 +93,7 @@ impl ControlPlane {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        id: RequestId,
+        (id, request): (RequestId, &Request),
         change: MemberChange,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
@@ -106,14 +106,14 @@ impl ControlPlane {
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
             MemberChange::Remove(node) => {
-                host.requests.admit(now, id, GroupId::METADATA, 0)?;
+                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
                     planner.remove_member(view, (id, node), steps);
                 });
                 return Ok(None);
             }
         };
-        write_metadata(host, now, id, &change, out)
+        write_metadata(host, now, (id, request), &change, out)
     }
 
     /// Starts a change of the keyspaces or of their placement.
@@ -121,7 +121,7 @@ impl ControlPlane {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        id: RequestId,
+        (id, request): (RequestId, &Request),
         change: KeyspaceChange,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
@@ -139,14 +139,14 @@ impl ControlPlane {
                 Change::Place { group, nodes }
             }
             KeyspaceChange::Create(new) => {
-                host.requests.admit(now, id, GroupId::METADATA, 0)?;
+                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {
                     planner.create_keyspace(view, (id, new), steps);
                 });
                 return Ok(None);
             }
         };
-        write_metadata(host, now, id, &change, out)
+        write_metadata(host, now, (id, request), &change, out)
     }
 
     /// A background job has placed the shards of a new keyspace.
@@ -247,7 +247,7 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
     if let PlannerStep::Prepare(id, _) | PlannerStep::Respond(id, _) = step
         && let Some(Err(why)) = host.users().map(|it| check_change(it, host.requests.caller(id)))
     {
-        return host.requests.answer(id, 1, Response::Error(why));
+        return host.requests.fail(id, why);
     }
     match step {
         PlannerStep::Change(id, change) if host.requests.has(id) => {
@@ -269,7 +269,9 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
         PlannerStep::HandOver(group, to) => {
             host.with_replica(now, out, group, |it, turn| it.transfer_leadership(turn, Some(to)));
         }
-        PlannerStep::Respond(id, response) => host.requests.answer(id, 1, response),
+        PlannerStep::Respond(id, response) => {
+            host.requests.complete(id, host.served_locally(GroupId::METADATA), response)
+        }
         PlannerStep::Note(note) => out.push(Action::Note(note)),
     }
 }

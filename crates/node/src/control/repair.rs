@@ -155,7 +155,7 @@ impl Repair {
                 _ => None,
             })
         });
-        host.send(from, PeerMessage::IncarnationAnswer { asked, known });
+        host.send(from, PeerMessage::IncarnationResponse { asked, known });
     }
 
     /// Handles a peer's answer.

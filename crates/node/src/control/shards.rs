@@ -1,7 +1,7 @@
 //! Creates and removes local replicas until this node holds the shards that the metadata assigns to it.
 
 use crate::disk::restore::restored;
-use crate::event::{Action, RequestError, Response};
+use crate::event::{Action, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
 use crate::job::{self, Job, StoredCheckpoint};
@@ -23,6 +23,7 @@ use journal::checkpoint::{Contents, Slot};
 use journal::record::{Record, RecordKind};
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
+use model::UnknownOutcome;
 
 /// How many replicas are created, or removed, at one time.
 const AT_ONCE: usize = 32;
@@ -173,9 +174,10 @@ impl ShardReconciler {
                     Members::new(voters).since(creation.retained.incarnation.0).encode()
                 }
             };
-            let protocol = creation.protocol as u8;
+            let (service, protocol) = (creation.service as u8, creation.protocol as u8);
             let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
-            let contents = Contents { group, index, ballot, clock: 0, chunks, protocol, members };
+            let contents =
+                Contents { group, index, ballot, clock: 0, chunks, service, protocol, members };
             let source = GroupMachine::new(group, creation.service).freeze();
             let job = job::Checkpoint::new(host.own.owner, (Slot::A, None), contents, source);
             out.push(Action::Job(Job::checkpoint(job)));
@@ -223,11 +225,11 @@ impl ShardReconciler {
             return false;
         }
         let Some(replica) = host.groups.remove(group) else { return false };
-        let (term, why) = (replica.log.term(), RequestError::LeaderChanged);
+        let why = RequestError::Unknown(UnknownOutcome::LeaderChanged);
         for id in host.requests.of(group) {
-            host.requests.answer(id, term, Response::Error(why));
+            host.requests.fail(id, why);
         }
-        watches.fail(|it| it == group, term, why, out);
+        watches.fail(|it| it == group, replica.log.term(), why, out);
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);
         self.clearing.insert(group);

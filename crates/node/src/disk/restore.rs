@@ -66,8 +66,9 @@ pub(crate) fn restore(
             }
         }
     }
+    // Only `default` begins without a checkpoint. Any other shard is damaged, and the one that it fetches names its service.
     let (machine, place) = (
-        GroupMachine::new(group, ServiceKind::Etcd),
+        GroupMachine::new(group, ServiceKind::default()),
         Place { ballot: Ballot::ZERO, index: Index::ZERO },
     );
     let (clock, protocol, members, stored) = Default::default();
@@ -130,7 +131,7 @@ fn read(
     kept: &StoredCheckpoint,
 ) -> Result<Result<GroupMachine, String>, DiskError> {
     let StoredCheckpoint { contents, slot } = kept;
-    let mut restoring = StateRestore::new(contents.group);
+    let mut restoring = StateRestore::new(contents.group, contents.service);
     for chunk in &contents.chunks {
         let name = || checkpoint::chunk_name(contents.group, *slot, chunk.id);
         let plain = match read_chunk(disk, owner, kept, chunk)? {
@@ -148,7 +149,7 @@ fn read(
     {
         return Ok(Err(format!("{}: {why}", name())));
     }
-    if contents.protocol != 0 && ProtocolKind::from_u8(contents.protocol).is_none() {
+    if ProtocolKind::from_u8(contents.protocol).is_none() {
         let number = contents.protocol;
         return Ok(Err(format!("{}: a newer version wrote it, protocol {number}", name())));
     }

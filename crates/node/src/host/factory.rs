@@ -24,8 +24,6 @@ pub(crate) struct Factory {
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
     pub(crate) limits: Limits,
-    /// The shortest time to live that a lease is granted, in seconds.
-    pub(crate) lease_ttl_min_s: u64,
 }
 
 /// The initial state of one replica.

@@ -8,7 +8,7 @@ pub(crate) mod groups;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
-use crate::event::{Action, Halt, Note};
+use crate::event::{Action, Consistency, Halt, Note, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::peer::addresses;
@@ -235,9 +235,10 @@ impl ReplicaHost {
         self.metadata()?.keyspaces().get(id)
     }
 
-    /// The term of a group for responses; 1 if this node has no replica of it.
-    pub(crate) fn term(&self, group: GroupId) -> u64 {
-        self.groups.get(group).map_or(1, |replica| replica.log.term())
+    /// The position of a response that shows this node's state of a group as it is.
+    pub(crate) fn served_locally(&self, group: GroupId) -> Option<Served> {
+        let replica = self.groups.get(group)?;
+        Some(replica.log.served(replica.machine().applied(), Consistency::Serializable))
     }
 
     /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled

@@ -147,7 +147,8 @@ mod tests {
             ballot,
             clock: 0,
             chunks: Vec::new(),
-            protocol: 0,
+            service: 1,
+            protocol: 1,
             members: Bytes::new(),
         };
         let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();

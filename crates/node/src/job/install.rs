@@ -50,7 +50,7 @@ enum InstallStage {
 impl Install {
     /// Expects a file for each chunk of `contents` in `slot`; their content is not yet verified.
     pub(crate) fn new(owner: Owner, slot: Slot, contents: Contents, steps: InstallSteps) -> Self {
-        let state = InstallStage::Building(StateRestore::new(contents.group));
+        let state = InstallStage::Building(StateRestore::new(contents.group, contents.service));
         Self { owner, slot, contents, read: 0, damaged: Vec::new(), steps, state }
     }
 

@@ -3,13 +3,16 @@
 
 use super::Lane;
 use crate::control::failure_detector::on_link;
-use crate::event::{Action, Body, Event, Level, Request, RequestError, StateQuery, WatchEvent};
+use crate::event::{
+    Action, Body, Consistency, Event, NO_TERM, Request, RequestError, StateQuery, WatchEvent,
+};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
+use model::Unavailable;
 
 /// The error for clients. It says that nothing was done, and makes them try another member.
-pub(super) const REFUSAL: RequestError = RequestError::NoLeader;
+pub(super) const REFUSAL: RequestError = RequestError::Unavailable(Unavailable::NoLeader);
 
 impl Lane {
     /// Cuts this node off from its peers, and ends all requests and watches.
@@ -22,14 +25,14 @@ impl Lane {
             let waiting = self.host.requests.of(group).into_iter().collect();
             self.expire(now, group, &waiting, out);
         }
-        self.watches.fail(|_| true, 1, REFUSAL, out);
+        self.watches.fail(|_| true, NO_TERM, REFUSAL, out);
     }
 }
 
 /// Whether a node that has diverged does not handle this event. Refuses a new watch.
 pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
     if let Event::Watch { key, .. } = event {
-        out.push(Action::Watch { key: *key, term: 1, event: WatchEvent::Error(REFUSAL) });
+        out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(REFUSAL) });
     }
     matches!(event, Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. })
 }
@@ -39,7 +42,7 @@ pub(super) fn serves(request: &Request) -> bool {
     match &request.body {
         Body::Status | Body::Shards => true,
         Body::Read(StateQuery::Service(_) | StateQuery::Snapshot { .. }) => false,
-        Body::Read(_) => request.consistency == Level::Serializable,
+        Body::Read(_) => request.consistency == Consistency::Serializable,
         _ => false,
     }
 }

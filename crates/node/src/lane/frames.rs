@@ -76,11 +76,11 @@ impl Lane {
                 router.remote.on_call(host, subrequests, (from, call_id), group, process, &body)?;
                 self.run_subrequests(now, out);
             }
-            PeerMessage::RemoteAnswer { call_id, body } => {
+            PeerMessage::RemoteResponse { call_id, body } => {
                 router.remote.on_response(host, now, from, call_id, body)?;
             }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
-            PeerMessage::IncarnationAnswer { asked, known } => {
+            PeerMessage::IncarnationResponse { asked, known } => {
                 control.repair.on_you_are(host, from, asked, known, out)
             }
             PeerMessage::VerifyRemoval { nonce } => {

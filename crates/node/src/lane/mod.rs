@@ -19,7 +19,7 @@ pub(crate) mod requests;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
 use crate::control::scheduler::JobScheduler;
-use crate::event::{Action, Class, Event, Halt, Note, RequestError, Response, WatchEvent};
+use crate::event::{Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response, WatchEvent};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::pipeline::authorizer::{Authorizer, confirm_rights};
@@ -34,6 +34,7 @@ use base::time::earliest;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use journal::disk::DiskOp;
+use model::UnknownOutcome;
 
 /// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
 #[derive(Debug)]
@@ -218,7 +219,7 @@ impl Lane {
         // Before the flush, so that responses to other nodes leave in the same frames.
         self.deliver_responses(now, out);
         let host = &mut self.host;
-        host.requests.forget_answered();
+        host.requests.forget_finished();
         if self.control.repair.divergence().is_some() {
             host.outgoing.flush(&mut Vec::new());
         }
@@ -239,9 +240,13 @@ impl Lane {
     fn halt(&mut self, why: Halt, out: &mut Vec<Action>) {
         self.lifecycle = Lifecycle::Halted;
         for id in self.host.requests.drain() {
-            out.push(Action::Reply { id, term: 1, answer: Response::Error(RequestError::Stopped) });
+            out.push(Action::Respond {
+                id,
+                served: None,
+                response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
+            });
         }
-        self.watches.fail(|_| true, 1, RequestError::Stopped, out);
+        self.watches.fail(|_| true, NO_TERM, RequestError::Unknown(UnknownOutcome::Stopped), out);
         out.push(Action::Halt(why));
     }
 }
@@ -249,12 +254,12 @@ impl Lane {
 fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
     match event {
         Event::Request { id, .. } => {
-            let answer = Response::Error(RequestError::Stopped);
-            out.push(Action::Reply { id: *id, term: 1, answer });
+            let response = Response::Error(RequestError::Unknown(UnknownOutcome::Stopped));
+            out.push(Action::Respond { id: *id, served: None, response });
         }
         Event::Watch { key, .. } => {
-            let event = WatchEvent::Error(RequestError::Stopped);
-            out.push(Action::Watch { key: *key, term: 1, event });
+            let event = WatchEvent::Error(RequestError::Unknown(UnknownOutcome::Stopped));
+            out.push(Action::Watch { key: *key, term: NO_TERM, event });
         }
         _ => {}
     }

@@ -2,7 +2,7 @@
 //! node or the lane itself has made it.
 
 use super::{Lane, diverged};
-use crate::event::{Action, RequestError, Response, WatchEvent, WatchOpen};
+use crate::event::{Action, NO_TERM, Response, Served, WatchEvent, WatchOpen};
 use crate::pipeline::authorizer::knows_users;
 use crate::pipeline::execute;
 use crate::pipeline::execute::ExecuteResult;
@@ -10,12 +10,13 @@ use crate::pipeline::router;
 use crate::pipeline::router::references;
 use crate::pipeline::subrequests::{Continuation, QueuedRequest, Subrequests};
 use crate::request::admission::QueuedResponse;
-use crate::request::forwarding::RemoteAnswer;
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::{GroupId, RequestId, Time, WatchKey};
 use metadata::state::change::Change;
+use model::BadRequest;
+use model::contract::Query as _;
 
 impl Lane {
     /// Runs a request through the stages. A stage that returns `Ok(None)` has taken it over, and its response comes
@@ -28,7 +29,7 @@ impl Lane {
         out: &mut Vec<Action>,
     ) {
         if self.has_diverged() && !diverged::serves(&request) {
-            return self.host.requests.refuse(id, diverged::REFUSAL);
+            return self.host.requests.reject(id, diverged::REFUSAL);
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
         let routed = match authorizer.authorize(host, subrequests, now, id, request) {
@@ -38,7 +39,7 @@ impl Lane {
         let mut request = match routed {
             Ok(Some(request)) => request,
             Ok(None) => return,
-            Err(why) => return host.requests.refuse(id, why),
+            Err(why) => return host.requests.reject(id, why),
         };
         let group = request.group();
         let response = match self.execute(now, id, group, &mut request, out) {
@@ -46,7 +47,7 @@ impl Lane {
             Ok(Some(response)) => response,
             Err(why) => Response::Error(why),
         };
-        self.host.requests.answer_at_once(id, self.host.term(group), response);
+        self.host.requests.respond(id, self.host.served_locally(group), response);
     }
 
     /// Takes the body out of a request that this node is to serve, and starts it.
@@ -60,14 +61,15 @@ impl Lane {
     ) -> ExecuteResult {
         let Self { host, control, subrequests, .. } = self;
         // The rest of the request is still needed, so a body without data takes the place of the real one.
-        match core::mem::replace(&mut request.body, Body::Status) {
-            Body::Write(command) => {
-                execute::write(host, now, id, &request.envelope(), command, out)
+        let body = core::mem::replace(&mut request.body, Body::Status);
+        let admitted = (id, &*request);
+        match body {
+            Body::Write(command) => execute::write(host, now, admitted, command, out),
+            Body::Fence(auth_revision) => execute::fence(host, now, admitted, auth_revision, out),
+            Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
+                execute::query_leader(host, now, admitted, group, query, out)
             }
-            Body::Read(StateQuery::Service(query)) if query.is_for_leader() => {
-                execute::query_leader(host, now, id, group, query, out)
-            }
-            Body::Read(query) => execute::read(host, now, id, group, query, request.consistency),
+            Body::Read(query) => execute::read(host, now, admitted, group, query),
             Body::Status => {
                 let group = router::first_local_shard(host, request.keyspace)?;
                 execute::status(
@@ -79,16 +81,22 @@ impl Lane {
                 )
             }
             Body::Shards => Ok(Some(execute::shards(host, now))),
-            Body::MoveLeader(to) => execute::move_leader(host, now, id, to, out),
-            Body::ChangeKeyspaces(change) => control.change_keyspaces(host, now, id, change, out),
-            Body::ChangeMembers(change) => control.change_members(host, now, id, change, out),
+            Body::MoveLeader(to) => execute::move_leader(host, now, admitted, to, out),
+            Body::ChangeKeyspaces(change) => {
+                control.change_keyspaces(host, now, admitted, change, out)
+            }
+            Body::ChangeMembers(change) => control.change_members(host, now, admitted, change, out),
             Body::ChangeUsers(change) => {
-                host.requests.admit(now, id, group, size_of::<Response>())?;
+                host.requests.admit(now, admitted, group, size_of::<Response>())?;
                 let write = subrequests.register(Continuation::UsersChanged(id));
-                if let Err(why) =
-                    execute::write_metadata(host, now, write, &Change::Users(change), out)
-                {
-                    host.requests.refuse(write, why);
+                if let Err(why) = execute::write_metadata(
+                    host,
+                    now,
+                    (write, request),
+                    &Change::Users(change),
+                    out,
+                ) {
+                    host.requests.reject(write, why);
                 }
                 Ok(None)
             }
@@ -118,7 +126,7 @@ impl Lane {
                 continue;
             };
             if let Err(why) = self.router.remote.call(&mut self.host, now, id, shard, &request) {
-                self.host.requests.refuse(id, why);
+                self.host.requests.reject(id, why);
             }
         }
     }
@@ -134,11 +142,12 @@ impl Lane {
 
     /// Passes each response to its client, or to the continuation of its subrequest.
     pub(super) fn deliver_responses(&mut self, now: Time, out: &mut Vec<Action>) {
-        while let Some(QueuedResponse { id, term, answer }) = self.host.requests.next_answer() {
+        while let Some(QueuedResponse { id, served, response }) = self.host.requests.next_response()
+        {
             if !Subrequests::is_subrequest(id) {
-                out.push(Action::Reply { id, term, answer });
+                out.push(Action::Respond { id, served, response });
             } else if let Some(continuation) = self.subrequests.complete(id) {
-                self.continue_with(now, continuation, term, answer, out);
+                self.continue_with(now, continuation, served, response, out);
                 self.run_subrequests(now, out);
             }
         }
@@ -148,46 +157,43 @@ impl Lane {
         &mut self,
         now: Time,
         continuation: Continuation,
-        term: u64,
+        served: Option<Served>,
         response: Response,
         out: &mut Vec<Action>,
     ) {
         let Self { host, authorizer, router, revocations, subrequests, watches, .. } = self;
         match continuation {
             Continuation::Peer { to, group, call_id } => {
-                let applied =
-                    host.groups.get(group).map(|it| it.machine().applied()).unwrap_or_default();
-                let remote = RemoteAnswer { term, applied, answer: response };
-                router.remote.respond(host, (to, call_id), group, &remote);
+                router.remote.respond(host, (to, call_id), group, (served.as_ref(), &response));
             }
-            Continuation::Part(number) => router.gather(host, number, term, response),
+            Continuation::Part(number) => router.gather(host, number, (served, response)),
             Continuation::Reference { id, request, missing } => {
-                let response = (term, response);
+                let response = (served, response);
                 router.references.on_response(host, subrequests, id, request, missing, response);
             }
             Continuation::Verification(group) => {
                 references::on_verified(subrequests, group, &response)
             }
             Continuation::UsersChanged(client) => {
-                revocations.on_users_changed(host, subrequests, client, (term, response));
+                revocations.on_users_changed(host, subrequests, client, (served, response));
             }
             Continuation::Fence(number, group) => {
                 revocations.on_fence(host, number, group, &response)
             }
-            Continuation::LeaseKeys(keyspace, lease) => {
-                let response = (term, response);
-                authorizer.on_lease_keys(host, subrequests, now, (keyspace, lease), response);
+            Continuation::SessionKeys(keyspace, session) => {
+                let response = (served, response);
+                authorizer.on_session_keys(host, subrequests, now, (keyspace, session), response);
             }
             Continuation::Route { id, request } => match response {
                 Response::Keyspaces(all) if all.iter().any(|it| it.id == request.keyspace) => {
                     subrequests.resume(id, request, None);
                 }
-                Response::Error(why) => host.requests.refuse(id, why),
-                _ => host.requests.refuse(id, RequestError::NoSuchKeyspace),
+                Response::Error(why) => host.requests.reject(id, why),
+                _ => host.requests.reject(id, BadRequest::NoSuchKeyspace),
             },
             Continuation::Watch { key, open } => match response {
                 Response::Error(why) if knows_users(host) => {
-                    out.push(Action::Watch { key, term, event: WatchEvent::Error(why) })
+                    out.push(Action::Watch { key, term: NO_TERM, event: WatchEvent::Error(why) })
                 }
                 _ => watches.open(host, authorizer, now, key, open, out),
             },

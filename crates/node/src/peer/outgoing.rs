@@ -59,12 +59,12 @@ impl Outgoing {
         let class = match &message {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
             PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
-            PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => Class::Urgent,
+            PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => Class::Urgent,
             PeerMessage::Offer(_) | PeerMessage::ChunkRequest { .. } | PeerMessage::Gone { .. } => {
                 Class::Urgent
             }
             PeerMessage::IncarnationQuery
-            | PeerMessage::IncarnationAnswer { .. }
+            | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
@@ -77,7 +77,7 @@ impl Outgoing {
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,
             PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,
-            PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteAnswer { .. } => Class::Bulk,
+            PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteResponse { .. } => Class::Bulk,
             PeerMessage::Part { .. } => Class::Checkpoints,
         };
         self.send_over(class, sender, to, message);

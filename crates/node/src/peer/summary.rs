@@ -85,12 +85,14 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Forward { body, .. } => What::Forward { bytes: body.len() },
         PeerMessage::Forwarded { place, .. } => What::Forwarded(place.map(|(index, _)| index)),
         PeerMessage::NotProposed { .. } => What::NotProposed,
-        PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderAnswer { .. } => What::Lease,
+        PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => What::Lease,
         PeerMessage::Offer(offer) => What::Offer(offer.index),
         PeerMessage::ChunkRequest { .. } => What::Want,
         PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },
         PeerMessage::Gone { .. } => What::Gone,
-        PeerMessage::IncarnationQuery | PeerMessage::IncarnationAnswer { .. } => What::Eligibility,
+        PeerMessage::IncarnationQuery | PeerMessage::IncarnationResponse { .. } => {
+            What::Eligibility
+        }
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
         | PeerMessage::Acknowledged(_)
@@ -101,7 +103,7 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }
         | PeerMessage::RemovalNotice { .. } => What::Membership,
-        PeerMessage::RemoteRequest { body, .. } | PeerMessage::RemoteAnswer { body, .. } => {
+        PeerMessage::RemoteRequest { body, .. } | PeerMessage::RemoteResponse { body, .. } => {
             What::RemoteRequest { bytes: body.len() }
         }
     }

@@ -7,7 +7,7 @@
 //! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
 //! requests back until one such read has completed ([`knows_users`]).
 
-use crate::event::{Action, Answer, RequestError, Response, WatchOpen};
+use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
@@ -22,9 +22,11 @@ use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
 use core::time::Duration;
 use metadata::state::change::Change;
-use metadata::users::Caller;
-use metadata::users::{Identity, Need, Users, UsersChange, UsersQuery};
-use service::request::{ALL_LEASES, Access, LeaseQuery, LeaseStatus, Query, fingerprint_keys};
+use metadata::users::{Caller, Identity, Need, Users, UsersChange, UsersQuery};
+use model::contract::{Command as _, Response as _};
+use model::session::fingerprint_keys;
+use model::{Access, Forbidden, Unavailable};
+use service::{Query, ServiceKind};
 
 /// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
@@ -41,23 +43,24 @@ pub(crate) struct Authorizer {
     identity_revision: u64,
     /// Requests that wait for a confirmation of the users, oldest first. Each is an admitted request.
     waiting: VecDeque<WaitingRequest>,
-    /// The leases whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
+    /// The sessions whose keys are being read. Requests share these reads: a list of keys for each renewal would let a
     /// few kilobytes of requests take any amount of memory.
-    lookups: BTreeMap<(KeyspaceId, i64), LeaseLookup>,
+    lookups: BTreeMap<(KeyspaceId, i64), SessionLookup>,
 }
 
-/// The admitted requests that depend on the keys of one lease.
+/// The admitted requests that depend on the keys of one session.
 #[derive(Debug)]
-struct LeaseLookup {
+struct SessionLookup {
+    query: Query,
     /// They came before the read that is running.
-    current: Vec<LeaseCheck>,
+    current: Vec<SessionCheck>,
     /// They came later and need the next read: the running one may miss a key that was attached before they came.
-    next: Vec<LeaseCheck>,
+    next: Vec<SessionCheck>,
 }
 
-/// A request that waits for the keys of the last lease in `granted`.
+/// A request that waits for the keys of the last session in `granted`.
 #[derive(Debug)]
-struct LeaseCheck {
+struct SessionCheck {
     id: RequestId,
     request: Box<Request>,
     granted: Granted,
@@ -72,7 +75,7 @@ struct WaitingRequest {
 }
 
 impl Authorizer {
-    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a lease or on a
+    /// Returns the request if its caller may execute it, and `None` if that depends on the keys of a session or on a
     /// confirmation of the users, which are then read first.
     pub(crate) fn authorize(
         &mut self,
@@ -86,7 +89,7 @@ impl Authorizer {
             return self.check(host, subrequests, now, id, request);
         };
         let bytes = size_of::<Request>() + encode_request(&request).map_or(0, |it| it.len());
-        host.requests.admit(now, id, GroupId::METADATA, bytes)?;
+        host.requests.admit(now, (id, &request), GroupId::METADATA, bytes)?;
         self.waiting.push_back(WaitingRequest { id, request, since });
         request_confirmation(host, now);
         Ok(None)
@@ -101,7 +104,12 @@ impl Authorizer {
         id: RequestId,
         mut request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
-        let users = host.users().ok_or(RequestError::NoLeader)?;
+        let users = host.users().ok_or(Unavailable::NoLeader)?;
+        if let (None, Some(_), Caller::User { name, .. }) =
+            (request.auth_revision, request.sequence, &request.caller)
+        {
+            request.user_since = users.users.get(name).map_or(0, |user| user.since);
+        }
         let auth_revision = match request.auth_revision {
             Some(auth_revision) => auth_revision,
             None if !users.enabled() => users.revision(),
@@ -111,21 +119,20 @@ impl Authorizer {
                     && request.target_keyspace().is_some()
                     && !knows_rights(host, now)
                 {
-                    return Err(RequestError::RightsUnconfirmed);
+                    return Err(Unavailable::RightsUnconfirmed.into());
                 }
-                if !granted.leases.is_empty() {
-                    let check = LeaseCheck { id, request, granted };
-                    return self.check_next_lease(host, subrequests, now, check).map(|()| None);
+                if !granted.sessions.is_empty() {
+                    let check = SessionCheck { id, request, granted };
+                    return self.check_next_session(host, subrequests, now, check).map(|()| None);
                 }
                 granted.revision
             }
         };
         // A shard that was created after a revocation has no fence for it.
         if auth_revision < users.fence() {
-            return Err(RequestError::RightsChanged);
+            return Err(Unavailable::RightsChanged.into());
         }
         request.auth_revision = Some(auth_revision);
-        host.requests.set_authorized(auth_revision, &request.caller);
         Ok(Some(request))
     }
 
@@ -147,7 +154,7 @@ impl Authorizer {
             match self.check(host, subrequests, now, id, request) {
                 Ok(Some(request)) => subrequests.resume(id, request, None),
                 Ok(None) => {}
-                Err(why) => host.requests.refuse(id, why),
+                Err(why) => host.requests.reject(id, why),
             }
         }
         let requested = !self.waiting.is_empty() && request_confirmation(host, now);
@@ -159,94 +166,107 @@ impl Authorizer {
         self.waiting.retain(|it| {
             let is_expired = expired.contains(&it.id);
             if is_expired {
-                host.requests.answer(it.id, 1, Response::Error(RequestError::NoLeader));
+                host.requests.fail(it.id, Unavailable::NoLeader);
             }
             !is_expired
         });
     }
 
-    /// Continues the authorizations that waited for this read of a lease's keys.
-    pub(crate) fn on_lease_keys(
+    /// Continues the authorizations that waited for this read of a session's keys.
+    pub(crate) fn on_session_keys(
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        (keyspace, lease): (KeyspaceId, i64),
-        (term, response): (u64, Response),
+        (keyspace, session): (KeyspaceId, i64),
+        (served, response): (Option<Served>, Response),
     ) {
-        let Some(LeaseLookup { current, next }) = self.lookups.remove(&(keyspace, lease)) else {
+        let Some(SessionLookup { query, current, next }) =
+            self.lookups.remove(&(keyspace, session))
+        else {
             return;
         };
         if !next.is_empty() {
-            self.start_lookup(subrequests, (keyspace, lease), next);
+            self.start_lookup(subrequests, (keyspace, session), query.clone(), next);
         }
-        let Response::Service(Answer::Lease { keys, .. }) = &response else {
+        let keys = if let Response::Service(response) = &response {
+            response.session_keys()
+        } else {
+            None
+        };
+        let Some(keys) = keys else {
             return current
                 .iter()
-                .for_each(|it| host.requests.answer(it.id, term, response.clone()));
+                .for_each(|it| host.requests.complete(it.id, served.clone(), response.clone()));
         };
         // The keys are visited once for each caller, not for each request.
-        let (mut verdicts, mut fingerprint) = (BTreeMap::new(), None);
+        let (mut checked, mut fingerprint) = (BTreeMap::new(), None);
         for mut check in current {
-            let access = check.granted.leases.pop().map_or(Access::WRITE, |(_, access)| access);
-            let Request { caller, body, lease_keys, .. } = &mut *check.request;
+            let access = check.granted.sessions.pop().map_or(Access::WRITE, |(_, access)| access);
+            let Request { caller, body, session_keys, .. } = &mut *check.request;
             let allow = |users| self.rights.allow_keys(users, caller, keyspace, (keys, access));
-            let verdict = verdicts.entry((caller.clone(), access.read, access.write));
-            if !*verdict.or_insert_with(|| host.users().is_some_and(allow)) {
-                host.requests.answer(check.id, term, Response::Error(RequestError::Denied));
+            let allowed = checked.entry((caller.clone(), access.read, access.write));
+            if !*allowed.or_insert_with(|| host.users().is_some_and(allow)) {
+                host.requests.fail(check.id, Forbidden::Denied);
                 continue;
             }
-            let ends_lease = matches!(body, Body::Write(command) if command.ends_lease().is_some());
-            // With several shards, no single one has all keys of the lease.
-            if ends_lease && host.keyspace(keyspace).is_none_or(|it| it.spread().count == 1) {
-                *lease_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
+            let ends_session =
+                matches!(body, Body::Write(command) if command.ended_session().is_some());
+            // With several shards, no single one has all keys of the session.
+            if ends_session && host.keyspace(keyspace).is_none_or(|it| it.spread().count == 1) {
+                *session_keys = Some(*fingerprint.get_or_insert_with(|| fingerprint_keys(keys)));
             }
             let id = check.id;
             if host.requests.finish(id)
-                && let Err(why) = self.check_next_lease(host, subrequests, now, check)
+                && let Err(why) = self.check_next_session(host, subrequests, now, check)
             {
-                host.requests.refuse(id, why);
+                host.requests.reject(id, why);
             }
         }
     }
 
-    /// Waits for the keys of the next lease that must be checked, or resumes the request as authorized if none is left.
-    fn check_next_lease(
+    /// Waits for the keys of the next session that must be checked, or resumes the request as authorized if none is left.
+    fn check_next_session(
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
         now: Time,
-        mut check: LeaseCheck,
+        mut check: SessionCheck,
     ) -> Result<(), RequestError> {
-        let Some((lease, _)) = check.granted.leases.last().copied() else {
+        let Some((session, _)) = check.granted.sessions.last().copied() else {
             check.request.auth_revision = Some(check.granted.revision);
             subrequests.resume(check.id, check.request, None);
             return Ok(());
         };
-        host.requests.admit(now, check.id, GroupId::METADATA, size_of::<Request>())?;
-        let lease = (check.request.keyspace, lease);
-        match self.lookups.get_mut(&lease) {
+        let keyspace = check.request.keyspace;
+        let query = service_of(&check.request)
+            .and_then(|it| Query::session_keys(it, session))
+            .ok_or(Forbidden::Denied)?;
+        host.requests.admit(
+            now,
+            (check.id, &check.request),
+            GroupId::METADATA,
+            size_of::<Request>(),
+        )?;
+        match self.lookups.get_mut(&(keyspace, session)) {
             Some(running) => running.next.push(check),
-            None => self.start_lookup(subrequests, lease, Vec::from([check])),
+            None => self.start_lookup(subrequests, (keyspace, session), query, Vec::from([check])),
         }
         Ok(())
     }
 
-    /// Reads the keys of a lease for these requests.
+    /// Reads the keys of a session for these requests.
     fn start_lookup(
         &mut self,
         subrequests: &mut Subrequests,
-        (keyspace, lease): (KeyspaceId, i64),
-        current: Vec<LeaseCheck>,
+        (keyspace, session): (KeyspaceId, i64),
+        query: Query,
+        current: Vec<SessionCheck>,
     ) {
-        self.lookups.insert((keyspace, lease), LeaseLookup { current, next: Vec::new() });
-        let lookup = LeaseQuery { id: lease, renew: false };
-        let query = match lease {
-            ALL_LEASES => Query::LeaseKeys(lookup, LeaseStatus::default()),
-            _ => Query::Lease(lookup),
-        };
-        let read = Request::new(Caller::Node, keyspace, Body::Read(query.into()));
-        subrequests.submit(read, Continuation::LeaseKeys(keyspace, lease));
+        let read = Request::new(Caller::Node, keyspace, Body::Read(query.clone().into()));
+        self.lookups
+            .insert((keyspace, session), SessionLookup { query, current, next: Vec::new() });
+        subrequests.submit(read, Continuation::SessionKeys(keyspace, session));
     }
 
     /// Checks that the caller of a watch may read its keys.
@@ -269,6 +289,14 @@ impl Authorizer {
             self.identity = identity.clone();
             out.push(Action::Identity(identity));
         }
+    }
+}
+
+fn service_of(request: &Request) -> Option<ServiceKind> {
+    match &request.body {
+        Body::Write(command) => Some(command.service()),
+        Body::Read(StateQuery::Service(query)) => Some(query.service()),
+        _ => None,
     }
 }
 

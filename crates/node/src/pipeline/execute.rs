@@ -1,19 +1,22 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::event::{Action, Level, Queues, RequestError, Response, ShardStatus, Status};
+use crate::event::{Action, Queues, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
+use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
-use crate::request::StateQuery;
+use crate::request::{Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use consensus::members::quorum::Quorum;
 use metadata::state::change::Change;
-use service::request::{Command, Envelope, Query};
-use service::state::Summary;
+use model::contract::Command as _;
+use model::machine::entry::encode_fence;
+use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
+use service::{Command, Query};
 
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
@@ -22,56 +25,83 @@ pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 pub(crate) fn write(
     host: &mut ReplicaHost,
     now: Time,
-    id: RequestId,
-    envelope: &Envelope,
+    (id, request): (RequestId, &Request),
     mut command: Command,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let (group, numbered) = (GroupId(envelope.keyspace.0), envelope.sequence.is_some());
-    command.complete(&mut host.prng, host.factory.lease_ttl_min_s);
+    let (group, numbered) = (GroupId(request.keyspace.0), request.sequence.is_some());
+    command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
     let started = host.with_replica(now, out, group, |replica, turn| {
-        if !replica.machine().service_interface().is_some_and(|it| it.takes(&command, numbered)) {
-            return Err(RequestError::NoSuchKeyspace);
+        if replica.machine().kind() != Some(command.service()) {
+            return Err(BadRequest::NoSuchKeyspace.into());
         }
-        let Replica { log, state, writes, .. } = replica;
+        let Replica { log, state, .. } = replica;
         let fits_quota = state.check_quota(&command);
         log.dirty |= !fits_quota;
         // A numbered write goes to the log in any case: a rejected command uses up its number too.
         if !numbered
-            && let Some(error) = state.service().and_then(|it| it.refusal(&command, fits_quota))
+            && let Some(error) = state.service().and_then(|it| it.rejection(&command, fits_quota))
         {
             return Ok(Some(Response::Service(error)));
         }
-        let body = command.encode(envelope);
+        let body = command.encode(&request.envelope());
         if body.len() > ENTRY_BYTES_MAX {
-            return Err(RequestError::TooLarge);
+            return Err(BadRequest::TooLarge.into());
         }
-        // Only the leader knows how much of its log is left.
-        let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
-        let left = left.saturating_sub(body.len() as u64);
-        if !turn.space.admits(log.me, log.members(), command.is_free(), left) {
-            return Err(RequestError::NoSpace);
-        }
-        turn.requests.admit(now, id, group, body.len() + command.copied_bytes())?;
+        check_disk_space(turn, replica, &body, command.is_free())?;
+        turn.requests.admit(now, (id, request), group, body.len() + command.copied_bytes())?;
         if command.waits_for_sweep() {
-            writes.wait_for_sweep(id);
+            replica.writes.wait_for_sweep(id);
         }
         replica.write(turn, WriteOrigin::Client(id), body);
         Ok(None)
     });
-    started.unwrap_or(Err(RequestError::NoSuchKeyspace))
+    started.unwrap_or(Err(RequestError::Bad(BadRequest::NoSuchKeyspace)))
+}
+
+/// Starts the write of a fence.
+pub(crate) fn fence(
+    host: &mut ReplicaHost,
+    now: Time,
+    (id, request): (RequestId, &Request),
+    auth_revision: u64,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let (group, body) =
+        (GroupId(request.keyspace.0), encode_fence(&request.envelope(), auth_revision));
+    let started = host.with_replica(now, out, group, |replica, turn| {
+        check_disk_space(turn, replica, &body, true)?;
+        turn.requests.admit(now, (id, request), group, body.len())?;
+        replica.write(turn, WriteOrigin::Client(id), body);
+        Ok(None)
+    });
+    started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
+}
+
+/// Rejects an entry for which the disks have no space. One that `is_free` may use the reserve.
+fn check_disk_space(
+    turn: &TurnContext<'_>,
+    Replica { log, .. }: &Replica,
+    body: &[u8],
+    is_free: bool,
+) -> Result<(), Unavailable> {
+    // Only the leader knows how much of its log is left.
+    let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
+    let fits =
+        turn.space.admits(log.me, log.members(), is_free, left.saturating_sub(body.len() as u64));
+    fits.then_some(()).ok_or(Unavailable::NoSpace)
 }
 
 /// Starts a write to the metadata group.
 pub(crate) fn write_metadata(
     host: &mut ReplicaHost,
     now: Time,
-    id: RequestId,
+    (id, request): (RequestId, &Request),
     change: &Change,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let body = change.encode_for(host.requests.current_caller());
-    host.requests.admit(now, id, GroupId::METADATA, body.len())?;
+    let body = change.encode_for(&request.caller);
+    host.requests.admit(now, (id, request), GroupId::METADATA, body.len())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.write(turn, WriteOrigin::Client(id), body);
     });
@@ -82,23 +112,22 @@ pub(crate) fn write_metadata(
 pub(crate) fn read(
     host: &mut ReplicaHost,
     now: Time,
-    id: RequestId,
+    (id, request): (RequestId, &Request),
     group: GroupId,
     query: StateQuery,
-    consistency: Level,
 ) -> ExecuteResult {
-    let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
-    let origin = match consistency {
-        Level::Linearizable => ReadOrigin::Client(id),
+    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+    let origin = match request.consistency {
+        Consistency::Linearizable => ReadOrigin::Client(id),
         // Metadata never waits: operators need the list of members most when there is no leader.
-        Level::Serializable
+        Consistency::Serializable
             if group == GroupId::METADATA
                 || replica.machine().is_loaded()
                     && replica.reads.can_serve_locally(replica.machine().applied()) =>
         {
-            return read_locally(host, replica, &query).map(Some);
+            return read_locally(host, request, replica, &query).map(Some);
         }
-        Level::Serializable => {
+        Consistency::Serializable => {
             base::sometimes!(WeakReadWaited);
             ReadOrigin::Weak(id)
         }
@@ -106,28 +135,29 @@ pub(crate) fn read(
     if matches!(query, StateQuery::Snapshot { partial: true })
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
     {
-        check_fence(host, replica)?;
+        check_fence(request, replica)?;
         return Ok(Some(Response::Snapshot(snapshot)));
     }
-    host.requests.admit(now, id, group, size_of::<StateQuery>())?;
+    host.requests.admit(now, (id, request), group, size_of::<StateQuery>())?;
     if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
         reads.read(log, origin, query);
     }
     Ok(None)
 }
 
-/// Rejects the request that is being admitted if it was authorized before the replica's fence.
-fn check_fence(host: &ReplicaHost, replica: &Replica) -> Result<(), RequestError> {
-    let is_current = host.requests.current_auth_revision() >= replica.state.fence();
-    is_current.then_some(()).ok_or(RequestError::RightsChanged)
+/// Rejects a request that was authorized before the replica's fence.
+fn check_fence(request: &Request, replica: &Replica) -> Result<(), RequestError> {
+    let is_current = request.auth_revision.unwrap_or_default() >= replica.state.fence();
+    is_current.then_some(()).ok_or(RequestError::Unavailable(Unavailable::RightsChanged))
 }
 
 fn read_locally(
     host: &ReplicaHost,
+    request: &Request,
     replica: &Replica,
     query: &StateQuery,
 ) -> Result<Response, RequestError> {
-    check_fence(host, replica)?;
+    check_fence(request, replica)?;
     Ok(match replica.machine().query(query) {
         // Until the first entry of the metadata is applied, the node knows only its initial cluster.
         Response::Members(none) if none.is_empty() => {
@@ -141,16 +171,15 @@ fn read_locally(
 pub(crate) fn query_leader(
     host: &mut ReplicaHost,
     now: Time,
-    id: RequestId,
+    (id, request): (RequestId, &Request),
     group: GroupId,
     query: Query,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let service = host.groups.get(group).and_then(|it| it.machine().service_interface());
-    if !service.is_some_and(|state| state.answers(&query)) {
-        return Err(RequestError::NoSuchKeyspace);
+    if host.groups.get(group).and_then(|it| it.machine().kind()) != Some(query.service()) {
+        return Err(BadRequest::NoSuchKeyspace.into());
     }
-    host.requests.admit(now, id, group, size_of::<Query>())?;
+    host.requests.admit(now, (id, request), group, size_of::<Query>())?;
     host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
         reads.query_leader(turn, log, state, id, query);
     });
@@ -161,20 +190,20 @@ pub(crate) fn query_leader(
 pub(crate) fn move_leader(
     host: &mut ReplicaHost,
     now: Time,
-    id: RequestId,
+    (id, request): (RequestId, &Request),
     to: NodeId,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
     if !host.groups.get(GroupId::DEFAULT).is_some_and(|it| it.log.leads()) {
-        return Err(RequestError::NotLeader);
+        return Err(Unavailable::NotLeader.into());
     }
     if to == host.own.me {
         return Ok(Some(Response::Done));
     }
     if !host.peers.has(to) {
-        return Err(RequestError::BadTransferee);
+        return Err(BadRequest::BadTransferee.into());
     }
-    host.requests.admit(now, id, GroupId::DEFAULT, size_of::<NodeId>())?;
+    host.requests.admit(now, (id, request), GroupId::DEFAULT, size_of::<NodeId>())?;
     host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
         replica.transfer_leadership(turn, Some(to));
     });
@@ -193,8 +222,8 @@ pub(crate) fn status(
     damage: Option<&str>,
     divergence: Option<&str>,
 ) -> ExecuteResult {
-    let replica = host.groups.get(group).ok_or(RequestError::NoSuchKeyspace)?;
-    let (asks, request_bytes) = host.requests.pending();
+    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+    let (requests, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
     let status = replica.status();
     Ok(Some(Response::Status(Box::new(Status {
@@ -206,7 +235,7 @@ pub(crate) fn status(
         stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
         healing: damage.map(Box::from),
         diverged: divergence.map(Box::from),
-        queues: Queues { asks, request_bytes, log_bytes, messages, ..status.queues },
+        queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
         ..status
     }))))
 }
@@ -215,7 +244,7 @@ pub(crate) fn status(
 pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
     let status = |(group, replica): (GroupId, &Replica)| {
         let Status { leader, term, state, .. } = replica.status();
-        let Summary { revision, keys, bytes, alarms, .. } = state;
+        let Summary { revision, keys, bytes, .. } = state;
         let members = replica.log.members();
         let voters = members.quorums();
         ShardStatus {
@@ -228,7 +257,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             voters: members.voters(),
             reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
             non_voting: replica.log.protocol().status().non_voting,
-            read_only: !alarms.is_empty() || !blocking_full_disks(host, replica).is_empty(),
+            read_only: state.is_read_only() || !blocking_full_disks(host, replica).is_empty(),
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),

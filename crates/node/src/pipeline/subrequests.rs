@@ -8,7 +8,7 @@ use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{GroupId, KeyspaceId, NodeId, RequestId, WatchKey};
-use service::references::MissingReferences;
+use service::sharding::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
 const SUBREQUEST: u64 = 1 << 63;
@@ -28,8 +28,8 @@ pub(crate) enum Continuation {
     UsersChanged(RequestId),
     /// A shard has applied the fence of a revocation, or has failed to.
     Fence(u64, GroupId),
-    /// Authorizations continue with the keys of this lease.
-    LeaseKeys(KeyspaceId, i64),
+    /// Authorizations continue with the keys of this session.
+    SessionKeys(KeyspaceId, i64),
     /// The metadata is now current, so a request for an unknown keyspace is routed again.
     Route { id: RequestId, request: Box<Request> },
     /// The same for a watch.

@@ -1,6 +1,6 @@
 //! The open watches of a lane: which group serves each, and whether its caller still has the right to it.
 
-use crate::event::{Action, RequestError, WatchEvent, WatchOpen};
+use crate::event::{Action, NO_TERM, RequestError, WatchEvent, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::pipeline::authorizer::{Authorizer, knows_rights, knows_users};
@@ -14,7 +14,8 @@ use base::limits::WATCHES_MAX;
 use base::{GroupId, Time, WatchKey, mutant};
 use core::ops::Bound;
 use metadata::users::Users;
-use service::state::Compacted;
+use model::contract::NotRetained;
+use model::{BadRequest, Forbidden, Unavailable};
 
 /// How many watches one turn authorizes again: all of them in less than a second.
 const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
@@ -62,27 +63,27 @@ impl WatchTable {
         out: &mut Vec<Action>,
     ) -> Result<(), RequestError> {
         if !knows_users(host) {
-            return Err(RequestError::RightsUnconfirmed);
+            return Err(Unavailable::RightsUnconfirmed.into());
         }
         let mut request = None;
         if let Some(users) = host.users().filter(|users| users.enabled()) {
             authorizer.authorize_watch(users, &open)?;
             if !knows_rights(host, now) {
-                return Err(RequestError::RightsUnconfirmed);
+                return Err(Unavailable::RightsUnconfirmed.into());
             }
             request = Some(Box::new(open.clone()));
         }
         let group = shard_of_watch(host, &open)?;
         if host.groups.get(group).is_some_and(|it| has_unknown_fence(host.users(), it)) {
-            return Err(RequestError::RightsUnconfirmed);
+            return Err(Unavailable::RightsUnconfirmed.into());
         }
         if self.all.len() >= WATCHES_MAX {
-            return Err(RequestError::TooManyRequests);
+            return Err(Unavailable::TooManyRequests.into());
         }
-        let replica = host.wake(now, group).ok_or(RequestError::NoSuchKeyspace)?;
+        let replica = host.wake(now, group).ok_or(BadRequest::NoSuchKeyspace)?;
         let machine = replica.machine();
-        if !machine.service_interface().is_some_and(|it| it.can_watch(&open.filter)) {
-            return Err(RequestError::NoSuchKeyspace);
+        if machine.kind() != Some(open.filter.service()) {
+            return Err(BadRequest::NoSuchKeyspace.into());
         }
         let (revision, term) = (machine.revision(), replica.log.term());
         out.push(Action::Watch { key, term, event: WatchEvent::Opened { revision } });
@@ -95,8 +96,8 @@ impl WatchTable {
         };
         match opened {
             Ok(()) => drop(self.all.insert(key, WatchEntry { group, request })),
-            Err(Compacted { oldest }) => {
-                out.push(Action::Watch { key, term, event: WatchEvent::Compacted { oldest } });
+            Err(NotRetained { oldest }) => {
+                out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
             }
         }
         replica.log.dirty = true;
@@ -161,10 +162,16 @@ impl WatchTable {
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
         for replica in host.groups.touched().filter(|it| has_unknown_fence(host.users(), it)) {
             let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
-            unauthorized.extend(watches.map(|(key, _)| (*key, RequestError::RightsUnconfirmed)));
+            unauthorized.extend(
+                watches.map(|(key, _)| {
+                    (*key, RequestError::Unavailable(Unavailable::RightsUnconfirmed))
+                }),
+            );
         }
         for (key, why) in unauthorized {
-            let term = self.close(host, now, key).map_or(1, |group| host.term(group));
+            let term = self
+                .close(host, now, key)
+                .map_or(1, |group| host.served_locally(group).map_or(NO_TERM, |it| it.term));
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
         host.for_replicas(
@@ -203,8 +210,10 @@ impl WatchTable {
         for (key, watch) in watches.by_ref().take(count) {
             self.checking = Some((revision, *key));
             let why = match &watch.request {
-                None => Some(RequestError::Unauthenticated),
-                Some(_) if !confirmed => Some(RequestError::RightsUnconfirmed),
+                None => Some(RequestError::Forbidden(Forbidden::Unauthenticated)),
+                Some(_) if !confirmed => {
+                    Some(RequestError::Unavailable(Unavailable::RightsUnconfirmed))
+                }
                 Some(open) => authorizer.authorize_watch(users, open).err(),
             };
             unauthorized.extend(mutant!(WatchSurvivesRevocation, why, None).map(|why| (*key, why)));

@@ -90,6 +90,7 @@ impl Checkpointer {
             ballot: state.place.ballot,
             clock: state.clock,
             chunks: Vec::new(),
+            service: state.machine.kind().map_or(0, |it| it as u8),
             protocol: protocol.kind() as u8,
             // With flexible quorums the members cannot change.
             members: if members.is_majority() { members.encode() } else { Bytes::new() },

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::{Input, Setup};
 use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
+use model::{BadRequest, UnknownOutcome};
 
 /// The election policy of one replica. It returns inputs for the protocol and never steps it.
 #[derive(Debug)]
@@ -86,7 +87,7 @@ impl LeadershipPolicy {
         if log.protocol().status().transfer == Some(to) {
             self.transfers.push((id, to));
         } else {
-            log.respond(turn, id, Response::Error(RequestError::BadTransferee));
+            turn.requests.fail(id, BadRequest::BadTransferee);
         }
     }
 
@@ -96,9 +97,9 @@ impl LeadershipPolicy {
                 base::sometimes!(LeadershipMoved);
                 Response::Done
             } else {
-                Response::Error(RequestError::TimedOut)
+                Response::Error(RequestError::Unknown(UnknownOutcome::TimedOut))
             };
-            log.respond(turn, id, response);
+            log.respond(turn, id, log.protocol().status().commit, response);
         }
     }
 }

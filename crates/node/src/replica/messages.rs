@@ -68,8 +68,8 @@ impl Replica {
                 let origin = ReadOrigin::Peer(from, call_id, auth_revision);
                 reads.on_leader_query(turn, log, origin, *query);
             }
-            PeerMessage::LeaderAnswer { call_id, answer } => {
-                reads.on_leader_answer(turn, log, call_id, answer.map(|it| *it));
+            PeerMessage::LeaderResponse { call_id, status } => {
+                reads.on_leader_response(turn, log, state, call_id, status)
             }
             PeerMessage::Offer(offer) => {
                 let coordinator = &self.leadership.coordinator;
@@ -94,13 +94,13 @@ impl Replica {
             | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
             | PeerMessage::IncarnationQuery
-            | PeerMessage::IncarnationAnswer { .. }
+            | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }
             | PeerMessage::Stamp(_)
             | PeerMessage::MemberAddress { .. }
             | PeerMessage::Lost { .. }
             | PeerMessage::RemoteRequest { .. }
-            | PeerMessage::RemoteAnswer { .. }
+            | PeerMessage::RemoteResponse { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }

@@ -48,18 +48,18 @@ use core::time::Duration;
 use journal::checkpoint::Contents;
 use leadership::LeadershipPolicy;
 use log::ReplicatedLog;
+use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
-use service::volatile;
-use state::AppliedState;
+use state::{AppliedState, session_table};
 use write::WritePath;
 
 /// The resource limits of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Limits {
-    pub(crate) service: volatile::Limits,
+    pub(crate) service: model::Limits,
     /// A checkpoint is due after this many bytes of log.
     pub(crate) checkpoint_bytes: u64,
-    /// How many compacted changes one turn frees.
+    /// How many discarded changes one turn frees.
     pub(crate) sweep_per_turn: usize,
     /// Proposals are rejected while more bytes than this wait for the disk.
     pub(crate) pending_bytes: usize,
@@ -131,7 +131,7 @@ impl Replica {
         self.advance(turn);
     }
 
-    /// Applies the entries that the log on disk knows to be committed. Nobody waits or watches yet, so compacted history
+    /// Applies the entries that the log on disk knows to be committed. Nobody waits or watches yet, so discarded history
     /// is freed as it arises: otherwise everything that was written since the checkpoint would be in memory at once.
     pub(crate) fn replay(&mut self, turn: &mut TurnContext<'_>) {
         self.replaying = true;
@@ -199,7 +199,7 @@ impl Replica {
                 return;
             };
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
-            // Before the next entry, which may compact these changes.
+            // Before the next entry, which may discard these changes.
             state.service().into_iter().for_each(|service| watches.on_changed(service));
             if self.replaying
                 && let Some(service) = state.machine.service_mut().filter(|it| !it.is_swept())
@@ -217,12 +217,16 @@ impl Replica {
         let Self { log, state, writes, reads, .. } = self;
         for WriteOutcome { owner, result } in core::mem::take(&mut writes.outcomes) {
             match (owner, result) {
-                (WriteOrigin::Client(id), Ok(response)) => {
-                    writes.respond(turn, log, state, id, response.unwrap_or(Response::Done));
+                (WriteOrigin::Client(id), Ok((index, response))) => {
+                    writes.respond(
+                        turn,
+                        log,
+                        state,
+                        (id, index),
+                        response.unwrap_or(Response::Done),
+                    );
                 }
-                (WriteOrigin::Client(id), Err(why)) => {
-                    writes.respond(turn, log, state, id, Response::Error(why));
-                }
+                (WriteOrigin::Client(id), Err(why)) => writes.fail(turn, id, why),
                 (WriteOrigin::Housekeeping, result) => {
                     writes.on_housekeeping_done(turn.now, log, result.is_ok());
                 }
@@ -230,7 +234,7 @@ impl Replica {
                     reads.on_service_command_applied(turn, log, state, number);
                 }
                 (WriteOrigin::Service(number), Err(_)) => {
-                    state.volatile.on_dropped(number, turn.now + log.election_timeout);
+                    state.sessions.on_dropped(number, turn.now + log.election_timeout);
                 }
             }
         }
@@ -252,7 +256,7 @@ impl Replica {
             self.writes.housekeeping(turn, &mut self.log, &mut self.state);
             self.advance(turn);
         }
-        self.propose_for_service(turn);
+        self.propose_for_sessions(turn);
         if self.log.leader().is_some() {
             for (owner, body) in self.writes.pending.unpark() {
                 // A client that has left may have sent another copy of its write.
@@ -284,23 +288,26 @@ impl Replica {
         }
     }
 
-    /// Proposes the next command that the service of a leader wants, such as the expiry of a lease.
-    fn propose_for_service(&mut self, turn: &mut TurnContext<'_>) {
+    /// Proposes the next command that the session timers of a leader ask for, such as an expiry.
+    fn propose_for_sessions(&mut self, turn: &mut TurnContext<'_>) {
         let lag = self.clock_lag();
-        let Self { log, state: AppliedState { machine, volatile, .. }, writes, reads, .. } = self;
+        let Self { log, state: AppliedState { machine, sessions, .. }, writes, reads, .. } = self;
         if !log.leads() || !log.protocol().status().serves {
-            for (origin, query) in volatile.stop_leading() {
+            for ((origin, query), _) in sessions.stop() {
                 reads.postpone(turn, log, origin, &query);
             }
             return;
         }
-        let Some(service) = machine.service() else { return };
-        let Some((number, body)) = volatile.propose(service, lag, turn.now) else { return };
+        let Some((table, log_time)) = session_table(machine) else { return };
+        let Some((number, change)) = sessions.next(table, log_time, lag, turn.now) else { return };
+        let Some(body) = machine.service().and_then(|it| it.encode_session_change(change)) else {
+            return;
+        };
         match log.propose(turn, EntryKind::Command, body.clone()) {
             Ok((index, ballot)) => {
                 writes.pending.place(WriteOrigin::Service(number), index, ballot, body)
             }
-            Err(_) => volatile.on_dropped(number, turn.now + log.election_timeout),
+            Err(_) => sessions.on_dropped(number, turn.now + log.election_timeout),
         }
         self.advance(turn);
     }
@@ -339,14 +346,17 @@ impl Replica {
         self.reads.expire_snapshots(turn, &self.log, &self.state, expired, self.lacks_state());
         self.reads.forget(expired);
         self.state
-            .volatile
-            .forget(|origin| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
+            .sessions
+            .forget(|(origin, _)| matches!(origin, ReadOrigin::Client(id) if expired.contains(id)));
         self.leadership.transfers.retain(|(id, _)| !expired.contains(id));
         let failed = self.writes.forget(expired);
         for id in expired {
-            let why =
-                if failed.contains(id) { RequestError::NoLeader } else { RequestError::TimedOut };
-            self.log.respond(turn, *id, Response::Error(why));
+            let why = if failed.contains(id) {
+                RequestError::Unavailable(Unavailable::NoLeader)
+            } else {
+                RequestError::Unknown(UnknownOutcome::TimedOut)
+            };
+            turn.requests.fail(*id, why);
         }
     }
 
@@ -487,7 +497,8 @@ impl Replica {
         timeout: Duration,
     ) -> Option<Snapshot> {
         let leaderless = self.log.leader().is_none() && clock.since(self.log.lead_since) >= timeout;
-        (leaderless && !self.lacks_state()).then(|| self.state.snapshot(true))
+        (leaderless && !self.lacks_state())
+            .then(|| self.state.snapshot(self.log.protocol().kind(), true))
     }
 
     /// The status of this replica. The fields about the whole node are left empty.

@@ -23,7 +23,7 @@ use base::{Ballot, NodeId, Time};
 use consensus::entry::Place;
 use core::time::Duration;
 
-/// A replica wakes after this long for time-based work, mainly compaction of old history.
+/// A replica wakes after this long for time-based work, mainly to discard old history.
 pub(crate) const QUIESCENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The current ballot and the position of the last log entry.

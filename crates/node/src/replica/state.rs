@@ -8,11 +8,13 @@ use crate::request::rights::check_read;
 use crate::request::snapshot::{Snapshot, Source};
 use crate::state::machine::GroupMachine;
 use crate::state::timeline::Timeline;
+use base::codec::CodecError;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
-use service::request::Command;
-use service::state::{State, UnknownCommand};
-use service::volatile::{Limits, Volatile};
+use consensus::kind::ProtocolKind;
+use model::session::{SessionLeader, Sessions};
+use model::{Limits, Unavailable};
+use service::{Command, Policy, Query, State};
 
 /// A state machine and the position up to which it has applied the log.
 #[derive(Debug)]
@@ -24,15 +26,26 @@ pub(crate) struct AppliedState {
     pub(super) clock: u64,
     /// The leaderships that led there.
     pub(super) timeline: Timeline,
-    /// What the service keeps in memory beside its replicated state.
-    pub(super) volatile: Volatile<ReadOrigin>,
+    /// What the node does for the service beside applying its log; `None` for the metadata group.
+    pub(super) policy: Option<Policy>,
+    /// The timers of the service's sessions while this replica leads, and the queries that wait for them.
+    pub(super) sessions: SessionLeader<(ReadOrigin, Query)>,
     pub(super) limits: Limits,
 }
 
 impl AppliedState {
     pub(super) fn new(machine: GroupMachine, place: Place, clock: u64, limits: Limits) -> Self {
-        let volatile = machine.service().map_or(Volatile::None, |it| Volatile::new(it, limits));
-        Self { machine, place, clock, timeline: Timeline::starting_at(place), volatile, limits }
+        let (policy, sessions) =
+            (machine.kind().map(|it| Policy::new(it, limits)), SessionLeader::default());
+        Self {
+            machine,
+            place,
+            clock,
+            timeline: Timeline::starting_at(place),
+            policy,
+            sessions,
+            limits,
+        }
     }
 
     /// Applies the next committed entry. Returns the response if the entry is a command. A large response is built
@@ -42,12 +55,12 @@ impl AppliedState {
         entry: &Entry,
         now: Time,
         is_awaited: &dyn Fn() -> bool,
-    ) -> Result<Option<Response>, UnknownCommand> {
+    ) -> Result<Option<Response>, CodecError> {
         let response = self.machine.apply(entry, is_awaited)?;
         (self.place, self.clock) = (entry.place(self.place.ballot), entry.clock);
         self.timeline.push(entry, self.place.ballot);
-        if let Some(state) = self.machine.service() {
-            self.volatile.on_applied(state, now);
+        if let Some((table, log_time)) = session_table(&self.machine) {
+            self.sessions.on_applied(table, log_time, now);
         }
         Ok(response)
     }
@@ -65,8 +78,8 @@ impl AppliedState {
             machine
         );
         // A damaged disk does not record the service of a group. The checkpoint does.
-        if let Some(state) = self.machine.service().filter(|state| !self.volatile.is_for(state)) {
-            self.volatile = Volatile::new(state, self.limits);
+        if self.machine.kind() != old.kind() {
+            self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));
         }
         (self.place, self.clock) = (place, clock);
         self.timeline = Timeline::starting_at(place);
@@ -74,7 +87,7 @@ impl AppliedState {
     }
 
     /// The state of the group's service; `None` for the metadata group.
-    pub(crate) const fn service(&self) -> Option<&State> {
+    pub(crate) fn service(&self) -> Option<&State> {
         self.machine.service()
     }
 
@@ -96,25 +109,39 @@ impl AppliedState {
         }
         let fence = self.fence();
         let is_current = fence == 0 || requests.auth_revision(id) >= fence;
-        is_current.then_some(()).ok_or(RequestError::RightsChanged)
+        is_current.then_some(()).ok_or(RequestError::Unavailable(Unavailable::RightsChanged))
     }
 
-    /// Whether a command fits the quota. If it does not, the service will want to raise an alarm.
+    /// Whether a command fits the quota. If it does not, the service may react with its next housekeeping.
     pub(crate) fn check_quota(&mut self, command: &Command) -> bool {
-        self.machine.service().is_none_or(|state| self.volatile.has_space(state, command))
+        self.machine
+            .service()
+            .zip(self.policy.as_mut())
+            .is_none_or(|(state, it)| it.has_space(state, command))
     }
 
-    /// Whether all compacted history has been freed.
+    /// Whether the service has no work that is pending or will become due over time.
+    pub(super) fn is_idle(&self) -> bool {
+        self.policy.as_ref().is_none_or(Policy::is_idle)
+            && session_table(&self.machine).is_none_or(|(table, _)| table.owned().next().is_none())
+    }
+
+    /// Whether all discarded history has been freed.
     pub(super) fn is_swept(&self) -> bool {
         self.machine.service().is_none_or(State::is_swept)
     }
 
     /// The whole state, for a backup.
-    pub(super) fn snapshot(&self, partial: bool) -> Snapshot {
+    pub(super) fn snapshot(&self, protocol: ProtocolKind, partial: bool) -> Snapshot {
         let source = match self.machine.metadata() {
             Some(metadata) => Source::Metadata(Some(metadata.for_backup().encode())),
             None => self.machine.freeze(),
         };
-        Snapshot::new(self.place, self.clock, partial, source)
+        Snapshot::new(self.place, self.clock, protocol, partial, source)
     }
+}
+
+/// The sessions of a loaded service that has any, and its log time.
+pub(super) fn session_table(machine: &GroupMachine) -> Option<(&Sessions, u64)> {
+    machine.service().and_then(|state| Some((state.sessions()?, state.log_time())))
 }

@@ -22,7 +22,7 @@ impl Replica {
     fn work_deadline(&self) -> Option<Time> {
         let service = self.state.machine.service();
         let deadlines = [
-            service.and_then(|it| self.state.volatile.deadline(it, self.clock_lag())),
+            service.and_then(|it| self.state.sessions.deadline(it.sessions()?, self.clock_lag())),
             (!self.state.is_swept()).then_some(Time::ZERO),
             self.writes.pending.deadline(),
             self.reads.deadline(),
@@ -120,7 +120,7 @@ impl Replica {
             && no_requests
             && no_jobs
             && self.work_deadline().is_none()
-            && state.machine.service().is_none_or(|it| state.volatile.is_idle(it))
+            && state.is_idle()
             && (self.non_voting || state.machine.housekeeping(turn.own, log.leads()).is_none());
         idle.then(|| (ballot, log.protocol().last()))
     }
@@ -145,7 +145,13 @@ impl Replica {
     pub(crate) fn maybe_quiesce(&mut self, turn: &TurnContext<'_>) -> Option<Time> {
         let quiesces = self.quiescence.is_idle()
             && self.quiescence.maybe_begin(turn.clock, self.idle_position(turn));
-        quiesces
-            .then(|| turn.clock + self.state.volatile.housekeeping_interval().min(QUIESCENCE_MAX))
+        quiesces.then(|| {
+            turn.clock
+                + self
+                    .state
+                    .policy
+                    .as_ref()
+                    .map_or(QUIESCENCE_MAX, |it| it.interval().min(QUIESCENCE_MAX))
+        })
     }
 }

@@ -1,36 +1,37 @@
 //! Admission control: limits the number, size and duration of pending requests, and queues their responses.
 
-use crate::request::response::{RequestError, Response};
-use alloc::collections::{BTreeMap, VecDeque};
+use super::Request;
+use super::response::{Response, Served};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
+use base::time::earliest;
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
 use metadata::users::Caller;
+use model::{RequestError, Unavailable, UnknownOutcome};
 
 /// A response that is ready to send.
 #[derive(Debug)]
 pub(crate) struct QueuedResponse {
     pub(crate) id: RequestId,
-    /// The term that clients see.
-    pub(crate) term: u64,
-    pub(crate) answer: Response,
+    pub(crate) served: Option<Served>,
+    pub(crate) response: Response,
 }
 
-/// The requests that have no answer yet.
+/// The requests that have no response yet.
 #[derive(Debug)]
 pub(crate) struct Requests {
     timeout: Duration,
     /// I70: `bytes` is the sum over `held`.
     held: BTreeMap<RequestId, PendingRequest>,
     bytes: usize,
-    /// Contains every pending request. Answered ones stay until they are at the front at the end of a turn.
-    deadlines: VecDeque<(Time, RequestId)>,
+    /// When each pending request reaches `timeout`. Finished ones stay until they are at the front at the end of a turn.
+    timeouts: VecDeque<(Time, RequestId)>,
+    /// The pending requests whose own deadline comes before that.
+    deadlines: BTreeSet<(Time, RequestId)>,
     /// The responses produced in this step.
-    answers: VecDeque<QueuedResponse>,
-    /// The auth revision and the caller of the request that is being admitted.
-    auth_revision: u64,
-    caller: Caller,
+    responses: VecDeque<QueuedResponse>,
 }
 
 #[derive(Debug)]
@@ -39,6 +40,8 @@ struct PendingRequest {
     bytes: usize,
     /// Its client is gone. The group may hold it until it times out.
     abandoned: bool,
+    /// Its entry in `deadlines`.
+    deadline: Option<Time>,
     /// The auth revision at which it was authorized.
     auth_revision: u64,
     /// Kept only for the metadata group, which checks its rights again.
@@ -48,26 +51,12 @@ struct PendingRequest {
 impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
-        let (held, deadlines, answers) = Default::default();
-        Self {
-            timeout,
-            held,
-            bytes: 0,
-            deadlines,
-            answers,
-            auth_revision: 0,
-            caller: Caller::Anonymous,
-        }
+        let (held, timeouts, deadlines, responses) = Default::default();
+        Self { timeout, held, bytes: 0, timeouts, deadlines, responses }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
         self.timeout
-    }
-
-    /// Sets the auth revision and the caller for the requests admitted next.
-    pub(crate) fn set_authorized(&mut self, revision: u64, caller: &Caller) {
-        self.auth_revision = revision;
-        self.caller.clone_from(caller);
     }
 
     /// The caller of a pending request to the metadata group.
@@ -75,67 +64,70 @@ impl Requests {
         self.held.get(&id).and_then(|held| held.caller.as_ref()).unwrap_or(&Caller::Anonymous)
     }
 
-    /// The caller of the request that is being admitted.
-    pub(crate) const fn current_caller(&self) -> &Caller {
-        &self.caller
-    }
-
-    /// The auth revision of the request that is being admitted.
-    pub(crate) const fn current_auth_revision(&self) -> u64 {
-        self.auth_revision
-    }
-
     /// The auth revision of a pending request.
     pub(crate) fn auth_revision(&self, id: RequestId) -> u64 {
         self.held.get(&id).map_or(0, |held| held.auth_revision)
     }
 
-    /// Admits a request, unless a limit is reached.
+    /// Admits a request that holds `bytes` while it waits for `group`, unless a limit is reached.
     pub(crate) fn admit(
         &mut self,
         now: Time,
-        id: RequestId,
+        (id, request): (RequestId, &Request),
         group: GroupId,
         bytes: usize,
     ) -> Result<(), RequestError> {
         if self.held.len() >= REQUESTS_MAX || self.bytes + bytes > REQUEST_BYTES_IN_FLIGHT_MAX {
-            return Err(RequestError::TooManyRequests);
+            return Err(Unavailable::TooManyRequests.into());
+        }
+        if request.deadline <= now {
+            return Err(UnknownOutcome::TimedOut.into());
         }
         self.bytes += bytes;
-        let auth_revision = self.auth_revision;
-        let caller = (group == GroupId::METADATA).then(|| self.caller.clone());
-        self.held
-            .insert(id, PendingRequest { group, bytes, abandoned: false, auth_revision, caller });
-        self.deadlines.push_back((now + self.timeout, id));
+        let deadline = Some(request.deadline).filter(|it| *it < now + self.timeout);
+        let auth_revision = request.auth_revision.unwrap_or_default();
+        let caller = (group == GroupId::METADATA).then(|| request.caller.clone());
+        self.held.insert(
+            id,
+            PendingRequest { group, bytes, abandoned: false, deadline, auth_revision, caller },
+        );
+        self.timeouts.push_back((now + self.timeout, id));
+        self.deadlines.extend(deadline.map(|it| (it, id)));
         Ok(())
     }
 
     /// Finishes a pending request, and responds if its client still waits.
-    pub(crate) fn answer(&mut self, id: RequestId, term: u64, answer: Response) {
+    pub(crate) fn complete(&mut self, id: RequestId, served: Option<Served>, response: Response) {
         if self.finish(id) {
-            self.answer_at_once(id, term, answer);
+            self.respond(id, served, response);
         }
     }
 
-    /// Responds to a request that was not admitted.
-    pub(crate) fn answer_at_once(&mut self, id: RequestId, term: u64, answer: Response) {
-        self.answers.push_back(QueuedResponse { id, term, answer });
+    /// Finishes a pending request with an error.
+    pub(crate) fn fail(&mut self, id: RequestId, why: impl Into<RequestError>) {
+        self.complete(id, None, Response::Error(why.into()));
     }
 
-    /// Rejects a request that was not admitted.
-    pub(crate) fn refuse(&mut self, id: RequestId, why: RequestError) {
-        self.answer_at_once(id, 1, Response::Error(why));
+    /// Responds to a request that was not admitted.
+    pub(crate) fn respond(&mut self, id: RequestId, served: Option<Served>, response: Response) {
+        let served = served.filter(|_| !matches!(response, Response::Error(_)));
+        self.responses.push_back(QueuedResponse { id, served, response });
+    }
+
+    /// Responds with an error to a request that was not admitted.
+    pub(crate) fn reject(&mut self, id: RequestId, why: impl Into<RequestError>) {
+        self.respond(id, None, Response::Error(why.into()));
     }
 
     /// Takes the oldest queued response.
-    pub(crate) fn next_answer(&mut self) -> Option<QueuedResponse> {
-        self.answers.pop_front()
+    pub(crate) fn next_response(&mut self) -> Option<QueuedResponse> {
+        self.responses.pop_front()
     }
 
-    /// Drops the leading deadlines of answered requests, at the end of a turn.
-    pub(crate) fn forget_answered(&mut self) {
-        while self.deadlines.front().is_some_and(|(_, id)| !self.held.contains_key(id)) {
-            self.deadlines.pop_front();
+    /// Drops the leading timeouts of finished requests, at the end of a turn.
+    pub(crate) fn forget_finished(&mut self) {
+        while self.timeouts.front().is_some_and(|(_, id)| !self.held.contains_key(id)) {
+            self.timeouts.pop_front();
         }
     }
 
@@ -156,6 +148,9 @@ impl Requests {
     pub(crate) fn finish(&mut self, id: RequestId) -> bool {
         let Some(held) = self.held.remove(&id) else { return false };
         self.bytes -= held.bytes;
+        if let Some(deadline) = held.deadline {
+            self.deadlines.remove(&(deadline, id));
+        }
         base::invariant!(I70, !self.held.is_empty() || self.bytes == 0);
         !held.abandoned
     }
@@ -166,17 +161,29 @@ impl Requests {
         of_it.map(|(id, _)| *id).collect()
     }
 
-    /// The requests that have timed out. They stay pending.
+    /// The requests that have reached the node's timeout. They stay pending.
+    ///
+    /// A request that has reached its own, earlier deadline gets its response here and is abandoned. Its entry may still
+    /// be on its way to the log, so it goes on counting against the limits.
     pub(crate) fn expired(&mut self, now: Time) -> Vec<(GroupId, RequestId)> {
+        while let Some((deadline, id)) =
+            self.deadlines.first().copied().filter(|(at, _)| *at <= now)
+        {
+            self.deadlines.remove(&(deadline, id));
+            if self.has(id) {
+                self.abandon(id);
+                self.reject(id, UnknownOutcome::TimedOut);
+            }
+        }
         let mut expired = Vec::new();
-        while let Some((deadline, id)) = self.deadlines.front().copied() {
+        while let Some((deadline, id)) = self.timeouts.front().copied() {
             if let Some(held) = self.held.get(&id) {
                 if deadline > now {
                     break;
                 }
                 expired.push((held.group, id));
             }
-            self.deadlines.pop_front();
+            self.timeouts.pop_front();
         }
         expired
     }
@@ -188,12 +195,13 @@ impl Requests {
 
     /// When the next request times out.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.deadlines.front().map(|(deadline, _)| *deadline)
+        earliest(self.timeouts.front().map(|it| it.0), self.deadlines.first().map(|it| it.0))
     }
 
     /// Removes all requests when the lane stops. Returns those whose clients still wait.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.bytes = 0;
+        self.timeouts.clear();
         self.deadlines.clear();
         let held = core::mem::take(&mut self.held).into_iter();
         held.filter(|(_, held)| !held.abandoned).map(|(id, _)| id).collect()
@@ -205,24 +213,26 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+    static REQUEST: Request = Request::of_node(GroupId(1), super::super::Body::Status);
 
     #[test]
     fn too_much_is_refused_and_room_comes_back() {
         let mut requests = Requests::new(SECOND);
         let half = REQUEST_BYTES_IN_FLIGHT_MAX / 2 + 1;
-        let mut admit = |id, bytes| requests.admit(Time::ZERO, RequestId(id), GroupId(1), bytes);
+        let mut admit =
+            |id, bytes| requests.admit(Time::ZERO, (RequestId(id), &REQUEST), GroupId(1), bytes);
         assert_eq!(admit(1, half), Ok(()));
-        assert_eq!(admit(2, half), Err(RequestError::TooManyRequests));
+        assert_eq!(admit(2, half), Err(RequestError::Unavailable(Unavailable::TooManyRequests)));
         assert!(requests.finish(RequestId(1)));
         assert!(!requests.finish(RequestId(1)));
-        assert_eq!(requests.admit(Time::ZERO, RequestId(3), GroupId(1), half), Ok(()));
+        assert_eq!(requests.admit(Time::ZERO, (RequestId(3), &REQUEST), GroupId(1), half), Ok(()));
     }
 
     #[test]
     fn only_what_is_unanswered_expires() {
         let mut requests = Requests::new(SECOND);
         for id in 1..=3 {
-            requests.admit(Time(id), RequestId(id), GroupId(1), 10).unwrap();
+            requests.admit(Time(id), (RequestId(id), &REQUEST), GroupId(1), 10).unwrap();
         }
         requests.finish(RequestId(2));
         assert_eq!(requests.deadline(), Some(Time(1) + SECOND));
@@ -234,12 +244,12 @@ mod tests {
     #[test]
     fn what_a_client_abandons_takes_room_until_its_time_is_over() {
         let mut requests = Requests::new(SECOND);
-        requests.admit(Time(1), RequestId(1), GroupId(1), 10).unwrap();
+        requests.admit(Time(1), (RequestId(1), &REQUEST), GroupId(1), 10).unwrap();
         requests.abandon(RequestId(1));
         assert_eq!((requests.has(RequestId(1)), requests.pending()), (false, (1, 10)));
         assert_eq!(requests.expired(Time(1) + SECOND), [(GroupId(1), RequestId(1))]);
-        requests.answer(RequestId(1), 1, Response::Done);
-        assert!(requests.next_answer().is_none());
+        requests.complete(RequestId(1), None, Response::Done);
+        assert!(requests.next_response().is_none());
         assert_eq!(requests.pending(), (0, 0));
     }
 }

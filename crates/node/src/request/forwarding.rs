@@ -1,18 +1,30 @@
 //! Encodes the client requests that are forwarded to a node that holds the shard, and their responses.
 
-use crate::request::response::{Level, RequestError, Response};
-use crate::request::{Body, Request, StateQuery};
+use super::response::{Response, Served};
+use super::{Body, Request, StateQuery};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{Reader, Writer};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
 use base::{GroupId, Index};
 use bytes::Bytes;
 use metadata::users::Caller;
-use service::remote::Operation;
-use service::request::{Answer, Envelope};
+use model::codec::{Codec, Read, invalid};
+use model::contract::Query as _;
+use model::{BadRequest, Consistency, Envelope, RequestError, Unavailable};
+use service::{Command, Query, ServiceResponse};
 
 /// A response and its header must fit into a frame together with other messages.
-const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
+const RESPONSE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
+
+/// Kinds of requests.
+const WRITE: u8 = 1;
+const FENCE: u8 = 2;
+const READ: u8 = 3;
+
+/// Kinds of responses.
+const ERROR: u8 = 0;
+const DONE: u8 = 1;
+const SERVICE: u8 = 2;
 
 /// The caller name of a node's own requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
@@ -21,31 +33,41 @@ const NODE: &[u8] = &[0];
 /// `default` a write must enter the log only once, numbered or not.
 pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     match &request.body {
-        Body::Write(command) if command.is_fence() => true,
         Body::Write(_) => group != GroupId::DEFAULT && request.sequence.is_some(),
         _ => true,
     }
 }
 
 /// Whether this request can be forwarded.
-pub(crate) const fn is_remote_request(request: &Request) -> bool {
+pub(crate) fn is_remote_request(request: &Request) -> bool {
     match &request.body {
-        Body::Write(_) => true,
+        Body::Write(_) | Body::Fence(_) => true,
         Body::Read(StateQuery::Service(query)) => query.can_be_forwarded(),
         _ => false,
     }
 }
 
-/// Encodes a request; `None` if it cannot be forwarded.
+/// Encodes a request; `None` if it cannot be forwarded. Its deadline stays with the node that has the client.
 pub(crate) fn encode_request(request: &Request) -> Option<Bytes> {
-    let operation = match &request.body {
-        Body::Write(command) => Operation::Write(command.clone()),
-        Body::Read(StateQuery::Service(query)) => {
-            Operation::Read { query: query.clone(), serializable: request.is_weak() }
+    let mut bytes = Vec::with_capacity(128);
+    Envelope { caller: encode_caller(&request.caller), ..request.envelope() }.put(&mut bytes);
+    request.consistency.put(&mut bytes);
+    match &request.body {
+        Body::Write(command) => {
+            bytes.put_u8(WRITE);
+            command.put(&mut bytes);
+        }
+        Body::Fence(auth_revision) => {
+            bytes.put_u8(FENCE);
+            bytes.put_varint(*auth_revision);
+        }
+        Body::Read(StateQuery::Service(query)) if query.can_be_forwarded() => {
+            bytes.put_u8(READ);
+            query.put(&mut bytes);
         }
         _ => return None,
-    };
-    operation.encode(&Envelope { caller: encode_caller(&request.caller), ..request.envelope() })
+    }
+    Some(bytes.into())
 }
 
 fn encode_caller(caller: &Caller) -> Bytes {
@@ -66,173 +88,112 @@ fn decode_caller(caller: Bytes) -> Caller {
 }
 
 /// The inverse of [`encode_request`].
-pub(crate) fn decode_request(body: &Bytes) -> Result<Request, CodecError> {
+pub(crate) fn decode_request(body: &Bytes) -> Read<Request> {
     if body.len() > ENTRY_BYTES_MAX {
-        let (what, got) = ("length of a forwarded request", body.len() as u64);
-        return Err(CodecError::Invalid { what, got });
+        return invalid("length of a forwarded request", body.len() as u64);
     }
-    let (envelope, operation) = Operation::decode(body)?;
-    let (consistency, body) = match operation {
-        Operation::Write(command) => (Level::Linearizable, Body::Write(command)),
-        Operation::Read { query, serializable } => {
-            let level = if serializable { Level::Serializable } else { Level::Linearizable };
-            (level, Body::Read(query.into()))
-        }
+    let mut reader = Reader::new(body.clone());
+    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys } =
+        Envelope::take(&mut reader)?;
+    let consistency = Consistency::take(&mut reader)?;
+    let body = match reader.u8()? {
+        WRITE => Body::Write(Command::take(&mut reader)?),
+        FENCE => Body::Fence(reader.varint()?),
+        READ => Body::Read(Query::take(&mut reader)?.into()),
+        other => return invalid("kind of forwarded request", other),
     };
-    let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, extension, .. } = envelope;
-    let (caller, auth_revision) = (decode_caller(caller), Some(auth_revision));
-    let lease_keys = <[u8; 8]>::try_from(&extension[..]).ok().map(u64::from_le_bytes);
-    let from = None;
+    reader.finish()?;
+    let (request, auth_revision) =
+        (Request::new(decode_caller(caller), keyspace, body), Some(auth_revision));
     Ok(Request {
-        caller,
-        keyspace,
         consistency,
         sequence,
         wall_ms,
-        from,
         auth_revision,
-        lease_keys,
-        body,
+        user_since,
+        session_keys,
+        ..request
     })
 }
 
-/// The response to a forwarded request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct RemoteAnswer {
-    /// The term in which it was answered.
-    pub(crate) term: u64,
-    /// The responder's applied index. A revision is not enough: compaction changes responses without creating one.
-    pub(crate) applied: Index,
-    pub(crate) answer: Response,
-}
-
-impl RemoteAnswer {
-    /// A rejection that neither read nor changed any state.
-    pub(crate) const fn rejected(why: RequestError) -> Self {
-        Self { term: 1, applied: Index::ZERO, answer: Response::Error(why) }
-    }
-
-    fn head(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        bytes.put_u64(self.term);
-        bytes.put_varint(self.applied.0);
-        bytes
-    }
-}
-
-pub(crate) fn encode_answer(remote: &RemoteAnswer) -> Bytes {
-    let mut bytes = remote.head();
-    match &remote.answer {
-        Response::Service(answer) if answer.put(&mut bytes) => {}
-        Response::Error(why) => return encode_error(remote, *why),
-        _ => return encode_error(remote, RequestError::Elsewhere),
-    }
-    if bytes.len() > ANSWER_BYTES_MAX {
-        encode_error(remote, RequestError::TooLarge)
-    } else {
+/// Encodes the response to a forwarded request, which one shard has served.
+pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> Bytes {
+    let error = |why: RequestError| {
+        let mut bytes = Vec::from([ERROR]);
+        why.put(&mut bytes);
         bytes.into()
-    }
-}
-
-fn encode_error(remote: &RemoteAnswer, why: RequestError) -> Bytes {
-    let mut bytes = remote.head();
-    bytes.put_u8(Answer::ERROR);
-    bytes.put_u8(code_of(why));
-    bytes.into()
-}
-
-/// The inverse of [`encode_answer`].
-pub(crate) fn decode_answer(body: Bytes) -> Result<RemoteAnswer, CodecError> {
-    let mut reader = Reader::new(body);
-    let (term, applied) = (reader.u64()?, Index(reader.varint()?));
-    let answer = match reader.u8()? {
-        Answer::ERROR => Response::Error(error_of(reader.u8()?)?),
-        kind => Response::Service(Answer::take(kind, &mut reader)?),
     };
-    reader.finish().map(|()| RemoteAnswer { term, applied, answer })
+    let (served, response) = match (served, response) {
+        (_, Response::Error(why)) => return error(*why),
+        (Some(served), Response::Done) => (served, None),
+        (Some(served), Response::Service(response)) => (served, Some(response)),
+        _ => return error(Unavailable::Elsewhere.into()),
+    };
+    let mut bytes = Vec::from([response.map_or(DONE, |_| SERVICE)]);
+    [served.group.0, served.index.0, served.term].into_iter().for_each(|it| bytes.put_varint(it));
+    served.consistency.put(&mut bytes);
+    response.into_iter().for_each(|it| it.put(&mut bytes));
+    if bytes.len() > RESPONSE_BYTES_MAX { error(BadRequest::TooLarge.into()) } else { bytes.into() }
 }
 
-/// All errors in the order of their wire codes, starting at 1.
-const ERRORS: [RequestError; 22] = [
-    RequestError::NoLeader,
-    RequestError::LeaderChanged,
-    RequestError::TimedOut,
-    RequestError::TooManyRequests,
-    RequestError::TooLarge,
-    RequestError::NoSpace,
-    RequestError::NoSuchKeyspace,
-    RequestError::NotLeader,
-    RequestError::BadTransferee,
-    RequestError::AtRisk,
-    RequestError::LearnerBehind,
-    RequestError::Fixed,
-    RequestError::Stopped,
-    RequestError::SeveralShards,
-    RequestError::Elsewhere,
-    RequestError::LeaseIdTaken,
-    RequestError::OutcomeLost,
-    RequestError::RightsChanged,
-    RequestError::Unauthenticated,
-    RequestError::Denied,
-    RequestError::TokenInvalid,
-    RequestError::RightsUnconfirmed,
-];
-
-fn code_of(why: RequestError) -> u8 {
-    let at = ERRORS.iter().position(|it| *it == why);
-    at.and_then(|at| u8::try_from(at + 1).ok()).unwrap_or_default()
-}
-
-fn error_of(code: u8) -> Result<RequestError, CodecError> {
-    let found = usize::from(code).checked_sub(1).and_then(|at| ERRORS.get(at));
-    found.copied().ok_or(CodecError::Invalid { what: "code of a refusal", got: code.into() })
+/// The inverse of [`encode_response`].
+pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
+    let mut reader = Reader::new(body);
+    let both = match reader.u8()? {
+        ERROR => (None, Response::Error(RequestError::take(&mut reader)?)),
+        kind @ (DONE | SERVICE) => {
+            let (group, index, term) =
+                (GroupId(reader.varint()?), Index(reader.varint()?), reader.varint()?);
+            let (consistency, other_shards) = (Consistency::take(&mut reader)?, Vec::new());
+            let response =
+                (kind == SERVICE).then(|| ServiceResponse::take(&mut reader)).transpose()?;
+            let served = Served { group, index, term, consistency, other_shards };
+            (Some(served), response.map_or(Response::Done, Response::Service))
+        }
+        other => return invalid("kind of response", other),
+    };
+    reader.finish().map(|()| both)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use base::{KeyspaceId, Revision};
-    use kv::command::{
-        Alarm, AlarmKind, Command, KeyRange, LeaseStatus, OpReply, Put, RangeQuery, Reply, Txn,
-        TxnOp,
+    use etcd::{
+        Alarm, AlarmKind, KeyRange, LeaseQuery, LeaseStatus, OpResult, Put, RangeQuery, Txn, TxnOp,
     };
-    use service::request::{LeaseQuery, Query};
-
-    fn range() -> RangeQuery {
-        RangeQuery { limit: 7, keys_only: true, ..RangeQuery::of(KeyRange::From("a".into())) }
-    }
 
     #[test]
-    fn what_is_asked_is_read_back() {
+    fn requests_are_read_back() {
+        let range =
+            RangeQuery { limit: 7, keys_only: true, ..RangeQuery::of(KeyRange::From("a".into())) };
         let put = Put { key: "k".into(), value: None, lease: None, want_previous: true };
-        let txn =
-            Txn { compare: Vec::new(), success: vec![TxnOp::Range(range())], failure: Vec::new() };
+        let txn = Txn {
+            compare: Vec::new(),
+            success: vec![TxnOp::Range(range.clone())],
+            failure: Vec::new(),
+        };
         let caller = Caller::User { name: "ann".into(), since: u64::MAX };
         let new = |body| Request {
             auth_revision: Some(3),
             ..Request::new(caller.clone(), KeyspaceId(5), body)
         };
-        let read = |query| new(Body::Read(query));
-        let lease = |renew| StateQuery::Service(Query::Lease(LeaseQuery { id: -7, renew }));
-        let keys = StateQuery::Service(Query::LeaseKeys(
-            LeaseQuery { id: 8, renew: false },
-            LeaseStatus::default(),
-        ));
-        let write = new(Body::Write(Command::Put(put).into()));
+        let read = |query: etcd::Query| new(Body::Read(query.into()));
+        let lease = |renew| etcd::Query::Lease(LeaseQuery { id: -7, renew });
+        let write = new(Body::Write(etcd::Command::Put(put).into()));
         for request in [
-            Request { sequence: Some((7, 8)), wall_ms: 9, ..write.clone() },
-            Request { caller: Caller::Anonymous, ..write },
-            Request { caller: Caller::Node, ..read(lease(true)) },
+            Request { sequence: Some((7, 8)), user_since: 2, wall_ms: 9, ..write.clone() },
+            Request { caller: Caller::Anonymous, session_keys: Some(4), ..write },
+            Request { caller: Caller::Node, ..new(Body::Fence(6)) },
+            new(Body::Write(service::counter::Command(-1).into())),
+            read(lease(true)),
             read(lease(false)),
-            read(StateQuery::Service(Query::Leases)),
-            read(StateQuery::Service(Query::Alarms)),
-            read(keys),
-            read(StateQuery::Service(Query::EndedLeases(vec![1, 2, 3]))),
-            read(StateQuery::Service(Query::Kv(kv::command::Query::Range(range())))),
-            read(StateQuery::Service(Query::Kv(kv::command::Query::Range(range()))))
-                .with(Level::Serializable),
-            read(StateQuery::Service(Query::Kv(kv::command::Query::Txn(txn))))
-                .with(Level::Serializable),
+            read(etcd::Query::Leases),
+            read(etcd::Query::Alarms),
+            read(etcd::Query::LeaseKeys(8, LeaseStatus::default())),
+            read(etcd::Query::EndedLeases(vec![1, 2, 3])),
+            read(etcd::Query::Range(range)),
+            read(etcd::Query::Txn(txn)).with(Consistency::Serializable),
         ] {
             assert!(is_remote_request(&request));
             let body = encode_request(&request).unwrap();
@@ -241,35 +202,33 @@ mod tests {
                 assert!(decode_request(&body.slice(..cut)).is_err(), "cut at {cut}");
             }
         }
-        let status = new(Body::Status);
-        assert_eq!((encode_request(&status), is_remote_request(&status)), (None, false));
+        for local in [new(Body::Status), read(etcd::Query::HashKv(None))] {
+            assert_eq!((encode_request(&local), is_remote_request(&local)), (None, false));
+        }
     }
 
     #[test]
-    fn so_is_what_is_answered() {
-        let reply = Reply { revision: Revision(9), result: Ok(OpReply::Put { previous: None }) };
-        let rejected = ERRORS.map(Response::Error);
+    fn responses_are_read_back() {
+        let (group, index, consistency) = (GroupId(5), Index(300), Consistency::Serializable);
+        let served = Served { group, index, term: 3, consistency, other_shards: Vec::new() };
         let status = LeaseStatus { ttl_s: 60, remaining_ms: 3 };
-        let lease = Response::Service(Answer::Lease { status, keys: vec!["a".into(), "".into()] });
-        let alarms =
-            Response::Service(Answer::Alarms(vec![Alarm { member: 7, kind: AlarmKind::Corrupt }]));
-        let asked = [
-            Response::Service(Answer::Kv(reply)),
-            lease,
-            Response::Service(Answer::Leases(vec![5, 6])),
-            alarms,
-        ];
-        let remote = |answer| RemoteAnswer { term: 3, applied: Index(300), answer };
-        for answered in asked.into_iter().chain(rejected).map(remote) {
-            let body = encode_answer(&answered);
-            assert_eq!(decode_answer(body.clone()), Ok(answered));
+        let responses = [
+            OpResult::Put { previous: None },
+            OpResult::Lease { status, keys: vec!["a".into(), "".into()] },
+            OpResult::Leases(vec![5, 6]),
+            OpResult::Alarms(vec![Alarm { member: 7, kind: AlarmKind::Corrupt }]),
+        ]
+        .map(|result| {
+            Response::Service(etcd::Response { revision: Revision(9), result: Ok(result) }.into())
+        });
+        let responses =
+            responses.into_iter().chain([Response::Done]).map(|it| (Some(served.clone()), it));
+        for both in responses.chain(RequestError::all().map(|why| (None, Response::Error(why)))) {
+            let body = encode_response(both.0.as_ref(), &both.1);
+            assert_eq!(decode_response(body.clone()), Ok(both));
             for cut in 0..body.len() {
-                assert!(decode_answer(body.slice(..cut)).is_err(), "cut at {cut}");
+                assert!(decode_response(body.slice(..cut)).is_err(), "cut at {cut}");
             }
         }
-        assert_eq!(
-            decode_answer(encode_answer(&remote(Response::Done))),
-            Ok(remote(Response::Error(RequestError::Elsewhere)))
-        );
     }
 }

@@ -10,12 +10,14 @@ pub mod snapshot;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, KeyspaceId, NodeId, Revision};
+use base::{GroupId, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use core::net::IpAddr;
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Caller, UsersChange, UsersQuery};
-use service::request::{Command, Envelope, Filter, Level, Query};
+use model::contract::Operation;
+use model::{Consistency, Envelope};
+use service::{Command, Filter, Query};
 
 /// A request. It keeps this shape from the API to the replica, here or at another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,7 +27,7 @@ pub struct Request {
     /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
     /// The consistency level of a read.
-    pub consistency: Level,
+    pub consistency: Consistency,
     /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
     pub sequence: Option<(u64, u64)>,
     /// The caller's Unix time in milliseconds. Informational only.
@@ -35,8 +37,13 @@ pub struct Request {
     /// The auth revision at which the request was authorized. The serving replica verifies that no permission was
     /// revoked since.
     pub auth_revision: Option<u64>,
-    /// For a lease revocation, identifies the keys that were attached to the lease at authorization.
-    pub lease_keys: Option<u64>,
+    /// What the authorizer adds for a numbered write: [`Envelope::user_since`].
+    pub user_since: u64,
+    /// What the authorizer adds for the end of a session: [`Envelope::session_keys`].
+    pub session_keys: Option<u64>,
+    /// The node time at which the caller stops waiting, and gets [`model::UnknownOutcome::TimedOut`]. It can only shorten
+    /// the node's request timeout, which bounds every request.
+    pub deadline: Time,
     /// The operation.
     pub body: Body,
 }
@@ -46,6 +53,8 @@ pub struct Request {
 pub enum Body {
     /// Change the keyspace: goes through its log.
     Write(Command),
+    /// Make a shard reject all requests that were authorized before this auth revision. Only nodes send it.
+    Fence(u64),
     /// Read the state of the keyspace, or of the metadata group.
     Read(StateQuery),
     /// Change the cluster membership.
@@ -82,9 +91,9 @@ pub enum StateQuery {
     Users(UsersQuery),
 }
 
-impl From<Query> for StateQuery {
-    fn from(query: Query) -> Self {
-        Self::Service(query)
+impl<Q: Into<Query>> From<Q> for StateQuery {
+    fn from(query: Q) -> Self {
+        Self::Service(query.into())
     }
 }
 
@@ -127,30 +136,32 @@ pub struct WatchOpen {
 }
 
 impl Request {
-    /// Creates a linearizable request. Requests about the cluster ignore `keyspace`.
+    /// Creates a linearizable request without a deadline of its own. Requests about the cluster ignore `keyspace`.
     #[must_use]
     pub const fn new(caller: Caller, keyspace: KeyspaceId, body: Body) -> Self {
-        let consistency = Level::Linearizable;
-        let (sequence, wall_ms, from, lease_keys) = (None, 0, None, None);
-        // A node's own request needs no authorization, however it is routed.
-        let of_node = matches!(caller, Caller::Node);
-        let auth_revision = if of_node { Some(Envelope::OF_NODE) } else { None };
         Self {
+            // A node's own request needs no authorization, however it is routed.
+            auth_revision: if matches!(caller, Caller::Node) {
+                Some(Envelope::OF_NODE)
+            } else {
+                None
+            },
             caller,
             keyspace,
-            consistency,
-            sequence,
-            wall_ms,
-            from,
-            auth_revision,
-            lease_keys,
+            consistency: Consistency::Linearizable,
+            sequence: None,
+            wall_ms: 0,
+            from: None,
+            user_since: 0,
+            session_keys: None,
+            deadline: Time(u64::MAX),
             body,
         }
     }
 
     /// Sets the consistency level.
     #[must_use]
-    pub const fn with(mut self, consistency: Level) -> Self {
+    pub const fn with(mut self, consistency: Consistency) -> Self {
         self.consistency = consistency;
         self
     }
@@ -162,14 +173,17 @@ impl Request {
 
     /// Whether the locally applied state is fresh enough.
     pub(crate) const fn is_weak(&self) -> bool {
-        matches!(self.consistency, Level::Serializable)
+        match self.consistency {
+            Consistency::Linearizable => false,
+            Consistency::Serializable => true,
+        }
     }
 
     /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
         let of_cluster = match &self.body {
-            Body::Write(_) => false,
+            Body::Write(_) | Body::Fence(_) => false,
             Body::Read(query) => match query {
                 Service(_) | Snapshot { .. } => false,
                 Members | Keyspaces | Drained | Users(_) => true,
@@ -201,7 +215,7 @@ impl Request {
     #[must_use]
     pub fn has_large_response(&self) -> bool {
         match &self.body {
-            Body::Write(command) => command.has_large_response(),
+            Body::Write(command) => command.has_large_response(false),
             Body::Read(StateQuery::Service(query)) => {
                 query.has_large_response(self.keyspace == KeyspaceId::DEFAULT)
             }
@@ -216,11 +230,7 @@ impl Request {
             Caller::Anonymous | Caller::Node => Bytes::new(),
         };
         let auth_revision = self.auth_revision.unwrap_or_default();
-        let (keyspace, wall_ms, sequence) = (self.keyspace, self.wall_ms, self.sequence);
-        let keys = self.lease_keys.map(|keys| Bytes::copy_from_slice(&keys.to_le_bytes()));
-        let extension = keys.unwrap_or_default();
-        let owns_client =
-            base::mutant!(SequenceNumbersShared, sequence.is_some() && !caller.is_empty(), false);
-        Envelope { keyspace, caller, auth_revision, wall_ms, sequence, owns_client, extension }
+        let Self { keyspace, wall_ms, sequence, user_since, session_keys, .. } = *self;
+        Envelope { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys }
     }
 }

@@ -9,17 +9,43 @@ use core::time::Duration;
 use metadata::keyspace::{Keyspace, KeyspaceError};
 use metadata::member::{Member, MemberError};
 use metadata::state::ChangeOutcome;
-use metadata::users::{UsersAnswer, UsersError};
-use service::request::{Answer, WatchChanges};
-/// What every service has in common.
-pub use service::request::{Level, RequestError};
-use service::state::Summary;
+use metadata::users::{UsersError, UsersResponse};
+pub use model::{BadRequest, Consistency, RequestError, Summary};
+use service::{Events, ServiceResponse};
+
+/// The term that clients see where no replica gave one.
+pub const NO_TERM: u64 = 1;
+
+/// The point in a group's log at which a request was served.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Served {
+    /// The group; of several shards, the one that responded first.
+    pub group: GroupId,
+    /// The index of a write's entry, or the last index that the state had applied when it was read. A replica that has
+    /// applied it shows everything that the response shows.
+    pub index: Index,
+    /// The term that clients see; of several shards, the highest.
+    pub term: u64,
+    /// The consistency that was served, which may be stronger than the one requested; of several shards, the weakest.
+    pub consistency: Consistency,
+    /// The group and index of each further shard that contributed to the response.
+    pub other_shards: Vec<(GroupId, Index)>,
+}
+
+impl Served {
+    /// Adds the position of another shard.
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.term = self.term.max(other.term);
+        self.consistency = self.consistency.min(other.consistency);
+        self.other_shards.push((other.group, other.index));
+    }
+}
 
 /// The response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
     /// The response of the keyspace's service.
-    Service(Answer),
+    Service(ServiceResponse),
     /// The members, in the order of their ids.
     Members(Vec<Member>),
     /// A member was added.
@@ -40,7 +66,7 @@ pub enum Response {
     /// The drained members, in the order of their ids.
     Drained(Vec<NodeId>),
     /// The result of a change or query of users and roles.
-    Users(Result<UsersAnswer, UsersError>),
+    Users(Result<UsersResponse, UsersError>),
     /// The status of this node.
     Status(Box<Status>),
     /// A whole state.
@@ -59,8 +85,10 @@ impl From<ChangeOutcome> for Response {
             ChangeOutcome::Keyspaces(all) => {
                 all.map_or_else(Self::KeyspaceUnchanged, Self::Keyspaces)
             }
-            ChangeOutcome::Users(done) => Self::Users(done.map(|()| UsersAnswer::Done)),
-            ChangeOutcome::NoSuchKeyspace => Self::Error(RequestError::NoSuchKeyspace),
+            ChangeOutcome::Users(done) => Self::Users(done.map(|()| UsersResponse::Done)),
+            ChangeOutcome::NoSuchKeyspace => {
+                Self::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))
+            }
         }
     }
 }
@@ -145,7 +173,7 @@ pub struct ShardStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Queues {
     /// Pending requests, at most [`base::limits::REQUESTS_MAX`].
-    pub asks: usize,
+    pub requests: usize,
     /// Their bytes, of at most [`base::limits::REQUEST_BYTES_IN_FLIGHT_MAX`].
     pub request_bytes: usize,
     /// Writes for which no leader is known.
@@ -181,7 +209,7 @@ pub enum WatchEvent {
         /// The keyspace's revision at that moment.
         revision: Revision,
         /// The revisions that hold something for this watch.
-        changes: WatchChanges,
+        changes: Events,
     },
     /// All events up to this revision were delivered to the listed watches.
     Progress {
@@ -190,8 +218,8 @@ pub enum WatchEvent {
         /// The watches named in the progress request.
         all: Vec<WatchKey>,
     },
-    /// The watch needs compacted history and is closed.
-    Compacted {
+    /// The watch needs history that is no longer kept, and is closed.
+    NotRetained {
         /// The oldest revision that can be watched.
         oldest: Revision,
     },

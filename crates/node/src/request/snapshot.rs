@@ -1,23 +1,32 @@
 //! An immutable snapshot of a group's state, for a checkpoint or a streamed backup.
 
+use alloc::boxed::Box;
 use base::Revision;
 use bytes::Bytes;
 use consensus::entry::Place;
-use service::state::StateSnapshot;
+use consensus::kind::ProtocolKind;
+use service::{ServiceKind, StateSnapshot};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     place: Place,
     clock: u64,
+    protocol: ProtocolKind,
     partial: bool,
     source: Source,
 }
 
 impl Snapshot {
     /// A snapshot of `source`, which is the state at this log position and log time.
-    pub const fn new(place: Place, clock: u64, partial: bool, source: Source) -> Self {
-        Self { place, clock, partial, source }
+    pub const fn new(
+        place: Place,
+        clock: u64,
+        protocol: ProtocolKind,
+        partial: bool,
+        source: Source,
+    ) -> Self {
+        Self { place, clock, protocol, partial, source }
     }
 
     /// The log position of the snapshot.
@@ -39,16 +48,28 @@ impl Snapshot {
         self.partial
     }
 
+    /// The protocol of the group.
+    #[must_use]
+    pub const fn protocol(&self) -> ProtocolKind {
+        self.protocol
+    }
+
+    /// The data model; `None` for the metadata.
+    #[must_use]
+    pub fn service(&self) -> Option<ServiceKind> {
+        self.source.service()
+    }
+
     /// The keyspace's newest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        self.source.service().map_or(Revision::ZERO, StateSnapshot::revision)
+        self.source.state().map_or(Revision::ZERO, |it| it.summary().revision)
     }
 
     /// How many keys exist.
     #[must_use]
     pub fn keys(&self) -> u64 {
-        self.source.service().map_or(0, StateSnapshot::keys)
+        self.source.state().map_or(0, |it| it.summary().keys)
     }
 
     /// The next chunk in canonical order, identical to that of a checkpoint at this position.
@@ -72,11 +93,17 @@ pub enum Source {
     /// The single metadata chunk, until it is taken.
     Metadata(Option<Bytes>),
     /// A service.
-    Service(StateSnapshot),
+    Service(Box<StateSnapshot>),
 }
 
 impl Source {
-    fn service(&self) -> Option<&StateSnapshot> {
+    /// The data model; `None` for the metadata.
+    #[must_use]
+    pub fn service(&self) -> Option<ServiceKind> {
+        self.state().map(StateSnapshot::service)
+    }
+
+    fn state(&self) -> Option<&StateSnapshot> {
         match self {
             Self::Metadata(_) => None,
             Self::Service(frozen) => Some(frozen),

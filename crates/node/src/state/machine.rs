@@ -1,18 +1,20 @@
 //! Dispatches to a group's state machine: the cluster metadata or a service.
 
 use crate::request::StateQuery;
-use crate::request::response::{RequestError, Response};
+use crate::request::response::Response;
 use crate::request::rights::check_change;
 use crate::request::snapshot::Source;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use base::codec::CodecError;
 use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, mutant};
 use bytes::Bytes;
 use consensus::entry::{Entry, EntryKind};
-use metadata::state::change::{Authority, Change};
+use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
-use service::request::{ClientId, ServiceKind};
-use service::state::{State, Summary, UnknownCommand};
+use model::machine::entry;
+use model::{BadRequest, ClientId, Summary};
+use service::{ServiceKind, State};
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
@@ -20,7 +22,7 @@ pub enum GroupMachine {
     /// Group 0.
     Metadata(Metadata),
     /// Every other group.
-    Service(State),
+    Service(Box<State>),
     /// A service whose data has been freed to make room for a fetched checkpoint.
     Unloaded(Box<Unloaded>),
 }
@@ -53,12 +55,12 @@ impl GroupMachine {
     pub fn new(group: GroupId, kind: ServiceKind) -> Self {
         match group {
             GroupId::METADATA => Self::Metadata(Metadata::default()),
-            GroupId(shard) => Self::Service(State::new(kind, KeyspaceId(shard))),
+            GroupId(shard) => Self::Service(Box::new(State::new(kind, KeyspaceId(shard)))),
         }
     }
 
     /// How far the log is applied.
-    pub const fn applied(&self) -> Index {
+    pub fn applied(&self) -> Index {
         match self {
             Self::Metadata(metadata) => metadata.applied(),
             Self::Service(state) => state.applied(),
@@ -69,12 +71,8 @@ impl GroupMachine {
     /// Gives up the state of a service until the checkpoint at `checkpoint` is loaded. Returns it, to be freed.
     pub(crate) fn unload(&mut self, group: GroupId, checkpoint: Index) -> Option<Self> {
         let state = self.service()?;
-        let kind = match state {
-            State::Etcd(_) => ServiceKind::Etcd,
-            State::Counter(_) => ServiceKind::Counter,
-        };
         let unloaded = Unloaded {
-            empty: State::new(kind, KeyspaceId(group.0)),
+            empty: State::new(state.service(), KeyspaceId(group.0)),
             applied: state.applied(),
             fence: state.fence(),
             hash: state.hash(),
@@ -96,6 +94,11 @@ impl GroupMachine {
             Self::Unloaded(unloaded) => Some(&unloaded.empty),
             _ => self.service(),
         }
+    }
+
+    /// The data model; `None` for the metadata.
+    pub fn kind(&self) -> Option<ServiceKind> {
+        self.service_interface().map(State::service)
     }
 
     /// The statistics of a service; zeros for the metadata.
@@ -127,19 +130,14 @@ impl GroupMachine {
         &mut self,
         entry: &Entry,
         is_awaited: &dyn Fn() -> bool,
-    ) -> Result<Option<Response>, UnknownCommand> {
+    ) -> Result<Option<Response>, CodecError> {
         let command = entry.kind == EntryKind::Command;
         match self {
             Self::Metadata(metadata) => {
-                let change = command.then(|| Change::decode_authorized(&entry.body)).transpose();
-                let change = change.map_err(|_| UnknownCommand)?;
-                let allowed = match &change {
-                    Some((Authority::Caller(caller), _)) => check_change(metadata.users(), caller),
-                    Some((Authority::Revision(at), _)) if *at < metadata.users().restricted() => {
-                        Err(RequestError::RightsChanged)
-                    }
-                    Some((Authority::Revision(_), _)) | None => Ok(()),
-                };
+                let change = command.then(|| Change::decode_authorized(&entry.body)).transpose()?;
+                let allowed = change
+                    .as_ref()
+                    .map_or(Ok(()), |(caller, _)| check_change(metadata.users(), caller));
                 if let Err(why) = mutant!(RevocationFenceIgnored, allowed, Ok(())) {
                     metadata.apply(entry.index, None);
                     return Ok(Some(Response::Error(why)));
@@ -149,9 +147,10 @@ impl GroupMachine {
                     .map(Response::from))
             }
             Self::Service(state) if command => {
-                let answer = state.apply(entry.index, entry.clock, &entry.body, is_awaited)?;
-                let dropped = Response::Error(RequestError::OutcomeLost);
-                Ok(Some(answer.map_or(dropped, Response::Service)))
+                let applied = state.apply(entry.index, entry.clock, &entry.body, is_awaited)?;
+                Ok(Some(applied.map_or_else(Response::Error, |it| {
+                    it.map_or(Response::Done, Response::Service)
+                })))
             }
             Self::Service(state) => {
                 state.skip(entry.index);
@@ -159,7 +158,7 @@ impl GroupMachine {
             }
             Self::Unloaded(_) => {
                 base::invariant!(I80, false, "{} is applied to an unloaded state", entry.index);
-                Err(UnknownCommand)
+                Err(CodecError::Invalid { what: "index in an unloaded state", got: entry.index.0 })
             }
         }
     }
@@ -174,12 +173,12 @@ impl GroupMachine {
 
     /// The client and sequence number of a command, if it is numbered.
     pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
-        self.service_interface()?.number(body)
+        self.service_interface().and_then(|_| entry::envelope(body).ok()?.number())
     }
 
-    /// Reads the current state. A query for another kind of machine gets [`RequestError::NoSuchKeyspace`].
+    /// Reads the current state. A query for another kind of machine gets [`RequestError::Bad(BadRequest::NoSuchKeyspace)`].
     pub(crate) fn query(&self, query: &StateQuery) -> Response {
-        let wrong_machine = || Response::Error(RequestError::NoSuchKeyspace);
+        let wrong_machine = || Response::Error(BadRequest::NoSuchKeyspace.into());
         match (self, query) {
             (Self::Service(state), StateQuery::Service(query)) => {
                 state.query(query).map_or_else(wrong_machine, Response::Service)
@@ -211,7 +210,7 @@ impl GroupMachine {
     }
 
     /// The state of a service, if it is one and is loaded.
-    pub const fn service(&self) -> Option<&State> {
+    pub fn service(&self) -> Option<&State> {
         match self {
             Self::Metadata(_) | Self::Unloaded(_) => None,
             Self::Service(state) => Some(state),
@@ -219,7 +218,7 @@ impl GroupMachine {
     }
 
     /// Mutable access to the service state, for sweeping.
-    pub const fn service_mut(&mut self) -> Option<&mut State> {
+    pub fn service_mut(&mut self) -> Option<&mut State> {
         match self {
             Self::Metadata(_) | Self::Unloaded(_) => None,
             Self::Service(state) => Some(state),
@@ -238,10 +237,10 @@ impl GroupMachine {
     pub fn freeze(&self) -> Source {
         match self {
             Self::Metadata(metadata) => Source::Metadata(Some(metadata.encode())),
-            Self::Service(state) => Source::Service(state.freeze()),
+            Self::Service(state) => Source::Service(Box::new(state.freeze())),
             Self::Unloaded(unloaded) => {
                 base::invariant!(I80, false, "a snapshot of an unloaded state");
-                Source::Service(unloaded.empty.freeze())
+                Source::Service(Box::new(unloaded.empty.freeze()))
             }
         }
     }

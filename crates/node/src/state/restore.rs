@@ -6,7 +6,8 @@ use base::{GroupId, Index, KeyspaceId};
 use bytes::Bytes;
 use core::fmt;
 use metadata::state::Metadata;
-use service::state::{Restore, RestoreError};
+use model::chunk::SnapshotError;
+use service::{Restore, ServiceKind};
 
 /// A state that is being rebuilt from chunks.
 #[derive(Debug)]
@@ -14,7 +15,9 @@ pub enum StateRestore {
     /// The metadata group.
     Metadata(Option<Metadata>),
     /// A shard.
-    Service(KeyspaceId, Restore),
+    Service(Restore),
+    /// A shard of a service that this build does not have. Every step fails.
+    Unknown(u8),
 }
 
 /// Why chunks do not form a valid state.
@@ -23,7 +26,9 @@ pub enum StateRestoreError {
     /// The metadata group's state cannot be decoded.
     Metadata(CodecError),
     /// A service's state cannot be decoded.
-    Service(RestoreError),
+    Service(SnapshotError),
+    /// This build does not have the service with this number.
+    Unknown(u8),
     /// The state is at the wrong log index.
     Place {
         /// The index that the checkpoint names.
@@ -38,20 +43,22 @@ impl fmt::Display for StateRestoreError {
         match self {
             Self::Metadata(error) => write!(f, "the cluster metadata cannot be read: {error}"),
             Self::Service(error) => error.fmt(f),
+            Self::Unknown(service) => write!(f, "a newer version wrote it (service {service})"),
             Self::Place { expected, got } => write!(f, "the state is of {got}, not of {expected}"),
         }
     }
 }
 
 impl StateRestore {
-    /// Starts restoring the state of a group.
-    pub fn new(group: GroupId) -> Self {
-        match group {
-            GroupId::METADATA => Self::Metadata(None),
-            GroupId(shard) => {
-                let keyspace = KeyspaceId(shard);
-                Self::Service(keyspace, Restore::new(keyspace))
+    /// Starts restoring the state of a group whose checkpoint names this service.
+    #[must_use]
+    pub fn new(group: GroupId, service: u8) -> Self {
+        match (group, ServiceKind::from_u8(service)) {
+            (GroupId::METADATA, _) => Self::Metadata(None),
+            (GroupId(shard), Some(service)) => {
+                Self::Service(Restore::new(service, KeyspaceId(shard)))
             }
+            (_, None) => Self::Unknown(service),
         }
     }
 
@@ -62,9 +69,8 @@ impl StateRestore {
                 *metadata = Some(Metadata::decode(chunk).map_err(StateRestoreError::Metadata)?);
                 Ok(())
             }
-            Self::Service(keyspace, restore) => {
-                restore.add(*keyspace, chunk).map_err(StateRestoreError::Service)
-            }
+            Self::Unknown(service) => Err(StateRestoreError::Unknown(*service)),
+            Self::Service(restore) => restore.add(chunk).map_err(StateRestoreError::Service),
         }
     }
 
@@ -72,8 +78,9 @@ impl StateRestore {
     pub fn finish(self, expected: Index) -> Result<GroupMachine, StateRestoreError> {
         let machine = match self {
             Self::Metadata(metadata) => GroupMachine::Metadata(metadata.unwrap_or_default()),
-            Self::Service(_, restore) => {
-                GroupMachine::Service(restore.finish().map_err(StateRestoreError::Service)?)
+            Self::Unknown(service) => return Err(StateRestoreError::Unknown(service)),
+            Self::Service(restore) => {
+                GroupMachine::Service(restore.finish().map_err(StateRestoreError::Service)?.into())
             }
         };
         let got = machine.applied();

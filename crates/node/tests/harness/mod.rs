@@ -8,14 +8,15 @@ pub(crate) mod links;
 use base::mutant::Mutant;
 use base::{GroupId, Index, KeyspaceId, NodeId, RequestId, Revision, Time, WatchKey};
 use bytes::Bytes;
+use etcd::{Command, DeleteRange, KeyRange, OpResult, Put, Query, RangeQuery};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, DeleteRange, KeyRange, OpReply, Put, Query, RangeQuery};
 use links::Links;
 use metadata::bootstrap::MemberSpec;
+use model::UnknownOutcome;
 use node::event::{
-    self, Action, Answer, Body, Caller, Class, Connections, Event, Halt, Level, Member, Note,
-    Reason, Request, RequestError, Response, StateQuery, Status, WatchEvent,
+    self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
+    Request, RequestError, Response, ServiceResponse, Status, WatchEvent,
 };
 use node::lane::boot::{BootOptions, Booted, Joining, ProtocolKind, Timing, boot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -80,7 +81,8 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Option<Booted>>,
     pub(crate) disks: Vec<MemoryDisk>,
     pub(crate) outgoing: VecDeque<(usize, Event)>,
-    pub(crate) replies: BTreeMap<RequestId, Response>,
+    pub(crate) responses: BTreeMap<RequestId, Response>,
+    pub(crate) served: BTreeMap<RequestId, event::Served>,
     pub(crate) watched: Vec<(WatchKey, WatchEvent)>,
     pub(crate) disks_work: bool,
     /// Which disks fail at what; whoever sets it has to look at `halts`.
@@ -148,7 +150,8 @@ impl Cluster {
             nodes: (0..count).map(|_| None).collect(),
             disks,
             outgoing: VecDeque::new(),
-            replies: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            served: BTreeMap::new(),
             watched: Vec::new(),
             disks_work: true,
             sick: None,
@@ -269,8 +272,14 @@ impl Cluster {
                     self.send((at, to, class), Event::Frame { from: me, frame });
                 }
                 Action::Connect { peer, connections } => self.connect(at, peer, connections),
-                Action::Reply { id, answer, .. } => {
-                    assert!(self.replies.insert(id, answer).is_none(), "{id} answered twice");
+                Action::Respond { id, served, response } => {
+                    assert_eq!(
+                        served.is_none(),
+                        matches!(response, Response::Error(_)),
+                        "{response:?}"
+                    );
+                    self.served.extend(served.map(|it| (id, it)));
+                    assert!(self.responses.insert(id, response).is_none(), "{id} answered twice");
                 }
                 Action::Peers(peers) => {
                     let known: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
@@ -420,15 +429,18 @@ impl Cluster {
 
     pub(crate) fn answer(&mut self, at: usize, ask: Request) -> Response {
         let id = self.ask(at, ask);
-        self.run(|cluster| cluster.replies.contains_key(&id));
-        self.replies[&id].clone()
+        self.run(|cluster| cluster.responses.contains_key(&id));
+        self.responses[&id].clone()
     }
 
     /// The same of a node that may be removed meanwhile: then nobody answers.
     pub(crate) fn answer_or_gone(&mut self, at: usize, ask: Request) -> Response {
         let id = self.ask(at, ask);
-        self.run(|cluster| cluster.replies.contains_key(&id) || cluster.removed.contains(&at));
-        self.replies.get(&id).cloned().unwrap_or(Response::Error(RequestError::Stopped))
+        self.run(|cluster| cluster.responses.contains_key(&id) || cluster.removed.contains(&at));
+        self.responses
+            .get(&id)
+            .cloned()
+            .unwrap_or(Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)))
     }
 
     pub(crate) fn put(&mut self, at: usize, key: &'static str, value: &'static str) -> Response {
@@ -449,11 +461,11 @@ impl Cluster {
     }
 
     pub(crate) fn get(&mut self, at: usize, key: &'static str) -> Option<Bytes> {
-        let reply = match self.answer(at, get(key, Level::Linearizable)) {
-            Response::Service(Answer::Kv(reply)) => reply,
+        let reply = match self.answer(at, get(key, Consistency::Linearizable)) {
+            Response::Service(ServiceResponse::Etcd(reply)) => reply,
             other => panic!("{at} says {other:?}"),
         };
-        let Ok(OpReply::Range(range)) = reply.result else { panic!("no range from {at}") };
+        let Ok(OpResult::Range(range)) = reply.result else { panic!("no range from {at}") };
         range.kvs.first().map(|kv| kv.value.clone())
     }
 
@@ -508,14 +520,24 @@ pub(crate) fn delete(key: &'static str) -> Request {
     plain(Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into()))
 }
 
-pub(crate) fn get(key: &'static str, level: Level) -> Request {
+pub(crate) fn get(key: &'static str, level: Consistency) -> Request {
     let query = Query::Range(RangeQuery::of(KeyRange::One(Bytes::from_static(key.as_bytes()))));
-    plain(Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level)
+    plain(Body::Read(query.into())).with(level)
 }
 
 pub(crate) fn revision(answer: &Response) -> Revision {
     match answer {
-        Response::Service(Answer::Kv(reply)) if reply.result.is_ok() => reply.revision,
+        Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok() => reply.revision,
         other => panic!("not done: {other:?}"),
+    }
+}
+
+/// The result of an etcd request that succeeded.
+pub(crate) fn result(response: Response) -> OpResult {
+    match response {
+        Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(result), .. })) => {
+            result
+        }
+        other => panic!("{other:?}"),
     }
 }

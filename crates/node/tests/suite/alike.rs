@@ -8,11 +8,11 @@ use base::RequestId;
 use base::prng::Prng;
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
-use kv::command::{
-    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Query,
+use etcd::{
+    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put, Query,
     RangeQuery, Txn, TxnOp,
 };
-use node::event::{self, Answer, Body, Level, Request, Response, StateQuery};
+use node::event::{Body, Consistency, Request, Response, ServiceResponse};
 use node::lane::boot::BootOptions;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const KEYS: u64 = 3;
 
 /// What a client was told, without what depends on the others: revisions.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum RemoteAnswer {
+enum RemoteResponse {
     Put,
     Deleted(u64),
     Succeeded(bool),
@@ -33,7 +33,7 @@ enum RemoteAnswer {
 #[derive(PartialEq, Eq, Debug)]
 struct End {
     /// What each client heard of its writes, in order.
-    told: Vec<Vec<RemoteAnswer>>,
+    told: Vec<Vec<RemoteResponse>>,
     /// Key, value, and how often it was written since it was made.
     pairs: Vec<(Bytes, Bytes, u64)>,
 }
@@ -41,7 +41,7 @@ struct End {
 struct Client {
     number: u64,
     script: Vec<Command>,
-    told: Vec<RemoteAnswer>,
+    told: Vec<RemoteResponse>,
     /// The question under way, and the node that it was put to.
     asked: Option<(RequestId, usize)>,
 }
@@ -106,7 +106,7 @@ impl Run {
             let asked: Vec<RequestId> =
                 self.clients.iter().filter_map(|it| Some(it.asked?.0)).collect();
             self.cluster
-                .run(|it| it.now >= until || asked.iter().any(|id| it.replies.contains_key(id)));
+                .run(|it| it.now >= until || asked.iter().any(|id| it.responses.contains_key(id)));
             self.hear();
             match self.prng.below(24) {
                 0 => self.crash(),
@@ -135,13 +135,13 @@ impl Run {
 
     fn hear(&mut self) {
         for client in &mut self.clients {
-            let Some(answer) = client.asked.and_then(|(id, _)| self.cluster.replies.get(&id))
+            let Some(answer) = client.asked.and_then(|(id, _)| self.cluster.responses.get(&id))
             else {
                 continue;
             };
             client.asked = None;
             match answer {
-                Response::Service(Answer::Kv(reply)) => {
+                Response::Service(ServiceResponse::Etcd(reply)) => {
                     client.told.push(told(reply.result.as_ref().unwrap()))
                 }
                 Response::Error(_) => self.again += 1,
@@ -175,12 +175,11 @@ impl Run {
     fn pairs(&mut self) -> Vec<(Bytes, Bytes, u64)> {
         let all = RangeQuery::of(KeyRange::From(Bytes::from_static(b"\0")));
         let query = Query::Range(all);
-        let read = about(KEYSPACE, Body::Read(StateQuery::Service(event::Query::Kv(query))))
-            .with(Level::Linearizable);
-        let Response::Service(Answer::Kv(reply)) = self.cluster.answer(0, read) else {
+        let read = about(KEYSPACE, Body::Read(query.into())).with(Consistency::Linearizable);
+        let Response::Service(ServiceResponse::Etcd(reply)) = self.cluster.answer(0, read) else {
             panic!("no answer")
         };
-        let Ok(OpReply::Range(range)) = reply.result else { panic!("{:?}", reply.result) };
+        let Ok(OpResult::Range(range)) = reply.result else { panic!("{:?}", reply.result) };
         range.kvs.into_iter().map(|kv| (kv.key, kv.value, kv.version)).collect()
     }
 }
@@ -223,11 +222,11 @@ fn swap(key: Bytes, value: u64) -> Txn {
     }
 }
 
-fn told(reply: &OpReply) -> RemoteAnswer {
+fn told(reply: &OpResult) -> RemoteResponse {
     match reply {
-        OpReply::Put { .. } => RemoteAnswer::Put,
-        OpReply::DeleteRange { deleted, .. } => RemoteAnswer::Deleted(*deleted),
-        OpReply::Txn(txn) => RemoteAnswer::Succeeded(txn.succeeded),
+        OpResult::Put { .. } => RemoteResponse::Put,
+        OpResult::DeleteRange { deleted, .. } => RemoteResponse::Deleted(*deleted),
+        OpResult::Txn(txn) => RemoteResponse::Succeeded(txn.succeeded),
         other => panic!("{other:?}"),
     }
 }

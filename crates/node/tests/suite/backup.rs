@@ -4,14 +4,14 @@ use crate::harness::{Cluster, KEYSPACE, about, plain, revision};
 use base::checksum::{Digest, Sha256};
 use base::{GroupId, Revision, WatchKey};
 use bytes::Bytes;
+use etcd::{Command, KeyRange, LeaseGrant, LeaseQuery, OpResult, Put, Query, WatchFilter};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, KeyRange, LeaseGrant, Put};
-use kv::watch::WatchFilter;
 use metadata::bootstrap::QuorumSpec;
+use model::Unavailable;
 use node::event::{
-    Answer, Body, Caller, Event, Filter, LeaseQuery, Level, Query, Request, RequestError, Response,
-    StateQuery, WatchChanges, WatchEvent, WatchOpen,
+    Body, Caller, Consistency, Event, Events, Filter, Request, RequestError, Response,
+    ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootError, BootOptions, boot};
 use recovery::backup::{BackupError, Found, Reading, Writing};
@@ -114,7 +114,7 @@ fn a_lone_survivor_has_what_it_knew_to_be_committed_and_says_that_there_may_be_m
     let (mut cluster, _) = old_cluster();
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start(2);
-    let read = cluster.answer(2, crate::harness::get("k", Level::Serializable));
+    let read = cluster.answer(2, crate::harness::get("k", Consistency::Serializable));
     assert_eq!(revision(&read), Revision(5));
     let mut save = |partial| {
         let before = cluster.now;
@@ -122,7 +122,7 @@ fn a_lone_survivor_has_what_it_knew_to_be_committed_and_says_that_there_may_be_m
             cluster.answer(2, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial })));
         (answer, cluster.now - before)
     };
-    assert_eq!(save(false).0, Response::Error(RequestError::NoLeader));
+    assert_eq!(save(false).0, Response::Error(RequestError::Unavailable(Unavailable::NoLeader)));
     let (Response::Snapshot(snapshot), _) = save(true) else { panic!("no snapshot") };
     assert_eq!((snapshot.revision(), snapshot.is_partial()), (Revision(5), true));
     let (_, took) = save(true);
@@ -159,9 +159,7 @@ fn watch(cluster: &mut Cluster, at: usize, from: u64) -> Vec<u64> {
     cluster.step(at, Event::Watch { key, open });
     let told = |cluster: &Cluster| -> Vec<u64> {
         let batches = cluster.watched.iter().filter_map(|(_, event)| match event {
-            WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } => {
-                Some(batches.iter())
-            }
+            WatchEvent::Changes { changes: Events::Etcd(batches), .. } => Some(batches.iter()),
             _ => None,
         });
         batches.flatten().map(|changes| changes.revision.0).collect()
@@ -210,10 +208,11 @@ struct LeaseLeft {
 
 fn lease(cluster: &mut Cluster, at: usize) -> LeaseLeft {
     let ask = LeaseQuery { id: 77, renew: false };
-    match cluster.answer(at, about(KEYSPACE, Body::Read(StateQuery::Service(Query::Lease(ask))))) {
-        Response::Service(Answer::Lease { status, keys }) => {
-            LeaseLeft { ttl_s: status.ttl_s, remaining_ms: status.remaining_ms, keys }
-        }
+    match cluster.answer(at, about(KEYSPACE, Body::Read(Query::Lease(ask).into()))) {
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::Lease { status, keys }),
+            ..
+        })) => LeaseLeft { ttl_s: status.ttl_s, remaining_ms: status.remaining_ms, keys },
         other => panic!("no lease: {other:?}"),
     }
 }

@@ -4,20 +4,20 @@ use crate::harness::pair;
 use crate::harness::{Cluster, about, options, plain, protocol};
 use base::{GroupId, Index, KeyspaceId, Revision};
 use bytes::Bytes;
+use etcd::{Command, KeyRange, LeaseGrant, LeaseQuery, OpResult, Put, Query, RangeQuery};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, KeyRange, LeaseGrant, OpReply, Put, Query, RangeQuery};
 use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{self, Answer, Body, LeaseQuery, Level, Response, StateQuery};
+use node::event::{Body, Consistency, Response, ServiceResponse, StateQuery};
 use node::lane::boot::BootOptions;
 use recovery::backup::{Found, Reading, Writing, shards};
 use recovery::import::{ImportError, ImportOptions, Importer};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
-fn write(cluster: &mut Cluster, command: Command) -> OpReply {
+fn write(cluster: &mut Cluster, command: Command) -> OpResult {
     let answer = cluster.answer(0, about(KeyspaceId::named("orders"), Body::Write(command.into())));
-    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{answer:?}") };
+    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
     reply.result.unwrap()
 }
 
@@ -48,7 +48,7 @@ fn sharded() -> (Cluster, i64) {
     }
     let grant = LeaseGrant { id: 0, ttl_s: 30 };
     let granted = write(&mut cluster, Command::LeaseGrant(grant));
-    let OpReply::LeaseGrant { id: lease, .. } = granted else { panic!("{granted:?}") };
+    let OpResult::LeaseGrant { id: lease, .. } = granted else { panic!("{granted:?}") };
     let (key, value) = (Bytes::from_static(b"hangs"), Some(Bytes::from_static(b"x")));
     let put = Put { key, value, lease: Some(lease), want_previous: false };
     write(&mut cluster, Command::Put(put));
@@ -138,13 +138,10 @@ fn get(
 ) -> Vec<(Bytes, u64)> {
     let range = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
     let query = Query::Range(RangeQuery { revision, ..RangeQuery::of(range) });
-    let (keyspace, level) = (KeyspaceId::named("orders"), Level::Linearizable);
-    let answer = cluster.answer(
-        at,
-        about(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level),
-    );
-    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{answer:?}") };
-    let Ok(OpReply::Range(range)) = reply.result else { panic!("{reply:?}") };
+    let (keyspace, level) = (KeyspaceId::named("orders"), Consistency::Linearizable);
+    let answer = cluster.answer(at, about(keyspace, Body::Read(query.into())).with(level));
+    let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
+    let Ok(OpResult::Range(range)) = reply.result else { panic!("{reply:?}") };
     range.kvs.into_iter().map(|kv| (kv.value, kv.modified.0)).collect()
 }
 
@@ -163,14 +160,15 @@ fn every_keyspace_comes_back_with_its_shards_history_and_leases() {
         assert_eq!(get(&mut new, 0, key, before), get(&mut old, 0, key, before), "{key}");
     }
     let ask = LeaseQuery { id: lease, renew: false };
-    let lease = new.answer(
-        1,
-        about(
-            KeyspaceId::named("orders"),
-            Body::Read(StateQuery::Service(event::Query::Lease(ask))),
-        ),
-    );
-    let Response::Service(Answer::Lease { status, keys }) = lease else { panic!("{lease:?}") };
+    let lease = new
+        .answer(1, about(KeyspaceId::named("orders"), Body::Read(etcd::Query::Lease(ask).into())));
+    let Response::Service(ServiceResponse::Etcd(etcd::Response {
+        result: Ok(OpResult::Lease { status, keys }),
+        ..
+    })) = lease
+    else {
+        panic!("{lease:?}")
+    };
     assert_eq!((status.ttl_s, &keys[..]), (30, &[Bytes::from_static(b"hangs")][..]));
     assert_eq!(new.get(2, "k").as_deref(), Some(b"default's".as_slice()));
     // It goes on from there.

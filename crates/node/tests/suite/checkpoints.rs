@@ -2,11 +2,12 @@
 //! over by those that are behind.
 
 use crate::harness;
+use model::{BadRequest, Unavailable};
 
 use base::{GroupId, Index};
 use harness::{Cluster, get, plain};
 use journal::memory::MemoryDisk;
-use node::event::Level;
+use node::event::Consistency;
 use node::lane::boot::{BootOptions, boot};
 
 /// Writes, once both groups have a leader: time stands still meanwhile.
@@ -110,7 +111,9 @@ fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
     cluster.kill(lost);
     cluster.start(lost);
     cluster.run(in_step);
-    assert!(cluster.answer(lost, get("a", Level::Serializable)) != node::event::Response::Done);
+    assert!(
+        cluster.answer(lost, get("a", Consistency::Serializable)) != node::event::Response::Done
+    );
 }
 
 /// A cluster in which a node with a large state has just found that it needs a checkpoint.
@@ -141,8 +144,8 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
     let (mut cluster, lost) = returning_with_old_data();
     let loaded = hold_loaded_state(&mut cluster, lost);
     let asked = [
-        get("large", Level::Serializable),
-        get("large", Level::Linearizable),
+        get("large", Consistency::Serializable),
+        get("large", Consistency::Linearizable),
         harness::put("new", "1"),
     ];
     let asked = asked.map(|request| cluster.ask(lost, request));
@@ -150,12 +153,12 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
     let later = cluster.now + std::time::Duration::from_millis(100);
     cluster.run(|cluster| cluster.now >= later);
     cluster.outgoing.push_back(loaded);
-    cluster.run(|cluster| asked.iter().all(|id| cluster.replies.contains_key(id)));
+    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
     for read in &asked[..2] {
         assert!(
-            format!("{:?}", cluster.replies[read]).contains("xxxx"),
+            format!("{:?}", cluster.responses[read]).contains("xxxx"),
             "{:?}",
-            cluster.replies[read]
+            cluster.responses[read]
         );
     }
     assert_eq!(cluster.get(lost, "new").as_deref(), Some(&b"1"[..]));
@@ -252,9 +255,12 @@ fn leadership_moves_to_whom_it_is_given_and_away_from_who_leaves() {
     let nobody = plain(Body::MoveLeader(base::NodeId(77)));
     assert_eq!(
         cluster.answer(next, plain(Body::MoveLeader(to))),
-        Response::Error(RequestError::NotLeader)
+        Response::Error(RequestError::Unavailable(Unavailable::NotLeader))
     );
-    assert_eq!(cluster.answer(leader, nobody), Response::Error(RequestError::BadTransferee));
+    assert_eq!(
+        cluster.answer(leader, nobody),
+        Response::Error(RequestError::Bad(BadRequest::BadTransferee))
+    );
     assert_eq!(cluster.answer(leader, plain(Body::MoveLeader(to))), Response::Done);
     assert_eq!(cluster.leader(), next);
     cluster.step(next, Event::Leave);

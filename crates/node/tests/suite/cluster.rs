@@ -5,13 +5,13 @@
 use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, RequestId, Revision, Time, WatchKey};
 use bytes::Bytes;
+use etcd::{KeyRange, WatchFilter};
 use journal::memory::MemoryDisk;
-use kv::command::KeyRange;
-use kv::watch::WatchFilter;
 use metadata::bootstrap::MemberSpec;
+use model::{Unavailable, UnknownOutcome};
 use node::event::{
-    Answer, Body, Caller, Event, Filter, Level, RequestError, Response, StateQuery, WatchChanges,
-    WatchEvent, WatchOpen,
+    Body, Caller, Consistency, Event, Events, Filter, RequestError, Response, ServiceResponse,
+    StateQuery, WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootOptions, boot};
 
@@ -84,12 +84,16 @@ fn without_a_majority_nothing_is_acknowledged_and_the_reason_is_told() {
     cluster.kill((leader + 1) % 3);
     cluster.kill((leader + 2) % 3);
     let answer = cluster.put(leader, "k", "lost");
-    let told = [RequestError::TimedOut, RequestError::NoLeader, RequestError::LeaderChanged];
+    let told = [
+        RequestError::Unknown(UnknownOutcome::TimedOut),
+        RequestError::Unavailable(Unavailable::NoLeader),
+        RequestError::Unknown(UnknownOutcome::LeaderChanged),
+    ];
     assert!(told.iter().any(|why| answer == Response::Error(*why)), "{answer:?}");
-    let read = cluster.answer(leader, get("k", Level::Linearizable));
-    assert_eq!(read, Response::Error(RequestError::TimedOut));
-    let Response::Service(Answer::Kv(stale)) =
-        cluster.answer(leader, get("k", Level::Serializable))
+    let read = cluster.answer(leader, get("k", Consistency::Linearizable));
+    assert_eq!(read, Response::Error(RequestError::Unknown(UnknownOutcome::TimedOut)));
+    let Response::Service(ServiceResponse::Etcd(stale)) =
+        cluster.answer(leader, get("k", Consistency::Serializable))
     else {
         panic!("a serializable read asks nobody")
     };
@@ -119,7 +123,7 @@ fn a_watch_tells_the_past_then_the_present_and_never_more_than_there_is_room_for
     cluster.put(0, "k", "4");
     let told = |cluster: &Cluster| -> Vec<u64> {
         let revisions = cluster.watched.iter().filter_map(|(_, event)| match event {
-            WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } => {
+            WatchEvent::Changes { changes: Events::Etcd(batches), .. } => {
                 Some(batches.iter().map(|it| it.revision.0))
             }
             _ => None,
@@ -142,8 +146,9 @@ fn the_directory_learns_where_clients_reach_every_member() {
         Response::Members(members) => members.iter().flat_map(|it| it.client_urls.clone()).count(),
         _ => 0,
     };
-    while urls(&cluster.answer(1, plain(Body::Read(StateQuery::Members)).with(Level::Linearizable)))
-        < 3
+    while urls(
+        &cluster.answer(1, plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable)),
+    ) < 3
     {}
 }
 
@@ -153,12 +158,12 @@ fn a_lane_whose_disk_failed_acknowledges_nothing_more() {
     cluster.put(0, "k", "v");
     cluster.disks_work = false;
     let asks: Vec<RequestId> = (0..3).map(|at| cluster.ask(at, put("k", "w"))).collect();
-    cluster.run(|cluster| asks.iter().all(|id| cluster.replies.contains_key(id)));
+    cluster.run(|cluster| asks.iter().all(|id| cluster.responses.contains_key(id)));
     for id in asks {
-        assert!(matches!(cluster.replies[&id], Response::Error(_)));
+        assert!(matches!(cluster.responses[&id], Response::Error(_)));
     }
-    let late = cluster.answer(0, get("k", Level::Serializable));
-    assert_eq!(late, Response::Error(RequestError::Stopped));
+    let late = cluster.answer(0, get("k", Consistency::Serializable));
+    assert_eq!(late, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 }
 
 /// It was refused, with the advice to take another data directory: whoever had added a member to the
@@ -183,7 +188,7 @@ fn a_node_with_data_starts_whatever_it_is_told_of_the_beginning() {
 fn a_node_that_has_applied_nothing_names_the_members_it_was_started_with() {
     let mut cluster = Cluster::new();
     let Response::Members(members) =
-        cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Level::Serializable))
+        cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Consistency::Serializable))
     else {
         panic!("no members")
     };

@@ -3,8 +3,8 @@
 use crate::harness::pair;
 use crate::harness::{Cluster, plain};
 use base::KeyspaceId;
+use etcd::{Command, Put};
 use journal::disk::Disk;
-use kv::command::{Command, Put};
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Response};
 

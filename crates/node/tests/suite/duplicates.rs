@@ -2,6 +2,7 @@
 //! same, or the reason is told, and never is it done twice.
 
 use crate::harness;
+use model::Unavailable;
 
 use base::check::Mark;
 use base::{GroupId, NodeId, Revision};
@@ -30,12 +31,12 @@ fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
     let moved = cluster.ask(old, plain(Body::MoveLeader(to)));
     let asks: Vec<_> = [next, other].map(|at| cluster.ask(at, put("k", "after"))).into();
     cluster.run(|cluster| {
-        cluster.replies.contains_key(&moved)
-            && asks.iter().all(|id| cluster.replies.contains_key(id))
+        cluster.responses.contains_key(&moved)
+            && asks.iter().all(|id| cluster.responses.contains_key(id))
     });
-    assert_eq!(cluster.replies[&moved], Response::Done);
+    assert_eq!(cluster.responses[&moved], Response::Done);
     let mut revisions: Vec<Revision> =
-        asks.iter().map(|id| revision(&cluster.replies[id])).collect();
+        asks.iter().map(|id| revision(&cluster.responses[id])).collect();
     revisions.sort();
     assert_eq!(revisions, [Revision(before.0 + 1), Revision(before.0 + 2)], "each was done once");
     assert!(Mark::WriteRetried.count() > seen, "the old leader was asked in vain");
@@ -53,7 +54,7 @@ fn where_too_few_disks_have_space_all_tell_their_clients() {
         let used = cluster.disks[at].used();
         cluster.disks[at].limit(Some(used));
     }
-    let refused = Response::Error(RequestError::NoSpace);
+    let refused = Response::Error(RequestError::Unavailable(Unavailable::NoSpace));
     let long = "a value that makes the log of all nodes longer";
     let taken = (0..5000).take_while(|_| cluster.put(old, "k", long) != refused).count();
     assert!(taken > 0 && taken < 5000, "{taken}");

@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, get, options};
 use base::Time;
-use node::event::{Answer, Event, Level, Request, Response};
+use node::event::{Consistency, Event, Request, Response, ServiceResponse};
 use node::lane::boot::{BootOptions, Timing};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,10 +56,10 @@ impl Far {
     fn time(&mut self, at: usize, ask: Request) -> (Response, Duration) {
         let began = self.cluster.now;
         let id = self.cluster.ask(at, ask);
-        while !self.cluster.replies.contains_key(&id) {
+        while !self.cluster.responses.contains_key(&id) {
             self.next();
         }
-        (self.cluster.replies[&id].clone(), self.cluster.now.since(began))
+        (self.cluster.responses[&id].clone(), self.cluster.now.since(began))
     }
 }
 
@@ -71,9 +71,9 @@ fn a_linearizable_read_is_answered_on_any_link() {
         let leader = far.cluster.leader();
         for at in 0..3 {
             for _ in 0..5 {
-                let (answer, took) = far.time(at, get("a", Level::Linearizable));
+                let (answer, took) = far.time(at, get("a", Consistency::Linearizable));
                 assert!(
-                    matches!(answer, Response::Service(Answer::Kv(_))),
+                    matches!(answer, Response::Service(ServiceResponse::Etcd(_))),
                     "{at}, {trip:?}: {answer:?}"
                 );
                 assert!(took <= trip * 11 / 10, "{at} (leader {leader}), {trip:?}: {took:?}");

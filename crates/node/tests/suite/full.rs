@@ -3,15 +3,17 @@
 
 use crate::harness::{Cluster, KEYSPACE, about, get, put};
 use base::Time;
+use etcd::{OpResult, Query};
 use journal::disk::Disk;
-use node::event::{Answer, Body, Level, Query, RequestError, Response, StateQuery};
+use model::Unavailable;
+use node::event::{Body, Consistency, RequestError, Response, ServiceResponse};
 use std::time::Duration;
 
 const VALUE: &str =
     "a value of some length, so that the log grows as it would elsewhere, and is full";
 
 fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 /// There is a leader everywhere.
@@ -31,7 +33,7 @@ fn put_until_refused(cluster: &mut Cluster, at: usize) -> usize {
     let mut done = 0;
     for _ in 0..5000 {
         match cluster.put(at, "fill", VALUE) {
-            Response::Error(RequestError::NoSpace) => return done,
+            Response::Error(RequestError::Unavailable(Unavailable::NoSpace)) => return done,
             answer => done += usize::from(is_done(&answer)),
         }
     }
@@ -70,10 +72,8 @@ fn a_leader_without_room_hands_over_and_serves_through_the_others() {
     assert!(cluster.has_no_room(full));
     assert_eq!(cluster.get(full, "before").unwrap(), "kept");
     assert_eq!(cluster.get(full, "fill").unwrap(), VALUE);
-    assert_eq!(
-        cluster.answer(full, about(KEYSPACE, Body::Read(StateQuery::Service(Query::Alarms)))),
-        Response::Service(Answer::Alarms(vec![]))
-    );
+    let alarms = cluster.answer(full, about(KEYSPACE, Body::Read(Query::Alarms.into())));
+    assert_eq!(crate::harness::result(alarms), OpResult::Alarms(vec![]));
 
     cluster.kill(full);
     cluster.start(full);
@@ -101,8 +101,8 @@ fn a_follower_without_room_waits_and_catches_up() {
     }
     assert!(cluster.has_no_room(full));
     assert!(matches!(
-        cluster.answer(full, get("k", Level::Serializable)),
-        Response::Service(Answer::Kv(reply)) if reply.result.is_ok()
+        cluster.answer(full, get("k", Consistency::Serializable)),
+        Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()
     ));
     assert!(is_done(&cluster.put(leader, "k", "last")));
     cluster.disks[full].limit(None);

@@ -1,16 +1,17 @@
-//! The first data directories that ever landed are opened by every later
-//! build, or refused with the way out.
+//! Data directories of the current format open in every build, and those of an earlier format are refused untouched.
 //!
-//! `tests/golden/1` holds three nodes' directories with several terms and keys
-//! with history. `MAKE_GOLDEN=2 cargo test -p node --test suite golden::`
-//! makes a further one; those that are there are never written again.
+//! Each folder of `tests/golden` holds three nodes' directories with several terms and keys with history. After a
+//! change of a format, raise `CURRENT` and run `MAKE_GOLDEN=1 cargo test -p node --test suite golden::`.
 
-use crate::harness::{Cluster, revision};
-use base::Revision;
+use crate::harness::{Cluster, options, revision};
+use base::{Revision, Time};
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
-use node::lane::boot::BootOptions;
+use node::lane::boot::{BootOptions, boot};
 use std::path::{Path, PathBuf};
+
+/// The folder that this build can read.
+const CURRENT: &str = "2";
 
 fn folder(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(version)
@@ -58,25 +59,32 @@ fn make(version: &str) {
 
 #[test]
 fn golden_directories_open_and_hold_what_was_acknowledged() {
-    if let Ok(version) = std::env::var("MAKE_GOLDEN") {
-        make(&version);
+    if std::env::var("MAKE_GOLDEN").is_ok() {
+        make(CURRENT);
     }
-    let mut opened = 0;
-    for version in std::fs::read_dir(folder("")).unwrap() {
-        let folder = version.unwrap().path();
-        let disks = ["a", "b", "c"].iter().map(|name| load(&folder.join(name))).collect();
-        // What they speak is theirs to say.
-        let mut cluster = Cluster::with(disks, |name, seed| BootOptions {
-            protocol: None,
-            ..crate::harness::options(name, seed)
-        });
-        for at in 0..3 {
-            for (key, value) in [("first", "1"), ("second", "new"), ("third", "3")] {
-                assert_eq!(cluster.get(at, key).as_deref(), Some(value.as_bytes()), "{folder:?}");
-            }
+    let disks = ["a", "b", "c"].iter().map(|name| load(&folder(CURRENT).join(name))).collect();
+    // The directories name their protocol.
+    let mut cluster =
+        Cluster::with(disks, |name, seed| BootOptions { protocol: None, ..options(name, seed) });
+    for at in 0..3 {
+        for (key, value) in [("first", "1"), ("second", "new"), ("third", "3")] {
+            assert_eq!(cluster.get(at, key).as_deref(), Some(value.as_bytes()));
         }
-        assert_eq!(revision(&cluster.put(1, "after", "4")), Revision(6), "{folder:?}");
-        opened += 1;
     }
-    assert!(opened > 0, "no golden directory");
+    assert_eq!(revision(&cluster.put(1, "after", "4")), Revision(6));
+}
+
+#[test]
+fn a_directory_of_an_earlier_format_is_refused_and_left_as_it_is() {
+    let mut disk = load(&folder("1").join("a"));
+    let error = boot(&mut disk, &options("a", 1), Time::ZERO).err().unwrap().to_string();
+    assert!(error.contains("another version of Trimaran (format 1)"), "{error}");
+    let DiskDone::Listed(files) = disk.perform(DiskOp::LIST) else { panic!("no list") };
+    assert_eq!(files.len(), 2);
+    for (name, _) in files {
+        assert!(
+            disk.content(&name).unwrap()
+                == std::fs::read(folder("1").join("a").join(&name)).unwrap()
+        );
+    }
 }

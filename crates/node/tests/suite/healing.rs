@@ -5,7 +5,8 @@ use crate::harness::{Cluster, get, plain};
 use base::GroupId;
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
-use node::event::{Body, Level, Request, RequestError, Response, StateQuery};
+use model::{Unavailable, UnknownOutcome};
+use node::event::{Body, Consistency, Request, RequestError, Response, StateQuery};
 use node::lane::boot::boot;
 
 fn in_step(cluster: &Cluster) -> bool {
@@ -180,7 +181,7 @@ fn a_node_on_an_empty_disk_serves_nothing_without_its_peers() {
 }
 
 fn read() -> Request {
-    get("a", Level::Serializable)
+    get("a", Consistency::Serializable)
 }
 
 fn backup() -> Request {
@@ -191,8 +192,13 @@ fn backup() -> Request {
 fn assert_serves_nothing(cluster: &mut Cluster, at: usize) {
     for request in [backup(), read(), backup(), read()] {
         let response = cluster.answer(at, request);
-        let refused =
-            matches!(response, Response::Error(RequestError::NoLeader | RequestError::TimedOut));
+        let refused = matches!(
+            response,
+            Response::Error(
+                RequestError::Unavailable(Unavailable::NoLeader)
+                    | RequestError::Unknown(UnknownOutcome::TimedOut)
+            )
+        );
         assert!(refused, "{response:?}");
     }
 }

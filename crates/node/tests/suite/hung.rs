@@ -3,24 +3,25 @@
 use crate::harness::{Cluster, KEYSPACE, get, revision};
 use base::limits::INFLIGHT_MESSAGES_MAX;
 use base::{Revision, WatchKey};
-use kv::command::{KeyRange, OpReply};
-use kv::watch::WatchFilter;
+use etcd::{KeyRange, OpResult, WatchFilter};
 use node::event::{
-    Answer, Caller, Event, Filter, Level, Response, WatchChanges, WatchEvent, WatchOpen,
+    Caller, Consistency, Event, Events, Filter, Response, ServiceResponse, WatchEvent, WatchOpen,
 };
 
 /// The revision of the key that a node answers with.
-fn seen(cluster: &mut Cluster, at: usize, level: Level) -> Revision {
+fn seen(cluster: &mut Cluster, at: usize, level: Consistency) -> Revision {
     let answer = cluster.answer(at, get("a", level));
-    let Response::Service(Answer::Kv(reply)) = answer else { panic!("{at} says {answer:?}") };
-    let Ok(OpReply::Range(range)) = reply.result else { panic!("no range from {at}") };
+    let Response::Service(ServiceResponse::Etcd(reply)) = answer else {
+        panic!("{at} says {answer:?}")
+    };
+    let Ok(OpResult::Range(range)) = reply.result else { panic!("no range from {at}") };
     range.kvs[0].modified
 }
 
 /// What the watch of a node was told last.
 fn told(cluster: &Cluster) -> Revision {
     let newest = |(_, event): &(WatchKey, WatchEvent)| match event {
-        WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } => {
+        WatchEvent::Changes { changes: Events::Etcd(batches), .. } => {
             batches.last().map(|it| it.revision)
         }
         _ => None,
@@ -33,13 +34,13 @@ fn serves(cluster: &mut Cluster, hung: usize, leader: usize) {
     // More than may be on its way to a follower that answers nothing.
     for _ in 0..3 * INFLIGHT_MESSAGES_MAX {
         let newest = revision(&cluster.put(leader, "a", "new"));
-        assert_eq!(seen(cluster, hung, Level::Linearizable), newest);
-        assert_eq!(seen(cluster, hung, Level::Serializable), newest);
+        assert_eq!(seen(cluster, hung, Consistency::Linearizable), newest);
+        assert_eq!(seen(cluster, hung, Consistency::Serializable), newest);
         cluster.run(|cluster| told(cluster) == newest);
     }
     assert_eq!(
         revision(&cluster.put(hung, "a", "its own")),
-        seen(cluster, hung, Level::Linearizable)
+        seen(cluster, hung, Consistency::Linearizable)
     );
 }
 
@@ -50,7 +51,7 @@ fn a_follower_whose_disk_hangs_serves_reads_and_watches() {
     cluster.put(0, "a", "first");
     let leader = cluster.leader();
     let hung = (leader + 1) % 3;
-    assert!(seen(&mut cluster, hung, Level::Linearizable) > Revision::ZERO);
+    assert!(seen(&mut cluster, hung, Consistency::Linearizable) > Revision::ZERO);
     let open = WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,

@@ -8,20 +8,20 @@ use base::{KeyspaceId, WatchKey};
 use bytes::Bytes;
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
+use etcd::{
+    Command, DeleteRange, KeyRange, KvError, LeaseGrant, LeaseQuery, OpResult, Put, Query,
+    RangeQuery, RangeResult, Txn, TxnOp, WatchFilter,
+};
 use journal::disk::Disk;
 use journal::memory::MemoryDisk;
-use kv::command::{
-    Command, DeleteRange, KeyRange, KvError, LeaseGrant, OpReply, Put, Query, RangeQuery,
-    RangeReply, Reply, Txn, TxnOp,
-};
-use kv::watch::WatchFilter;
 use metadata::bootstrap::MemberSpec;
 use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
+use model::BadRequest;
 use node::event::{
-    self, Answer, Body, Caller, Event, Filter, LeaseQuery, Level, MemberChange, Request,
-    RequestError, Response, StateQuery, WatchEvent, WatchOpen,
+    Body, Caller, Consistency, Event, Filter, MemberChange, Request, RequestError, Response,
+    ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
 use recovery::rescue;
 use recovery::rescue::{RescueOptions, Survivor};
@@ -68,19 +68,21 @@ fn range(range: KeyRange, limit: u64) -> RangeQuery {
 
 fn read(query: RangeQuery) -> Request {
     let keyspace = KeyspaceId::named(ORDERS);
-    about(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(Query::Range(query)))))
-        .with(Level::Linearizable)
+    about(keyspace, Body::Read(Query::Range(query).into())).with(Consistency::Linearizable)
 }
 
-fn found(answer: Response) -> RangeReply {
+fn found(answer: Response) -> RangeResult {
     match answer {
-        Response::Service(Answer::Kv(Reply { result: Ok(OpReply::Range(found)), .. })) => found,
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::Range(found)),
+            ..
+        })) => found,
         other => panic!("{other:?}"),
     }
 }
 
 fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(Answer::Kv(Reply { result: Ok(_), .. })))
+    matches!(answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(_), .. })))
 }
 
 /// Four nodes, and twelve shards that three of them hold.
@@ -165,7 +167,7 @@ fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
     cluster.run(|cluster| cluster.watched.len() == 2);
     let until = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= until);
-    let nowhere = WatchEvent::Error(RequestError::NoSuchKeyspace);
+    let nowhere = WatchEvent::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
     let [(WatchKey(0), opened), (WatchKey(1), refused)] = &cluster.watched[..] else {
         panic!("{:?}", cluster.watched)
     };
@@ -227,7 +229,7 @@ fn put_on(key: &str, lease: i64) -> Request {
 fn lease(id: i64, renew: bool) -> Request {
     about(
         KeyspaceId::named(ORDERS),
-        Body::Read(StateQuery::Service(event::Query::Lease(LeaseQuery { id, renew }))),
+        Body::Read(etcd::Query::Lease(LeaseQuery { id, renew }).into()),
     )
 }
 
@@ -237,7 +239,7 @@ fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
         if let Some(id) = renewed {
             let answer = cluster.answer(half as usize % 4, lease(id, true));
             assert!(
-                matches!(&answer, Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 2),
+                matches!(&answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 2),
                 "{answer:?}"
             );
         }
@@ -251,10 +253,10 @@ fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
 fn a_lease_reaches_all_shards() {
     let (mut cluster, keys) = sharded();
     let taken = cluster.answer(0, grant(7, 2));
-    assert_eq!(taken, Response::Error(RequestError::LeaseIdTaken));
+    assert_eq!(taken, Response::Error(RequestError::Bad(BadRequest::SessionIdChosen)));
     let granted = |cluster: &mut Cluster, at| match cluster.answer(at, grant(0, 2)) {
-        Response::Service(Answer::Kv(Reply {
-            result: Ok(OpReply::LeaseGrant { id, ttl_s: 2 }),
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::LeaseGrant { id, ttl_s: 2 }),
             ..
         })) => id,
         other => panic!("{other:?}"),
@@ -264,7 +266,7 @@ fn a_lease_reaches_all_shards() {
     let gone = Err(KvError::LeaseNotFound);
     let unknown = cluster.answer(3, put_on(&keys[0], 12345));
     assert!(
-        matches!(&unknown, Response::Service(Answer::Kv(reply)) if reply.result == gone),
+        matches!(&unknown, Response::Service(ServiceResponse::Etcd(reply)) if reply.result == gone),
         "{unknown:?}"
     );
     let (half, rest) = keys.split_at(20);
@@ -275,11 +277,12 @@ fn a_lease_reaches_all_shards() {
     }
     ids.sort_unstable();
     for at in 0..4 {
-        let all =
-            about(KeyspaceId::named(ORDERS), Body::Read(StateQuery::Service(event::Query::Leases)));
-        assert_eq!(cluster.answer(at, all), Response::Service(Answer::Leases(ids.to_vec())));
-        let Response::Service(Answer::Lease { status, keys }) =
-            cluster.answer(at, lease(revoked, false))
+        let all = about(KeyspaceId::named(ORDERS), Body::Read(etcd::Query::Leases.into()));
+        assert_eq!(crate::harness::result(cluster.answer(at, all)), OpResult::Leases(ids.to_vec()));
+        let Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::Lease { status, keys }),
+            ..
+        })) = cluster.answer(at, lease(revoked, false))
         else {
             panic!("a lease")
         };
@@ -304,7 +307,7 @@ fn a_lease_reaches_all_shards() {
     assert_eq!(whole(&mut cluster), 0);
     let late = cluster.answer(2, put_on(&keys[0], renewed));
     assert!(
-        matches!(&late, Response::Service(Answer::Kv(reply)) if reply.result == gone),
+        matches!(&late, Response::Service(ServiceResponse::Etcd(reply)) if reply.result == gone),
         "{late:?}"
     );
 }
@@ -321,11 +324,11 @@ fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
         assert!(is_done(&cluster.answer(at, put(&keys[0]))));
         assert!(is_done(&cluster.answer(at, put("customer-0/city"))));
         let answer = cluster.answer(at, write(delete(KeyRange::From("customer-".into()))));
-        assert_eq!(answer, Response::Error(RequestError::SeveralShards));
+        assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::SeveralShards)));
         // All keys of one customer are in one shard.
         let answer = cluster.answer(at, write(delete(of("customer-0/", "customer-00"))));
-        let Response::Service(Answer::Kv(Reply {
-            result: Ok(OpReply::DeleteRange { deleted, .. }),
+        let Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::DeleteRange { deleted, .. }),
             ..
         })) = answer
         else {
@@ -349,7 +352,7 @@ fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
         };
         assert!(is_done(&cluster.answer(at, ops(["customer-1/a", "customer-1/b"]))));
         let answer = cluster.answer(at, ops(["customer-1/a", "customer-2/a"]));
-        assert_eq!(answer, Response::Error(RequestError::SeveralShards));
+        assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::SeveralShards)));
     }
 }
 
@@ -408,7 +411,10 @@ fn a_keyspace_that_is_deleted_leaves_nothing() {
             .all(|node| groups.clone().all(|it| node.lane.applied(it).is_none()))
     };
     cluster.run(none);
-    assert_eq!(cluster.answer(1, put(&keys[0])), Response::Error(RequestError::NoSuchKeyspace));
+    assert_eq!(
+        cluster.answer(1, put(&keys[0])),
+        Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))
+    );
     cluster.run(|cluster| cluster.outgoing.is_empty());
     assert_eq!(files(&mut cluster), 0);
     // Another one of that name is another one.

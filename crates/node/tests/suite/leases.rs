@@ -4,8 +4,8 @@
 use crate::harness::{Cluster, KEYSPACE, about};
 use base::Time;
 use bytes::Bytes;
-use kv::command::{Command, KvError, LeaseGrant, LeaseStatus, OpReply, Put, Reply};
-use node::event::{Answer, Body, LeaseQuery, Query, Request, Response, StateQuery};
+use etcd::{Command, KvError, LeaseGrant, LeaseQuery, LeaseStatus, OpResult, Put, Query};
+use node::event::{Body, Request, Response, ServiceResponse};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -18,8 +18,8 @@ fn grant(cluster: &mut Cluster, at: usize, id: i64) -> i64 {
     let lease = LeaseGrant { id, ttl_s: TTL.as_secs() };
     let answer = cluster.answer(at, write(Command::LeaseGrant(lease)));
     match answer {
-        Response::Service(Answer::Kv(Reply {
-            result: Ok(OpReply::LeaseGrant { id, ttl_s: 10 }),
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::LeaseGrant { id, ttl_s: 10 }),
             ..
         })) => id,
         other => panic!("not granted: {other:?}"),
@@ -37,10 +37,12 @@ fn hang(cluster: &mut Cluster, at: usize, lease: i64) {
 }
 
 fn ask(cluster: &mut Cluster, at: usize, id: i64, renew: bool) -> (LeaseStatus, Vec<Bytes>) {
-    let lease =
-        about(KEYSPACE, Body::Read(StateQuery::Service(Query::Lease(LeaseQuery { id, renew }))));
+    let lease = about(KEYSPACE, Body::Read(Query::Lease(LeaseQuery { id, renew }).into()));
     match cluster.answer(at, lease) {
-        Response::Service(Answer::Lease { status, keys }) => (status, keys),
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::Lease { status, keys }),
+            ..
+        })) => (status, keys),
         other => panic!("no answer about the lease: {other:?}"),
     }
 }
@@ -164,13 +166,16 @@ fn what_cannot_be_granted_is_refused() {
     let mut cluster = Cluster::new();
     grant(&mut cluster, 0, 5);
     let again = LeaseGrant { id: 5, ttl_s: 10 };
-    let Response::Service(Answer::Kv(reply)) = cluster.answer(1, write(Command::LeaseGrant(again)))
+    let Response::Service(ServiceResponse::Etcd(reply)) =
+        cluster.answer(1, write(Command::LeaseGrant(again)))
     else {
         panic!("no answer")
     };
     assert_eq!(reply.result, Err(KvError::LeaseExists));
-    let Response::Service(Answer::Leases(leases)) =
-        cluster.answer(2, about(KEYSPACE, Body::Read(StateQuery::Service(Query::Leases))))
+    let Response::Service(ServiceResponse::Etcd(etcd::Response {
+        result: Ok(OpResult::Leases(leases)),
+        ..
+    })) = cluster.answer(2, about(KEYSPACE, Body::Read(Query::Leases.into())))
     else {
         panic!("no answer")
     };

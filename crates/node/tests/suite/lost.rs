@@ -2,14 +2,14 @@
 //! connection is, without a word to any client.
 
 use crate::harness;
+use model::UnknownOutcome;
 
 use base::{GroupId, Index, Revision};
+use etcd::{Command, LeaseGrant, LeaseQuery, OpResult, Query};
 use harness::links::Links;
 use harness::{Cluster, KEYSPACE, about, get, plain, put, revision};
-use kv::command::{Command, LeaseGrant, OpReply, Reply};
 use node::event::{
-    Answer, Body, Class, Event, LeaseQuery, Level, MemberChange, Query, RequestError, Response,
-    StateQuery,
+    Body, Class, Consistency, Event, MemberChange, RequestError, Response, ServiceResponse,
 };
 use node::lane::boot::BootOptions;
 use std::time::Duration;
@@ -55,8 +55,8 @@ fn a_write_whose_connection_is_replaced_is_done_once_and_answered() {
         let id = cluster.ask(at, put("k", "two"));
         pass(&mut cluster, lost);
         cluster.reconnect(from, to);
-        cluster.run(|cluster| cluster.replies.contains_key(&id));
-        assert_eq!(revision(&cluster.replies[&id]), Revision(before.0 + 1), "{round}");
+        cluster.run(|cluster| cluster.responses.contains_key(&id));
+        assert_eq!(revision(&cluster.responses[&id]), Revision(before.0 + 1), "{round}");
         let next = revision(&cluster.put(leader, "k", "three"));
         assert_eq!(next, Revision(before.0 + 2), "{round}: it was done twice");
     }
@@ -89,8 +89,8 @@ fn connections_that_are_only_late_are_kept() {
     let id = cluster.ask(at, put("k", "after"));
     pass(&mut cluster, 50 * MS);
     cluster.links.as_mut().unwrap().delay = MS;
-    cluster.run(|cluster| cluster.replies.contains_key(&id));
-    revision(&cluster.replies[&id]);
+    cluster.run(|cluster| cluster.responses.contains_key(&id));
+    revision(&cluster.responses[&id]);
     pass(&mut cluster, 3_000 * MS);
     let links = cluster.links.as_ref().unwrap();
     assert!(links.dialled > 0 && links.replaced == 0, "{links:?}");
@@ -103,16 +103,16 @@ fn a_question_about_a_lease_is_answered_however_late() {
     let granted = cluster.answer(leader, about(KEYSPACE, Body::Write(command.into())));
     assert!(matches!(
         granted,
-        Response::Service(Answer::Kv(Reply { result: Ok(OpReply::LeaseGrant { .. }), .. }))
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::LeaseGrant { .. }),
+            ..
+        }))
     ));
     let asked = cluster.now;
-    let ask = about(
-        KEYSPACE,
-        Body::Read(StateQuery::Service(Query::Lease(LeaseQuery { id: 7, renew: true }))),
-    );
+    let ask = about(KEYSPACE, Body::Read(Query::Lease(LeaseQuery { id: 7, renew: true }).into()));
     let answer = cluster.answer(at, ask);
     assert!(
-        matches!(answer, Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 60),
+        matches!(answer, Response::Service(ServiceResponse::Etcd(etcd::Response { result: Ok(OpResult::Lease { status, .. }), .. })) if status.ttl_s == 60),
         "{answer:?}"
     );
     assert!(cluster.now.since(asked) < 900 * MS, "one question, one round of leadership");
@@ -131,7 +131,7 @@ fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
     let learner = cluster.join(node, members);
     assert_eq!(cluster.get(learner, "k").as_deref(), Some(b"before".as_slice()));
     cluster.links = Some(Links::new(200 * MS, 12_500_000));
-    let answer = cluster.answer(learner, get("k", Level::Linearizable));
+    let answer = cluster.answer(learner, get("k", Consistency::Linearizable));
     revision(&answer);
     let asked = (0..3).filter(|at| bulk(&cluster, learner, *at) > 0).count();
     assert_eq!(asked, 1);
@@ -159,9 +159,9 @@ fn a_write_that_another_node_was_asked_for_is_not_done_again_after_its_restart()
     cluster.kill_unheard(asked);
     cluster.start(asked);
     cluster.reconnect(learner, asked);
-    cluster.run(|cluster| cluster.replies.contains_key(&id));
-    let lost = Response::Error(RequestError::OutcomeLost);
-    assert!(cluster.replies[&id] == lost, "{:?}", cluster.replies[&id]);
+    cluster.run(|cluster| cluster.responses.contains_key(&id));
+    let lost = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
+    assert!(cluster.responses[&id] == lost, "{:?}", cluster.responses[&id]);
     let next = revision(&cluster.put(learner, "k", "more"));
     assert_eq!(next, Revision(before.0 + 2), "it was done twice");
 }

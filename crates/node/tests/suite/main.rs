@@ -28,6 +28,7 @@ mod leases;
 mod lost;
 mod members;
 mod moves;
+mod positions;
 mod removal;
 mod rest;
 mod returns;

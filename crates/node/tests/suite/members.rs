@@ -3,10 +3,11 @@
 
 use crate::harness::{Cluster, get, options, plain, revision};
 use base::{GroupId, NodeId};
-use kv::command::OpReply;
+use etcd::OpResult;
+use model::Unavailable;
 use node::event::{
-    Answer, Body, Event, Level, Member, MemberChange, MemberError, RequestError, Response,
-    StateQuery,
+    Body, Consistency, Event, Member, MemberChange, MemberError, RequestError, Response,
+    ServiceResponse, StateQuery,
 };
 use node::lane::boot::BootOptions;
 use std::time::Duration;
@@ -60,7 +61,7 @@ fn a_node_that_joins_gets_everything_and_a_vote() {
     cluster.kill(second);
     revision(&cluster.put(d, "k", "2"));
     let Response::Members(members) =
-        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Level::Linearizable))
+        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable))
     else {
         panic!("no members")
     };
@@ -85,11 +86,12 @@ fn who_is_new_has_others_answer() {
     revision(&cluster.put(d, "k", "2"));
     assert!(!votes(&cluster), "it waited:{}", cluster.summary());
     for _ in 0..20 {
-        let Response::Service(Answer::Kv(reply)) = cluster.answer(d, get("k", Level::Serializable))
+        let Response::Service(ServiceResponse::Etcd(reply)) =
+            cluster.answer(d, get("k", Consistency::Serializable))
         else {
             panic!("no reply")
         };
-        let Ok(OpReply::Range(found)) = reply.result else { panic!("no range") };
+        let Ok(OpResult::Range(found)) = reply.result else { panic!("no range") };
         assert_eq!(found.kvs[0].value, "2");
         let until = cluster.now + Duration::from_millis(20);
         cluster.run(|cluster| cluster.now >= until);
@@ -199,7 +201,7 @@ fn a_learner_has_no_vote_until_it_is_promoted() {
     revision(&cluster.put(0, "k", "1"));
     let (me, members) = add(&mut cluster, 0, true);
     let early = change(&mut cluster, 0, MemberChange::Promote(me));
-    assert_eq!(early, Response::Error(RequestError::LearnerBehind));
+    assert_eq!(early, Response::Error(RequestError::Unavailable(Unavailable::LearnerBehind)));
     let d = cluster.join(me, members);
     assert_eq!(cluster.get(d, "k").as_deref(), Some(&b"1"[..]), "it serves");
     let learns = |cluster: &Cluster| {
@@ -231,7 +233,7 @@ fn what_would_stop_the_cluster_is_refused() {
     let end = cluster.now + std::time::Duration::from_secs(2);
     cluster.run(|cluster| cluster.now > end);
     let refused = change(&mut cluster, leader, MemberChange::Remove(other));
-    assert_eq!(refused, Response::Error(RequestError::AtRisk));
+    assert_eq!(refused, Response::Error(RequestError::Unavailable(Unavailable::AtRisk)));
     revision(&cluster.put(leader, "k", "2"));
     let unknown = change(&mut cluster, leader, MemberChange::Remove(NodeId(5)));
     assert_eq!(unknown, Response::Unchanged(MemberError::Unknown));

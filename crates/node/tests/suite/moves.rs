@@ -5,7 +5,7 @@ use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId, NodeId};
 use consensus::members::Members;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{Answer, Body, Event, Request, Response};
+use node::event::{Body, Event, Request, Response, ServiceResponse};
 use node::lane::Lane;
 use node::peer::summary::{MessageSummary, What, frame_summary};
 use std::time::Duration;
@@ -38,7 +38,8 @@ fn create(cluster: &mut Cluster, by: usize, replicas: usize) -> GroupId {
 fn write(cluster: &mut Cluster, at: usize) {
     let answer =
         cluster.answer(at, Request { keyspace: KeyspaceId::named(ORDERS), ..put("k", "v") });
-    let done = matches!(&answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok());
+    let done =
+        matches!(&answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok());
     assert!(done, "{answer:?}");
 }
 

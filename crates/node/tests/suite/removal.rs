@@ -87,9 +87,9 @@ fn two_members_go_one_after_the_other_and_every_shard_keeps_its_copies() {
                     let fewer = copies(cluster, *group).is_some_and(|count| count < REPLICAS);
                     assert!(!fewer, "{group} has lost a copy:{}", cluster.summary());
                 }
-                cluster.replies.contains_key(&ask)
+                cluster.responses.contains_key(&ask)
             });
-            *done = matches!(cluster.replies[&ask], Response::Members(_));
+            *done = matches!(cluster.responses[&ask], Response::Members(_));
         }
         cluster.run(|cluster| cluster.removed.contains(&at));
     }
@@ -135,10 +135,10 @@ fn a_removal_is_called_off_by_letting_the_member_hold_shards_again() {
     let undrain = plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: false }));
     let end = cluster.now + Duration::from_millis(300);
     cluster.run(|cluster| cluster.now >= end);
-    assert!(!cluster.replies.contains_key(&ask), "its shards are there: {:?}", cluster.replies);
+    assert!(!cluster.responses.contains_key(&ask), "its shards are there: {:?}", cluster.responses);
     cluster.answer(0, undrain);
-    cluster.run(|cluster| cluster.replies.contains_key(&ask));
-    assert_eq!(cluster.replies[&ask], Response::Unchanged(MemberError::CalledOff));
+    cluster.run(|cluster| cluster.responses.contains_key(&ask));
+    assert_eq!(cluster.responses[&ask], Response::Unchanged(MemberError::CalledOff));
     cluster.cut = None;
     cluster.run(|cluster| groups.iter().all(|group| copies(cluster, *group) == Some(REPLICAS)));
 }
@@ -179,10 +179,14 @@ fn the_removal_of_a_dead_member_waits_for_another_holder_that_is_late() {
     pass(&mut cluster, 300);
     let ask = cluster.ask(0, removal(node));
     pass(&mut cluster, 100);
-    assert_eq!(cluster.replies.get(&ask), None);
+    assert_eq!(cluster.responses.get(&ask), None);
     cluster.cut = None;
-    cluster.run(|cluster| cluster.replies.contains_key(&ask));
-    assert!(matches!(cluster.replies[&ask], Response::Members(_)), "{:?}", cluster.replies[&ask]);
+    cluster.run(|cluster| cluster.responses.contains_key(&ask));
+    assert!(
+        matches!(cluster.responses[&ask], Response::Members(_)),
+        "{:?}",
+        cluster.responses[&ask]
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use crate::harness::{Cluster, plain, put};
 use base::{GroupId, KeyspaceId};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{Answer, Body, MemberChange, Request, Response};
+use node::event::{Body, MemberChange, Request, Response, ServiceResponse};
 use std::time::Duration;
 
 const ORDERS: &str = "orders";
@@ -54,7 +54,7 @@ fn write(cluster: &mut Cluster, at: usize, key: &'static str) {
     let keyspace = KeyspaceId::named(ORDERS);
     let answer = cluster.answer(at, Request { keyspace, ..put(key, "v") });
     assert!(
-        matches!(&answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok()),
+        matches!(&answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()),
         "{answer:?}"
     );
 }

@@ -3,13 +3,14 @@
 
 use crate::harness::{Cluster, KEYSPACE, get, options, plain, put, revision};
 use base::{GroupId, Lsn, WatchKey};
+use etcd::WatchFilter;
 use journal::disk::{Disk, DiskOp};
 use journal::lost::DIVERGED_FILE;
 use journal::memory::MemoryDisk;
-use kv::watch::WatchFilter;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::Unavailable;
 use node::event::{
-    Body, Caller, Event, Filter, KeyRange, Level, MemberChange, Note, RequestError, Response,
+    Body, Caller, Consistency, Event, Filter, KeyRange, MemberChange, Note, RequestError, Response,
     WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootOptions, ProtocolKind, boot};
@@ -280,7 +281,10 @@ fn a_member_that_went_back_to_being_the_only_one_stops() {
         let joined = [grow(&mut cluster, first), grow(&mut cluster, first)];
         go_back(&mut cluster, first, copy);
         cluster.run(|cluster| cluster.nodes[first].as_ref().unwrap().lane.has_diverged());
-        assert_eq!(cluster.put(first, "owner", "bob"), Response::Error(RequestError::NoLeader));
+        assert_eq!(
+            cluster.put(first, "owner", "bob"),
+            Response::Error(RequestError::Unavailable(Unavailable::NoLeader))
+        );
         wait(&mut cluster, 5);
         for at in joined {
             assert_eq!(owner(&mut cluster, at), "alice");
@@ -312,18 +316,21 @@ fn lose_alice(
 /// The former leader serves nothing and keeps its data, also after a restart, and the others go on.
 fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     for _ in 0..2 {
-        let reads = [Level::Linearizable, Level::Serializable]
+        let reads = [Consistency::Linearizable, Consistency::Serializable]
             .map(|it| cluster.ask(leader, get("owner", it)));
         wait(cluster, 10);
         for read in reads {
             assert!(
-                matches!(cluster.replies[&read], Response::Error(_)),
+                matches!(cluster.responses[&read], Response::Error(_)),
                 "{:?}",
-                cluster.replies[&read]
+                cluster.responses[&read]
             );
         }
         assert!(cluster.status(leader).diverged.unwrap().contains("committed other entries"));
-        assert_eq!(cluster.put(leader, "owner", "carol"), Response::Error(RequestError::NoLeader));
+        assert_eq!(
+            cluster.put(leader, "owner", "carol"),
+            Response::Error(RequestError::Unavailable(Unavailable::NoLeader))
+        );
         let range = KeyRange::One("owner".into());
         let filter = Filter::Etcd(WatchFilter {
             range,
@@ -349,7 +356,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     cluster.disks[leader].sync(DiskOp::remove(DIVERGED_FILE)).unwrap();
     cluster.start(leader);
     wait(cluster, 10);
-    let kept = cluster.answer(leader, get("owner", Level::Serializable));
+    let kept = cluster.answer(leader, get("owner", Consistency::Serializable));
     assert!(format!("{kept:?}").contains("alice"), "{kept:?}");
 }
 

@@ -3,13 +3,15 @@
 
 use crate::harness::{Cluster, about, pair, plain};
 use base::{GroupId, KeyspaceId, Revision, WatchKey};
-use kv::command::Command;
+use etcd::{Command, Query};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::BadRequest;
+use node::event;
 use node::event::{
-    self, Answer, Body, Caller, Event, Filter, Query, Request, RequestError, Response,
-    WatchChanges, WatchEvent, WatchOpen,
+    Body, Caller, Event, Events, Filter, Request, RequestError, Response, ServiceResponse,
+    WatchEvent, WatchOpen,
 };
-use service::counter::Add;
+use service::counter::Command as Add;
 
 const VISITS: &str = "visits";
 
@@ -39,11 +41,13 @@ fn add(cluster: &mut Cluster, at: usize, more: i64) -> i64 {
 }
 
 fn read(cluster: &mut Cluster, at: usize) -> i64 {
-    sum(&cluster.answer(at, of_counter(Body::Read(Query::Count.into()))))
+    sum(&cluster.answer(at, of_counter(Body::Read(service::counter::Query.into()))))
 }
 
 fn sum(response: &Response) -> i64 {
-    let Response::Service(Answer::Count(count)) = response else { panic!("{response:?}") };
+    let Response::Service(ServiceResponse::Counter(count)) = response else {
+        panic!("{response:?}")
+    };
     count.sum
 }
 
@@ -53,12 +57,18 @@ fn a_counter_is_replicated_and_watched() {
     assert_eq!((add(&mut cluster, 0, 5), add(&mut cluster, 1, -2)), (5, 3));
     let (key, keyspace) = (WatchKey(1), KeyspaceId::named(VISITS));
     let (caller, from) = (Caller::Anonymous, Some(Revision(2)));
-    let open = WatchOpen { caller, keyspace, filter: Filter::Counter, from, credit: 9 };
+    let open = WatchOpen {
+        caller,
+        keyspace,
+        filter: Filter::Counter(service::counter::WatchFilter),
+        from,
+        credit: 9,
+    };
     cluster.step(2, Event::Watch { key, open });
     add(&mut cluster, 2, 10);
     let sums = |cluster: &Cluster| {
         let changes = cluster.watched.iter().filter_map(|(_, event)| match event {
-            WatchEvent::Changes { changes: WatchChanges::Counter(changes), .. } => Some(changes),
+            WatchEvent::Changes { changes: Events::Counter(changes), .. } => Some(changes),
             _ => None,
         });
         changes.flat_map(|changes| changes.iter().map(|it| it.sum)).collect::<Vec<_>>()
@@ -92,11 +102,26 @@ fn a_counter_is_restored_from_its_log_and_from_a_checkpoint() {
 fn what_is_for_another_service_is_refused() {
     let (mut cluster, _) = created();
     let put = Body::Write(Command::Put(pair("a", "b")).into());
-    let refused = Response::Error(RequestError::NoSuchKeyspace);
+    let refused = Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
     assert_eq!(cluster.answer(0, of_counter(put)), refused);
     assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Alarms.into()))), refused);
-    let numbered = Body::Write(event::Command::Counter(Add(1)));
-    let numbered = Request { sequence: Some((1, 1)), ..of_counter(numbered) };
-    assert_eq!(cluster.answer(0, numbered), refused, "it does not remember write numbers");
     assert_eq!(read(&mut cluster, 2), 0);
+}
+
+/// The counter has no code for either.
+#[test]
+fn every_service_has_numbered_writes_and_the_revocation_fence() {
+    let (mut cluster, group) = created();
+    let add = || of_counter(Body::Write(Add(1).into()));
+    for at in 0..3 {
+        assert_eq!(sum(&cluster.answer(at, Request { sequence: Some((1, 1)), ..add() })), 1);
+    }
+    let fence = Request::new(Caller::Node, KeyspaceId(group.0), Body::Fence(9));
+    assert_eq!(cluster.answer(0, fence), Response::Done);
+    let authorized_at = |revision| Request { auth_revision: Some(revision), ..add() };
+    assert_eq!(
+        cluster.answer(1, authorized_at(8)),
+        Response::Error(model::Unavailable::RightsChanged.into())
+    );
+    assert_eq!(sum(&cluster.answer(1, authorized_at(9))), 2);
 }

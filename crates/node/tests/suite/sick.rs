@@ -2,14 +2,15 @@
 //! what follows is what docs/reference/disk-failures.md says.
 
 use crate::harness;
+use model::{BadRequest, Unavailable, UnknownOutcome};
 
 use base::check::Mark;
 use base::{GroupId, Index, NodeId};
+use etcd::{Command, Put};
 use harness::{Cluster, KEYSPACE, Sick, about, get, options, plain, put};
 use journal::disk::{Disk, DiskOp};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, Put};
-use node::event::{Answer, Body, Halt, Level, Request, RequestError, Response};
+use node::event::{Body, Consistency, Halt, Request, RequestError, Response, ServiceResponse};
 use node::lane::boot::BootOptions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,7 +45,7 @@ fn settled() -> Cluster {
 }
 
 fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn fill(cluster: &mut Cluster, at: usize, puts: usize) {
@@ -103,8 +104,8 @@ fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
     fill(&mut cluster, well, 600);
     assert_eq!(count.load(Ordering::Relaxed), 1, "it stopped at the first error");
     assert!(matches!(&cluster.halts[..], [(at, Halt::Disk(_))] if *at == ill));
-    let stopped = cluster.answer(ill, get("a", Level::Serializable));
-    assert_eq!(stopped, Response::Error(RequestError::Stopped));
+    let stopped = cluster.answer(ill, get("a", Consistency::Serializable));
+    assert_eq!(stopped, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 
     cluster.kill(ill);
     cluster.start(ill);
@@ -196,7 +197,7 @@ fn a_crash_between_a_checkpoint_that_was_taken_over_and_the_log_brings_nothing_b
     let lost: Vec<_> = (0..2500).map(|_| cluster.ask(old, put("lost", VALUE))).collect();
     let other = (old + 1) % 3;
     fill(&mut cluster, other, 1500);
-    assert!(lost.iter().all(|id| !cluster.replies.get(id).is_some_and(is_done)));
+    assert!(lost.iter().all(|id| !cluster.responses.get(id).is_some_and(is_done)));
     let before = manifests(&mut cluster.disks[old]);
     cluster.cut = None;
     loop {
@@ -235,7 +236,7 @@ fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
     cluster.start(non_voting);
     cluster.run(|cluster| Mark::DiskLost.count() > lost && in_step(cluster));
     let answer = cluster.answer(leader, plain(Body::MoveLeader(to)));
-    assert_eq!(answer, Response::Error(RequestError::BadTransferee));
+    assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::BadTransferee)));
     assert_eq!(cluster.leader(), leader);
     assert!(is_done(&cluster.put(non_voting, "a", "after")));
 }
@@ -279,9 +280,9 @@ fn a_burst_that_fills_the_queue_before_the_disk_costs_no_leader_its_place() {
     let one = 1 << 18;
     let asked: Vec<_> =
         (0..2 * PENDING / one).map(|_| cluster.ask(leader, large("k", one))).collect();
-    cluster.run(|cluster| asked.iter().all(|id| cluster.replies.contains_key(id)));
-    let refused = Response::Error(RequestError::TooManyRequests);
-    assert!(asked.iter().any(|id| cluster.replies[id] == refused), "it was no burst");
+    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
+    let refused = Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests));
+    assert!(asked.iter().any(|id| cluster.responses[id] == refused), "it was no burst");
     let until = cluster.now + Duration::from_secs(1);
     cluster.run(|cluster| {
         let lane = &cluster.nodes[leader].as_ref().unwrap().lane;
@@ -314,7 +315,7 @@ fn a_leader_whose_disk_does_nothing_takes_no_more_than_it_can_hold_and_hands_ove
         taken += 1;
         assert!(taken * one < 2 * PENDING, "it would take for ever");
     };
-    assert_eq!(refused, Response::Error(RequestError::TooManyRequests));
+    assert_eq!(refused, Response::Error(RequestError::Unavailable(Unavailable::TooManyRequests)));
     assert!(taken * one >= PENDING - 2 * one, "only {taken} were taken");
     cluster.run(|cluster| !cluster.nodes[leader].as_ref().unwrap().lane.leads(GroupId::DEFAULT));
     for at in (0..3).filter(|at| *at != leader) {

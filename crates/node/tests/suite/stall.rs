@@ -4,7 +4,7 @@ use crate::harness::links::Links;
 use crate::harness::{Cluster, get, options, plain, put};
 use base::GroupId;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{Answer, Body, Class, Level, Note, Response, ShardStatus};
+use node::event::{Body, Class, Consistency, Note, Response, ServiceResponse, ShardStatus};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn settled() -> (Cluster, usize) {
@@ -102,7 +102,7 @@ fn a_leader_whose_disk_hangs_for_a_minute_goes_on_and_nothing_changes_after_it()
         wait(&mut cluster, MINUTE / 30);
         for at in 0..3 {
             assert!(is_done(&cluster.put(at, "a", "meanwhile")), "at {at}");
-            assert!(is_done(&cluster.answer(at, get("a", Level::Linearizable))), "at {at}");
+            assert!(is_done(&cluster.answer(at, get("a", Consistency::Linearizable))), "at {at}");
         }
     }
     cluster.unstall();
@@ -124,7 +124,7 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
     for count in 0..12 {
         assert!(is_done(&cluster.answer(leader, put("large", value))), "{count}");
         assert!(is_done(&cluster.put(ill, "a", "small")), "{count}");
-        assert!(is_done(&cluster.answer(ill, get("a", Level::Linearizable))), "{count}");
+        assert!(is_done(&cluster.answer(ill, get("a", Consistency::Linearizable))), "{count}");
     }
 }
 

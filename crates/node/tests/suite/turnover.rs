@@ -8,10 +8,12 @@ use base::prng::Prng;
 use base::{GroupId, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
 use consensus::quorum::Quorum;
-use kv::command::{Command, KeyRange, KvError, LeaseGrant, OpReply, Put, Query, RangeQuery, Reply};
+use etcd::{Command, KeyRange, KvError, LeaseGrant, OpResult, Put, Query, RangeQuery};
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::UnknownOutcome;
 use node::event::{
-    self, Answer, Body, Level, Member, MemberChange, Request, RequestError, Response, StateQuery,
+    Body, Consistency, Member, MemberChange, Request, RequestError, Response, ServiceResponse,
+    StateQuery,
 };
 use node::lane::boot::Booted;
 use std::collections::BTreeSet;
@@ -56,8 +58,8 @@ impl Run {
         assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
         let grant = Command::LeaseGrant(LeaseGrant { id: 0, ttl_s: 100_000 });
         let granted = cluster.answer(0, in_orders(grant));
-        let Response::Service(Answer::Kv(Reply {
-            result: Ok(OpReply::LeaseGrant { id: lease, .. }),
+        let Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::LeaseGrant { id: lease, .. }),
             ..
         })) = granted
         else {
@@ -113,7 +115,7 @@ impl Run {
         let lease = Some(if hangs { self.lease } else { 0 });
         let command = Command::Put(Put { lease, ..pair(key, "v") });
         let answer = self.cluster.answer_or_gone(at, about(keyspace, Body::Write(command.into())));
-        if let Response::Service(Answer::Kv(reply)) = answer {
+        if let Response::Service(ServiceResponse::Etcd(reply)) = answer {
             assert!(reply.result.is_ok(), "{key} on {lease:?}: {reply:?}");
             self.leased += usize::from(hangs);
             self.unleased += usize::from(!hangs && keyspace != KeyspaceId::DEFAULT);
@@ -142,7 +144,7 @@ impl Run {
                 self.start();
             }
             let at = self.any();
-            let ask = plain(Body::Read(StateQuery::Members)).with(Level::Linearizable);
+            let ask = plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable);
             if let Response::Members(members) = self.cluster.answer_or_gone(at, ask) {
                 return members;
             }
@@ -238,10 +240,12 @@ impl Run {
         let is_member = |node: &Option<Booted>| node.as_ref().is_some_and(|it| it.me == members[0]);
         let at = self.cluster.nodes.iter().position(is_member).unwrap();
         for (keyspace, key) in std::mem::take(&mut self.acknowledged) {
-            let ask = Request { keyspace, ..get(key, Level::Linearizable) };
+            let ask = Request { keyspace, ..get(key, Consistency::Linearizable) };
             let answer = patient(&mut self.cluster, at, &ask);
-            let Response::Service(Answer::Kv(Reply { result: Ok(OpReply::Range(found)), .. })) =
-                &answer
+            let Response::Service(ServiceResponse::Etcd(etcd::Response {
+                result: Ok(OpResult::Range(found)),
+                ..
+            })) = &answer
             else {
                 panic!("{key} of {keyspace}: {answer:?}{}", self.cluster.summary())
             };
@@ -273,10 +277,11 @@ impl Run {
         let orders = KeyspaceId::named(ORDERS);
         let count = |cluster: &mut Cluster| {
             let query = Query::Range(RangeQuery::of(KeyRange::From("k".into())));
-            let ask = about(orders, Body::Read(StateQuery::Service(event::Query::Kv(query))));
+            let ask = about(orders, Body::Read(query.into()));
             match patient(cluster, at, &ask) {
-                Response::Service(Answer::Kv(Reply {
-                    result: Ok(OpReply::Range(found)), ..
+                Response::Service(ServiceResponse::Etcd(etcd::Response {
+                    result: Ok(OpResult::Range(found)),
+                    ..
                 })) => found.count as usize,
                 other => panic!("{other:?}"),
             }
@@ -286,7 +291,8 @@ impl Run {
         let first = self.cluster.answer(at, revoke.clone());
         let again = is_unknown(&first);
         let revoked = if again { patient(&mut self.cluster, at, &revoke) } else { first };
-        let Response::Service(Answer::Kv(Reply { result, .. })) = &revoked else {
+        let Response::Service(ServiceResponse::Etcd(etcd::Response { result, .. })) = &revoked
+        else {
             panic!("{revoked:?}")
         };
         // Only who asks again may find that it was done the first time.
@@ -307,7 +313,13 @@ impl Run {
 
 /// Whether it may have been done: another node led, or was to do it and has gone.
 fn is_unknown(answer: &Response) -> bool {
-    matches!(answer, Response::Error(RequestError::LeaderChanged | RequestError::OutcomeLost))
+    matches!(
+        answer,
+        Response::Error(
+            RequestError::Unknown(UnknownOutcome::LeaderChanged)
+                | RequestError::Unknown(UnknownOutcome::OutcomeLost)
+        )
+    )
 }
 
 /// The answer to what is asked as clients do: again, if a shard got another leader meanwhile.

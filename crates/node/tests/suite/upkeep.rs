@@ -1,14 +1,16 @@
 //! Compaction, room and progress over whole clusters.
 
 use crate::harness;
+use etcd::OpResult;
 
 use base::{Revision, WatchKey};
 use bytes::Bytes;
+use etcd::{
+    Alarm, AlarmChange, AlarmKind, Command, Compact, KeyRange, KvError, Query, WatchFilter,
+};
 use harness::{Cluster, KEYSPACE, about, options, plain, revision};
-use kv::command::{Alarm, AlarmChange, AlarmKind, Command, Compact, KeyRange, KvError};
-use kv::watch::WatchFilter;
 use node::event::{
-    Answer, Body, Caller, Event, Filter, Level, Query, Request, Response, StateQuery, WatchEvent,
+    Body, Caller, Consistency, Event, Filter, Request, Response, ServiceResponse, WatchEvent,
     WatchOpen,
 };
 use std::time::Duration;
@@ -19,7 +21,7 @@ fn write(command: Command) -> Request {
 
 fn result(answer: &Response) -> Result<(), KvError> {
     match answer {
-        Response::Service(Answer::Kv(reply)) => {
+        Response::Service(ServiceResponse::Etcd(reply)) => {
             reply.result.as_ref().map(|_| ()).map_err(|why| *why)
         }
         other => panic!("no reply: {other:?}"),
@@ -58,7 +60,7 @@ fn a_watch_that_wants_what_is_compacted_is_told_so() {
     cluster.step(1, Event::Watch { key, open: open(Some(2)) });
     let told = cluster.watched.iter().map(|(_, event)| event.clone()).collect::<Vec<_>>();
     assert!(matches!(told[0], WatchEvent::Opened { .. }), "{told:?}");
-    assert!(matches!(told[1], WatchEvent::Compacted { oldest: Revision(5) }), "{told:?}");
+    assert!(matches!(told[1], WatchEvent::NotRetained { oldest: Revision(5) }), "{told:?}");
 }
 
 #[test]
@@ -118,9 +120,12 @@ fn make_room(mut cluster: Cluster, key: fn(u64) -> &'static str) {
     let end = cluster.now + Duration::from_secs(30);
     cluster.run(|cluster| cluster.now >= end);
     let alarms = |cluster: &mut Cluster| match cluster
-        .answer(1, about(KEYSPACE, Body::Read(StateQuery::Service(Query::Alarms))))
+        .answer(1, about(KEYSPACE, Body::Read(Query::Alarms.into())))
     {
-        Response::Service(Answer::Alarms(alarms)) => alarms,
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::Alarms(alarms)),
+            ..
+        })) => alarms,
         other => panic!("no alarms: {other:?}"),
     };
     while alarms(&mut cluster).is_empty() {}
@@ -150,10 +155,12 @@ fn history_that_is_older_than_the_period_is_forgotten_by_itself() {
     let newest = revision(&cluster.put(0, "k", "v"));
     let compacted = |cluster: &mut Cluster| match cluster.answer(
         1,
-        about(KEYSPACE, Body::Read(StateQuery::Service(Query::HashKv(None))))
-            .with(Level::Serializable),
+        about(KEYSPACE, Body::Read(Query::HashKv(None).into())).with(Consistency::Serializable),
     ) {
-        Response::Service(Answer::HashKv { compacted, .. }) => compacted,
+        Response::Service(ServiceResponse::Etcd(etcd::Response {
+            result: Ok(OpResult::HashKv { compacted, .. }),
+            ..
+        })) => compacted,
         other => panic!("no hash: {other:?}"),
     };
     let end = cluster.now + Duration::from_secs(25);
@@ -189,4 +196,17 @@ fn history_goes_before_it_fills_the_quota_however_fast_it_grows() {
         assert!(status.state.bytes < 20_000 && status.state.alarms.is_empty(), "{status:?}");
         assert!(status.state.bytes > 2_000, "some history is kept: {status:?}");
     }
+}
+
+/// Regression: only its key was counted, though the value is stored again.
+#[test]
+fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
+    let mut cluster = Cluster::started(|name, seed| {
+        let mut options = options(name, seed);
+        (options.quota, options.keep_history) = (Some(20_000), None);
+        options
+    });
+    assert_eq!(result(&cluster.put(0, "k", "v".repeat(12_000).leak())), Ok(()));
+    let kept = etcd::Put { value: None, ..harness::pair("k", "") };
+    assert_eq!(result(&cluster.answer(0, write(Command::Put(kept)))), Err(KvError::NoSpace));
 }

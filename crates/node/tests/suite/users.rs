@@ -4,16 +4,16 @@ use crate::harness::links::Links;
 use crate::harness::{Cluster, KEYSPACE, about, get, pair, put};
 use base::{GroupId, KeyspaceId, WatchKey};
 use bytes::Bytes;
+use etcd::{Command, DeleteRange, KeyRange, LeaseGrant, Put, RangeQuery, Txn, TxnOp, WatchFilter};
 use journal::memory::MemoryDisk;
-use kv::command::{Command, DeleteRange, KeyRange, LeaseGrant, Level, Put, RangeQuery, Txn, TxnOp};
-use kv::watch::WatchFilter;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use metadata::users::{
-    Access, Permission, Scope, UsersAnswer, UsersChange, UsersError, UsersQuery,
+    Access, Permission, Scope, UsersChange, UsersError, UsersQuery, UsersResponse,
 };
+use model::{Consistency, Forbidden, Unavailable};
 use node::event::{
-    Answer, Body, Caller, Class, Event, Filter, MemberChange, MemberError, Request, RequestError,
-    Response, StateQuery, WatchEvent, WatchOpen,
+    Body, Caller, Class, Event, Filter, MemberChange, MemberError, Request, RequestError, Response,
+    ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn of(caller: &Caller, request: Request) -> Request {
 
 fn change(cluster: &mut Cluster, at: usize, change: UsersChange) {
     let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(change)));
-    assert_eq!(cluster.answer(at, request), Response::Users(Ok(UsersAnswer::Done)));
+    assert_eq!(cluster.answer(at, request), Response::Users(Ok(UsersResponse::Done)));
 }
 
 fn permission(keyspace: KeyspaceId) -> Permission {
@@ -71,7 +71,7 @@ fn revoke() -> UsersChange {
 }
 
 fn is_done(answer: &Response) -> bool {
-    matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result.is_ok())
+    matches!(answer, Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok())
 }
 
 fn live(cluster: &mut Cluster, time: Duration) {
@@ -86,23 +86,23 @@ fn everybody_may_do_what_their_roles_permit_and_nothing_else() {
     for at in 0..3 {
         assert!(is_done(&cluster.answer(at, of(&ann, put("a1", "x")))));
         assert!(is_done(&cluster.answer(at, of(&root, put("b1", "x")))));
-        for level in [Level::Linearizable, Level::Serializable] {
+        for level in [Consistency::Linearizable, Consistency::Serializable] {
             assert!(is_done(&cluster.answer(at, of(&ann, get("a1", level)))));
             let denied = cluster.answer(at, of(&ann, get("b1", level)));
-            assert_eq!(denied, Response::Error(RequestError::Denied));
+            assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
             assert_eq!(
                 cluster.answer(at, get("a1", level)),
-                Response::Error(RequestError::Unauthenticated)
+                Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
             );
         }
         let denied = cluster.answer(at, of(&ann, put("b1", "y")));
-        assert_eq!(denied, Response::Error(RequestError::Denied));
+        assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
         let snapshot = about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false }));
         let denied = cluster.answer(at, of(&ann, snapshot));
-        assert_eq!(denied, Response::Error(RequestError::Denied));
+        assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
     }
     let nobody = cluster.answer(0, of(&user("bob"), put("a1", "x")));
-    assert_eq!(nobody, Response::Error(RequestError::Denied));
+    assert_eq!(nobody, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
 }
 
 /// Which branch is taken is not known when the caller's rights are looked at.
@@ -133,7 +133,11 @@ fn members_are_kept_from_harm_while_there_are_users() {
     live(&mut cluster, Duration::from_secs(2));
     let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(id)));
     let answer = cluster.answer(leader, of(&user("root"), remove));
-    assert_eq!(answer, Response::Error(RequestError::AtRisk), "one of two would be left");
+    assert_eq!(
+        answer,
+        Response::Error(RequestError::Unavailable(Unavailable::AtRisk)),
+        "one of two would be left"
+    );
 }
 
 /// The node has not heard of it, and its clients go on.
@@ -146,20 +150,20 @@ fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
     let denied = cluster.answer(other, of(&ann, put("a1", "late")));
-    assert_eq!(denied, Response::Error(RequestError::Denied));
-    let late = [put("a1", "late"), get("a1", Level::Linearizable)];
+    assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
+    let late = [put("a1", "late"), get("a1", Consistency::Linearizable)];
     let late = late.map(|request| cluster.ask(behind, of(&ann, request)));
     live(&mut cluster, Duration::from_millis(200));
     cluster.cut = None;
-    cluster.run(|cluster| late.iter().all(|id| cluster.replies.contains_key(id)));
+    cluster.run(|cluster| late.iter().all(|id| cluster.responses.contains_key(id)));
     for id in late {
-        assert!(!is_done(&cluster.replies[&id]), "{:?}", cluster.replies[&id]);
+        assert!(!is_done(&cluster.responses[&id]), "{:?}", cluster.responses[&id]);
     }
     live(&mut cluster, Duration::from_secs(2));
-    let read = cluster.answer(behind, of(&user("root"), get("a1", Level::Linearizable)));
+    let read = cluster.answer(behind, of(&user("root"), get("a1", Consistency::Linearizable)));
     assert!(!format!("{read:?}").contains("late"), "{read:?}");
     let denied = cluster.answer(behind, of(&ann, put("a1", "late")));
-    assert_eq!(denied, Response::Error(RequestError::Denied));
+    assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
 }
 
 #[test]
@@ -199,20 +203,20 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     };
     cluster.run(|cluster| cluster.watched.len() == 4);
     assert_eq!([1, 2, 3].map(|key| ended(&cluster, key)), [None; 3]);
-    assert_eq!(ended(&cluster, 4), Some(RequestError::Unauthenticated));
-    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Level::Serializable)))));
+    assert_eq!(ended(&cluster, 4), Some(RequestError::Forbidden(Forbidden::Unauthenticated)));
+    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)))));
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
     live(&mut cluster, Duration::from_secs(5));
     assert_eq!(
         ended(&cluster, 1),
-        Some(RequestError::RightsUnconfirmed),
+        Some(RequestError::Unavailable(Unavailable::RightsUnconfirmed)),
         "it cannot know any more"
     );
-    assert_eq!(ended(&cluster, 2), Some(RequestError::Denied));
+    assert_eq!(ended(&cluster, 2), Some(RequestError::Forbidden(Forbidden::Denied)));
     assert_eq!(ended(&cluster, 3), None);
-    let weak = cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
-    assert_eq!(weak, Response::Error(RequestError::RightsUnconfirmed));
+    let weak = cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)));
+    assert_eq!(weak, Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
 }
 
 /// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
@@ -226,7 +230,7 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     let follows = |at: &usize| !leads(*at, GroupId::METADATA) && !leads(*at, GroupId::DEFAULT);
     let behind = (0..3).find(follows).unwrap();
     watch(&mut cluster, behind, 1, &ann);
-    let read = of(&ann, get("a1", Level::Serializable));
+    let read = of(&ann, get("a1", Consistency::Serializable));
     assert!(is_done(&cluster.answer(behind, read.clone())));
     let mut links = Links::new(Duration::from_millis(1), 1_000_000);
     for from in 0..3 {
@@ -237,12 +241,16 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     live(&mut cluster, Duration::from_secs(5));
     assert_eq!(
         cluster.answer(behind, read.clone()),
-        Response::Error(RequestError::RightsUnconfirmed)
+        Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed))
     );
-    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    let ended =
+        (WatchKey(1), WatchEvent::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
     assert_eq!(cluster.watched.last(), Some(&ended));
     live(&mut cluster, Duration::from_secs(5));
-    assert_eq!(cluster.answer(behind, read), Response::Error(RequestError::Denied));
+    assert_eq!(
+        cluster.answer(behind, read),
+        Response::Error(RequestError::Forbidden(Forbidden::Denied))
+    );
 }
 
 /// A process that stood still finds old heartbeats of its leader when it goes on.
@@ -253,16 +261,21 @@ fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new(
     let behind = (cluster.leader() + 1) % 3;
     live(&mut cluster, Duration::from_secs(1));
     watch(&mut cluster, behind, 1, &ann);
-    let read =
-        |cluster: &mut Cluster| cluster.answer(behind, of(&ann, get("a1", Level::Serializable)));
+    let read = |cluster: &mut Cluster| {
+        cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)))
+    };
     assert!(is_done(&read(&mut cluster)));
     let heartbeat =
         |event: &(usize, Event)| event.0 == behind && matches!(event.1, Event::Frame { .. });
     cluster.run(|cluster| cluster.outgoing.iter().any(heartbeat));
     cluster.now += Duration::from_secs(6);
     cluster.run(|cluster| !cluster.outgoing.iter().any(heartbeat));
-    assert_eq!(read(&mut cluster), Response::Error(RequestError::RightsUnconfirmed));
-    let ended = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    assert_eq!(
+        read(&mut cluster),
+        Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed))
+    );
+    let ended =
+        (WatchKey(1), WatchEvent::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
     assert_eq!(cluster.watched.last(), Some(&ended));
     live(&mut cluster, Duration::from_secs(2));
     assert!(is_done(&read(&mut cluster)));
@@ -311,11 +324,14 @@ fn requests_share_the_reading_of_a_lease_and_each_caller_gets_its_own_verdict() 
     else {
         panic!("no status")
     };
-    assert_eq!(status.queues.asks, 100 + 1);
+    assert_eq!(status.queues.requests, 100 + 1);
     for (allowed, denied) in asked {
-        cluster.run(|it| it.replies.contains_key(&allowed) && it.replies.contains_key(&denied));
-        assert!(is_done(&cluster.replies[&allowed]));
-        assert_eq!(cluster.replies[&denied], Response::Error(RequestError::Denied));
+        cluster.run(|it| it.responses.contains_key(&allowed) && it.responses.contains_key(&denied));
+        assert!(is_done(&cluster.responses[&allowed]));
+        assert_eq!(
+            cluster.responses[&denied],
+            Response::Error(RequestError::Forbidden(Forbidden::Denied))
+        );
     }
 }
 
@@ -327,9 +343,9 @@ fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
     let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 });
     assert!(is_done(&cluster.answer(0, write(grant))));
     let auth_revision = Some(u64::MAX);
-    for (lease_keys, may) in [(Some(1), false), (Some(0), true)] {
+    for (session_keys, may) in [(Some(1), false), (Some(0), true)] {
         let request =
-            Request { auth_revision, lease_keys, ..write(Command::LeaseRevoke { id: 7 }) };
+            Request { auth_revision, session_keys, ..write(Command::LeaseRevoke { id: 7 }) };
         assert_eq!(is_done(&cluster.answer(0, request)), may);
     }
 }
@@ -357,8 +373,11 @@ fn users_survive_a_start() {
     cluster.run(Cluster::led);
     let query = Body::Read(StateQuery::Users(UsersQuery::User("ann".into())));
     let answer = cluster.answer(0, of(&user("ann"), about(KEYSPACE, query)));
-    assert_eq!(answer, Response::Users(Ok(UsersAnswer::Names(vec!["a".into()]))));
-    assert_eq!(cluster.answer(1, put("a1", "x")), Response::Error(RequestError::Unauthenticated));
+    assert_eq!(answer, Response::Users(Ok(UsersResponse::Names(vec!["a".into()]))));
+    assert_eq!(
+        cluster.answer(1, put("a1", "x")),
+        Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
+    );
 }
 
 /// Requests without a user that concern the whole cluster. `member` holds shards.
@@ -403,12 +422,12 @@ fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
         cluster.reconnect(at, other);
         cluster.reconnect(other, at);
     }
-    cluster.run(|cluster| ids.iter().all(|id| cluster.replies.contains_key(id)));
+    cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
     for (id, request) in ids.iter().zip(requests) {
-        let response = &cluster.replies[id];
+        let response = &cluster.responses[id];
         let refused = matches!(
             response,
-            Response::Error(RequestError::Unauthenticated)
+            Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
                 | Response::Unchanged(MemberError::NoMajority)
         );
         assert!(
@@ -418,7 +437,7 @@ fn assert_nobody_gets_in(cluster: &mut Cluster, at: usize) {
     }
     assert_eq!(
         cluster.answer(other, put("a1", "x")),
-        Response::Error(RequestError::Unauthenticated)
+        Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
     );
 }
 
@@ -472,7 +491,10 @@ fn a_removal_that_authentication_overtakes_drains_no_member() {
     let member = cluster.nodes[1].as_ref().unwrap().me;
     cluster.ask(0, about(KEYSPACE, Body::ChangeUsers(UsersChange::Enable { secret: "s".into() })));
     let remove = about(KEYSPACE, Body::ChangeMembers(MemberChange::Remove(member)));
-    assert_eq!(cluster.answer(0, remove), Response::Error(RequestError::Unauthenticated));
+    assert_eq!(
+        cluster.answer(0, remove),
+        Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated))
+    );
     let drained = of(&user("root"), about(KEYSPACE, Body::Read(StateQuery::Drained)));
     assert_eq!(cluster.answer(0, drained), Response::Drained(Vec::new()));
 }
@@ -483,10 +505,14 @@ fn a_node_on_an_empty_disk_reports_its_status_and_permits_nothing_else() {
     wipe(&mut cluster, 2);
     watch(&mut cluster, 2, 1, &Caller::Anonymous);
     let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(metadata::users::Need::Root)));
-    for request in [about(KEYSPACE, is_root).with(Level::Serializable), put("a1", "x")] {
-        assert_eq!(cluster.answer(2, request), Response::Error(RequestError::NoLeader));
+    for request in [about(KEYSPACE, is_root).with(Consistency::Serializable), put("a1", "x")] {
+        assert_eq!(
+            cluster.answer(2, request),
+            Response::Error(RequestError::Unavailable(Unavailable::NoLeader))
+        );
     }
-    let refused = (WatchKey(1), WatchEvent::Error(RequestError::RightsUnconfirmed));
+    let refused =
+        (WatchKey(1), WatchEvent::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
     assert_eq!(cluster.watched, [refused]);
     assert_eq!(cluster.status(2).leader, None);
 }
@@ -500,7 +526,7 @@ fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
     cluster.start(0);
     watch(&mut cluster, 0, 1, &Caller::Anonymous);
     assert!(matches!(cluster.watched[..], [(_, WatchEvent::Opened { .. })]));
-    assert!(is_done(&cluster.answer(0, get("a1", Level::Serializable))));
+    assert!(is_done(&cluster.answer(0, get("a1", Consistency::Serializable))));
 }
 
 /// The groups have logs of their own, so `default` may be ahead of the metadata at a node.
@@ -513,14 +539,18 @@ fn a_node_that_gets_data_and_no_metadata_ends_anonymous_watches() {
     let other = (behind + 1) % 3;
     watch(&mut cluster, behind, 1, &Caller::Anonymous);
     // This is all that such a node sees of `auth enable`.
-    let fence = Body::Write(Command::Fence { revision: 9 }.into());
-    assert!(is_done(&cluster.answer(other, Request::new(Caller::Node, KEYSPACE, fence))));
+    let fence = Body::Fence(9);
+    assert!(cluster.answer(other, Request::new(Caller::Node, KEYSPACE, fence)) == Response::Done);
     let secret = Request { auth_revision: Some(9), ..put("a1", "secret") };
     assert!(is_done(&cluster.answer(other, secret)));
     live(&mut cluster, Duration::from_secs(1));
     watch(&mut cluster, behind, 2, &Caller::Anonymous);
-    let ended =
-        [1, 2].map(|key| (WatchKey(key), WatchEvent::Error(RequestError::RightsUnconfirmed)));
+    let ended = [1, 2].map(|key| {
+        (
+            WatchKey(key),
+            WatchEvent::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)),
+        )
+    });
     assert_eq!(cluster.watched[1..], ended);
 }
 
@@ -536,12 +566,12 @@ fn revocations_at_the_same_time_all_succeed() {
         let list = request(Body::Read(StateQuery::Users(UsersQuery::Roles)));
         let all = deletions.into_iter().chain([list]).enumerate();
         let ids: Vec<_> = all.map(|(at, it)| cluster.ask(at % 3, it)).collect();
-        cluster.run(|cluster| ids.iter().all(|id| cluster.replies.contains_key(id)));
+        cluster.run(|cluster| ids.iter().all(|id| cluster.responses.contains_key(id)));
         for id in ids {
             assert!(
-                matches!(cluster.replies[&id], Response::Users(Ok(_))),
+                matches!(cluster.responses[&id], Response::Users(Ok(_))),
                 "{:?}",
-                cluster.replies[&id]
+                cluster.responses[&id]
             );
         }
         let in_flight = Request { auth_revision: Some(0), ..put("a1", "x") };
@@ -571,10 +601,10 @@ fn a_number_belongs_to_its_user() {
         assert!(is_done(&response) && !format!("{response:?}").contains("secret"), "{response:?}");
     }
     let anonymous = cluster.answer(0, numbered(&Caller::Anonymous, 1, txn(Vec::new())));
-    assert_eq!(anonymous, Response::Error(RequestError::Unauthenticated));
-    assert_eq!(cluster.answer(1, numbered(&user("root"), 1, read)), cluster.replies[&first]);
+    assert_eq!(anonymous, Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated)));
+    assert_eq!(cluster.answer(1, numbered(&user("root"), 1, read)), cluster.responses[&first]);
     assert!(is_done(&cluster.answer(2, numbered(&user("root"), 2, put("b1", "next")))));
-    let read = cluster.answer(0, of(&user("root"), get("b1", Level::Linearizable)));
+    let read = cluster.answer(0, of(&user("root"), get("b1", Consistency::Linearizable)));
     assert!(format!("{read:?}").contains("next"), "{read:?}");
 }
 
@@ -586,4 +616,28 @@ fn a_new_token_key_does_not_enable_authentication() {
     let body = Body::ChangeUsers(UsersChange::SetSecret("late".into()));
     let response = cluster.answer(0, Request::new(Caller::Node, KEYSPACE, body));
     assert_eq!(response, Response::Users(Err(UsersError::Disabled)));
+}
+
+/// Regression: given its client id, a user got the cached response of a deleted user of the same name.
+#[test]
+fn a_user_gets_no_response_of_an_earlier_user_of_that_name() {
+    let mut cluster = secured();
+    let numbered = of(&user("ann"), Request { sequence: Some((7, 1)), ..put("a1", "x") });
+    let first = cluster.answer(0, numbered.clone());
+    assert!(is_done(&first));
+    assert_eq!(cluster.answer(1, numbered.clone()), first);
+    change(&mut cluster, 1, UsersChange::DeleteUser("ann".into()));
+    change(&mut cluster, 1, UsersChange::AddUser { name: "ann".into(), password: None });
+    change(&mut cluster, 1, UsersChange::GrantRole { user: "ann".into(), role: "a".into() });
+    assert_eq!(cluster.answer(1, numbered), Response::Error(model::BadRequest::SequenceOld.into()));
+}
+
+/// Regression: it told an anonymous caller the revision.
+#[test]
+fn an_empty_transaction_needs_a_user() {
+    let mut cluster = secured();
+    let txn = Txn { compare: Vec::new(), success: Vec::new(), failure: Vec::new() };
+    let read = about(KEYSPACE, Body::Read(etcd::Query::Txn(txn).into()));
+    assert_eq!(cluster.answer(0, read.clone()), Response::Error(Forbidden::Unauthenticated.into()));
+    assert!(is_done(&cluster.answer(0, of(&user("ann"), read))));
 }

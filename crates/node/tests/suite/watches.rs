@@ -5,9 +5,8 @@ use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use bytes::Bytes;
-use kv::command::{Command, Compact, KeyRange};
-use kv::watch::WatchFilter;
-use node::event::{Body, Caller, Event, Filter, WatchChanges, WatchEvent, WatchOpen};
+use etcd::{Command, Compact, KeyRange, WatchFilter};
+use node::event::{Body, Caller, Event, Events, Filter, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
 /// More than one turn tells.
@@ -41,7 +40,7 @@ fn all() -> KeyRange {
 fn told(cluster: &Cluster) -> BTreeMap<WatchKey, Vec<u64>> {
     let mut told = BTreeMap::<_, Vec<u64>>::new();
     for (key, event) in &cluster.watched {
-        if let WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } = event {
+        if let WatchEvent::Changes { changes: Events::Etcd(batches), .. } = event {
             told.entry(*key).or_default().extend(batches.iter().map(|it| it.revision.0));
         }
     }
@@ -87,8 +86,8 @@ fn a_turn_tells_a_bounded_number_and_the_next_ones_the_others() {
     assert!(told(&cluster).values().all(|told| *told == [revision]));
     // All that were told in one turn were told the same, made once.
     let [
-        (_, WatchEvent::Changes { changes: WatchChanges::Etcd(a), .. }),
-        (_, WatchEvent::Changes { changes: WatchChanges::Etcd(b), .. }),
+        (_, WatchEvent::Changes { changes: Events::Etcd(a), .. }),
+        (_, WatchEvent::Changes { changes: Events::Etcd(b), .. }),
     ] = &cluster.watched[..2]
     else {
         panic!("events")
@@ -183,7 +182,7 @@ fn those_whose_turn_comes_later_are_told_the_same_whatever_was_written_meanwhile
         put_at(&mut cluster, "k");
     }
     let page = |(_, event): &(_, WatchEvent)| match event {
-        WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } => batches.as_ptr(),
+        WatchEvent::Changes { changes: Events::Etcd(batches), .. } => batches.as_ptr(),
         other => panic!("{other:?}"),
     };
     let pages: Vec<_> = cluster.watched.iter().map(page).collect();
@@ -242,7 +241,7 @@ fn a_short_page_is_not_left_to_those_for_whom_there_is_much_more() {
     cluster.step(0, Event::Timeout);
     assert!(pages(&cluster) > 0);
     for (_, event) in &cluster.watched {
-        let WatchEvent::Changes { changes: WatchChanges::Etcd(batches), .. } = event else {
+        let WatchEvent::Changes { changes: Events::Etcd(batches), .. } = event else {
             panic!("{event:?}")
         };
         assert!(batches.len() >= 64, "{}", batches.len());
@@ -257,7 +256,7 @@ fn compact(cluster: &mut Cluster, at: usize, revision: u64) {
 }
 
 fn cancelled(cluster: &Cluster) -> Vec<WatchKey> {
-    let is_end = |(_, event): &&(_, WatchEvent)| matches!(event, WatchEvent::Compacted { .. });
+    let is_end = |(_, event): &&(_, WatchEvent)| matches!(event, WatchEvent::NotRetained { .. });
     cluster.watched.iter().filter(is_end).map(|(key, _)| *key).collect()
 }
 

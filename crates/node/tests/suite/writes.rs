@@ -3,6 +3,7 @@
 
 use crate::harness::{Cluster, put, revision};
 use base::{GroupId, RequestId, Revision};
+use model::UnknownOutcome;
 use node::event::{Event, RequestError, Response};
 
 /// A cluster, the revision that it has, who leads it, and the others.
@@ -15,8 +16,8 @@ fn led() -> (Cluster, Revision, usize, [usize; 2]) {
 }
 
 fn answered(cluster: &mut Cluster, id: RequestId) -> Response {
-    cluster.run(|cluster| cluster.replies.contains_key(&id));
-    cluster.replies[&id].clone()
+    cluster.run(|cluster| cluster.responses.contains_key(&id));
+    cluster.responses[&id].clone()
 }
 
 fn leads(cluster: &Cluster, at: usize) -> bool {
@@ -31,7 +32,7 @@ fn what_a_leader_took_and_nobody_else_got_is_done_by_the_next_one() {
     let asks: Vec<RequestId> = (0..5).map(|_| cluster.ask(old, put("k", "after"))).collect();
     cluster.run(|cluster| others.iter().any(|at| leads(cluster, *at)));
     revision(&cluster.put(others[0], "k", "meanwhile"));
-    assert!(asks.iter().all(|id| !cluster.replies.contains_key(id)), "it is not known yet");
+    assert!(asks.iter().all(|id| !cluster.responses.contains_key(id)), "it is not known yet");
     cluster.cut = None;
     let mut done: Vec<u64> =
         asks.iter().map(|id| revision(&answered(&mut cluster, *id)).0).collect();
@@ -64,6 +65,9 @@ fn what_a_dead_leader_got_into_the_log_is_not_done_again() {
         }
     }
     cluster.kill(old);
-    assert_eq!(answered(&mut cluster, id), Response::Error(RequestError::LeaderChanged));
+    assert_eq!(
+        answered(&mut cluster, id),
+        Response::Error(RequestError::Unknown(UnknownOutcome::LeaderChanged))
+    );
     assert_eq!(revision(&cluster.put(other, "k", "last")), Revision(before.0 + 2));
 }

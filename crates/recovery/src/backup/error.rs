@@ -10,8 +10,8 @@ pub enum BackupError {
     Etcd,
     /// The file has the wrong magic number.
     NotOurs,
-    /// A newer build wrote it.
-    Newer {
+    /// An older or newer build wrote it.
+    OtherVersion {
         /// The name of the unsupported field.
         what: &'static str,
         /// Its value.
@@ -38,11 +38,8 @@ impl fmt::Display for BackupError {
                  with `etcdctl make-mirror`"
             ),
             Self::NotOurs => write!(f, "this is no snapshot of a keyspace"),
-            Self::Newer { what, got } => {
-                write!(
-                    f,
-                    "a newer version wrote it ({what} {got}); use that version or a later one"
-                )
+            Self::OtherVersion { what, got } => {
+                write!(f, "another version of Trimaran wrote it ({what} {got}); use that version")
             }
             Self::Short => write!(f, "it ends too early; make or copy it again"),
             Self::Long => write!(f, "it goes on behind its end; make or copy it again"),

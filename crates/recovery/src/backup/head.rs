@@ -7,13 +7,15 @@ use base::codec::{Reader, Writer};
 use base::{Ballot, ClusterId, Index, KeyspaceId, NodeId, Revision};
 use bytes::Bytes;
 use consensus::entry::Place;
+use consensus::kind::ProtocolKind;
 use journal::reserved::{put_reserved, take_newer};
+use service::ServiceKind;
 
 /// Bytes of the head.
 pub(super) const HEAD_BYTES: usize = 112;
 
 const MAGIC: &[u8; 8] = b"TRIMSNAP";
-const CRC_AT: usize = 104;
+const CRC_AT: usize = 108;
 
 /// The magic number in the first page of a bbolt database, the format of etcd's snapshots.
 const BOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
@@ -26,6 +28,10 @@ pub struct Head {
     pub cluster: ClusterId,
     /// The keyspace.
     pub keyspace: KeyspaceId,
+    /// Its data model; `None` for the metadata group.
+    pub service: Option<ServiceKind>,
+    /// The protocol that replicated it.
+    pub protocol: ProtocolKind,
     /// The log position of the state.
     pub place: Place,
     /// The log time there.
@@ -45,8 +51,13 @@ impl Head {
         let Place { ballot, index } = self.place;
         let place = [self.keyspace.0, index.0, ballot.round, ballot.node.0, self.clock];
         place.iter().chain(&[self.revision.0, self.keys]).for_each(|number| out.put_u64(*number));
+        out.extend([
+            self.partial.into(),
+            self.service.map_or(0, |it| it as u8),
+            self.protocol as u8,
+            0,
+        ]);
         out.put_u32(crc32c(&out));
-        out.put_u32(u32::from(self.partial));
         out.into()
     }
 
@@ -59,29 +70,21 @@ impl Head {
             return Err(BackupError::NotOurs);
         }
         if let Some((what, got)) = take_newer(&mut reader)? {
-            return Err(BackupError::Newer { what, got });
+            return Err(BackupError::OtherVersion { what, got });
         }
-        let mut head = Self {
-            cluster: ClusterId(reader.u64()?),
-            keyspace: KeyspaceId(reader.u64()?),
-            place: {
-                let index = Index(reader.u64()?);
-                Place { index, ballot: Ballot::new(reader.u64()?, NodeId(reader.u64()?)) }
-            },
-            clock: reader.u64()?,
-            revision: Revision(reader.u64()?),
-            keys: reader.u64()?,
-            partial: false,
-        };
-        let fields = bytes.get(..CRC_AT).unwrap_or_default();
-        if crc32c(fields) != reader.u32()? {
+        let (cluster, keyspace, index) =
+            (ClusterId(reader.u64()?), KeyspaceId(reader.u64()?), Index(reader.u64()?));
+        let place = Place { index, ballot: Ballot::new(reader.u64()?, NodeId(reader.u64()?)) };
+        let (clock, revision, keys) = (reader.u64()?, Revision(reader.u64()?), reader.u64()?);
+        let [flags, service, protocol, _] = reader.u32()?.to_le_bytes();
+        if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()? {
             return Err(BackupError::Damaged { what: "head" });
         }
-        head.partial = match reader.u32()? {
-            0 => false,
-            1 => true,
-            other => return Err(BackupError::Newer { what: "flags", got: other.into() }),
-        };
-        Ok(head)
+        let unknown = |what, got: u8| BackupError::OtherVersion { what, got: got.into() };
+        let partial = (flags <= 1).then_some(flags == 1).ok_or(unknown("flags", flags))?;
+        let protocol = ProtocolKind::from_u8(protocol).ok_or(unknown("protocol", protocol))?;
+        let known = || ServiceKind::from_u8(service).ok_or(unknown("service", service));
+        let service = (service != 0).then(known).transpose()?;
+        Ok(Self { cluster, keyspace, service, protocol, place, clock, revision, keys, partial })
     }
 }

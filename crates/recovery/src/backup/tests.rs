@@ -5,11 +5,11 @@ use base::checksum::{Digest, Sha256};
 use base::{Ballot, ClusterId, Index, KeyspaceId, NodeId};
 use bytes::Bytes;
 use consensus::entry::Place;
-use kv::command::{Command, Envelope, Put};
-use kv::encode::encode;
-use kv::machine::Machine;
+use etcd::{Command, Machine, Put};
+use model::Envelope;
+use model::machine::entry::encode;
 use node::request::snapshot::{Snapshot, Source};
-use service::state::State;
+use service::State;
 
 const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
@@ -20,10 +20,24 @@ fn snapshot(keys: u64) -> Snapshot {
         let key = Bytes::from(format!("key {index}"));
         let value = Some(Bytes::from(vec![index as u8; 700]));
         let put = Put { key, value, lease: Some(0), want_previous: false };
-        machine.apply(Index(index), index, &encode(&envelope, &Command::Put(put))).unwrap();
+        machine
+            .apply(
+                Index(index),
+                index,
+                &encode::<etcd::Data>(&envelope, &Command::Put(put)),
+                &|| true,
+            )
+            .unwrap()
+            .unwrap();
     }
     let place = Place { index: Index(keys), ballot: Ballot::new(4, NodeId(9)) };
-    Snapshot::new(place, keys, false, Source::Service(State::Etcd(Box::new(machine)).freeze()))
+    Snapshot::new(
+        place,
+        keys,
+        consensus::kind::ProtocolKind::Zab,
+        false,
+        Source::Service(State::from(machine).freeze().into()),
+    )
 }
 
 fn written(snapshot: Snapshot) -> Vec<u8> {
@@ -120,7 +134,7 @@ fn what_others_wrote_is_named() {
     for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
         let mut bytes = file.clone();
         bytes[at] = 9;
-        assert_eq!(read(&bytes), Err(BackupError::Newer { what, got: 9 }));
+        assert_eq!(read(&bytes), Err(BackupError::OtherVersion { what, got: 9 }));
     }
     assert_eq!(read(&[1; 600]), Err(BackupError::NotOurs));
     let mut bolt = vec![0; 4096];

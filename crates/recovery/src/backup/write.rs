@@ -43,8 +43,10 @@ impl Writing {
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
         let (place, clock) = (snapshot.place(), snapshot.clock());
         let (revision, keys) = (snapshot.revision(), snapshot.keys());
-        let partial = snapshot.is_partial();
-        let head = Head { cluster, keyspace, place, clock, revision, keys, partial };
+        let (service, protocol, partial) =
+            (snapshot.service(), snapshot.protocol(), snapshot.is_partial());
+        let head =
+            Head { cluster, keyspace, service, protocol, place, clock, revision, keys, partial };
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
@@ -102,7 +104,7 @@ impl Writing {
 
 /// Describes the backup as a checkpoint, without its chunks. It omits the membership, because a restored cluster has
 /// different members.
-pub(super) const fn contents(head: &Head) -> Contents {
+pub(super) fn contents(head: &Head) -> Contents {
     let Place { ballot, index } = head.place;
     let group = GroupId(head.keyspace.0);
     Contents {
@@ -111,7 +113,8 @@ pub(super) const fn contents(head: &Head) -> Contents {
         ballot,
         clock: head.clock,
         chunks: Vec::new(),
-        protocol: 0,
+        service: head.service.map_or(0, |it| it as u8),
+        protocol: head.protocol as u8,
         members: Bytes::new(),
     }
 }

@@ -34,7 +34,7 @@ use node::lane::boot::new_identity;
 use node::state::FIRST_ERA;
 use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
-use service::state::State;
+use service::State;
 
 /// The slot of a group's only checkpoint in a new data directory.
 pub(crate) const SLOT: Slot = Slot::A;
@@ -159,11 +159,11 @@ impl Importer {
         self.states.insert(group);
         let (ballot, promise) = Protocol::bootstrap(protocol);
         let (index, clock, chunks) = (head.place.index, head.clock, Vec::new());
-        let protocol = protocol as u8;
-        let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
+        let (service, protocol) = (head.service.map_or(0, |it| it as u8), protocol as u8);
+        let contents = Contents { group, index, ballot, clock, chunks, service, protocol, members };
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
-            let restoring = StateRestore::new(group);
+            let restoring = StateRestore::new(group, service);
             self.open = Some(PendingState {
                 revision: head.revision,
                 contents,
@@ -229,13 +229,25 @@ impl Importer {
     /// Adds an empty state for a shard that the backup lacks.
     pub fn add_empty(&mut self, disk: &mut dyn Disk, group: GroupId) -> Result<(), ImportError> {
         let keyspace = KeyspaceId(group.0);
-        let known = self.metadata.keyspaces().of_shard(group);
-        let mut state = State::new(known.ok_or(ImportError::Keyspace(keyspace))?.service, keyspace);
+        let known =
+            self.metadata.keyspaces().of_shard(group).ok_or(ImportError::Keyspace(keyspace))?;
+        let (mut state, service, protocol) =
+            (State::new(known.service, keyspace), Some(known.service), known.protocol);
         // A checkpoint at index zero does not count as one.
         let place = Place { index: state.applied().next(), ..Place::default() };
         state.skip(place.index);
         let (cluster, revision) = (ClusterId::default(), state.revision());
-        self.open(Head { cluster, keyspace, place, clock: 0, revision, keys: 0, partial: true })?;
+        self.open(Head {
+            cluster,
+            keyspace,
+            service,
+            protocol,
+            place,
+            clock: 0,
+            revision,
+            keys: 0,
+            partial: true,
+        })?;
         let mut frozen = state.freeze();
         while let Some(chunk) = frozen.next_chunk() {
             self.add(disk, &chunk)?;
@@ -273,7 +285,8 @@ impl Importer {
         let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
         let (index, clock, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
         let (protocol, members) = (protocol as u8, Bytes::new());
-        let contents = Contents { group, index, ballot, clock, chunks, protocol, members };
+        let contents =
+            Contents { group, index, ballot, clock, chunks, service: 0, protocol, members };
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
         self.groups.push((contents, self.owner.incarnation, promise));
         Ok(())

@@ -119,5 +119,6 @@ fn write_chunks(
         disk.sync(checkpoint::write_chunk(owner, group, SLOT, id, &chunk))?;
     }
     let (ballot, members) = (Ballot::ZERO, Bytes::new());
-    Ok(Contents { group, index, ballot, clock, chunks, protocol, members })
+    let service = machine.kind().map_or(0, |it| it as u8);
+    Ok(Contents { group, index, ballot, clock, chunks, service, protocol, members })
 }

@@ -7,7 +7,7 @@ use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use base::{KeyspaceId, Revision};
 use http::{HeaderMap, HeaderName, HeaderValue};
-use node::event::{Body, Caller, Filter, Level, Query, Request, StateQuery, WatchOpen};
+use node::event::{Body, Caller, Consistency, Filter, Request, StateQuery, WatchOpen};
 use proto::metadata::{KEYSPACE, NUMBER, Number};
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -90,6 +90,10 @@ impl Call {
             sequence,
             wall_ms: clock::wall_ms(),
             from: self.address(),
+            deadline: self.deadline.map_or(request.deadline, |at| {
+                let left = at.saturating_duration_since(Instant::now());
+                clock::now() + left
+            }),
             ..request
         })
     }
@@ -103,7 +107,7 @@ impl Call {
     pub(crate) fn kv(&self, request: KvRequest) -> Authenticated<Request> {
         match request {
             KvRequest::Write(command) => self.request(Body::Write(command.into())),
-            KvRequest::Read { query, level } => self.read(Query::Kv(query)).with(level),
+            KvRequest::Read { query, level } => self.read(query).with(level),
         }
     }
 
@@ -133,7 +137,7 @@ impl<T> Authenticated<T> {
 
 impl Authenticated<Request> {
     /// Sets the consistency level.
-    pub(crate) fn with(self, level: Level) -> Self {
+    pub(crate) fn with(self, level: Consistency) -> Self {
         Self(self.0.with(level))
     }
 }

@@ -23,12 +23,14 @@ use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
+use etcd::{LeaseQuery, Query};
 use http::HeaderMap;
-use kv::command::Reply;
-use metadata::users::{Need, UsersAnswer, UsersQuery};
+use metadata::users::{Need, UsersQuery, UsersResponse};
+use model::contract::Response as _;
+use model::{Unavailable, UnknownOutcome};
 use node::event::{
-    Answer, Body, Caller, Event, LeaseQuery, Level, Query, Request, RequestError, Response,
-    StateQuery, WatchOpen,
+    Body, Caller, Consistency, Event, Request, RequestError, Response, ServiceResponse, StateQuery,
+    WatchOpen,
 };
 use proto::trimaranpb::OpenPorts;
 use std::net::IpAddr;
@@ -215,9 +217,17 @@ impl Dispatcher {
         &self,
         call: &Call,
         request: KvRequest,
-    ) -> Result<(Reply, Header), tonic::Status> {
-        match self.request(call.kv(request)).await? {
-            (Response::Service(Answer::Kv(response)), header) => Ok((response, header)),
+    ) -> Result<(etcd::Response, Header), tonic::Status> {
+        self.etcd(call.kv(request)).await
+    }
+
+    /// Sends a command or a query to a keyspace of etcd's data model.
+    pub(crate) async fn etcd(
+        &self,
+        request: Authenticated<Request>,
+    ) -> Result<(etcd::Response, Header), tonic::Status> {
+        match self.request(request).await? {
+            (Response::Service(ServiceResponse::Etcd(response)), header) => Ok((response, header)),
             _ => Err(mismatch()),
         }
     }
@@ -226,7 +236,7 @@ impl Dispatcher {
     pub(crate) async fn users(
         &self,
         request: Authenticated<Request>,
-    ) -> Result<(UsersAnswer, Header), tonic::Status> {
+    ) -> Result<(UsersResponse, Header), tonic::Status> {
         let (Response::Users(response), header) = self.request(request).await? else {
             return Err(mismatch());
         };
@@ -270,7 +280,9 @@ impl Dispatcher {
     async fn keys_of(&self, keyspace: KeyspaceId, id: i64) -> Result<Vec<Bytes>, RequestError> {
         let query = Query::Lease(LeaseQuery { id, renew: false });
         match self.exchange(Call::of_node(keyspace).read(query), 0, None).await? {
-            (Response::Service(Answer::Lease { keys, .. }), _) => Ok(keys),
+            (Response::Service(response), _) => {
+                Ok(response.session_keys().unwrap_or_default().to_vec())
+            }
             _ => Ok(Vec::new()),
         }
     }
@@ -288,12 +300,12 @@ impl Dispatcher {
         let item = InboxItem::Request { id, request, bytes, responder };
         if self.inbox.push_request(item).is_err() {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
-            return Err(RequestError::TooManyRequests);
+            return Err(Unavailable::TooManyRequests.into());
         }
         let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
         let outcome = responded.await;
         waiting.responded = true;
-        let stopped = (0, Response::Error(RequestError::Stopped));
+        let stopped = (0, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
         let (term, response) = outcome.map_or(stopped, |it| (it.term, it.response));
         if let Some(record) = &mut record {
             record.end(failure(&response).as_ref().map_or(Ok(()), |why| Err(&why.text)));
@@ -354,11 +366,11 @@ impl Dispatcher {
         (verb, target): (&str, &str),
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
-        let request = call.read(query).with(Level::Serializable);
+        let request = call.read(query).with(Consistency::Serializable);
         let mut record = self.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
         match self.exchange(request, 0, record).await.map_err(refused)? {
-            (Response::Users(Ok(UsersAnswer::Done)), _) => Ok(()),
+            (Response::Users(Ok(UsersResponse::Done)), _) => Ok(()),
             _ => Err(mismatch()),
         }
     }
@@ -499,7 +511,7 @@ pub(crate) mod tests {
         };
         let (dispatcher, _open) =
             without_lane(&ServerConfig { audit: Some(policy), ..ServerConfig::new("", "") });
-        let revoke = Body::Write(kv::command::Command::LeaseRevoke { id: 7 }.into());
+        let revoke = Body::Write(etcd::Command::LeaseRevoke { id: 7 }.into());
         let origin = Origin::plain([127, 0, 0, 1].into(), KeyspaceId::DEFAULT);
         let revoke = dispatcher.authenticate(&origin, &HeaderMap::new()).unwrap().request(revoke);
         let all = (0..2 * KEY_LISTS_MAX).map(|_| Box::pin(dispatcher.request(revoke.clone())));

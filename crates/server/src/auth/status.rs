@@ -3,13 +3,16 @@
 use api::etcd::error::{self, Status};
 use metadata::keyspace::KeyspaceError;
 use metadata::users::UsersError;
-use node::event::{MemberError, RequestError, Response};
+use node::event::{MemberError, RequestError, Response, ServiceResponse};
 
 /// The error in a response, wherever it stands.
 pub(super) fn failure(response: &Response) -> Option<Status> {
     match response {
         Response::Error(why) => Some((*why).into()),
-        Response::Service(response) => response.error().map(Status::from),
+        Response::Service(ServiceResponse::Etcd(response)) => {
+            response.result.as_ref().err().copied().map(Status::from)
+        }
+        Response::Service(ServiceResponse::Counter(_)) => None,
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),

@@ -6,8 +6,8 @@ use super::status::{mismatch, refusal};
 use api::etcd::error;
 use base::KeyspaceId;
 use bytes::Bytes;
-use metadata::users::{UsersAnswer, UsersChange, UsersQuery};
-use node::event::{Body, Level, StateQuery};
+use metadata::users::{UsersChange, UsersQuery, UsersResponse};
+use node::event::{Body, Consistency, StateQuery};
 use std::time::Duration;
 use tokio::time::sleep;
 use tonic::Status;
@@ -22,8 +22,8 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
     let (mut hash, mut waited) = (None, false);
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let known = request_as_node(dispatcher, status, Level::Serializable).await;
-        if matches!(known, Some(UsersAnswer::Status { revision: 2.., .. })) {
+        let known = request_as_node(dispatcher, status, Consistency::Serializable).await;
+        if matches!(known, Some(UsersResponse::Status { revision: 2.., .. })) {
             return;
         }
         if hash.is_none() {
@@ -31,7 +31,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
         }
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-            if request_as_node(dispatcher, change, Level::Linearizable).await.is_some() {
+            if request_as_node(dispatcher, change, Consistency::Linearizable).await.is_some() {
                 info!("authentication is enabled and the user root exists");
                 return;
             }
@@ -47,11 +47,12 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
 pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let Some(status) = request_as_node(&dispatcher, status, Level::Linearizable).await else {
+        let Some(status) = request_as_node(&dispatcher, status, Consistency::Linearizable).await
+        else {
             sleep(PAUSE).await;
             continue;
         };
-        if matches!(status, UsersAnswer::Status { enabled: false, .. }) {
+        if matches!(status, UsersResponse::Status { enabled: false, .. }) {
             warn!(
                 "authentication is disabled: anyone who reaches the client port can read and change everything"
             );
@@ -60,7 +61,11 @@ pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
     }
 }
 
-async fn request_as_node(dispatcher: &Dispatcher, body: Body, level: Level) -> Option<UsersAnswer> {
+async fn request_as_node(
+    dispatcher: &Dispatcher,
+    body: Body,
+    level: Consistency,
+) -> Option<UsersResponse> {
     let request = Call::of_node(KeyspaceId::DEFAULT).request(body).with(level);
     dispatcher.users(request).await.ok().map(|(response, _)| response)
 }
@@ -75,8 +80,10 @@ pub(crate) async fn login(
     let from = call.address().ok_or_else(mismatch)?;
     let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
     let user = match dispatcher.users(Call::of_node(KeyspaceId::DEFAULT).read(query)).await {
-        Ok((UsersAnswer::Login { password: None, .. }, _)) => Err(error::Status::NO_PASSWORD_USER),
-        Ok((UsersAnswer::Login { password, revision }, _)) => Ok((password, revision)),
+        Ok((UsersResponse::Login { password: None, .. }, _)) => {
+            Err(error::Status::NO_PASSWORD_USER)
+        }
+        Ok((UsersResponse::Login { password, revision }, _)) => Ok((password, revision)),
         Ok(_) => return Err(mismatch()),
         Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => Ok((None, 0)),
         Err(why) => return Err(why),
@@ -103,7 +110,7 @@ async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
             break;
         }
         let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));
-        request_as_node(dispatcher, change, Level::Linearizable).await;
+        request_as_node(dispatcher, change, Consistency::Linearizable).await;
         // Wait for this node to apply the change.
         sleep(PAUSE).await;
     }

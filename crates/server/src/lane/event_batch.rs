@@ -1,7 +1,7 @@
 //! Shares a batch of changes among the watches that receive it. The first connection that needs it encodes it.
 
 use api::etcd::watch::encoded_events::EncodedEvents;
-use kv::command::Changes;
+use etcd::Changes;
 use std::sync::{Arc, OnceLock};
 
 /// Changes and their lazily computed encoding.

@@ -2,6 +2,7 @@
 
 use base::RequestId;
 use futures_util::task::AtomicWaker;
+use model::UnknownOutcome;
 use node::event::{RequestError, Response};
 use prometheus_client::metrics::gauge::Gauge;
 use std::mem;
@@ -109,7 +110,10 @@ impl ResponseSlot {
 
 impl Drop for ResponseSlot {
     fn drop(&mut self) {
-        let stopped = LaneResponse { term: 0, response: Response::Error(RequestError::Stopped) };
+        let stopped = LaneResponse {
+            term: 0,
+            response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
+        };
         if let Some(responses) = self.responses.take()
             && responses.add(self.id, stopped)
         {
@@ -121,9 +125,13 @@ impl Drop for ResponseSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::Unavailable;
 
     fn response(term: u64) -> LaneResponse {
-        LaneResponse { term, response: Response::Error(RequestError::NoLeader) }
+        LaneResponse {
+            term,
+            response: Response::Error(RequestError::Unavailable(Unavailable::NoLeader)),
+        }
     }
 
     #[test]
@@ -147,6 +155,6 @@ mod tests {
         let [(RequestId(7), LaneResponse { response, .. })] = taken.as_slice() else {
             panic!("{taken:?}")
         };
-        assert_eq!(*response, Response::Error(RequestError::Stopped));
+        assert_eq!(*response, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
     }
 }

@@ -61,7 +61,7 @@ impl WatchQueue {
         let is_last = matches!(
             payload,
             WatchPayload::Overflow
-                | WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Error(_))
+                | WatchPayload::Event(WatchEvent::NotRetained { .. } | WatchEvent::Error(_))
         );
         // This fails only if the stream has ended, which closes its watches.
         let _ = self.updates.send(WatchUpdate { key, term, payload, _charge: charge });

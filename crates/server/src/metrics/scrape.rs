@@ -82,7 +82,7 @@ impl Scrape {
         let counts = [
             ("trimaran_inbox_asks", "Requests that wait for the lane", inbox.requests),
             ("trimaran_inbox_ask_bytes", "Their bytes", inbox.request_bytes),
-            ("trimaran_asks_in_hand", "Requests without a response", lane.asks),
+            ("trimaran_asks_in_hand", "Requests without a response", lane.requests),
             ("trimaran_asks_in_hand_max", "Their limit", REQUESTS_MAX),
             ("trimaran_ask_bytes_in_hand", "Their bytes", lane.request_bytes),
             ("trimaran_ask_bytes_in_hand_max", "Limit of those bytes", REQUEST_BYTES_IN_FLIGHT_MAX),

@@ -15,7 +15,7 @@ use crate::os::clock;
 use crate::peer::PeerConnections;
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
-use node::event::{Action, Event, Note, Response, WatchChanges, WatchEvent};
+use node::event::{Action, Event, Events, Note, Response, WatchEvent};
 use node::job::Job;
 use node::lane::Lane;
 use std::collections::{HashMap, VecDeque};
@@ -127,7 +127,8 @@ impl Driver {
                 Action::Identity(identity) => self.authenticator.set(identity),
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),
-                Action::Reply { id, term, answer: response } => {
+                Action::Respond { id, served, response } => {
+                    let term = served.map_or(node::event::NO_TERM, |served| served.term);
                     self.node_view.observe_term(term);
                     if let Response::Error(why) = response {
                         self.metrics.counted.refused(why);
@@ -268,7 +269,7 @@ impl Waiters {
     fn notify_watch(&mut self, key: WatchKey, term: u64, event: WatchEvent) {
         let Some(queue) = self.watches.get(&key) else { return };
         let payload = match event {
-            WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+            WatchEvent::Changes { revision, changes: Events::Etcd(batches) } => {
                 WatchPayload::Changes(revision, self.event_batch.of(batches))
             }
             event => WatchPayload::Event(event),

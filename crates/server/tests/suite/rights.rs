@@ -7,13 +7,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use prost::Message;
-use proto::CALLS;
 use proto::authpb::{Permission, UserAddOptions};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::request_op::Request as Operation;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::trimaranpb as own;
-use proto::{v3electionpb, v3lockpb};
+use proto::{CALLS, v3electionpb, v3lockpb};
 use std::collections::BTreeSet;
 
 /// Who may have a call as it is asked for in the table.

@@ -7,8 +7,7 @@
 use crate::record::{Violation, name};
 use base::Time;
 use core::time::Duration;
-use kv::command::{KvError, Reply};
-use node::event::{Answer, MemberError, Response};
+use node::event::{MemberError, Response};
 
 /// How long a revoked permission may still allow serializable reads.
 const WEAK: Duration = Duration::from_secs(5);
@@ -60,8 +59,7 @@ pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
         Response::Error(_)
         | Response::Unchanged(
             MemberError::NoMajority | MemberError::HoldsShards | MemberError::TooFewHolders,
-        )
-        | Response::Service(Answer::Kv(Reply { result: Err(KvError::RightsChanged), .. })) => None,
+        ) => None,
         served => {
             let what = format!("{} served a caller without a user: {served:?}", name(node));
             Some(Violation::new("permissions", what))
@@ -72,6 +70,7 @@ pub fn check_anonymous(node: usize, response: &Response) -> Option<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::Forbidden;
 
     fn at(seconds: u64) -> Time {
         Time::ZERO + Duration::from_secs(seconds)
@@ -79,7 +78,8 @@ mod tests {
 
     #[test]
     fn what_is_served_without_a_user_is_seen() {
-        let refused = Response::Error(node::event::RequestError::Unauthenticated);
+        let refused =
+            Response::Error(node::event::RequestError::Forbidden(Forbidden::Unauthenticated));
         assert!(
             check_anonymous(0, &refused).is_none() && check_anonymous(0, &Response::Done).is_some()
         );

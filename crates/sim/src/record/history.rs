@@ -3,8 +3,26 @@
 use super::name;
 use base::{Revision, Time};
 use core::fmt;
-use kv::command::{Change, Command, KeyRange, Query};
-use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
+use etcd::{Change, Command, KeyRange, LeaseQuery, Query};
+use node::event::{Consistency, RequestError, Response, ServiceResponse};
+
+/// The pattern of an etcd response with this result.
+macro_rules! etcd_result {
+    ($result:pat) => {
+        node::event::Response::Service(node::event::ServiceResponse::Etcd(etcd::Response {
+            result: $result,
+            ..
+        }))
+    };
+}
+
+pub(crate) use etcd_result;
+
+/// A response about leases or alarms. The revision in its header says nothing about when it was read.
+#[must_use]
+pub fn without_revision(result: etcd::OpResult) -> Response {
+    Response::Service(etcd::Response { revision: base::Revision::ZERO, result: Ok(result) }.into())
+}
 
 /// A totally ordered timestamp: simultaneous events are ordered by execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -24,7 +42,7 @@ pub enum Operation {
     /// A write.
     Write(Command, SequenceNumber),
     /// A read.
-    Read(Query, Level),
+    Read(Query, Consistency),
     /// A lease renewal or TTL query.
     Lease(LeaseQuery),
     /// Lists the leases.
@@ -44,11 +62,15 @@ impl fmt::Display for Operation {
                 }
             }
             Self::Read(query, level) => {
-                let weak =
-                    if *level == Level::Serializable { ", its own state will do" } else { "" };
+                let weak = if *level == Consistency::Serializable {
+                    ", its own state will do"
+                } else {
+                    ""
+                };
                 match query {
                     Query::Range(range) => write!(f, "get {}{weak}", keys(&range.range)),
                     Query::Txn(_) => write!(f, "a transaction that reads{weak}"),
+                    other => write!(f, "{other:?}"),
                 }
             }
             Self::Lease(LeaseQuery { id, renew: true }) => write!(f, "renew lease {id:x}"),
@@ -150,7 +172,7 @@ impl Op {
     /// Whether it got a reply that is no error.
     #[must_use]
     pub const fn succeeded(&self) -> bool {
-        matches!(&self.outcome, Outcome::Ok(Response::Service(Answer::Kv(reply))) if reply.result.is_ok())
+        matches!(&self.outcome, Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) if reply.result.is_ok())
     }
 
     /// The completion time and response, if the request succeeded.

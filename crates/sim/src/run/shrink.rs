@@ -232,8 +232,8 @@ mod tests {
     use crate::check::etcd::linear::Housekeeping;
     use crate::record::history::{Op, Operation};
     use base::Revision;
-    use kv::command::{OpReply, Reply};
-    use node::event::{Answer, Response};
+    use etcd::OpResult;
+    use node::event::{Response, ServiceResponse};
 
     /// Writes one after the other, all of them acknowledged; those that are not
     /// `kept` are in no log.
@@ -245,13 +245,13 @@ mod tests {
             if *kept {
                 lines.push(line(Some(place), None, at + 1, &put(value)));
             }
-            let result = Ok(OpReply::Put { previous: None });
-            let reply = Reply { revision: Revision(revision), result };
+            let result = Ok(OpResult::Put { previous: None });
+            let reply = etcd::Response { revision: Revision(revision), result };
             ops.push(op(
                 Operation::Write(put(value), None),
                 at,
                 at + 5,
-                Response::Service(Answer::Kv(reply)),
+                Response::Service(ServiceResponse::Etcd(reply)),
             ));
         }
         linear::check(&ops, &replay(&lines), Housekeeping::default())

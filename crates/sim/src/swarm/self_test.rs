@@ -7,6 +7,7 @@ use crate::run::{Options, run};
 use crate::world::Capture;
 use base::Index;
 use core::fmt;
+use model::machine::entry::envelope;
 
 /// The seed that last detected the lying disk. It is tried first, then the seeds from 0 on.
 const FIRST: u64 = 4;
@@ -49,7 +50,7 @@ impl SelfTest {
 fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
     let acknowledged = |op: &Op| matches!(op.what, Operation::Write(..)) && op.answered().is_some();
     let asked = |body: &bytes::Bytes| {
-        let (envelope, _) = kv::encode::decode(body.clone()).ok()?;
+        let envelope = envelope(body).ok()?;
         usize::try_from(envelope.wall_ms).ok()?.checked_sub(1)
     };
     let ops = &evidence.history.ops;
@@ -59,8 +60,9 @@ fn lose_a_write(mut evidence: Evidence) -> Vec<Violation> {
     let Some(lost) = lost else { return Vec::new() };
     let lost = evidence.log.remove(lost);
     // A retry with the same sequence number would hide the loss.
-    if let Some(number) = kv::encode::number(&lost.entry.body) {
-        evidence.log.retain(|line| kv::encode::number(&line.entry.body) != Some(number));
+    let number_of = |body: &bytes::Bytes| envelope(body).ok()?.number();
+    if let Some(number) = number_of(&lost.entry.body) {
+        evidence.log.retain(|line| number_of(&line.entry.body) != Some(number));
     }
     // The entry count alone must not reveal the loss.
     evidence.applied_indexes.fill(Index(evidence.log.len() as u64));

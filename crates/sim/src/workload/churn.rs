@@ -17,12 +17,14 @@ use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};
 use core::time::Duration;
-use kv::command::{Command, OpReply, Put, Reply, RequestError};
+use etcd::{Command, OpResult, Put};
 use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
-use node::event::{self, Answer, Body, Query, Request, Response, StateQuery};
-use service::counter::Add;
+use model::{BadRequest, RequestError};
+use node::event;
+use node::event::{Body, Request, Response, ServiceResponse, StateQuery};
+use service::counter::Command as Add;
 use std::collections::BTreeSet;
 
 /// How the names of these keyspaces begin.
@@ -285,7 +287,7 @@ impl ChurnWorkload {
         let keyspace = KeyspaceId::named(tenant.map_or("", |tenant| tenant.name.as_str()));
         match tenant.map(|tenant| tenant.service) {
             Some(ServiceKind::Counter) => {
-                generate::request(keyspace, Body::Read(Query::Count.into()))
+                generate::request(keyspace, Body::Read(service::counter::Query.into()))
             }
             _ => generate::keys_of(keyspace),
         }
@@ -317,7 +319,7 @@ impl ChurnWorkload {
         match (asked, answer) {
             (
                 ChurnRequest::Keys | ChurnRequest::Put(_),
-                Response::Error(RequestError::NoSuchKeyspace),
+                Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace)),
             ) => {
                 return Some("it is there".into());
             }
@@ -339,17 +341,21 @@ impl ChurnWorkload {
             (
                 ChurnRequest::Put(key),
                 Response::Service(
-                    Answer::Kv(Reply { result: Ok(OpReply::Put { .. }), .. }) | Answer::Count(_),
+                    ServiceResponse::Etcd(etcd::Response {
+                        result: Ok(OpResult::Put { .. }), ..
+                    })
+                    | ServiceResponse::Counter(_),
                 ),
             ) => {
                 tenant.contents.on_write(*key, true);
             }
             (ChurnRequest::Keys, Response::Service(answer)) => {
                 let found = match answer {
-                    Answer::Kv(Reply { result: Ok(OpReply::Range(found)), .. }) => {
-                        tenant.contents.check(&generate::numbers(found))
-                    }
-                    Answer::Count(count) => tenant.contents.check_count(count.sum),
+                    ServiceResponse::Etcd(etcd::Response {
+                        result: Ok(OpResult::Range(found)),
+                        ..
+                    }) => tenant.contents.check(&generate::numbers(found)),
+                    ServiceResponse::Counter(count) => tenant.contents.check_count(count.sum),
                     other => return Some(format!("{other:?}")),
                 };
                 self.on_served(world);

@@ -3,11 +3,11 @@
 use base::prng::Prng;
 use base::{KeyspaceId, Revision};
 use bytes::Bytes;
-use kv::command::{
+use etcd::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Query, RangeQuery,
-    RangeReply, Sort, SortTarget, Txn, TxnOp,
+    RangeResult, Sort, SortTarget, Txn, TxnOp,
 };
-use node::event::{self, Body, Caller, Request, StateQuery};
+use node::event::{Body, Caller, Request};
 
 /// Every key that there can be.
 pub(crate) fn everything() -> KeyRange {
@@ -28,11 +28,11 @@ pub(crate) const fn of_cluster(body: Body) -> Request {
 pub(crate) fn keys_of(keyspace: KeyspaceId) -> Request {
     let query =
         RangeQuery { keys_only: true, ..RangeQuery::of(KeyRange::From(Bytes::from_static(b"0"))) };
-    request(keyspace, Body::Read(StateQuery::Service(event::Query::Kv(Query::Range(query)))))
+    request(keyspace, Body::Read(Query::Range(query).into()))
 }
 
 /// Parses the numeric keys of a reply.
-pub(crate) fn numbers(found: &RangeReply) -> Vec<u64> {
+pub(crate) fn numbers(found: &RangeResult) -> Vec<u64> {
     let number = |key: &Bytes| core::str::from_utf8(key).ok()?.parse().ok();
     found.kvs.iter().filter_map(|kv| number(&kv.key)).collect()
 }

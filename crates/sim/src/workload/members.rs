@@ -18,7 +18,7 @@ use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{NodeId, RequestId};
 use core::time::Duration;
-use kv::command::{Level, RequestError};
+use model::{BadRequest, Consistency, RequestError};
 use node::event::{Body, Member, MemberChange, MemberError, Request, Response, StateQuery};
 
 /// Within so many election timeouts the last change must be over when all is healed.
@@ -124,7 +124,8 @@ impl MembershipWorkload {
                 Some(generate::of_cluster(Body::ChangeMembers(MemberChange::Remove(id))))
             }
             ReplacementStage::RemovalRejected { .. } | ReplacementStage::Empty { .. } => Some(
-                generate::of_cluster(Body::Read(StateQuery::Members)).with(Level::Linearizable),
+                generate::of_cluster(Body::Read(StateQuery::Members))
+                    .with(Consistency::Linearizable),
             ),
         };
         self.send(request, world);
@@ -165,7 +166,10 @@ impl MembershipWorkload {
                 };
             }
             // A cluster with weighted votes has fixed membership.
-            (ReplacementStage::Removing { .. }, Response::Error(RequestError::Fixed)) => {
+            (
+                ReplacementStage::Removing { .. },
+                Response::Error(RequestError::Bad(BadRequest::FixedMembership)),
+            ) => {
                 (self.stage, self.stopped) = (ReplacementStage::Idle, true);
             }
             (ReplacementStage::Empty { node }, Response::Joined { node: id, members }) => {

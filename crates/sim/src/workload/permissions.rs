@@ -21,19 +21,20 @@ use super::{Driver, Workload};
 use crate::check::etcd::retries;
 use crate::check::permissions;
 use crate::check::permissions::ExpectedPermission;
-use crate::record::{Violation, name};
+use crate::record::Violation;
+use crate::record::history::etcd_result;
+use crate::record::name;
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId, Time};
 use bytes::Bytes;
 use core::time::Duration;
-use kv::command::{
-    Command, KeyRange, Level, OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
-};
+use etcd::{Command, KeyRange, OpResult, Put, Query, RangeQuery, Txn, TxnOp};
 use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
 use metadata::users::{Access, Permission, ROOT, Scope, UsersChange, UsersError, UsersQuery};
-use node::event::{Answer, Body, Caller, MemberChange, Query, Request, Response, StateQuery};
+use model::{Consistency, Forbidden, RequestError};
+use node::event::{Body, Caller, MemberChange, Request, Response, StateQuery};
 use std::collections::BTreeMap;
 
 /// What the keyspace and its user are called.
@@ -272,7 +273,7 @@ impl PermissionWorkload {
             7 => generate::of_cluster(snapshot()),
             8 => read(StateQuery::Users(UsersQuery::Users)),
             9 => read(StateQuery::Members),
-            10 => read(StateQuery::Service(Query::Alarms)),
+            10 => read(Query::Alarms.into()),
             _ => Request { caller: Caller::Anonymous, ..self.same_number() },
         };
         if let Some(id) = world.request_unchanged(node, request) {
@@ -311,7 +312,7 @@ impl PermissionWorkload {
             7 => return (PermissionRequest::SameNumber, self.same_number()),
             4 => (PermissionRequest::Use { weak: false }, generate::keys_of(keyspace())),
             5 | 6 => {
-                let read = generate::keys_of(keyspace()).with(Level::Serializable);
+                let read = generate::keys_of(keyspace()).with(Consistency::Serializable);
                 (PermissionRequest::Use { weak: true }, read)
             }
             _ => {
@@ -332,7 +333,7 @@ impl PermissionWorkload {
         world: &mut World,
     ) -> Option<Violation> {
         let done = match answer {
-            Response::Service(Answer::Kv(Reply { result: Ok(reply), .. })) => Some(reply),
+            etcd_result!(Ok(reply)) => Some(reply),
             _ => None,
         };
 
@@ -350,13 +351,13 @@ impl PermissionWorkload {
             (PermissionRequest::Forbidden, _) => done
                 .filter(|_| self.secured.is_some_and(|secured| at > secured))
                 .and_then(|_| wrong("one branch is not permitted".into())),
-            (PermissionRequest::Step(_), Response::Error(RequestError::Denied | RequestError::Unauthenticated)) => {
+            (PermissionRequest::Step(_), Response::Error(RequestError::Forbidden(Forbidden::Denied) | RequestError::Forbidden(Forbidden::Unauthenticated))) => {
                 wrong("an administrator may do everything".into())
             }
             // It may still be done.
             (_, Response::Error(_)) => None,
             (PermissionRequest::Step(AdminStep::Read(left)), _) => {
-                let Some(OpReply::Range(found)) = done else { return wrong(format!("{answer:?}")) };
+                let Some(OpResult::Range(found)) = done else { return wrong(format!("{answer:?}")) };
                 self.stage = left.checked_sub(1).map_or(AdminStep::Role, AdminStep::Read);
                 self.permission.on_read(at, &generate::numbers(found))
             }

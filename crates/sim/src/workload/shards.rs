@@ -10,7 +10,9 @@
 
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
-use crate::record::{Violation, name};
+use crate::record::Violation;
+use crate::record::history::etcd_result;
+use crate::record::name;
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
@@ -18,11 +20,12 @@ use base::{KeyspaceId, NodeId, RequestId};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
-use kv::command::{Command, KvError, LeaseGrant, OpReply, Put, RangeReply, Reply, RequestError};
+use etcd::{Command, KvError, LeaseGrant, OpResult, Put, RangeResult};
 use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
-use node::event::{Answer, Body, Request, Response, StateQuery};
+use model::{BadRequest, RequestError};
+use node::event::{Body, Request, Response, StateQuery};
 use std::collections::BTreeSet;
 
 const NAME: &str = "shared";
@@ -323,7 +326,7 @@ impl ShardWorkload {
         world: &mut World,
     ) -> Option<String> {
         match (asked, answer) {
-            (_, Response::Error(RequestError::NoSuchKeyspace)) => {
+            (_, Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace))) => {
                 Some("the keyspace is there".into())
             }
             // Any other error is allowed.
@@ -341,42 +344,36 @@ impl ShardWorkload {
             }
             (ShardRequest::Create, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
             (ShardRequest::Create | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
-            (_, Response::Service(Answer::Kv(Reply { result: Ok(reply), .. }))) => {
-                self.check_reply(asked, reply)
-            }
-            (
-                ShardRequest::Revoke,
-                Response::Service(Answer::Kv(Reply {
-                    result: Err(KvError::LeaseNotFound), ..
-                })),
-            ) if self.revokes > 1 => {
+            (_, etcd_result!(Ok(reply))) => self.check_reply(asked, reply),
+            (ShardRequest::Revoke, etcd_result!(Err(KvError::LeaseNotFound)))
+                if self.revokes > 1 =>
+            {
                 // An earlier attempt succeeded, but its response was lost.
                 self.final_check = Some(ShardCheck::LeaseKeysDeleted);
                 None
             }
             // It was on its way for so long that its lease is over.
-            (
-                ShardRequest::Put(_),
-                Response::Service(Answer::Kv(Reply {
-                    result: Err(KvError::LeaseNotFound), ..
-                })),
-            ) if self.revokes > 0 => None,
+            (ShardRequest::Put(_), etcd_result!(Err(KvError::LeaseNotFound)))
+                if self.revokes > 0 =>
+            {
+                None
+            }
             (_, other) => Some(format!("{other:?}")),
         }
     }
 
-    fn check_reply(&mut self, asked: &ShardRequest, reply: &OpReply) -> Option<String> {
+    fn check_reply(&mut self, asked: &ShardRequest, reply: &OpResult) -> Option<String> {
         match (asked, reply) {
-            (ShardRequest::Put(key), OpReply::Put { .. }) => self.known.push(*key),
-            (ShardRequest::Count(times), OpReply::Put { .. }) => {
+            (ShardRequest::Put(key), OpResult::Put { .. }) => self.known.push(*key),
+            (ShardRequest::Count(times), OpResult::Put { .. }) => {
                 self.known.extend((*times == 1).then_some(COUNTED));
                 self.counted = *times;
             }
-            (ShardRequest::Grant, OpReply::LeaseGrant { id, .. }) => self.lease = Some(*id),
-            (ShardRequest::Revoke, OpReply::LeaseRevoke) => {
+            (ShardRequest::Grant, OpResult::LeaseGrant { id, .. }) => self.lease = Some(*id),
+            (ShardRequest::Revoke, OpResult::LeaseRevoke) => {
                 self.final_check = Some(ShardCheck::LeaseKeysDeleted)
             }
-            (ShardRequest::ReadAll { known, counted }, OpReply::Range(found)) => {
+            (ShardRequest::ReadAll { known, counted }, OpResult::Range(found)) => {
                 return self.compare((*known, *counted), found);
             }
             (_, other) => return Some(format!("{other:?}")),
@@ -385,7 +382,7 @@ impl ShardWorkload {
     }
 
     /// Checks that each acknowledged key appears once, and that no unwritten key appears.
-    fn compare(&mut self, (known, counted): (usize, u64), found: &RangeReply) -> Option<String> {
+    fn compare(&mut self, (known, counted): (usize, u64), found: &RangeResult) -> Option<String> {
         let numbers = generate::numbers(found);
         if numbers.len() != found.kvs.len() || numbers.len() as u64 != found.count {
             return Some(format!("{} keys of {}", numbers.len(), found.count));

@@ -12,10 +12,11 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
 use bytes::Bytes;
-use kv::command::{
-    Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, Level, Put, Query, RangeQuery,
-    Txn, TxnOp,
+use etcd::{
+    Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, Put, Query, RangeQuery, Txn,
+    TxnOp,
 };
+use model::Consistency;
 use prost::Message;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -35,13 +36,14 @@ pub enum KvRequest {
         /// What to read.
         query: Query,
         /// The consistency level.
-        level: Level,
+        level: Consistency,
     },
 }
 
 /// `Range`.
 pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
-    let level = if request.serializable { Level::Serializable } else { Level::Linearizable };
+    let level =
+        if request.serializable { Consistency::Serializable } else { Consistency::Linearizable };
     let query = Query::Range(range_query(&request, RangeContext::Alone)?);
     Ok(KvRequest::Read { query, level })
 }
@@ -88,16 +90,16 @@ fn write(command: Command, request: &impl Message) -> Result<KvRequest, Status> 
 
 /// A transaction of serializable ranges may read stale state. Unlike in etcd, a comparison may not, because callers
 /// take its result as current.
-fn txn_level(request: &wire::TxnRequest) -> Level {
+fn txn_level(request: &wire::TxnRequest) -> Consistency {
     let old_will_do = |op: &wire::RequestOp| match &op.request {
         Some(Request::RequestRange(range)) => range.serializable,
         _ => false,
     };
     let mut ops = request.success.iter().chain(&request.failure);
     if request.compare.is_empty() && ops.all(old_will_do) {
-        Level::Serializable
+        Consistency::Serializable
     } else {
-        Level::Linearizable
+        Consistency::Linearizable
     }
 }
 

@@ -4,7 +4,7 @@ use crate::etcd::error::Status;
 use crate::etcd::header::signed;
 use base::{Revision, mutant};
 use bytes::Bytes;
-use kv::command::{KeyRange, REVISION_OF_SEVERAL, Sort, SortTarget};
+use etcd::{KeyRange, REVISION_OF_SEVERAL, Sort, SortTarget};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget as WireTarget};
 
 /// The end that stands for "no end".

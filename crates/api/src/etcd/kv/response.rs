@@ -4,22 +4,22 @@ use crate::etcd::error::Status;
 use crate::etcd::header::{Header, pair, signed};
 use alloc::vec::Vec;
 use base::Revision;
-use kv::command::{KeyValue, OpReply, RangeReply, Reply, TxnReply};
+use etcd::{KeyValue, OpResult, RangeResult, TxnResult};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response;
 
 /// The response to `Range`.
-pub fn range(response: Reply, header: Header) -> Result<wire::RangeResponse, Status> {
+pub fn range(response: etcd::Response, header: Header) -> Result<wire::RangeResponse, Status> {
     match response.result? {
-        OpReply::Range(range) => Ok(range_response(range, header.at(response.revision).wire())),
+        OpResult::Range(range) => Ok(range_response(range, header.at(response.revision).wire())),
         _ => Err(Status::WRONG_RESPONSE),
     }
 }
 
 /// The response to `Put`.
-pub fn put(response: Reply, header: Header) -> Result<wire::PutResponse, Status> {
+pub fn put(response: etcd::Response, header: Header) -> Result<wire::PutResponse, Status> {
     match response.result? {
-        OpReply::Put { previous } => {
+        OpResult::Put { previous } => {
             Ok(put_response(previous, header.at(response.revision).wire()))
         }
         _ => Err(Status::WRONG_RESPONSE),
@@ -27,9 +27,12 @@ pub fn put(response: Reply, header: Header) -> Result<wire::PutResponse, Status>
 }
 
 /// The response to `DeleteRange`.
-pub fn delete_range(response: Reply, header: Header) -> Result<wire::DeleteRangeResponse, Status> {
+pub fn delete_range(
+    response: etcd::Response,
+    header: Header,
+) -> Result<wire::DeleteRangeResponse, Status> {
     match response.result? {
-        OpReply::DeleteRange { deleted, previous } => {
+        OpResult::DeleteRange { deleted, previous } => {
             Ok(delete_response(deleted, previous, header.at(response.revision).wire()))
         }
         _ => Err(Status::WRONG_RESPONSE),
@@ -37,15 +40,15 @@ pub fn delete_range(response: Reply, header: Header) -> Result<wire::DeleteRange
 }
 
 /// The response to `Txn`, whether it wrote or only read.
-pub fn txn(response: Reply, header: Header) -> Result<wire::TxnResponse, Status> {
+pub fn txn(response: etcd::Response, header: Header) -> Result<wire::TxnResponse, Status> {
     match response.result? {
-        OpReply::Txn(txn) => {
-            let wrote = txn.replies.iter().any(changed);
+        OpResult::Txn(txn) => {
+            let wrote = txn.results.iter().any(changed);
             let mut seen = if wrote { response.revision.prev() } else { response.revision };
             Ok(wire::TxnResponse {
                 header: Some(header.at(response.revision).wire()),
                 succeeded: txn.succeeded,
-                responses: op_responses(txn.replies, &mut seen, response.revision),
+                responses: op_responses(txn.results, &mut seen, response.revision),
             })
         }
         _ => Err(Status::WRONG_RESPONSE),
@@ -53,9 +56,12 @@ pub fn txn(response: Reply, header: Header) -> Result<wire::TxnResponse, Status>
 }
 
 /// The response to `Compact`.
-pub fn compact(response: Reply, header: Header) -> Result<wire::CompactionResponse, Status> {
+pub fn compact(
+    response: etcd::Response,
+    header: Header,
+) -> Result<wire::CompactionResponse, Status> {
     match response.result? {
-        OpReply::Compact => {
+        OpResult::Compact => {
             Ok(wire::CompactionResponse { header: Some(header.at(response.revision).wire()) })
         }
         _ => Err(Status::WRONG_RESPONSE),
@@ -63,66 +69,53 @@ pub fn compact(response: Reply, header: Header) -> Result<wire::CompactionRespon
 }
 
 /// Whether an operation changed anything.
-fn changed(response: &OpReply) -> bool {
+fn changed(response: &OpResult) -> bool {
     match response {
-        OpReply::Range(_)
-        | OpReply::Compact
-        | OpReply::LeaseGrant { .. }
-        | OpReply::LeaseRevoke
-        | OpReply::LeaseExpire { .. }
-        | OpReply::LeaseRenew
-        | OpReply::Fence
-        | OpReply::Alarm(_) => false,
-        OpReply::Put { .. } => true,
-        OpReply::DeleteRange { deleted, .. } => *deleted > 0,
-        OpReply::Txn(txn) => txn.replies.iter().any(changed),
+        OpResult::Put { .. } => true,
+        OpResult::DeleteRange { deleted, .. } => *deleted > 0,
+        OpResult::Txn(txn) => txn.results.iter().any(changed),
+        _ => false,
     }
 }
 
 /// Headers inside a transaction carry only a revision: the previous one until the first change, then the
 /// transaction's own.
 fn op_responses(
-    responses: Vec<OpReply>,
+    responses: Vec<OpResult>,
     seen: &mut Revision,
     own: Revision,
 ) -> Vec<wire::ResponseOp> {
     responses.into_iter().map(|response| op_response(response, seen, own)).collect()
 }
 
-fn op_response(response: OpReply, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
-    if !matches!(response, OpReply::Txn(_)) && changed(&response) {
+fn op_response(response: OpResult, seen: &mut Revision, own: Revision) -> wire::ResponseOp {
+    if !matches!(response, OpResult::Txn(_)) && changed(&response) {
         *seen = own;
     }
     let header = wire::ResponseHeader { revision: signed(seen.0), ..Default::default() };
     let response = match response {
-        OpReply::Range(range) => Response::ResponseRange(range_response(range, header)),
-        OpReply::Put { previous } => Response::ResponsePut(put_response(previous, header)),
-        OpReply::DeleteRange { deleted, previous } => {
+        OpResult::Range(range) => Response::ResponseRange(range_response(range, header)),
+        OpResult::Put { previous } => Response::ResponsePut(put_response(previous, header)),
+        OpResult::DeleteRange { deleted, previous } => {
             Response::ResponseDeleteRange(delete_response(deleted, previous, header))
         }
-        OpReply::Txn(txn) => Response::ResponseTxn(inner_txn(txn, seen, own)),
-        // No transaction holds these.
-        OpReply::Compact
-        | OpReply::LeaseGrant { .. }
-        | OpReply::LeaseRevoke
-        | OpReply::LeaseExpire { .. }
-        | OpReply::LeaseRenew
-        | OpReply::Fence
-        | OpReply::Alarm(_) => return wire::ResponseOp { response: None },
+        OpResult::Txn(txn) => Response::ResponseTxn(inner_txn(txn, seen, own)),
+        // No transaction holds any other.
+        _ => return wire::ResponseOp { response: None },
     };
     wire::ResponseOp { response: Some(response) }
 }
 
 /// A nested transaction has an empty header.
-fn inner_txn(txn: TxnReply, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
+fn inner_txn(txn: TxnResult, seen: &mut Revision, own: Revision) -> wire::TxnResponse {
     wire::TxnResponse {
         header: Some(wire::ResponseHeader::default()),
         succeeded: txn.succeeded,
-        responses: op_responses(txn.replies, seen, own),
+        responses: op_responses(txn.results, seen, own),
     }
 }
 
-fn range_response(range: RangeReply, header: wire::ResponseHeader) -> wire::RangeResponse {
+fn range_response(range: RangeResult, header: wire::ResponseHeader) -> wire::RangeResponse {
     wire::RangeResponse {
         header: Some(header),
         kvs: range.kvs.into_iter().map(pair).collect(),

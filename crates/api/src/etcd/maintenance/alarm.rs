@@ -5,7 +5,7 @@ use crate::etcd::header::Header;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use kv::command::{Alarm, AlarmChange, AlarmKind, OpReply, Reply};
+use etcd::{Alarm, AlarmChange, AlarmKind, OpResult};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -53,9 +53,9 @@ pub fn listed(alarms: &[Alarm], kind: Option<AlarmKind>, header: Header) -> wire
 }
 
 /// The response to a change: the alarms that were raised or cleared.
-pub fn changed(response: Reply, header: Header) -> Result<wire::AlarmResponse, Status> {
+pub fn changed(response: etcd::Response, header: Header) -> Result<wire::AlarmResponse, Status> {
     match response.result? {
-        OpReply::Alarm(alarms) => Ok(to_wire(alarms.iter(), header.at(response.revision))),
+        OpResult::Alarm(alarms) => Ok(to_wire(alarms.iter(), header.at(response.revision))),
         _ => Err(Status::WRONG_RESPONSE),
     }
 }

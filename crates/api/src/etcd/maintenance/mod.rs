@@ -14,7 +14,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::{Index, NodeId, Revision};
 use core::time::Duration;
-use kv::command::Alarm;
+use etcd::Alarm;
 use proto::etcdserverpb as wire;
 
 /// What `Status` says of a disk that is full.
@@ -166,7 +166,7 @@ fn errors(status: &NodeStatus) -> Vec<String> {
 mod tests {
     use super::*;
     use base::ClusterId;
-    use kv::command::AlarmKind;
+    use etcd::AlarmKind;
 
     const HEADER: Header = Header {
         cluster_id: ClusterId(7),

@@ -24,10 +24,11 @@ use alloc::vec;
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
-use kv::command::{
+use etcd::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, KeyValue, LeaseGrant,
-    OpReply, Put, RangeQuery, Reply, RequestError, Txn, TxnOp,
+    OpResult, Put, RangeQuery, Txn, TxnOp,
 };
+use model::{RequestError, Unavailable};
 
 /// The TTL in seconds of the lease granted for a request without one. It is never renewed.
 const TTL_S: u64 = 60;
@@ -110,7 +111,7 @@ impl Claim {
             return self.on_left(outcome, why);
         }
         let next = match outcome {
-            Outcome::Reply(response) => {
+            Outcome::Response(response) => {
                 self.on_response(response).unwrap_or_else(|why| self.leave(why))
             }
             Outcome::Error(why) => self.on_error(why),
@@ -123,11 +124,11 @@ impl Claim {
         if waiting || over || had { next } else { self.leave(Status::CALLER_GONE) }
     }
 
-    fn on_response(&mut self, response: Reply) -> Result<Next<Won>, Status> {
+    fn on_response(&mut self, response: etcd::Response) -> Result<Next<Won>, Status> {
         let revision = response.revision;
         match self.step {
             ClaimStep::Lease => match response.result.map_err(recipe::failed)? {
-                OpReply::LeaseGrant { id, .. } => {
+                OpResult::LeaseGrant { id, .. } => {
                     self.lease = id;
                     Ok(self.enqueue())
                 }
@@ -157,10 +158,10 @@ impl Claim {
 
     fn on_enqueued(
         &mut self,
-        responses: Vec<OpReply>,
+        responses: Vec<OpResult>,
         revision: Revision,
     ) -> Result<Next<Won>, Status> {
-        let [OpReply::Put { previous }, OpReply::Range(first)] = responses.as_slice() else {
+        let [OpResult::Put { previous }, OpResult::Range(first)] = responses.as_slice() else {
             return Err(Status::WRONG_RESPONSE);
         };
         let created = previous.as_ref().map_or(revision, |kv| kv.create);
@@ -181,10 +182,10 @@ impl Claim {
 
     fn on_checked(
         &mut self,
-        responses: Vec<OpReply>,
+        responses: Vec<OpResult>,
         revision: Revision,
     ) -> Result<Next<Won>, Status> {
-        let [OpReply::Range(own), OpReply::Range(last)] = responses.as_slice() else {
+        let [OpResult::Range(own), OpResult::Range(last)] = responses.as_slice() else {
             return Err(Status::WRONG_RESPONSE);
         };
         let still_queued = |position: &QueuePosition| {
@@ -207,7 +208,9 @@ impl Claim {
 
     fn on_error(&mut self, why: RequestError) -> Next<Won> {
         // Only replicas of a shard can watch it; other members poll.
-        if why == RequestError::Elsewhere && matches!(self.step, ClaimStep::Check) {
+        if why == RequestError::Unavailable(Unavailable::Elsewhere)
+            && matches!(self.step, ClaimStep::Check)
+        {
             return Next::Pause;
         }
         self.request.retry(why).unwrap_or_else(|| self.leave(recipe::refused(why)))

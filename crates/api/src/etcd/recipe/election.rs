@@ -9,9 +9,8 @@ use crate::etcd::recipe::{check_size, oldest_or_newest, queue, read, txn_respons
 use alloc::vec;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use kv::command::{
-    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpReply, Put, Reply, Txn,
-    TxnOp,
+use etcd::{
+    Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, OpResult, Put, Txn, TxnOp,
 };
 use proto::v3electionpb as wire;
 
@@ -39,7 +38,10 @@ pub fn proclaim(request: &wire::ProclaimRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Proclaim`.
-pub fn proclaimed(response: Reply, header: Header) -> Result<wire::ProclaimResponse, Status> {
+pub fn proclaimed(
+    response: etcd::Response,
+    header: Header,
+) -> Result<wire::ProclaimResponse, Status> {
     let header = header.at(response.revision).wire();
     match txn_responses(response)? {
         (true, _) => Ok(wire::ProclaimResponse { header: Some(header) }),
@@ -56,7 +58,7 @@ pub fn resign(request: &wire::ResignRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Resign`. It also succeeds if the caller is no longer the leader.
-pub fn resigned(response: Reply, header: Header) -> Result<wire::ResignResponse, Status> {
+pub fn resigned(response: etcd::Response, header: Header) -> Result<wire::ResignResponse, Status> {
     let header = header.at(response.revision).wire();
     txn_responses(response).map(|_| wire::ResignResponse { header: Some(header) })
 }
@@ -68,10 +70,10 @@ pub fn leader(request: &wire::LeaderRequest) -> KvRequest {
 }
 
 /// The response to `Leader`.
-pub fn leads(response: Reply, header: Header) -> Result<wire::LeaderResponse, Status> {
+pub fn leads(response: etcd::Response, header: Header) -> Result<wire::LeaderResponse, Status> {
     let revision = response.revision;
     match txn_responses(response)?.1.pop() {
-        Some(OpReply::Range(found)) => {
+        Some(OpResult::Range(found)) => {
             let kv = found.kvs.into_iter().next().ok_or(Status::NOBODY_ELECTED)?;
             Ok(seen(ObservedLeader { kv, revision }, header))
         }

@@ -5,7 +5,6 @@ use crate::etcd::header::Header;
 use crate::etcd::kv::{KvRequest, delete_range};
 use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::{failed, plain};
-use kv::command::Reply;
 use proto::etcdserverpb::DeleteRangeRequest;
 use proto::v3lockpb as wire;
 
@@ -27,7 +26,7 @@ pub fn unlock(request: wire::UnlockRequest) -> Result<KvRequest, Status> {
 }
 
 /// The response to `Unlock`.
-pub fn unlocked(response: Reply, header: Header) -> Result<wire::UnlockResponse, Status> {
+pub fn unlocked(response: etcd::Response, header: Header) -> Result<wire::UnlockResponse, Status> {
     response.result.map_err(failed)?;
     Ok(wire::UnlockResponse { header: Some(header.at(response.revision).wire()) })
 }

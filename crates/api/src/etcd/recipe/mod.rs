@@ -13,10 +13,8 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::REQUEST_BYTES_MAX;
 use bytes::Bytes;
-use kv::command::{
-    Changes, KeyRange, KvError, Level, OpReply, Query, RangeQuery, Reply, RequestError, Sort,
-    SortTarget, Txn, TxnOp,
-};
+use etcd::{Changes, KeyRange, KvError, OpResult, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp};
+use model::{BadRequest, Consistency, RequestError, Unavailable, UnknownOutcome};
 
 /// The maximum attempts per request during a leader change.
 const TRIES_MAX: u32 = 5;
@@ -51,7 +49,7 @@ pub struct Watch {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// The response to the request.
-    Reply(Reply),
+    Response(etcd::Response),
     /// The request or watch failed.
     Error(RequestError),
     /// Events of the watch.
@@ -77,11 +75,11 @@ impl LastRequest {
     pub(super) fn retry<T>(&mut self, why: RequestError) -> Option<Next<T>> {
         let transient = matches!(
             why,
-            RequestError::NoLeader
-                | RequestError::RightsUnconfirmed
-                | RequestError::LeaderChanged
-                | RequestError::TimedOut
-                | RequestError::OutcomeLost
+            RequestError::Unavailable(Unavailable::NoLeader)
+                | RequestError::Unavailable(Unavailable::RightsUnconfirmed)
+                | RequestError::Unknown(UnknownOutcome::LeaderChanged)
+                | RequestError::Unknown(UnknownOutcome::TimedOut)
+                | RequestError::Unknown(UnknownOutcome::OutcomeLost)
         );
         let request = self.last.clone().filter(|_| transient && self.tries < TRIES_MAX)?;
         self.tries += 1;
@@ -106,13 +104,13 @@ pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
 pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     let success = queries.into_iter().map(TxnOp::Range).collect();
     let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
-    KvRequest::Read { query, level: Level::Linearizable }
+    KvRequest::Read { query, level: Consistency::Linearizable }
 }
 
 /// Whether a transaction's comparisons held, and the responses of its operations.
-pub(super) fn txn_responses(response: Reply) -> Result<(bool, Vec<OpReply>), Status> {
+pub(super) fn txn_responses(response: etcd::Response) -> Result<(bool, Vec<OpResult>), Status> {
     match response.result.map_err(failed)? {
-        OpReply::Txn(txn) => Ok((txn.succeeded, txn.replies)),
+        OpResult::Txn(txn) => Ok((txn.succeeded, txn.results)),
         _ => Err(Status::WRONG_RESPONSE),
     }
 }
@@ -137,7 +135,7 @@ pub(super) fn plain(status: Status) -> Status {
 #[must_use]
 pub fn refused(why: RequestError) -> Status {
     match why {
-        RequestError::SeveralShards => Status::SCATTERED,
+        RequestError::Bad(BadRequest::SeveralShards) => Status::SCATTERED,
         why => why.into(),
     }
 }

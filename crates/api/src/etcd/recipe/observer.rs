@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use core::convert::Infallible;
-use kv::command::{Changes, KeyRange, KeyValue, KvError, OpReply, RangeQuery, Reply};
+use etcd::{Changes, KeyRange, KeyValue, KvError, OpResult, RangeQuery};
 
 /// The state machine of one `Observe` call.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Observer {
     /// Returns the next action. The caller first sends what was appended to `seen`.
     pub fn step(&mut self, outcome: Outcome, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
         match outcome {
-            Outcome::Reply(response) => self.on_leader(response, seen),
+            Outcome::Response(response) => self.on_leader(response, seen),
             Outcome::Changes(changes) => self.on_changes(&changes, seen),
             Outcome::Lost => self.read_leader(None),
             Outcome::Error(why) => {
@@ -72,13 +72,17 @@ impl Observer {
             .send(read([RangeQuery { revision: at, ..oldest_or_newest(queue(&self.name), false) }]))
     }
 
-    fn on_leader(&mut self, response: Reply, seen: &mut Vec<ObservedLeader>) -> Next<Infallible> {
+    fn on_leader(
+        &mut self,
+        response: etcd::Response,
+        seen: &mut Vec<ObservedLeader>,
+    ) -> Next<Infallible> {
         if matches!(response.result, Err(KvError::Compacted { .. })) && self.at.is_some() {
             return self.read_leader(None);
         }
         let revision = self.at.unwrap_or(response.revision);
         let found = match txn_responses(response).map(|(_, mut responses)| responses.pop()) {
-            Ok(Some(OpReply::Range(found))) => found,
+            Ok(Some(OpResult::Range(found))) => found,
             Ok(_) => return Next::End(Err(Status::WRONG_RESPONSE)),
             Err(why) => return Next::End(Err(why)),
         };

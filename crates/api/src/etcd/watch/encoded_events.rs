@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::{Buf, BufMut, Bytes};
 use core::ops::Deref;
-use kv::command::{Change, Changes, KeyValue};
+use etcd::{Change, Changes, KeyValue};
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message, encoding};
 use proto::etcdserverpb::WatchResponse;

@@ -22,7 +22,8 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use base::{Revision, WatchKey, mutant};
-use kv::command::{KeyRange, RequestError};
+use etcd::KeyRange;
+use model::{RequestError, Unavailable, UnknownOutcome};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
@@ -100,10 +101,16 @@ pub enum WatchEvent {
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
     // A shard must be watched on a member that holds it.
-    let moves_on = matches!(why, RequestError::Elsewhere | RequestError::LeaderChanged);
+    let moves_on = matches!(
+        why,
+        RequestError::Unavailable(Unavailable::Elsewhere)
+            | RequestError::Unknown(UnknownOutcome::LeaderChanged)
+    );
     let of_node = matches!(
         why,
-        RequestError::NoLeader | RequestError::Stopped | RequestError::RightsUnconfirmed
+        RequestError::Unavailable(Unavailable::NoLeader)
+            | RequestError::Unknown(UnknownOutcome::Stopped)
+            | RequestError::Unavailable(Unavailable::RightsUnconfirmed)
     );
     (moves_on || of_node).then(|| why.into())
 }

@@ -76,7 +76,7 @@ pub struct BootOptions {
     pub request_timeout: Duration,
     /// Bytes of data and history that a keyspace may hold; `None` is no limit.
     pub quota: Option<u64>,
-    /// How long history is kept; `None`: until a client compacts it.
+    /// How long history is kept; `None`: until a client discards it.
     pub keep_history: Option<Duration>,
     /// How long a node may be silent before its shards are moved to other nodes; `None`: never.
     pub replace_after: Option<Duration>,
@@ -87,7 +87,7 @@ pub struct BootOptions {
     pub checkpoint_bytes: u64,
     /// Bytes of the log after that checkpoint that stay in memory once all replicas have them.
     pub held_bytes: usize,
-    /// Changes that one turn takes out of a compacted keyspace.
+    /// How many discarded changes one turn frees.
     pub sweep_per_turn: usize,
     /// The record bytes that may wait for the disk before a leader transfers leadership and stops proposing.
     pub pending_bytes: usize,
@@ -307,13 +307,13 @@ fn assemble(
     let mut prng = base::prng::Prng::new(options.seed);
     let mut groups = BTreeMap::new();
     let factory = Factory {
-        lease_ttl_min_s: lease_floor_s(options.timing.election),
         owner,
         protocol: bootstrap.protocol,
         timing: options.timing,
         retention: retention(options),
         limits: Limits {
-            service: service::volatile::Limits {
+            service: model::Limits {
+                session_ttl_min: session_ttl_min(options.timing.election),
                 quota: Some(
                     options.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX)),
                 ),
@@ -360,8 +360,7 @@ fn retention(options: &BootOptions) -> Retention {
     Retention { bytes: usual.bytes.min(half), held_bytes: options.held_bytes, ..usual }
 }
 
-/// The minimum lease TTL: 1.5 election timeouts, rounded up to seconds (etcd's rule), so that a leader change alone
-/// expires no lease.
-fn lease_floor_s(election: Duration) -> u64 {
-    (election * 3 / 2).as_nanos().div_ceil(1_000_000_000).try_into().unwrap_or(u64::MAX)
+/// The minimum TTL of a session: 1.5 election timeouts (etcd's rule), so that a leader change alone expires none.
+fn session_ttl_min(election: Duration) -> Duration {
+    election * 3 / 2
 }

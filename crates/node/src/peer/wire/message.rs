@@ -4,7 +4,6 @@ use crate::disk::fetch::Offer;
 use crate::event::Class;
 use crate::peer::heartbeat::{DiskHealth, GroupHeartbeat};
 use crate::peer::round_trip::Stamp;
-use crate::request::response::RequestError;
 use crate::state::timeline::Timeline;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -15,7 +14,9 @@ use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
-use service::request::{Answer, Query};
+use model::session::SessionStatus;
+use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
+use service::Query;
 
 /// One message in a frame, with the identity of the sending replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,11 +71,11 @@ pub(crate) enum PeerMessage {
         query: Box<Query>,
     },
     /// The response to a leader query; `None` if the sender does not lead.
-    LeaderAnswer {
+    LeaderResponse {
         /// Which query.
         call_id: CallId,
-        /// The answer.
-        answer: Option<Box<Answer>>,
+        /// What its timers say.
+        status: Option<SessionStatus>,
     },
     /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
     Offer(Offer),
@@ -98,7 +99,7 @@ pub(crate) enum PeerMessage {
     /// Asks whether the receiver knows the sender under an incarnation other than this message's.
     IncarnationQuery,
     /// The response to an incarnation query.
-    IncarnationAnswer {
+    IncarnationResponse {
         /// The incarnation in the query.
         asked: Incarnation,
         /// The incarnation that the sender knows, if any.
@@ -164,7 +165,7 @@ pub(crate) enum PeerMessage {
         body: Bytes,
     },
     /// The response to a remote request.
-    RemoteAnswer {
+    RemoteResponse {
         /// Which one.
         call_id: CallId,
         /// The answer.
@@ -217,12 +218,14 @@ pub(crate) enum NotProposed {
 impl From<NotProposed> for RequestError {
     fn from(why: NotProposed) -> Self {
         match why {
-            NotProposed::NotLeader | NotProposed::NotUnderstood => Self::LeaderChanged,
-            NotProposed::Busy => Self::TooManyRequests,
-            NotProposed::NoSpace => Self::NoSpace,
-            NotProposed::AtRisk => Self::AtRisk,
-            NotProposed::LearnerBehind => Self::LearnerBehind,
-            NotProposed::Fixed => Self::Fixed,
+            NotProposed::NotLeader | NotProposed::NotUnderstood => {
+                UnknownOutcome::LeaderChanged.into()
+            }
+            NotProposed::Busy => Unavailable::TooManyRequests.into(),
+            NotProposed::NoSpace => Unavailable::NoSpace.into(),
+            NotProposed::AtRisk => Unavailable::AtRisk.into(),
+            NotProposed::LearnerBehind => Unavailable::LearnerBehind.into(),
+            NotProposed::Fixed => BadRequest::FixedMembership.into(),
         }
     }
 }

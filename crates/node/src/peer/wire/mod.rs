@@ -20,29 +20,29 @@ use consensus::repair::LogReport;
 use core::time::Duration;
 pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PeerMessage};
 use metadata::codec::{put_strings, take_strings};
-use service::request::{Answer, Query};
+use model::codec::Codec;
+use service::Query;
 
 const KIND_MESSAGE: u8 = 1;
 const KIND_FORWARD: u8 = 2;
 const KIND_FORWARDED: u8 = 3;
 const KIND_NOT_FORWARDED: u8 = 4;
 const KIND_LEADER_QUERY: u8 = 5;
-const KIND_LEADER_ANSWER: u8 = 6;
-const KIND_NO_LEADER_ANSWER: u8 = 7;
+const KIND_LEADER_RESPONSE: u8 = 6;
 const KIND_OFFER: u8 = 8;
 const KIND_CHUNK_REQUEST: u8 = 9;
 const KIND_PART: u8 = 10;
 const KIND_GONE: u8 = 11;
 const KIND_INCARNATION_QUERY: u8 = 12;
-const KIND_INCARNATION_ANSWER: u8 = 13;
+const KIND_INCARNATION_RESPONSE: u8 = 13;
 const KIND_NOT_PROPOSED: u8 = 14;
 const KIND_HEARTBEAT: u8 = 15;
 const KIND_POSITION_QUERY: u8 = 16;
-const KIND_POSITION_ANSWER: u8 = 17;
+const KIND_POSITION_RESPONSE: u8 = 17;
 const KIND_MEMBER_ADDRESS: u8 = 18;
 const KIND_REMOVAL_NOTICE: u8 = 19;
 const KIND_REMOTE_REQUEST: u8 = 20;
-const KIND_REMOTE_ANSWER: u8 = 21;
+const KIND_REMOTE_RESPONSE: u8 = 21;
 const KIND_VERIFY_REMOVAL: u8 = 22;
 const KIND_LOST: u8 = 23;
 const KIND_STAMP: u8 = 24;
@@ -97,9 +97,10 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
             put_leader_query(frame, (*call_id, *auth_revision), query)
         }
-        PeerMessage::LeaderAnswer { call_id, answer } => {
+        PeerMessage::LeaderResponse { call_id, status } => {
             put_call_id(frame, *call_id);
-            put_leader_answer(frame, answer.as_deref())
+            status.put(frame);
+            KIND_LEADER_RESPONSE
         }
         PeerMessage::Offer(offer) => put_offer(frame, offer),
         PeerMessage::ChunkRequest { id } => put_bytes(frame, &id.0, KIND_CHUNK_REQUEST),
@@ -109,10 +110,10 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         }
         PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
         PeerMessage::IncarnationQuery => KIND_INCARNATION_QUERY,
-        PeerMessage::IncarnationAnswer { asked, known } => {
+        PeerMessage::IncarnationResponse { asked, known } => {
             frame.put_u64(asked.0);
             frame.put_u64(known.unwrap_or_default().0);
-            KIND_INCARNATION_ANSWER
+            KIND_INCARNATION_RESPONSE
         }
         PeerMessage::Heartbeat { hears, disk, groups } => {
             put_heartbeats(frame, (*hears, *disk), groups);
@@ -138,9 +139,9 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::RemoteRequest { call_id, process, body } => {
             put_remote_request(frame, *call_id, *process, body)
         }
-        PeerMessage::RemoteAnswer { call_id, body } => {
+        PeerMessage::RemoteResponse { call_id, body } => {
             put_call_id(frame, *call_id);
-            put_bytes(frame, body, KIND_REMOTE_ANSWER)
+            put_bytes(frame, body, KIND_REMOTE_RESPONSE)
         }
     }
 }
@@ -152,20 +153,14 @@ fn put_leader_query(
 ) -> u8 {
     put_call_id(frame, call_id);
     frame.put_varint(auth_revision);
-    query.put_for_leader(frame);
+    query.put(frame);
     KIND_LEADER_QUERY
 }
 
 fn take_leader_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
     let (call_id, auth_revision) = (take_call_id(body)?, body.varint()?);
-    let query = Box::new(Query::take_for_leader(body)?);
+    let query = Box::new(Query::take(body)?);
     Ok(PeerMessage::LeaderQuery { call_id, auth_revision, query })
-}
-
-fn put_leader_answer(frame: &mut Vec<u8>, answer: Option<&Answer>) -> u8 {
-    let Some(answer) = answer else { return KIND_NO_LEADER_ANSWER };
-    answer.put_of_leader(frame);
-    KIND_LEADER_ANSWER
 }
 
 fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: &Bytes) -> u8 {
@@ -214,7 +209,7 @@ fn put_position(frame: &mut Vec<u8>, position: &LogReport) -> u8 {
     frame.put_u64(term);
     frame.put_u8(u8::from(non_voting));
     frame.put_u8(u8::from(leads));
-    put_number(frame, last.0, KIND_POSITION_ANSWER)
+    put_number(frame, last.0, KIND_POSITION_RESPONSE)
 }
 
 fn take_position(body: &mut Reader) -> Result<LogReport, CodecError> {
@@ -338,19 +333,15 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             why: NotProposed::decode(body.u8()?)?,
         },
         KIND_LEADER_QUERY => take_leader_query(body)?,
-        KIND_LEADER_ANSWER => PeerMessage::LeaderAnswer {
-            call_id: take_call_id(body)?,
-            answer: Some(Box::new(Answer::take_of_leader(body)?)),
-        },
-        KIND_NO_LEADER_ANSWER => {
-            PeerMessage::LeaderAnswer { call_id: take_call_id(body)?, answer: None }
+        KIND_LEADER_RESPONSE => {
+            PeerMessage::LeaderResponse { call_id: take_call_id(body)?, status: Codec::take(body)? }
         }
         KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
         KIND_GONE => PeerMessage::Gone { id: take_id(body)? },
         KIND_INCARNATION_QUERY => PeerMessage::IncarnationQuery,
-        KIND_INCARNATION_ANSWER => PeerMessage::IncarnationAnswer {
+        KIND_INCARNATION_RESPONSE => PeerMessage::IncarnationResponse {
             asked: Incarnation(body.u64()?),
             known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
         },
@@ -360,7 +351,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         }
         KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
         KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
-        KIND_POSITION_ANSWER => PeerMessage::PositionAnswer(take_position(body)?),
+        KIND_POSITION_RESPONSE => PeerMessage::PositionAnswer(take_position(body)?),
         KIND_ACKNOWLEDGED => PeerMessage::Acknowledged(take_acknowledged(body)?),
         KIND_ROLLED_BACK => PeerMessage::RolledBack { ballot: take_ballot(body)? },
         KIND_TIMELINE => PeerMessage::Timeline(Timeline::decode(body)?),
@@ -375,8 +366,8 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             let (call_id, process) = (take_call_id(body)?, body.u64()?);
             PeerMessage::RemoteRequest { call_id, process, body: body.rest() }
         }
-        KIND_REMOTE_ANSWER => {
-            PeerMessage::RemoteAnswer { call_id: take_call_id(body)?, body: body.rest() }
+        KIND_REMOTE_RESPONSE => {
+            PeerMessage::RemoteResponse { call_id: take_call_id(body)?, body: body.rest() }
         }
         KIND_LOST => {
             PeerMessage::Lost { class: Class::decode(body.u8()?).unwrap_or(Class::Urgent) }
@@ -388,11 +379,9 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::heartbeat::Activity;
-    use crate::peer::heartbeat::DiskHealth;
+    use crate::peer::heartbeat::{Activity, DiskHealth};
     use consensus::coordinator::Heartbeat;
-    use kv::command::LeaseStatus;
-    use service::request::LeaseQuery;
+    use model::session::{SessionQuery, SessionStatus};
 
     fn frame() -> (Vec<u8>, Vec<GroupMessage>) {
         let envelope = |message| GroupMessage {
@@ -439,30 +428,27 @@ mod tests {
                 process: 8,
                 body: Bytes::from_static(b"asked"),
             }),
-            envelope(PeerMessage::RemoteAnswer { call_id, body: Bytes::from_static(b"told") }),
+            envelope(PeerMessage::RemoteResponse { call_id, body: Bytes::from_static(b"told") }),
             envelope(PeerMessage::LeaderQuery {
                 call_id,
                 auth_revision: 3,
-                query: Box::new(Query::Lease(LeaseQuery { id: -7, renew: true })),
+                query: Box::new(etcd::Query::Lease(SessionQuery { id: -7, renew: true }).into()),
             }),
-            envelope(PeerMessage::LeaderAnswer {
+            envelope(PeerMessage::LeaderResponse {
                 call_id,
-                answer: Some(Box::new(Answer::Lease {
-                    status: LeaseStatus { ttl_s: 9, remaining_ms: 8001 },
-                    keys: vec![],
-                })),
+                status: Some(SessionStatus { ttl_ms: 9000, remaining_ms: 8001 }),
             }),
-            envelope(PeerMessage::LeaderAnswer { call_id, answer: None }),
+            envelope(PeerMessage::LeaderResponse { call_id, status: None }),
             envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
             envelope(PeerMessage::IncarnationQuery),
-            envelope(PeerMessage::IncarnationAnswer {
+            envelope(PeerMessage::IncarnationResponse {
                 asked: Incarnation(1),
                 known: Some(Incarnation(2)),
             }),
-            envelope(PeerMessage::IncarnationAnswer { asked: Incarnation(1), known: None }),
+            envelope(PeerMessage::IncarnationResponse { asked: Incarnation(1), known: None }),
             envelope(PeerMessage::Heartbeat {
                 hears: true,
                 disk: DiskHealth::default(),

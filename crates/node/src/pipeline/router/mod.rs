@@ -9,7 +9,7 @@
 pub(crate) mod references;
 mod remote;
 
-use crate::event::{Level, RequestError, Response, WatchOpen};
+use crate::event::{Consistency, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
@@ -19,10 +19,11 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, RequestId, Time};
+use model::contract::{Command as _, Filter as _, Operation};
+use model::{BadRequest, Route, Unavailable};
 use references::ReferenceResolver;
 use remote::RemoteCalls;
-use service::merge::Merge;
-use service::shards::Route;
+use service::sharding::Merge;
 
 /// Set in the id of a keyspace that a user has created, and not in the id of a single shard.
 const NAMED: u64 = 1 << 63;
@@ -33,8 +34,18 @@ pub(crate) struct Router {
     pub(crate) remote: RemoteCalls,
     pub(crate) references: ReferenceResolver,
     /// Ranges over several shards that wait for their parts. Each is an admitted request.
-    merges: BTreeMap<u64, Merge>,
+    merges: BTreeMap<u64, PendingMerge>,
     last_merge: u64,
+}
+
+/// A query that waits for the responses of several shards.
+#[derive(Debug)]
+struct PendingMerge {
+    id: RequestId,
+    /// The number of shards that have not responded yet.
+    left: usize,
+    served: Option<Served>,
+    merge: Merge,
 }
 
 impl Router {
@@ -57,7 +68,7 @@ impl Router {
             Some(KeyspaceId::DEFAULT) if should_forward_default(host, now, &request) => {
                 base::sometimes!(DefaultElsewhere);
                 // The other node's state may be older than what this one has shown to its clients.
-                let request = request.with(Level::Linearizable);
+                let request = request.with(Consistency::Linearizable);
                 self.remote.call(host, now, id, GroupId::DEFAULT, &request).map(|()| None)
             }
             Some(keyspace) if keyspace.0 & NAMED != 0 => {
@@ -80,23 +91,26 @@ impl Router {
             return Ok(None);
         };
         let route = match &mut request.body {
-            Body::Write(command) => {
-                if spread.count > 1 {
-                    command.complete_for_shards(&mut host.prng)?;
-                }
-                spread.route_command(command)?
-            }
-            Body::Read(StateQuery::Service(query)) => spread.route_query(query)?,
             _ if spread.count == 1 => Route::One(0),
-            _ => return Err(RequestError::SeveralShards),
+            Body::Write(command) => {
+                command.complete_for_shards(&mut host.prng)?;
+                command.route(&spread)?
+            }
+            Body::Read(StateQuery::Service(query)) => query.route(&spread)?,
+            _ => return Err(BadRequest::SeveralShards.into()),
         };
-        let keyspace = host.keyspace(request.keyspace).ok_or(RequestError::NoSuchKeyspace)?;
+        let keyspace = host.keyspace(request.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
         match route {
             Route::One(shard) => {
-                let group = keyspace.group(shard).ok_or(RequestError::NoSuchKeyspace)?;
+                let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
                 let request = request.of_shard(group);
                 if let Some(missing) = self.references.missing(&spread, (shard, group), &request) {
-                    host.requests.admit(now, id, GroupId::METADATA, size_of::<Request>())?;
+                    host.requests.admit(
+                        now,
+                        (id, &request),
+                        GroupId::METADATA,
+                        size_of::<Request>(),
+                    )?;
                     references::resolve_next(host, subrequests, id, request, missing);
                 } else if host.can_serve(group) {
                     return Ok(Some(request));
@@ -123,16 +137,17 @@ impl Router {
         groups: Vec<GroupId>,
     ) -> Result<(), RequestError> {
         let Body::Read(StateQuery::Service(query)) = &request.body else {
-            return Err(RequestError::SeveralShards);
+            return Err(BadRequest::SeveralShards.into());
         };
-        let merge = Merge::new(id, query, groups.len()).ok_or(RequestError::SeveralShards)?;
-        host.requests.admit(now, id, GroupId::METADATA, size_of::<Merge>())?;
+        let merge = Merge::new(query.clone()).ok_or(BadRequest::SeveralShards)?;
+        host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<Merge>())?;
         self.last_merge += 1;
-        self.merges.insert(self.last_merge, merge);
+        let left = groups.len();
         for (at, group) in groups.into_iter().enumerate() {
-            let part = Request { body: Body::Read(query.part(at == 0).into()), ..request.clone() };
+            let part = Request { body: Body::Read(merge.part(at == 0).into()), ..request.clone() };
             subrequests.submit_to(group, part, Continuation::Part(self.last_merge));
         }
+        self.merges.insert(self.last_merge, PendingMerge { id, left, served: None, merge });
         Ok(())
     }
 
@@ -141,17 +156,28 @@ impl Router {
         &mut self,
         host: &mut ReplicaHost,
         number: u64,
-        term: u64,
-        part: Response,
+        (served, part): (Option<Served>, Response),
     ) {
-        let Some(merge) = self.merges.get_mut(&number) else { return };
-        let response = match part {
-            Response::Service(answer) => merge.add(term, answer).map(Response::Service),
-            error => Some(error),
+        let Some(mut pending) = self.merges.remove(&number) else { return };
+        let Response::Service(part) = part else {
+            return host.requests.complete(pending.id, served, part);
         };
-        if let Some(response) = response {
-            host.requests.answer(merge.id, merge.term().max(term), response);
-            self.merges.remove(&number);
+        if let Some(error) = pending.merge.add(part) {
+            return host.requests.complete(pending.id, served, Response::Service(error));
+        }
+        match (&mut pending.served, served) {
+            (Some(all), Some(served)) => all.add(&served),
+            (first, served) => *first = served,
+        }
+        pending.left -= 1;
+        if pending.left == 0 {
+            host.requests.complete(
+                pending.id,
+                pending.served,
+                Response::Service(pending.merge.finish()),
+            );
+        } else {
+            self.merges.insert(number, pending);
         }
     }
 }
@@ -190,9 +216,11 @@ pub(crate) fn first_local_shard(
     if keyspace.0 & NAMED == 0 {
         return Ok(GroupId(keyspace.0));
     }
-    let shards = &host.keyspace(keyspace).ok_or(RequestError::NoSuchKeyspace)?.shards;
+    let shards = &host.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
     let mut groups = shards.iter().map(|shard| shard.group);
-    groups.find(|group| host.groups.get(*group).is_some()).ok_or(RequestError::Elsewhere)
+    groups
+        .find(|group| host.groups.get(*group).is_some())
+        .ok_or(RequestError::Unavailable(Unavailable::Elsewhere))
 }
 
 /// The shard that holds all keys of a watch. Watches are not forwarded, so it must be on this node.
@@ -203,9 +231,12 @@ pub(crate) fn shard_of_watch(
     if open.keyspace.0 & NAMED == 0 {
         return Ok(GroupId(open.keyspace.0));
     }
-    let keyspace = host.keyspace(open.keyspace).ok_or(RequestError::NoSuchKeyspace)?;
-    let shard = keyspace.spread().of_filter(&open.filter);
-    let group = shard.and_then(|it| keyspace.group(it)).ok_or(RequestError::SeveralShards)?;
+    let keyspace = host.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
+    let shard = match keyspace.spread() {
+        spread if spread.count == 1 => Some(0),
+        spread => spread.of_range(&open.filter.keys()),
+    };
+    let group = shard.and_then(|it| keyspace.group(it)).ok_or(BadRequest::SeveralShards)?;
     let is_here = host.groups.get(group).is_some_and(Replica::is_caught_up);
-    is_here.then_some(group).ok_or(RequestError::Elsewhere)
+    is_here.then_some(group).ok_or(RequestError::Unavailable(Unavailable::Elsewhere))
 }

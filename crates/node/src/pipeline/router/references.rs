@@ -1,14 +1,14 @@
-//! Creates and verifies references from one shard to state in another, such as a lease ([`service::references`]).
+//! Creates and verifies references from one shard to state in another, such as a session ([`service::sharding`]).
 
-use crate::event::{RequestError, Response};
+use crate::event::{Response, Served};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
 use base::{GroupId, RequestId, Time};
 use core::time::Duration;
-use service::references::{self, MissingReferences, ReferenceStep, References};
-use service::shards::Shards;
+use model::{BadRequest, Shards};
+use service::sharding::{self, MissingReferences, ReferenceStep, References};
 
 /// How often the leader of a shard verifies its references.
 const VERIFY_EVERY: Duration = Duration::from_secs(1);
@@ -40,12 +40,12 @@ impl ReferenceResolver {
         id: RequestId,
         request: Box<Request>,
         mut missing: MissingReferences,
-        (term, response): (u64, Response),
+        (served, response): (Option<Served>, Response),
     ) {
-        let Response::Service(answer) = response else {
-            return host.requests.answer(id, term, response);
+        let Response::Service(response) = response else {
+            return host.requests.complete(id, served, response);
         };
-        match missing.on_answer(&mut self.known, answer) {
+        match missing.on_response(&mut self.known, response) {
             ReferenceStep::Next => resolve_next(host, subrequests, id, request, missing),
             ReferenceStep::Write(command) => {
                 let group = request.group();
@@ -56,8 +56,8 @@ impl ReferenceResolver {
                     Continuation::Reference { id, request, missing },
                 );
             }
-            ReferenceStep::Refused(answer) => {
-                host.requests.answer(id, term, Response::Service(answer))
+            ReferenceStep::Rejected(response) => {
+                host.requests.complete(id, served, Response::Service(response))
             }
         }
     }
@@ -89,8 +89,8 @@ impl ReferenceResolver {
 
 /// Deletes the references of `group` that another shard has reported as invalid.
 pub(crate) fn on_verified(subrequests: &mut Subrequests, group: GroupId, response: &Response) {
-    let Response::Service(answer) = response else { return };
-    for command in references::after_verifying(answer) {
+    let Response::Service(response) = response else { return };
+    for command in sharding::after_verifying(response) {
         base::sometimes!(RemoteLeaseEnded);
         let write = Request::of_node(group, Body::Write(command));
         subrequests.submit_to(group, write, Continuation::Ignore);
@@ -122,6 +122,6 @@ pub(super) fn resolve_next(
             let read = step_of(&request, other, Body::Read(query.into()));
             subrequests.submit_to(other, read, Continuation::Reference { id, request, missing });
         }
-        None => host.requests.answer(id, 1, Response::Error(RequestError::NoSuchKeyspace)),
+        None => host.requests.fail(id, BadRequest::NoSuchKeyspace),
     }
 }

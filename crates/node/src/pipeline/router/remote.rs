@@ -1,19 +1,20 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
-use crate::event::{RequestError, Response};
+use crate::event::{RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::duplicates::ReceivedCalls;
 use crate::peer::wire::{CallId, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::Request;
 use crate::request::forwarding::{
-    RemoteAnswer, decode_answer, decode_request, encode_answer, encode_request, is_idempotent,
+    decode_request, decode_response, encode_request, encode_response, is_idempotent,
 };
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
+use model::{Unavailable, UnknownOutcome};
 
 /// The calls between this node and others that have no response yet.
 #[derive(Debug)]
@@ -34,6 +35,7 @@ struct RemoteCall {
     id: RequestId,
     group: GroupId,
     body: Bytes,
+    deadline: Time,
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     /// The node that was asked; `None` while no node is available.
@@ -67,13 +69,13 @@ impl RemoteCall {
         host.outgoing.send(host.factory.sender(self.group), to, message);
     }
 
-    fn complete(&self, host: &mut ReplicaHost, remote: RemoteAnswer) {
+    fn complete(&self, host: &mut ReplicaHost, served: Option<Served>, response: Response) {
         if host.requests.has(self.id)
-            && let Some(replica) = host.groups.get_mut(self.group)
+            && let Some((replica, served)) = host.groups.get_mut(self.group).zip(served.as_ref())
         {
-            replica.reads.on_answered_elsewhere(remote.applied);
+            replica.reads.on_answered_elsewhere(served.index);
         }
-        host.requests.answer(self.id, remote.term, remote.answer);
+        host.requests.complete(self.id, served, response);
     }
 }
 
@@ -92,11 +94,21 @@ impl RemoteCalls {
         group: GroupId,
         request: &Request,
     ) -> Result<(), RequestError> {
-        let body = encode_request(request).ok_or(RequestError::Elsewhere)?;
-        host.requests.admit(now, id, group, body.len())?;
+        let body = encode_request(request).ok_or(Unavailable::Elsewhere)?;
+        host.requests.admit(now, (id, request), group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);
-        let call = RemoteCall { id, group, body, idempotent, to, process, earlier, declined };
+        let call = RemoteCall {
+            id,
+            group,
+            body,
+            deadline: request.deadline,
+            idempotent,
+            to,
+            process,
+            earlier,
+            declined,
+        };
         self.start(host, now, call);
         Ok(())
     }
@@ -128,7 +140,12 @@ impl RemoteCalls {
                 if let Ok(request) = decode_request(&call.body)
                     && host.requests.finish(call.id)
                 {
-                    subrequests.resume(call.id, Box::new(request).of_shard(call.group), None);
+                    subrequests.resume(
+                        call.id,
+                        Box::new(Request { deadline: call.deadline, ..request })
+                            .of_shard(call.group),
+                        None,
+                    );
                 }
                 return false;
             }
@@ -153,15 +170,16 @@ impl RemoteCalls {
         if !self.sent.get(&call_id).is_some_and(was_asked) {
             return Ok(());
         }
-        let remote = decode_answer(body).map_err(|_| "answer cannot be read")?;
+        let (served, response) =
+            decode_response(body).map_err(|_| "remote response cannot be decoded")?;
         let Some(mut call) = self.sent.remove(&call_id) else { return Ok(()) };
-        if remote.answer == Response::Error(RequestError::Elsewhere) {
+        if response == Response::Error(RequestError::Unavailable(Unavailable::Elsewhere)) {
             // That node does not hold the shard. It has executed nothing, and never will under this id.
             (call.to, call.earlier) = (None, Vec::new());
             call.declined.push(from);
             self.start(host, now, call);
         } else {
-            call.complete(host, remote);
+            call.complete(host, served, response);
         }
         Ok(())
     }
@@ -175,7 +193,7 @@ impl RemoteCalls {
             if call.idempotent {
                 call.dispatch(host, now, *call_id);
             } else {
-                call.complete(host, RemoteAnswer::rejected(RequestError::OutcomeLost));
+                host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
             }
             call.idempotent
         });
@@ -186,8 +204,10 @@ impl RemoteCalls {
         self.sent.retain(|_, call| {
             let is_expired = expired.contains(&call.id);
             if is_expired {
-                let why = call.to.map_or(RequestError::NoLeader, |_| RequestError::TimedOut);
-                call.complete(host, RemoteAnswer::rejected(why));
+                let why = call.to.map_or(RequestError::Unavailable(Unavailable::NoLeader), |_| {
+                    RequestError::Unknown(UnknownOutcome::TimedOut)
+                });
+                host.requests.fail(call.id, why);
             }
             !is_expired
         });
@@ -211,8 +231,8 @@ impl RemoteCalls {
         let meant = base::mutant!(RequestToOldProcessExecuted, process == self.last.process, true);
         if !(is_idempotent(group, &request) || meant && self.taken.take(from, call_id)) {
             // It was answered before, or an earlier process may have executed it.
-            let unknown = RemoteAnswer::rejected(RequestError::OutcomeLost);
-            self.respond(host, (from, call_id), group, &unknown);
+            let unknown = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
+            self.respond(host, (from, call_id), group, (None, &unknown));
             return Ok(());
         }
         let id = subrequests.register(Continuation::Peer { to: from, group, call_id });
@@ -220,7 +240,7 @@ impl RemoteCalls {
         if host.can_serve(group) && group > GroupId::METADATA {
             subrequests.resume(id, Box::new(request).of_shard(group), None);
         } else {
-            host.requests.refuse(id, RequestError::Elsewhere);
+            host.requests.reject(id, Unavailable::Elsewhere);
         }
         Ok(())
     }
@@ -231,10 +251,11 @@ impl RemoteCalls {
         host: &mut ReplicaHost,
         (to, call_id): (NodeId, CallId),
         group: GroupId,
-        remote: &RemoteAnswer,
+        (served, response): (Option<&Served>, &Response),
     ) {
         self.executing.remove(&(to, call_id));
-        let message = PeerMessage::RemoteAnswer { call_id, body: encode_answer(remote) };
+        let message =
+            PeerMessage::RemoteResponse { call_id, body: encode_response(served, response) };
         host.outgoing.send(host.factory.sender(group), to, message);
     }
 }

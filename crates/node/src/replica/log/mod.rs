@@ -4,7 +4,7 @@ pub(crate) mod pending_changes;
 pub(crate) mod retained_vote;
 
 use crate::disk::stall::STALL_ELECTIONS;
-use crate::event::{Action, Note, Response};
+use crate::event::{Action, Consistency, Note, Response, Served};
 use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -195,8 +195,26 @@ impl ReplicatedLog {
 
     /// Responds to an admitted request, in the current term.
     #[inline]
-    pub(super) fn respond(&self, turn: &mut TurnContext<'_>, id: RequestId, response: Response) {
-        turn.requests.answer(id, self.term(), response);
+    /// The position of a response that shows the state at `index`.
+    pub(crate) fn served(&self, index: Index, consistency: Consistency) -> Served {
+        Served {
+            group: self.sender.group,
+            index,
+            term: self.term(),
+            consistency,
+            other_shards: Vec::new(),
+        }
+    }
+
+    /// Responds to a pending request that took effect, or was read linearizably, at `index`.
+    pub(super) fn respond(
+        &self,
+        turn: &mut TurnContext<'_>,
+        id: RequestId,
+        index: Index,
+        response: Response,
+    ) {
+        turn.requests.complete(id, Some(self.served(index, Consistency::Linearizable)), response);
     }
 
     pub(crate) const fn protocol(&self) -> &Protocol {

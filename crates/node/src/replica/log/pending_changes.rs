@@ -32,13 +32,13 @@ pub(crate) fn reason_to_reject(
         Change::Join(member) => members::Change::Add(member.id, 0),
         Change::Promote(node) => members::Change::Promote(node),
         // The node that reports it dead may be the only one that is cut off from it.
-        Change::Leave(node) | Change::Remove { node, dead: true }
+        Change::Remove { node, dead: true }
             if metadata.keyspaces().has_holder(node)
                 && base::mutant!(MemberRemovedBeforeDrain, is_heard(node), false) =>
         {
             return Some(NotProposed::AtRisk);
         }
-        Change::Leave(node) | Change::Remove { node, .. } => members::Change::Remove(node),
+        Change::Remove { node, .. } => members::Change::Remove(node),
         _ => return None,
     };
     if turn.reconciled < metadata.changed()

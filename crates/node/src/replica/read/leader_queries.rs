@@ -5,7 +5,7 @@ use crate::peer::wire::CallId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{NodeId, RequestId};
-use service::request::Query;
+use service::Query;
 
 /// The queries of one group.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl LeaderQueries {
     }
 
     /// Takes the answered query, if it is still pending.
-    pub(crate) fn on_answer(&mut self, call_id: CallId) -> Option<(RequestId, Query)> {
+    pub(crate) fn on_response(&mut self, call_id: CallId) -> Option<(RequestId, Query)> {
         self.sent.remove(&call_id).map(|sent| (sent.id, sent.query))
     }
 

@@ -6,8 +6,8 @@ pub(crate) mod pending;
 pub(crate) mod restart_guard;
 
 use super::log::ReplicatedLog;
-use super::state::AppliedState;
-use crate::event::{RequestError, Response};
+use super::state::{AppliedState, session_table};
+use crate::event::{Consistency, Response, Unavailable};
 use crate::peer::wire::{CallId, PeerMessage};
 use crate::replica::read::leader_queries::LeaderQueries;
 use crate::replica::read::pending::{PendingRead, ReadOrigin, Reads};
@@ -18,9 +18,11 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::Input;
+use core::ops::ControlFlow;
 use core::time::Duration;
-use service::request::{Answer, Query};
-use service::volatile::LeaderAnswer;
+use model::contract::Query as _;
+use model::session::{SessionOutcome, SessionStatus};
+use service::Query;
 
 /// The reads of one group.
 #[derive(Debug)]
@@ -115,23 +117,28 @@ impl ReadPath {
         if let ReadOrigin::Client(id) | ReadOrigin::Weak(id) = read.origin
             && let Err(why) = state.authorize_read(turn.requests, id, &read.query)
         {
-            return log.respond(turn, id, Response::Error(why));
+            return turn.requests.fail(id, why);
         }
         match (read.origin, &read.query) {
             // The other node retries, and rejects the query itself once it has applied the fence.
             (ReadOrigin::Peer(from, call_id, auth_revision), _)
                 if auth_revision < state.fence() =>
             {
-                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
+                log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: None });
             }
-            (origin, StateQuery::Service(query)) if query.is_for_leader() => {
+            (origin, StateQuery::Service(query)) if query.session().is_some() => {
                 self.serve_as_leader(turn, log, state, origin, query);
             }
             (ReadOrigin::Client(id), StateQuery::Snapshot { .. }) => {
-                log.respond(turn, id, Response::Snapshot(state.snapshot(false)));
+                let snapshot = state.snapshot(log.protocol().kind(), false);
+                log.respond(turn, id, state.place.index, Response::Snapshot(snapshot));
             }
-            (ReadOrigin::Client(id) | ReadOrigin::Weak(id), query) => {
-                log.respond(turn, id, state.machine.query(query));
+            (ReadOrigin::Client(id), query) => {
+                log.respond(turn, id, state.place.index, state.machine.query(query))
+            }
+            (ReadOrigin::Weak(id), query) => {
+                let served = log.served(state.place.index, Consistency::Serializable);
+                turn.requests.complete(id, Some(served), state.machine.query(query));
             }
             (ReadOrigin::Replica | ReadOrigin::Peer(..), _) => {}
         }
@@ -189,12 +196,13 @@ impl ReadPath {
                 Ok(())
                     if read.query == (StateQuery::Snapshot { partial: true }) && !lacks_state =>
                 {
-                    Response::Snapshot(state.snapshot(true))
+                    Response::Snapshot(state.snapshot(log.protocol().kind(), true))
                 }
-                Ok(()) => Response::Error(RequestError::NoLeader),
+                Ok(()) => Response::Error(Unavailable::NoLeader.into()),
                 Err(why) => Response::Error(why),
             };
-            log.respond(turn, id, response);
+            let served = log.served(state.place.index, Consistency::Serializable);
+            turn.requests.complete(id, Some(served), response);
         }
     }
 
@@ -210,7 +218,7 @@ impl ReadPath {
         log.dirty = true;
         let auth_revision = turn.requests.auth_revision(id);
         if auth_revision < state.fence() {
-            return log.respond(turn, id, Response::Error(RequestError::RightsChanged));
+            return turn.requests.fail(id, Unavailable::RightsChanged);
         }
         match log.leader() {
             Some(leader) if leader == log.me => base::mutant!(
@@ -250,16 +258,19 @@ impl ReadPath {
         }
     }
 
-    /// Handles the leader's answer. `None` means that the query must be retried.
-    pub(super) fn on_leader_answer(
+    /// Handles the leader's response. `None` means that the query must be retried.
+    pub(super) fn on_leader_response(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
+        state: &AppliedState,
         call_id: CallId,
-        answer: Option<Answer>,
+        status: Option<SessionStatus>,
     ) {
-        match (self.leader_queries.on_answer(call_id), answer) {
-            (Some((id, query)), Some(answer)) => self.complete(turn, log, id, &query, answer),
+        match (self.leader_queries.on_response(call_id), status) {
+            (Some((id, query)), Some(status)) => {
+                self.complete(turn, log, state, (id, &query), status)
+            }
             (Some((id, query)), None) => self.leader_queries.park(id, query),
             (None, _) => {}
         }
@@ -274,18 +285,21 @@ impl ReadPath {
         origin: ReadOrigin,
         query: &Query,
     ) {
-        let Some(service) = state.machine.service() else { return };
-        match state.volatile.answer(service, origin, query, turn.now) {
-            LeaderAnswer::Answer(ReadOrigin::Client(id), answer) => {
-                self.complete(turn, log, id, query, answer);
+        let Some(((table, _), request)) = session_table(&state.machine).zip(query.session()) else {
+            return;
+        };
+        match (state.sessions.answer(request, table, turn.now), origin) {
+            (SessionOutcome::Status(status), ReadOrigin::Client(id)) => {
+                self.complete(turn, log, state, (id, query), status)
             }
-            LeaderAnswer::Answer(ReadOrigin::Peer(from, call_id, _), answer) => {
-                let answer = Some(Box::new(answer));
-                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer });
+            (SessionOutcome::Status(status), ReadOrigin::Peer(from, call_id, _)) => {
+                log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: Some(status) });
             }
-            LeaderAnswer::Later(origin) => self.postpone(turn, log, origin, query),
-            LeaderAnswer::Waits
-            | LeaderAnswer::Answer(ReadOrigin::Weak(_) | ReadOrigin::Replica, _) => {}
+            (SessionOutcome::Status(_), ReadOrigin::Weak(_) | ReadOrigin::Replica) => {}
+            (SessionOutcome::Ending, _) => self.postpone(turn, log, origin, query),
+            (SessionOutcome::NeedsEntry, _) => {
+                state.sessions.wait((origin, query.clone()), request)
+            }
         }
     }
 
@@ -300,24 +314,26 @@ impl ReadPath {
         match origin {
             ReadOrigin::Client(id) => self.leader_queries.park(id, query.clone()),
             ReadOrigin::Peer(from, call_id, _) => {
-                log.send(turn, from, PeerMessage::LeaderAnswer { call_id, answer: None });
+                log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: None });
             }
             ReadOrigin::Weak(_) | ReadOrigin::Replica => {}
         }
     }
 
-    /// Responds with the leader's answer, after a linearizable read if the query also needs replicated state.
+    /// Responds with the leader's response, after a linearizable read if the query also needs replicated state.
     fn complete(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        id: RequestId,
-        query: &Query,
-        answer: Answer,
+        state: &AppliedState,
+        (id, query): (RequestId, &Query),
+        status: SessionStatus,
     ) {
-        match query.after_leader(&answer) {
-            Some(query) => self.read(log, ReadOrigin::Client(id), query.into()),
-            None => log.respond(turn, id, Response::Service(answer)),
+        match query.with_session(status, state.machine.revision()) {
+            ControlFlow::Continue(query) => self.read(log, ReadOrigin::Client(id), query.into()),
+            ControlFlow::Break(response) => {
+                log.respond(turn, id, state.place.index, Response::Service(response))
+            }
         }
     }
 
@@ -329,8 +345,8 @@ impl ReadPath {
         state: &mut AppliedState,
         number: u64,
     ) {
-        let Some(service) = state.machine.service() else { return };
-        for (origin, query) in state.volatile.on_committed(service, number, turn.now) {
+        let Some((table, log_time)) = session_table(&state.machine) else { return };
+        for ((origin, query), _) in state.sessions.on_committed(number, table, log_time, turn.now) {
             self.serve_as_leader(turn, log, state, origin, &query);
         }
     }

@@ -5,7 +5,7 @@ use super::feeds::{Cursors, FeedId, Feeds};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::{Revision, WatchKey};
-use service::request::WatchChanges;
+use service::Events;
 
 /// Names a cohort; never used twice.
 pub(super) type CohortId = u64;
@@ -19,7 +19,7 @@ pub(super) type WatchCursor = (FeedId, Revision);
 /// A batch of events for a cohort.
 #[derive(Clone, Debug)]
 pub(super) struct CohortBatch {
-    pub(super) changes: WatchChanges,
+    pub(super) changes: Events,
     /// The members' next revision after this batch.
     pub(super) next: Revision,
     /// The batch is at its size limit, so reading again would give the same result.

@@ -2,7 +2,7 @@
 //!
 //! All watches with the same filter share a *feed*. While one of them is caught up the feed is *live*: its keys are in
 //! the index, and its backlog has every change to them. A write therefore costs nothing for the watches of other keys,
-//! and a compaction takes nothing from a watch that keeps up.
+//! and discarding history takes nothing from a watch that keeps up.
 //!
 //! The backlogs of a group are bounded together. When they are too large the oldest changes are dropped, and the
 //! watches that lack them read the service's history, like a watch that starts in the past.
@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{WATCH_BATCH_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
 use core::ops::Range;
-use service::request::{Change, Filter};
-use service::state::{Compacted, State, WatchPage};
+use model::contract::{Change as _, Filter as _, NotRetained, Page};
+use service::{Change, Events, Filter, State};
 
 /// Names a feed; never used twice.
 pub(super) type FeedId = u64;
@@ -37,7 +37,7 @@ struct Feed {
     /// Changes to its keys that some watch has not read, in order. Empty unless the feed is live.
     backlog: VecDeque<Arc<Change>>,
     /// Revisions without a change to its keys, which came before the changes that were dropped last. The cursor of an
-    /// idle watch does not move, so it may stand in compacted history although it has missed nothing there.
+    /// idle watch does not move, so it may stand in discarded history although it has missed nothing there.
     quiet: Range<Revision>,
 }
 
@@ -217,7 +217,7 @@ impl Feeds {
         id: FeedId,
         from: Revision,
         state: &State,
-    ) -> Option<Result<WatchPage, Compacted>> {
+    ) -> Option<Result<Page<Events>, NotRetained>> {
         if let Some(feed) = base::mutant!(CompactionOvertakesWatch, self.live(id, from), None) {
             return Some(Ok(feed.page(from, self.seen.next())));
         }
@@ -229,7 +229,7 @@ impl Feeds {
 
 impl Feed {
     /// The first whole revisions of the backlog from `from` on. The backlog is complete up to `end`.
-    fn page(&self, from: Revision, end: Revision) -> WatchPage {
+    fn page(&self, from: Revision, end: Revision) -> Page<Events> {
         let start = self.backlog.partition_point(|change| change.revision() < from);
         let changes = || self.backlog.range(start..).map(|change| &**change);
         let (mut next, mut last, mut revisions, mut bytes) = (end, None, 0, 0);
@@ -244,6 +244,6 @@ impl Feed {
             }
         }
         let page = || changes().take_while(|change| change.revision() < next);
-        WatchPage { changes: self.filter.select(page()), next, visited: page().count() }
+        Page { events: self.filter.select(page()), next, visited: page().count() }
     }
 }

@@ -6,7 +6,7 @@
 use alloc::boxed::Box;
 use bytes::Bytes;
 use core::cmp::Ordering;
-use service::request::KeyRange;
+use model::KeyRange;
 
 /// Key ranges, each under a unique id.
 #[derive(Debug)]

@@ -19,7 +19,8 @@ use base::{Revision, Time, WatchKey, sometimes};
 use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
 use feeds::Feeds;
 use limiter::RateLimiter;
-use service::state::{Compacted, State, WatchPage};
+use model::contract::{Change as _, NotRetained, Page};
+use service::State;
 
 /// Visiting this many changes costs as much as notifying one watch.
 const VISITS_PER_WORK: usize = 16;
@@ -56,13 +57,13 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    /// Opens a watch, unless it starts at a compacted revision.
+    /// Opens a watch, unless it starts at a discarded revision.
     pub(crate) fn open(
         &mut self,
         key: WatchKey,
         open: WatchOpen,
         state: &State,
-    ) -> Result<(), Compacted> {
+    ) -> Result<(), NotRetained> {
         self.on_changed(state);
         if let Some(from) = open.from.filter(|from| *from <= state.revision()) {
             sometimes!(WatchCaughtUp);
@@ -72,7 +73,7 @@ impl Watches {
         Ok(())
     }
 
-    /// Opens a watch of a state at `revision`, whose data may be unloaded. If the watch starts at a compacted revision,
+    /// Opens a watch of a state at `revision`, whose data may be unloaded. If the watch starts at a discarded revision,
     /// it ends when its history is read.
     pub(crate) fn open_unchecked(&mut self, key: WatchKey, open: WatchOpen, revision: Revision) {
         self.feeds.seen = self.feeds.seen.max(revision);
@@ -199,10 +200,10 @@ impl Watches {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
         let Some(read) = self.feeds.read(feed, from, state) else { return };
         match read {
-            Err(Compacted { oldest }) => {
-                self.end(cohort, &WatchEvent::Compacted { oldest }, term, work, out);
+            Err(NotRetained { oldest }) => {
+                self.end(cohort, &WatchEvent::NotRetained { oldest }, term, work, out);
             }
-            Ok(WatchPage { changes, next, visited }) => {
+            Ok(Page { events: changes, next, visited }) => {
                 base::invariant!(I72, next > from, "{next:?} after {from:?}");
                 if changes.is_empty() {
                     *work -= 1;

@@ -6,7 +6,7 @@ pub(crate) mod pending;
 use super::log::ReplicatedLog;
 use super::log::pending_changes::reason_to_reject;
 use super::state::AppliedState;
-use crate::event::Response;
+use crate::event::{RequestError, Response};
 use crate::peer::duplicates::{Delivery, Duplicates};
 use crate::peer::wire::{CallId, NotProposed, PeerMessage};
 use crate::replica::turn::TurnContext;
@@ -34,11 +34,11 @@ pub(crate) struct WritePath {
     numbered: Numbered,
     /// No housekeeping command is proposed before this time.
     housekeeping_after: Time,
-    /// Compactions whose clients wait until the memory is freed.
+    /// Writes whose clients wait until the memory is freed.
     wait_for_sweep: BTreeSet<RequestId>,
     /// Those of them that are applied, with their responses.
-    unswept: Vec<(RequestId, Response)>,
-    /// How many compacted changes one turn frees.
+    unswept: Vec<(RequestId, Index, Response)>,
+    /// How many discarded changes one turn frees.
     sweep_per_turn: usize,
 }
 
@@ -235,10 +235,10 @@ impl WritePath {
         if log.leader().is_none() || turn.now < self.housekeeping_after {
             return;
         }
-        let AppliedState { machine, volatile, .. } = state;
-        let body = machine
-            .housekeeping(turn.own, log.leads())
-            .or_else(|| volatile.housekeeping(machine.service()?, log.me, log.leads(), turn.clock));
+        let AppliedState { machine, policy, .. } = state;
+        let body = machine.housekeeping(turn.own, log.leads()).or_else(|| {
+            policy.as_mut()?.housekeeping(machine.service()?, log.me, log.leads(), turn.clock)
+        });
         if let Some(body) = body {
             self.housekeeping_after = turn.now + log.election_timeout * HOUSEKEEPING_TIMEOUTS;
             self.write(turn, log, machine, WriteOrigin::Housekeeping, body);
@@ -250,7 +250,7 @@ impl WritePath {
         self.housekeeping_after = if applied { now } else { now + log.unknown_timeout() };
     }
 
-    /// Delays the response to this request until compacted history has been freed.
+    /// Delays the response to this request until discarded history has been freed.
     pub(crate) fn wait_for_sweep(&mut self, id: RequestId) {
         self.wait_for_sweep.insert(id);
     }
@@ -260,17 +260,22 @@ impl WritePath {
         turn: &mut TurnContext<'_>,
         log: &ReplicatedLog,
         state: &AppliedState,
-        id: RequestId,
+        (id, index): (RequestId, Index),
         response: Response,
     ) {
         if self.wait_for_sweep.remove(&id) && !state.is_swept() {
-            self.unswept.push((id, response));
+            self.unswept.push((id, index, response));
         } else {
-            log.respond(turn, id, response);
+            log.respond(turn, id, index, response);
         }
     }
 
-    /// Frees a bounded part of the compacted history.
+    pub(super) fn fail(&mut self, turn: &mut TurnContext<'_>, id: RequestId, why: RequestError) {
+        self.wait_for_sweep.remove(&id);
+        turn.requests.fail(id, why);
+    }
+
+    /// Frees a bounded part of the discarded history.
     pub(super) fn sweep(
         &mut self,
         turn: &mut TurnContext<'_>,
@@ -282,7 +287,9 @@ impl WritePath {
             base::sometimes!(SweepSliced);
         }
         if state.is_swept() {
-            self.unswept.drain(..).for_each(|(id, response)| log.respond(turn, id, response));
+            self.unswept
+                .drain(..)
+                .for_each(|(id, index, response)| log.respond(turn, id, index, response));
         }
     }
 
@@ -293,7 +300,7 @@ impl WritePath {
     /// Drops expired requests. Returns those that were never proposed.
     pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) -> BTreeSet<RequestId> {
         self.wait_for_sweep.retain(|id| !expired.contains(id));
-        self.unswept.retain(|(id, _)| !expired.contains(id));
+        self.unswept.retain(|(id, ..)| !expired.contains(id));
         self.pending.forget(expired)
     }
 }

@@ -7,7 +7,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use base::{Ballot, Index};
 use consensus::entry::Entry;
-use service::request::ClientId;
+use model::ClientId;
 
 /// The newest numbered write of each client in the part of the log that is not applied.
 #[derive(Debug, Default)]

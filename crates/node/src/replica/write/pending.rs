@@ -13,6 +13,7 @@ use base::{Ballot, Index, NodeId, RequestId, Time, mutant, sometimes};
 use bytes::Bytes;
 use consensus::contract::Lead;
 use consensus::entry::Entry;
+use model::UnknownOutcome;
 
 /// The limit on results cached for forwarded writes whose log position is not known yet.
 const RECENT_MAX: usize = 8192;
@@ -32,8 +33,8 @@ pub(crate) enum WriteOrigin {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WriteOutcome {
     pub(crate) owner: WriteOrigin,
-    /// The state machine's answer, or why there is none.
-    pub(crate) result: Result<Option<Response>, RequestError>,
+    /// The index of its entry and the state machine's response, or why there is none.
+    pub(crate) result: Result<(Index, Option<Response>), RequestError>,
 }
 
 /// A write that was forwarded to the leader.
@@ -148,9 +149,10 @@ impl Writes {
         let it = self.answered(from, call_id)?;
         let lasts = lead == Lead { ballot: it.ballot, leader: Some(from) };
         let outcome = match place {
-            None if lasts || it.until.is_some() => {
-                Some(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) })
-            }
+            None if lasts || it.until.is_some() => Some(WriteOutcome {
+                owner: it.owner,
+                result: Err(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
+            }),
             None => {
                 // The log will show the outcome once it reaches the next ballot.
                 self.forwarded.insert(call_id, it);
@@ -211,9 +213,9 @@ impl Writes {
         let here = || self.recent.iter().filter(|(at, ..)| *at == index);
         let found = here().find(|(_, by, _)| *by == ballot);
         let result = match found {
-            Some((.., answer)) => Ok(answer.clone()),
+            Some((.., response)) => Ok((index, response.clone())),
             None if here().next().is_some() => return self.retry_or_fail(owner, body),
-            None => Err(RequestError::OutcomeLost),
+            None => Err(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
         };
         Some(WriteOutcome { owner, result })
     }
@@ -226,7 +228,10 @@ impl Writes {
             self.parked.push_back((owner, body));
             return None;
         }
-        Some(WriteOutcome { owner, result: Err(RequestError::LeaderChanged) })
+        Some(WriteOutcome {
+            owner,
+            result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
+        })
     }
 
     /// Records a write's log position.
@@ -245,11 +250,11 @@ impl Writes {
         &mut self,
         index: Index,
         ballot: Ballot,
-        answer: Option<Response>,
+        response: Option<Response>,
         outcomes: &mut Vec<WriteOutcome>,
     ) {
         if !self.forwarded.is_empty() {
-            self.recent.push_back((index, ballot, answer.clone()));
+            self.recent.push_back((index, ballot, response.clone()));
             if self.recent.len() > RECENT_MAX {
                 self.recent.pop_front();
             }
@@ -258,7 +263,7 @@ impl Writes {
         for PlacedWrite { owner, ballot: by, body } in waiting {
             let won = mutant!(WriteMatchedByIndexAlone, by == ballot, true);
             if won {
-                outcomes.push(WriteOutcome { owner, result: Ok(answer.clone()) });
+                outcomes.push(WriteOutcome { owner, result: Ok((index, response.clone())) });
             } else {
                 outcomes.extend(self.retry_or_fail(owner, body));
             }
@@ -317,7 +322,10 @@ impl Writes {
     pub(crate) fn on_skipped(&mut self, index: Index, outcomes: &mut Vec<WriteOutcome>) {
         let behind = self.placed.split_off(&index.next());
         for it in core::mem::replace(&mut self.placed, behind).into_values().flatten() {
-            outcomes.push(WriteOutcome { owner: it.owner, result: Err(RequestError::OutcomeLost) });
+            outcomes.push(WriteOutcome {
+                owner: it.owner,
+                result: Err(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
+            });
         }
         self.recent.clear();
     }
@@ -362,8 +370,10 @@ impl Writes {
             let gone = gone(it);
             if gone {
                 sometimes!(OutcomeUnknown);
-                let lost =
-                    WriteOutcome { owner: it.owner, result: Err(RequestError::LeaderChanged) };
+                let lost = WriteOutcome {
+                    owner: it.owner,
+                    result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
+                };
                 let again = (it.owner, it.body.clone());
                 mutant!(UnknownOutcomeRetried, outcomes.push(lost), parked.push_back(again));
             }
@@ -412,6 +422,7 @@ impl Writes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::Unavailable;
 
     const LEADER: NodeId = NodeId(1);
     const BALLOT: Ballot = Ballot::new(3, LEADER);
@@ -441,10 +452,10 @@ mod tests {
         assert_eq!(
             applied(&mut writes, 5, BALLOT),
             [
-                WriteOutcome { owner: CLIENT, result: Ok(None) },
+                WriteOutcome { owner: CLIENT, result: Ok((Index(5), None)) },
                 WriteOutcome {
                     owner: WriteOrigin::Housekeeping,
-                    result: Err(RequestError::LeaderChanged)
+                    result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged))
                 },
             ]
         );
@@ -473,7 +484,7 @@ mod tests {
         assert_eq!(applied(&mut writes, 4, BALLOT), []);
         let place = Some((Index(4), BALLOT));
         let outcome = writes.on_forwarded(LEADER, id, place, Index(4), LEAD);
-        assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok(None) }));
+        assert_eq!(outcome, Some(WriteOutcome { owner: CLIENT, result: Ok((Index(4), None)) }));
     }
 
     /// A fully applied log with these bodies, starting after `base`.
@@ -509,7 +520,7 @@ mod tests {
             outcomes,
             [WriteOutcome {
                 owner: WriteOrigin::Housekeeping,
-                result: Err(RequestError::LeaderChanged)
+                result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged))
             }]
         );
         assert_eq!(writes.unpark(), [(CLIENT, BODY)]);
@@ -519,7 +530,10 @@ mod tests {
 
     #[test]
     fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
-        let lost = [WriteOutcome { owner: CLIENT, result: Err(RequestError::LeaderChanged) }];
+        let lost = [WriteOutcome {
+            owner: CLIENT,
+            result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
+        }];
         let outcomes =
             |base, bodies: &[&'static [u8]], end: fn(&mut Writes, &mut Vec<WriteOutcome>)| {
                 let mut writes = Writes::new(1);
@@ -579,8 +593,8 @@ mod tests {
     fn a_leader_that_can_take_nothing_is_not_asked_again() {
         let mut writes = Writes::new(1);
         for (why, rejected) in [
-            (NotProposed::Busy, RequestError::TooManyRequests),
-            (NotProposed::NoSpace, RequestError::NoSpace),
+            (NotProposed::Busy, RequestError::Unavailable(Unavailable::TooManyRequests)),
+            (NotProposed::NoSpace, RequestError::Unavailable(Unavailable::NoSpace)),
         ] {
             let id = writes.forward(CLIENT, LED, BODY, Index(3));
             let outcome = writes.on_not_proposed(LEADER, id, why, Time(5));

@@ -1,6 +1,5 @@
 //! Checks requests and watches against the caller's permissions.
 
-use crate::request::response::RequestError;
 use crate::request::{Body, Request, StateQuery, WatchOpen};
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -8,9 +7,9 @@ use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
 use base::KeyspaceId;
 use bytes::Bytes;
-use metadata::users::Caller;
-use metadata::users::{Access as Allowed, ROOT, Scope, User, Users, UsersQuery};
-use service::request::{Access, KeyRange, Need};
+use metadata::users::{Access as Allowed, Caller, ROOT, Scope, User, Users, UsersQuery};
+use model::contract::{Filter, Operation};
+use model::{Access, Forbidden, KeyRange, Need, RequestError};
 
 /// The capacity of the permission cache.
 const CACHE_MAX: usize = 1024;
@@ -20,8 +19,8 @@ const CACHE_MAX: usize = 1024;
 pub(crate) struct Granted {
     /// The auth revision of the check.
     pub(crate) revision: u64,
-    /// Remaining checks, which depend on the keys attached to these leases.
-    pub(crate) leases: Vec<(i64, Access)>,
+    /// Remaining checks, which depend on the keys of these sessions.
+    pub(crate) sessions: Vec<(i64, Access)>,
 }
 
 /// The permitted key ranges in one keyspace.
@@ -82,6 +81,7 @@ impl Rights {
                 need(Need::User);
                 command.each_need(need);
             }
+            Body::Fence(_) => need(Need::Node),
             Body::Read(query) => each_need_of_read(users, caller, query, need),
             Body::Status | Body::Shards => need(Need::User),
             Body::ChangeMembers(_)
@@ -107,12 +107,11 @@ impl Rights {
         keyspace: KeyspaceId,
         each: impl FnOnce(&mut dyn FnMut(Need)),
     ) -> Result<Granted, RequestError> {
-        let mut granted = Granted { revision: users.revision(), leases: Vec::new() };
+        let mut granted = Granted { revision: users.revision(), sessions: Vec::new() };
         let mut who =
             if users.enabled() { self.who(users, caller, keyspace)? } else { Principal::Root };
-        let (mut refused, mut any) = (None, false);
+        let mut refused = None;
         each(&mut |need| {
-            any = true;
             let allowed = match (need, &mut who) {
                 (Need::Node, _) => false,
                 (_, Principal::Root) => true,
@@ -121,21 +120,20 @@ impl Rights {
                 (Need::Keys(range, access), Principal::User(rights)) => {
                     rights.allows(&range, access)
                 }
-                (Need::Lease(id, access), _) => {
-                    granted.leases.push((id, access));
+                (Need::Session(id, access), _) => {
+                    granted.sessions.push((id, access));
                     true
                 }
             };
             if !allowed {
                 let nobody = matches!(who, Principal::Nobody);
-                refused =
-                    Some(if nobody { RequestError::Unauthenticated } else { RequestError::Denied });
+                refused = Some(if nobody {
+                    RequestError::Forbidden(Forbidden::Unauthenticated)
+                } else {
+                    RequestError::Forbidden(Forbidden::Denied)
+                });
             }
         });
-        if !any && keyspace != KeyspaceId::DEFAULT && matches!(who, Principal::Nobody) {
-            // An empty transaction needs no permission, but would reveal whether the keyspace exists.
-            refused = Some(RequestError::Unauthenticated);
-        }
         refused.map_or(Ok(granted), Err)
     }
 
@@ -170,12 +168,12 @@ impl Rights {
             Entry::Vacant(entry) => match users.users.get(name) {
                 Some(user) => entry.insert(UserRights::of(users, user, keyspace)),
                 // A certificate may name an unknown user. A token was issued to a user that existed.
-                None if *since == u64::MAX => return Err(RequestError::Denied),
-                None => return Err(RequestError::TokenInvalid),
+                None if *since == u64::MAX => return Err(Forbidden::Denied.into()),
+                None => return Err(Forbidden::TokenInvalid.into()),
             },
         };
         match rights {
-            _ if rights.since > *since => Err(RequestError::TokenInvalid),
+            _ if rights.since > *since => Err(RequestError::Forbidden(Forbidden::TokenInvalid)),
             _ if rights.is_root => Ok(Principal::Root),
             _ => Ok(Principal::User(rights)),
         }
@@ -214,7 +212,11 @@ fn each_need_of_read(
     need: &mut dyn FnMut(Need),
 ) {
     match query {
-        StateQuery::Service(query) => query.each_need(need),
+        StateQuery::Service(query) => {
+            // Even a query without keys reveals the revision, and whether the keyspace exists.
+            need(Need::User);
+            query.each_need(need);
+        }
         StateQuery::Members | StateQuery::Keyspaces | StateQuery::Drained => need(Need::User),
         StateQuery::Users(query) => need(of_query(users, caller, query)),
         StateQuery::Snapshot { .. } => need(Need::Root),

@@ -7,11 +7,11 @@ use base::KeyspaceId;
 use base::codec::Reader;
 use base::prng::Prng;
 use bytes::Bytes;
-use metadata::users::Caller;
 use metadata::users::{
-    Access, Permission, Scope, Users, UsersAnswer, UsersChange, UsersError, UsersQuery,
+    Access, Caller, Permission, Scope, Users, UsersChange, UsersError, UsersQuery, UsersResponse,
 };
-use service::request::{Command, KeyRange, Query};
+use model::Forbidden;
+use service::request::{Command, KeyRange};
 
 const HERE: KeyspaceId = KeyspaceId::DEFAULT;
 
@@ -66,13 +66,13 @@ fn may(users: &Users, caller: &Caller, body: Body) -> Result<u64, RequestError> 
 }
 
 fn read(range: KeyRange) -> Body {
-    let query = kv::command::Query::Range(kv::command::RangeQuery::of(range));
-    Body::Read(StateQuery::Service(Query::Kv(query)))
+    let query = etcd::Query::Range(etcd::RangeQuery::of(range));
+    Body::Read(query.into())
 }
 
 fn put(key: &'static str, want_previous: bool) -> Body {
-    let put = kv::command::Put { key: name(key), value: None, lease: None, want_previous };
-    Body::Write(Command::Etcd(kv::command::Command::Put(put)))
+    let put = etcd::Put { key: name(key), value: None, lease: None, want_previous };
+    Body::Write(Command::Etcd(etcd::Command::Put(put)))
 }
 
 fn span(start: &'static str, end: &'static str) -> KeyRange {
@@ -82,7 +82,7 @@ fn span(start: &'static str, end: &'static str) -> KeyRange {
 #[test]
 fn the_roles_of_a_user_permit_together_what_none_does_alone() {
     let users = users();
-    let denied = Err(RequestError::Denied);
+    let denied = Err(RequestError::Forbidden(Forbidden::Denied));
     let revision = Ok(users.revision());
     for (body, wanted) in [
         (read(span("a", "g")), revision),
@@ -105,10 +105,16 @@ fn the_roles_of_a_user_permit_together_what_none_does_alone() {
         let root = Caller::User { name: name("root"), since: u64::MAX };
         let login = matches!(body, Body::Read(StateQuery::Users(UsersQuery::Login(_))));
         assert_eq!(may(&users, &root, body.clone()), if login { denied } else { revision });
-        assert_eq!(may(&users, &Caller::Anonymous, body), Err(RequestError::Unauthenticated));
+        assert_eq!(
+            may(&users, &Caller::Anonymous, body),
+            Err(RequestError::Forbidden(Forbidden::Unauthenticated))
+        );
     }
     let elsewhere = Request::new(ann(), KeyspaceId(77), read(KeyRange::One(name("a"))));
-    assert_eq!(Rights::default().of_request(&users, &elsewhere).err(), Some(RequestError::Denied));
+    assert_eq!(
+        Rights::default().of_request(&users, &elsewhere).err(),
+        Some(RequestError::Forbidden(Forbidden::Denied))
+    );
 }
 
 #[test]
@@ -120,7 +126,7 @@ fn rights_to_a_deleted_keyspace_are_none_to_the_next_one() {
     users.forget_keyspace(KeyspaceId(77));
     assert_eq!(users.bytes, bytes, "nobody had a right there");
     users.forget_keyspace(HERE);
-    assert_eq!(get(&users), Err(RequestError::Denied));
+    assert_eq!(get(&users), Err(RequestError::Forbidden(Forbidden::Denied)));
     assert!(users.bytes < bytes && users.restricted() == users.revision());
 }
 
@@ -128,7 +134,7 @@ fn rights_to_a_deleted_keyspace_are_none_to_the_next_one() {
 fn a_token_of_an_earlier_user_or_password_is_void() {
     let mut users = users();
     let status = |users: &Users| match users.query(&UsersQuery::Status) {
-        Ok(UsersAnswer::Status { revision, .. }) => revision,
+        Ok(UsersResponse::Status { revision, .. }) => revision,
         other => panic!("{other:?}"),
     };
     let caller = Caller::User { name: name("ann"), since: status(&users) };
@@ -138,13 +144,13 @@ fn a_token_of_an_earlier_user_or_password_is_void() {
     assert!(may(&users, &caller, read()).is_ok(), "that was not about ann");
     let password = name("another hash");
     users.apply(UsersChange::ChangePassword { name: name("ann"), password }).unwrap();
-    assert_eq!(may(&users, &caller, read()), Err(RequestError::TokenInvalid));
+    assert_eq!(may(&users, &caller, read()), Err(RequestError::Forbidden(Forbidden::TokenInvalid)));
     let caller = Caller::User { name: name("ann"), since: status(&users) };
     assert!(may(&users, &caller, read()).is_ok());
     users.apply(UsersChange::DeleteUser(name("ann"))).unwrap();
-    assert_eq!(may(&users, &caller, read()), Err(RequestError::TokenInvalid));
+    assert_eq!(may(&users, &caller, read()), Err(RequestError::Forbidden(Forbidden::TokenInvalid)));
     users.apply(add_user("ann")).unwrap();
-    assert_eq!(may(&users, &caller, read()), Err(RequestError::TokenInvalid));
+    assert_eq!(may(&users, &caller, read()), Err(RequestError::Forbidden(Forbidden::TokenInvalid)));
 }
 
 /// The rules of etcd's service, one by one.
@@ -191,7 +197,7 @@ fn a_change_is_made_or_refused_as_etcd_does() {
         (UsersChange::DeleteUser(name("root")), Ok(()), 11),
     ] {
         assert_eq!(users.apply(change.clone()), wanted, "{change:?}");
-        let status = UsersAnswer::Status { enabled: users.enabled(), revision };
+        let status = UsersResponse::Status { enabled: users.enabled(), revision };
         assert_eq!(users.query(&UsersQuery::Status), Ok(status), "after {change:?}");
     }
     assert_eq!(users.bytes, 0, "nothing is left");

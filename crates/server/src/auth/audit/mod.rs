@@ -13,9 +13,10 @@ use crate::os::clock;
 use base::KeyspaceId;
 use budget::{LineBudget, Source};
 use bytes::Bytes;
-use kv::command::{AlarmChange, AlarmKind, Command as KvCommand};
+use etcd::{AlarmChange, AlarmKind, Command as KvCommand};
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Permission, Scope, UsersChange, UsersQuery};
+use model::contract::{Command as _, Filter as _, Operation as _};
 use node::event::{
     Body, Caller, Command, KeyRange, MemberChange, Need, Request, StateQuery, WatchOpen,
 };
@@ -158,7 +159,7 @@ impl Audit {
     /// node read them.
     pub(crate) fn revoked_lease(&self, request: &Request) -> Option<i64> {
         let Body::Write(command) = &request.body else { return None };
-        command.ends_lease().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
+        command.ended_session().filter(|_| self.policy.writes && !self.is_stranger(&request.caller))
     }
 
     fn is_stranger(&self, caller: &Caller) -> bool {
@@ -203,7 +204,7 @@ impl Audit {
                 *ranges.entry(range.into_owned()).or_insert(false) |= access.write
             }
             // 0 stands for all leases.
-            Need::Lease(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
+            Need::Session(id, _) => leases.extend(Some(id).filter(|id| *id != 0)),
             Need::Root => is_for_root = true,
             _ => {}
         });
@@ -359,6 +360,7 @@ enum OperationKind {
 fn operation(body: &Body) -> (String, OperationKind) {
     match body {
         Body::Write(command) => (describe_command(command), OperationKind::Write),
+        Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
         Body::Read(StateQuery::Snapshot { .. }) => {
             ("Snapshot".to_owned(), OperationKind::Administration)
@@ -545,8 +547,8 @@ fn write(mut to: impl Write, lines: impl IntoIterator<Item = String>, lost: &Los
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kv::touch::Access;
-    use kv::watch::WatchFilter;
+    use etcd::WatchFilter;
+    use model::Access;
     use node::event::Filter;
 
     /// A disk that fills up after one and a half lines, and then has space again.

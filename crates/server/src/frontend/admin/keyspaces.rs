@@ -7,7 +7,7 @@ use crate::auth::status::{mismatch, refusal};
 use crate::frontend::grpc::call_of;
 use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{self, Body, Level, ShardStatus, StateQuery};
+use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::server::keyspaces_server::Keyspaces;
 use proto::trimaranpb as wire;
@@ -63,8 +63,11 @@ impl Keyspaces for KeyspacesService {
 
     async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
-        let level =
-            if request.get_ref().serializable { Level::Serializable } else { Level::Linearizable };
+        let level = if request.get_ref().serializable {
+            Consistency::Serializable
+        } else {
+            Consistency::Linearizable
+        };
         self.respond(&call, call.read(StateQuery::Keyspaces).with(level)).await
     }
 }
@@ -90,7 +93,7 @@ impl KeyspacesService {
             return Err(mismatch());
         };
         // This node has applied the change. If it needed a leader now, a change that is done could look failed.
-        let drained = call.read(StateQuery::Drained).with(Level::Serializable);
+        let drained = call.read(StateQuery::Drained).with(Consistency::Serializable);
         let event::Response::Drained(drained) = self.dispatcher.request(drained).await?.0 else {
             return Err(mismatch());
         };

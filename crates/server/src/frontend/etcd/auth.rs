@@ -10,7 +10,7 @@ use api::etcd::header::Header;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use metadata::users::{Access, Permission, Scope, UsersAnswer, UsersChange, UsersQuery};
+use metadata::users::{Access, Permission, Scope, UsersChange, UsersQuery, UsersResponse};
 use node::event::{Body, Need, StateQuery};
 use proto::authpb;
 use proto::authpb::permission::Type;
@@ -57,7 +57,7 @@ impl Auth for AuthService {
         request: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
         let (response, header) = self.ask(&call_of(&request)?, UsersQuery::Status).await?;
-        let UsersAnswer::Status { enabled, revision: auth_revision } = response else {
+        let UsersResponse::Status { enabled, revision: auth_revision } = response else {
             return Err(mismatch());
         };
         let header = Some(header.wire());
@@ -163,7 +163,7 @@ impl Auth for AuthService {
     ) -> Done<wire::AuthRoleGetResponse> {
         let call = call_of(&request)?;
         let query = UsersQuery::Role(request.get_ref().role.clone().into(), call.keyspace);
-        let (UsersAnswer::Permissions(all), header) = self.ask(&call, query).await? else {
+        let (UsersResponse::Permissions(all), header) = self.ask(&call, query).await? else {
             return Err(mismatch());
         };
         let perm = all.into_iter().map(to_wire).collect();
@@ -237,7 +237,7 @@ impl AuthService {
         query: UsersQuery,
     ) -> Result<(Vec<String>, Header), Status> {
         match self.ask(&call_of(request)?, query).await? {
-            (UsersAnswer::Names(names), header) => {
+            (UsersResponse::Names(names), header) => {
                 let text = |name: Bytes| String::from_utf8_lossy(&name).into_owned();
                 Ok((names.into_iter().map(text).collect(), header))
             }
@@ -245,7 +245,7 @@ impl AuthService {
         }
     }
 
-    async fn ask(&self, call: &Call, query: UsersQuery) -> Result<(UsersAnswer, Header), Status> {
+    async fn ask(&self, call: &Call, query: UsersQuery) -> Result<(UsersResponse, Header), Status> {
         self.dispatcher.users(call.read(StateQuery::Users(query))).await
     }
 }

@@ -8,7 +8,7 @@ use crate::frontend::grpc::call_of;
 use api::etcd::cluster::{self as etcd_api, Member};
 use api::etcd::header::Header;
 use base::NodeId;
-use node::event::{self, Body, Level, MemberChange, StateQuery};
+use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
 use proto::server::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
@@ -59,7 +59,8 @@ impl Cluster for ClusterService {
         request: Request<wire::MemberListRequest>,
     ) -> Result<Response<wire::MemberListResponse>, Status> {
         let linearizable = request.get_ref().linearizable;
-        let level = if linearizable { Level::Linearizable } else { Level::Serializable };
+        let level =
+            if linearizable { Consistency::Linearizable } else { Consistency::Serializable };
         let call = call_of(&request)?;
         let members = call.read(StateQuery::Members).with(level);
         let (response, header) = self.dispatcher.request(members).await?;

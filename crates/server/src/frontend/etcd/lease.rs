@@ -11,9 +11,10 @@ use api::etcd::header::{Header, signed};
 use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
 use bytes::Bytes;
-use kv::command::KvError;
-use kv::command::LeaseStatus;
-use node::event::{self, Answer, LeaseQuery, Query, RequestError, StateQuery};
+use etcd::{KvError, LeaseQuery, LeaseStatus, OpResult, Query};
+use model::UnknownOutcome;
+use node::event;
+use node::event::{RequestError, StateQuery};
 use proto::etcdserverpb as wire;
 use proto::server::lease_server::Lease;
 use std::future::pending;
@@ -107,8 +108,8 @@ impl Lease for LeaseService {
         request: Request<wire::LeaseLeasesRequest>,
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {
         let call = call_of(&request)?;
-        match self.dispatcher.request(call.read(Query::Leases)).await? {
-            (event::Response::Service(Answer::Leases(ids)), header) => {
+        match self.dispatcher.etcd(call.read(Query::Leases)).await? {
+            (etcd::Response { result: Ok(OpResult::Leases(ids)), .. }, header) => {
                 Ok(Response::new(etcd_api::leases(ids, call.header(header))))
             }
             _ => Err(mismatch()),
@@ -136,7 +137,7 @@ async fn keep_alive(
         () = responses.closed() => {}
         () = closing => {
             // If the channel is full, the client still sees the stream end.
-            let _ = responses.try_send(Err(refused(RequestError::Stopped)));
+            let _ = responses.try_send(Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))));
         }
     }
 }
@@ -165,7 +166,9 @@ async fn begin(
 /// Sends responses in request order.
 async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc::Sender<Renewed>) {
     while let Some(renewal) = begun.recv().await {
-        let renewed = renewal.await.unwrap_or_else(|_| Err(refused(RequestError::Stopped)));
+        let renewed = renewal
+            .await
+            .unwrap_or_else(|_| Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))));
         let last = renewed.is_err();
         // An error ends the stream, so first respond to the renewals that have already started.
         while last && let Ok(renewal) = begun.try_recv() {
@@ -202,8 +205,8 @@ async fn query(
     ask: LeaseQuery,
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
     let request = call.read(Query::Lease(ask));
-    match dispatcher.request(request).await? {
-        (event::Response::Service(Answer::Lease { status, keys }), header) => {
+    match dispatcher.etcd(request).await? {
+        (etcd::Response { result: Ok(OpResult::Lease { status, keys }), .. }, header) => {
             Ok((status, keys, header))
         }
         _ => Err(mismatch()),

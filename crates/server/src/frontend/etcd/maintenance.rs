@@ -12,12 +12,12 @@ use api::etcd::maintenance::alarm::AlarmOperation;
 use api::etcd::maintenance::downgrade::downgrade;
 use api::etcd::maintenance::{self as etcd_api, HashOfKv, NodeStatus};
 use base::{KeyspaceId, Revision};
-use kv::command::{AlarmChange, AlarmKind, Command};
+use etcd::{AlarmChange, AlarmKind, Command, OpResult, Query};
 use metadata::users::Need;
-use node::event::{self, Answer, Body, Level, Query, Summary};
+use node::event;
+use node::event::{Body, Consistency, ServiceResponse, Summary};
 use proto::etcdserverpb as wire;
-use proto::metadata::PROTOCOL;
-use proto::metadata::{GROUP, PARTIAL};
+use proto::metadata::{GROUP, PARTIAL, PROTOCOL};
 use proto::server::maintenance_server::Maintenance;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
@@ -132,8 +132,8 @@ impl MaintenanceService {
         kind: Option<AlarmKind>,
     ) -> Result<wire::AlarmResponse, Status> {
         let alarms = call.read(Query::Alarms);
-        let (event::Response::Service(Answer::Alarms(alarms)), header) =
-            self.dispatcher.request(alarms).await?
+        let (etcd::Response { result: Ok(OpResult::Alarms(alarms)), .. }, header) =
+            self.dispatcher.etcd(alarms).await?
         else {
             return Err(mismatch());
         };
@@ -149,7 +149,7 @@ impl MaintenanceService {
     ) -> Result<wire::AlarmResponse, Status> {
         let change = call.request(Body::Write(Command::Alarm(change).into()));
         match self.dispatcher.request(change).await? {
-            (event::Response::Service(Answer::Kv(response)), header) => {
+            (event::Response::Service(ServiceResponse::Etcd(response)), header) => {
                 alarm::changed(response, header).map_err(refusal)
             }
             _ => Err(mismatch()),
@@ -162,12 +162,12 @@ impl MaintenanceService {
         revision: Option<Revision>,
     ) -> Result<(HashOfKv, Header), Status> {
         let hash = call.read(Query::HashKv(revision));
-        let (response, header) = self.dispatcher.request(hash.with(Level::Serializable)).await?;
-        let event::Response::Service(Answer::HashKv { revision, hash, at, compacted }) = response
+        let (etcd::Response { revision, result }, header) =
+            self.dispatcher.etcd(hash.with(Consistency::Serializable)).await?;
+        let OpResult::HashKv { hash, at, compacted } = result.map_err(|why| refusal(why.into()))?
         else {
             return Err(mismatch());
         };
-        let hash = hash.map_err(|why| refusal(why.into()))?;
         Ok((HashOfKv { hash: short(hash), compacted, revision: at }, header.at(revision)))
     }
 }

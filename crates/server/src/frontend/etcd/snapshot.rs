@@ -5,6 +5,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refused};
 use api::etcd::maintenance::snapshot::Blobs;
+use model::{Unavailable, UnknownOutcome};
 use node::event::{RequestError, Response, StateQuery};
 use proto::etcdserverpb::SnapshotResponse;
 use recovery::backup::Writing;
@@ -40,14 +41,17 @@ pub(super) async fn begin(
     let asked = dispatcher.try_request(state, 0).await;
     let (response, header) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
-        RequestError::NoLeader if partial => Status::failed_precondition(NO_STATE),
-        RequestError::NoLeader => Status::failed_precondition(NO_LEADER),
+        RequestError::Unavailable(Unavailable::NoLeader) if partial => {
+            Status::failed_precondition(NO_STATE)
+        }
+        RequestError::Unavailable(Unavailable::NoLeader) => Status::failed_precondition(NO_LEADER),
         why => refused(why),
     })?;
     let Response::Snapshot(snapshot) = response else { return Err(mismatch()) };
     // Only now is it known that the caller may have a backup.
-    let permit =
-        dispatcher.try_backup_permit().ok_or_else(|| refused(RequestError::TooManyRequests))?;
+    let permit = dispatcher
+        .try_backup_permit()
+        .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))?;
     let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
     let partial = snapshot.is_partial();
     info!(index, revision, partial, "streaming a backup");
@@ -65,7 +69,7 @@ async fn serve(
 ) {
     let end = tokio::select! {
         end = send_blobs(backup, &blobs) => end,
-        () = dispatcher.closing() => Err(refused(RequestError::Stopped)),
+        () = dispatcher.closing() => Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))),
         () = blobs.closed() => Ok(()),
     };
     if let Err(status) = end {

@@ -16,9 +16,9 @@ use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{StreamOut, WatchEvent, WatchStream, end_of_stream, watch_bytes};
 use base::WatchKey;
 use bytes::Bytes;
+use etcd::WatchFilter;
 use http_body::{Body as HttpBody, Frame};
-use kv::watch::WatchFilter;
-use node::event::{self, Filter, WatchChanges};
+use node::event::{self, Events, Filter};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use std::collections::{BTreeMap, VecDeque};
@@ -255,15 +255,15 @@ fn ended(why: Status) -> Status {
 fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
     Ok(match event {
         event::WatchEvent::Opened { revision } => WatchEvent::Opened { revision },
-        event::WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+        event::WatchEvent::Changes { revision, changes: Events::Etcd(batches) } => {
             let encoded = Arc::new(EncodedEvents::new(&batches));
             WatchEvent::Changes { revision, encoded }
         }
         // This API opens no watch on another service.
-        event::WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
+        event::WatchEvent::Changes { changes: Events::Counter(_), .. } => {
             return Err(Status::WRONG_RESPONSE);
         }
-        event::WatchEvent::Compacted { oldest } => WatchEvent::Compacted { oldest },
+        event::WatchEvent::NotRetained { oldest } => WatchEvent::Compacted { oldest },
         event::WatchEvent::Error(why) => match end_of_stream(why) {
             Some(why) => return Err(why),
             None => WatchEvent::Ended(ended(why.into())),

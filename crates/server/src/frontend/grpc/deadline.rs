@@ -31,6 +31,11 @@ pub(crate) async fn until(deadline: Option<Instant>) {
     }
 }
 
+/// Whether there is a deadline and it has passed.
+pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| deadline <= Instant::now())
+}
+
 /// The error for an expired deadline.
 pub(crate) const fn exceeded() -> Status {
     let text = std::borrow::Cow::Borrowed("context deadline exceeded");

@@ -3,9 +3,9 @@
 use crate::auth::probe::Probe;
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
+use etcd::{Alarm, AlarmKind};
 use futures_util::future::join_all;
 use http::StatusCode;
-use kv::command::{Alarm, AlarmKind};
 use node::event::Status;
 use std::fmt::Write;
 use std::time::Duration;

@@ -474,6 +474,12 @@ impl Connection {
 
     fn respond(&mut self, mut unary: UnaryCall, arrived: LaneResponse) {
         let LaneResponse { term, response } = arrived;
+        // The lane has the call's deadline too, and may notice it first.
+        if matches!(response, node::event::Response::Error(_))
+            && deadline::has_passed(unary.call.deadline)
+        {
+            return self.refuse(unary, &deadline::exceeded());
+        }
         let header = self.shared.dispatcher.header_in(term);
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(BUFFER_BYTES);

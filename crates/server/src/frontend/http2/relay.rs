@@ -29,6 +29,7 @@ use http::request::Parts;
 use http::{Request, Response};
 use http_body::{Body as _, Frame};
 use http_body_util::Full;
+use model::UnknownOutcome;
 use node::event::RequestError;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
@@ -212,7 +213,8 @@ impl Relay {
             Ok::<_, Status>((response.await, slot))
         };
         let (response, mut slot) = tokio::select! {
-            response = response => response?,
+            // The lane has the call's deadline too, and may notice it first.
+            response = response => Some(response?).filter(|_| !deadline::has_passed(deadline)).ok_or(deadline::exceeded())?,
             _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             () = deadline::until(deadline) => return Err(deadline::exceeded()),
             why = &mut cut_off => return Err(why),
@@ -348,7 +350,7 @@ async fn next_frame(
 async fn cut_off(dispatcher: &Dispatcher, wants_leader: bool, watches: bool) -> Status {
     tokio::select! {
         () = dispatcher.leader_lost(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
-        () = dispatcher.closing(), if watches => RequestError::Stopped.into(),
+        () = dispatcher.closing(), if watches => RequestError::Unknown(UnknownOutcome::Stopped).into(),
         else => pending().await,
     }
 }

@@ -13,8 +13,8 @@ use api::etcd::error::{Code, Status};
 use api::etcd::header::{Header, pair, signed};
 use api::etcd::kv::response;
 use bytes::{Bytes, BytesMut};
-use kv::scan::Scan;
-use node::event::{Answer, Response};
+use etcd::{OpResult, Scan};
+use node::event::{Response, ServiceResponse};
 use prost::Message;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::response_op::Response as Operation;
@@ -44,8 +44,11 @@ impl UnaryResponse {
     /// Converts the lane's response to the method's wire type.
     pub(super) fn new(method: Method, response: Response, header: Header) -> Result<Self, Status> {
         let response = match response {
-            Response::Service(Answer::Kv(response)) => response,
-            Response::Service(Answer::Scan(scan)) => return Ok(Self::Scan(scan, header)),
+            Response::Service(ServiceResponse::Etcd(etcd::Response {
+                result: Ok(OpResult::Scan(scan)),
+                ..
+            })) => return Ok(Self::Scan(scan, header)),
+            Response::Service(ServiceResponse::Etcd(response)) => response,
             Response::Error(why) => return Err(why.into()),
             _ => return Err(Status::WRONG_RESPONSE),
         };

@@ -188,9 +188,8 @@ impl Inbox {
 pub(crate) mod tests {
     use super::*;
     use crate::lane::responses::Responder;
-    use base::KeyspaceId;
-    use base::RequestId;
     use base::limits::FRAME_BYTES_MAX;
+    use base::{KeyspaceId, RequestId};
     use node::event::{Body, Caller, Request};
     use tokio::sync::oneshot;
 

@@ -156,9 +156,8 @@ mod tests {
     use crate::lane::inbox::{INLINE_BYTES_MAX, INLINE_ITEMS_MAX};
     use crate::lane::item::InboxItem;
     use crate::lane::responses::{LaneResponse, Responder};
-    use base::KeyspaceId;
     use base::limits::FRAME_BYTES_MAX;
-    use base::{NodeId, RequestId};
+    use base::{KeyspaceId, NodeId, RequestId};
     use bytes::Bytes;
     use node::event::{Body, Caller, Class, Request};
     use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -2,7 +2,7 @@
 
 use crate::record::Violation;
 use base::{Index, KeyspaceId, Revision};
-use kv::snapshot::SnapshotRestore;
+use model::machine::snapshot::Restore;
 use node::request::snapshot::Snapshot;
 
 /// Checks that a backup not marked as partial contains every write acknowledged before it was requested.
@@ -20,7 +20,7 @@ pub fn lacks(snapshot: &Snapshot, acknowledged: Revision) -> Option<Violation> {
 
 /// Restores a backup. Returns its log index and state hash, for comparison with the replicas.
 pub fn restore(mut snapshot: Snapshot, keyspace: KeyspaceId) -> Result<(Index, u64), Violation> {
-    let mut restore = SnapshotRestore::new(keyspace);
+    let mut restore = Restore::<etcd::Data>::new(keyspace);
     let wrong = |what: String| Violation::new("backup", what);
     while let Some(chunk) = snapshot.next_chunk() {
         restore.add(&chunk).map_err(|why| wrong(why.to_string()))?;
@@ -29,7 +29,7 @@ pub fn restore(mut snapshot: Snapshot, keyspace: KeyspaceId) -> Result<(Index, u
     machine.validate();
     let (got, place) = (machine.applied(), snapshot.place().index);
     if got == place {
-        Ok((got, machine.state_hash()))
+        Ok((got, machine.hash()))
     } else {
         Err(wrong(format!("a backup of {place} holds the state of {got}")))
     }

@@ -5,7 +5,8 @@ use crate::record::applied_log::AppliedEntry;
 use crate::record::history::{Op, Operation, Outcome, SequenceNumber, Timestamp};
 use base::{Ballot, Index, KeyspaceId, NodeId, Time};
 use consensus::entry::{Entry, EntryKind};
-use kv::command::{Command, Envelope, Put};
+use etcd::{Command, Put};
+use model::Envelope;
 use node::event::Response;
 
 /// The moment of this number of milliseconds.
@@ -33,7 +34,7 @@ pub(crate) fn line(
         // Far ahead of the world's, so that a lease that a test wants to see end too
         // early has had its time by the log's clock.
         clock: millis * 1_000,
-        body: kv::encode::encode(&envelope, command),
+        body: ::model::machine::entry::encode::<etcd::Data>(&envelope, command),
     };
     AppliedEntry { entry, at: at(millis) }
 }

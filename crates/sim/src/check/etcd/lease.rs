@@ -5,11 +5,11 @@
 
 use super::replay::{AppliedCommand, Replay};
 use crate::record::Violation;
+use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Timestamp};
 use base::Time;
 use core::time::Duration;
-use kv::command::Command;
-use node::event::{Answer, Response};
+use etcd::{Command, OpResult};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A lease from its grant to its end.
@@ -140,7 +140,7 @@ fn renewals(ops: &[Op]) -> BTreeMap<i64, Vec<(Timestamp, Timestamp)>> {
     for op in ops {
         if let (
             Operation::Lease(ask),
-            Some((answered, Response::Service(Answer::Lease { status, .. }))),
+            Some((answered, etcd_result!(Ok(OpResult::Lease { status, .. })))),
         ) = (&op.what, op.answered())
             && ask.renew
             && status.ttl_s > 0
@@ -193,10 +193,9 @@ mod tests {
     use super::super::fixtures::{line, op, replay, unknown};
     use super::*;
     use crate::record::applied_log::AppliedEntry;
+    use crate::record::history::without_revision;
     use consensus::entry::EntryKind;
-    use kv::command::LeaseGrant;
-    use kv::command::LeaseStatus;
-    use node::event::LeaseQuery;
+    use etcd::{LeaseGrant, LeaseQuery, LeaseStatus};
 
     const GRANT: Command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 1 });
 
@@ -219,7 +218,7 @@ mod tests {
             Operation::Lease(ask),
             from,
             from + 5,
-            Response::Service(Answer::Lease { status, keys: Vec::new() }),
+            without_revision(OpResult::Lease { status, keys: Vec::new() }),
         )
     }
 

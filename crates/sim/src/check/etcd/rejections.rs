@@ -2,7 +2,8 @@
 
 use crate::record::Violation;
 use crate::record::history::{Op, Operation, Outcome};
-use kv::command::{Command, Put};
+use etcd::{Command, Put};
+use model::{BadRequest, Unavailable};
 use node::event::RequestError;
 
 /// Values of this size and more are large.
@@ -12,11 +13,11 @@ const LARGE_BYTES: usize = 100_000;
 #[must_use]
 pub fn check(ops: &[Op], short: bool) -> Vec<Violation> {
     let unjustified = |op: &&Op| match op.outcome {
-        Outcome::Failed(RequestError::NoSpace) => {
+        Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace)) => {
             !short || !matches!(op.what, Operation::Write(..))
         }
-        Outcome::Failed(RequestError::TooLarge) => !large(&op.what),
-        Outcome::Failed(RequestError::NoSuchKeyspace) => true,
+        Outcome::Failed(RequestError::Bad(BadRequest::TooLarge)) => !large(&op.what),
+        Outcome::Failed(RequestError::Bad(BadRequest::NoSuchKeyspace)) => true,
         _ => false,
     };
     let what = |op: &Op| Violation::new("rejections", format!("there was no reason to: {op:?}"));
@@ -46,10 +47,13 @@ mod tests {
 
     #[test]
     fn a_refusal_has_a_reason() {
-        assert!(good(RequestError::NoLeader, false) && good(RequestError::TooManyRequests, false));
-        assert!(good(RequestError::NoSpace, true));
-        assert!(!good(RequestError::NoSpace, false), "no disk was full");
-        assert!(!good(RequestError::TooLarge, true), "it is small");
-        assert!(!good(RequestError::NoSuchKeyspace, true), "there is one");
+        assert!(
+            good(RequestError::Unavailable(Unavailable::NoLeader), false)
+                && good(RequestError::Unavailable(Unavailable::TooManyRequests), false)
+        );
+        assert!(good(RequestError::Unavailable(Unavailable::NoSpace), true));
+        assert!(!good(RequestError::Unavailable(Unavailable::NoSpace), false), "no disk was full");
+        assert!(!good(RequestError::Bad(BadRequest::TooLarge), true), "it is small");
+        assert!(!good(RequestError::Bad(BadRequest::NoSuchKeyspace), true), "there is one");
     }
 }

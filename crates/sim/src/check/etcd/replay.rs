@@ -5,7 +5,8 @@ use crate::record::applied_log::AppliedEntry;
 use crate::record::history::{SequenceNumber, Timestamp};
 use base::Revision;
 use consensus::entry::EntryKind;
-use kv::command::{Command, KvError, Reply};
+use etcd::Command;
+use model::machine::entry::{Payload, decode};
 use std::rc::Rc;
 
 /// The keyspace after an entry.
@@ -15,7 +16,8 @@ pub struct ReplayStep {
     pub at: Timestamp,
     /// The entry's log time, in milliseconds.
     pub clock: u64,
-    /// The command and its expected reply; `None` if the entry is not a command.
+    /// The command and its expected reply; `None` if the entry is not a command, or is rejected for its rights or
+    /// its sequence number.
     pub done: Option<AppliedCommand>,
     /// Whether it is a leader's first entry.
     pub opens: bool,
@@ -35,7 +37,7 @@ pub struct AppliedCommand {
     /// The command.
     pub command: Command,
     /// The expected reply.
-    pub reply: Reply,
+    pub reply: etcd::Response,
 }
 
 /// The result of replaying a log.
@@ -65,22 +67,19 @@ impl Replay {
         for AppliedEntry { entry, at } in lines {
             let done = match entry.kind {
                 EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
-                EntryKind::Command => {
-                    let both = kv::encode::decode(entry.body.clone());
-                    let (envelope, command) =
-                        both.map_err(|why| format!("{} is no command: {why}", entry.index))?;
-                    let number = envelope.sequence;
-                    let reply = if envelope.auth_revision < fence {
-                        let result = Err(KvError::RightsChanged);
-                        Reply { revision: model.revision(), result }
-                    } else {
-                        model.apply(number, entry.clock, &command)
-                    };
-                    if let (Command::Fence { revision }, Ok(_)) = (&command, &reply.result) {
-                        fence = fence.max(*revision);
+                EntryKind::Command => match decode::<etcd::Data>(entry.body.clone()) {
+                    Err(why) => return Err(format!("{} is no command: {why}", entry.index)),
+                    Ok((_, Payload::Fence(revision))) => {
+                        fence = fence.max(revision);
+                        None
                     }
-                    Some(AppliedCommand { asked: asked(envelope.wall_ms), number, command, reply })
-                }
+                    Ok((envelope, Payload::Command(_))) if envelope.auth_revision < fence => None,
+                    Ok((envelope, Payload::Command(command))) => {
+                        let (asked, number) = (asked(envelope.wall_ms), envelope.sequence);
+                        let reply = model.apply(number, entry.clock, &command).ok();
+                        reply.map(|reply| AppliedCommand { asked, number, command, reply })
+                    }
+                },
             };
             let (revision, unversioned) = (model.revision(), model.unversioned());
             let opens = entry.kind == EntryKind::Open;

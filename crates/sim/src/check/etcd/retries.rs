@@ -3,8 +3,8 @@
 use super::replay::{AppliedCommand, Replay};
 use crate::record::Violation;
 use crate::record::history::{Op, Operation};
-use kv::command::{KvError, OpReply, Reply};
-use node::event::{Answer, Response};
+use etcd::OpResult;
+use node::event::{Response, ServiceResponse};
 use std::collections::BTreeMap;
 
 /// Checks that all attempts of a numbered write get the response of the one that took effect.
@@ -14,19 +14,19 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut done: BTreeMap<(u64, u64), &AppliedCommand> = BTreeMap::new();
     let taken = replay.steps.iter().filter_map(|step| step.done.as_ref());
-    for it in taken.filter(|it| it.reply.result != Err(KvError::RightsChanged)) {
+    for it in taken {
         it.number.into_iter().for_each(|number| {
             done.entry(number).or_insert(it);
         });
     }
     for op in ops {
         let Operation::Write(_, Some(number)) = &op.what else { continue };
-        if op.answered().is_none_or(|(_, answer)| is_attempt_specific(answer)) {
+        if op.answered().is_none() {
             continue;
         }
         let answered = op.answered().map(|(_, answer)| answer);
         if let Some(done) = done.get(number)
-            && answered != Some(&Response::Service(Answer::Kv(done.reply.clone())))
+            && answered != Some(&Response::Service(ServiceResponse::Etcd(done.reply.clone())))
         {
             found.push(Violation::new("retries", format!("{op:?} was done before: {done:?}")));
         }
@@ -41,21 +41,9 @@ pub fn check(ops: &[Op], replay: &Replay) -> Vec<Violation> {
 
 /// Checks the reply to a number that one user gives to a put, and another one to a transaction.
 #[must_use]
-pub fn check_own_reply(sent_put: bool, reply: &OpReply) -> Option<Violation> {
+pub fn check_own_reply(sent_put: bool, reply: &OpResult) -> Option<Violation> {
     let what = || format!("it got the reply to another user's write of that number: {reply:?}");
-    (sent_put != matches!(reply, OpReply::Put { .. })).then(|| Violation::new("retries", what()))
-}
-
-/// Whether the error applies only to this attempt: the original reply is no longer cached, or the client's
-/// permissions must be checked again.
-const fn is_attempt_specific(answer: &Response) -> bool {
-    matches!(
-        answer,
-        Response::Service(Answer::Kv(Reply {
-            result: Err(KvError::SequenceOld { .. } | KvError::RightsChanged),
-            ..
-        }))
-    )
+    (sent_put != matches!(reply, OpResult::Put { .. })).then(|| Violation::new("retries", what()))
 }
 
 #[cfg(test)]
@@ -63,12 +51,18 @@ mod tests {
     use super::super::fixtures::{line, op, put, replay, unknown};
     use super::*;
     use base::Revision;
+    use etcd::KvError;
 
     const ONE: (u64, u64) = (9, 1);
 
-    fn answered(revision: u64, result: Result<OpReply, KvError>) -> Op {
-        let reply = Reply { revision: Revision(revision), result };
-        op(Operation::Write(put("a"), Some(ONE)), 1, 9, Response::Service(Answer::Kv(reply)))
+    fn answered(revision: u64, result: Result<OpResult, KvError>) -> Op {
+        let reply = etcd::Response { revision: Revision(revision), result };
+        op(
+            Operation::Write(put("a"), Some(ONE)),
+            1,
+            9,
+            Response::Service(ServiceResponse::Etcd(reply)),
+        )
     }
 
     fn good(ops: &[Op]) -> bool {
@@ -78,18 +72,16 @@ mod tests {
 
     #[test]
     fn a_retry_gets_the_first_response() {
-        let first = answered(2, Ok(OpReply::Put { previous: None }));
+        let first = answered(2, Ok(OpResult::Put { previous: None }));
         let lost = unknown(Operation::Write(put("a"), Some(ONE)), 1);
         assert!(good(&[lost, first.clone()]));
         assert!(good(&[first.clone(), first.clone()]));
-        assert!(good(&[first.clone(), answered(3, Err(KvError::SequenceOld { last: 1 }))]));
-        assert!(good(&[first.clone(), answered(3, Err(KvError::RightsChanged))]));
-        assert!(!good(&[first, answered(3, Ok(OpReply::Put { previous: None }))]));
+        assert!(!good(&[first, answered(3, Ok(OpResult::Put { previous: None }))]));
     }
 
     #[test]
     fn the_reply_to_another_user_is_seen() {
-        let reply = OpReply::Put { previous: None };
+        let reply = OpResult::Put { previous: None };
         assert!(
             check_own_reply(true, &reply).is_none() && check_own_reply(false, &reply).is_some()
         );

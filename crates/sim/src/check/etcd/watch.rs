@@ -5,7 +5,7 @@ use super::replay::Replay;
 use crate::record::Violation;
 use crate::record::history::{Batch, WatchHistory};
 use base::Revision;
-use kv::command::Change;
+use etcd::Change;
 use std::collections::BTreeSet;
 
 /// Checks a watch history against the log.
@@ -126,7 +126,7 @@ mod tests {
     use super::super::fixtures::{line, replay};
     use super::*;
     use crate::record::applied_log::AppliedEntry;
-    use kv::command::{Command, Compact, KeyRange, Put, Txn, TxnOp};
+    use etcd::{Command, Compact, KeyRange, Put, Txn, TxnOp};
 
     fn put(key: &'static str) -> TxnOp {
         let value = Some("v".into());

@@ -10,7 +10,7 @@ use base::{GroupId, NodeId, Time};
 use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::message::ProtocolMessage;
-use node::event::{Answer, Note, Response};
+use node::event::{Note, Response, ServiceResponse};
 use node::peer::summary::{MessageSummary, What, frame_summary};
 use std::collections::BTreeMap;
 
@@ -288,7 +288,8 @@ impl Timeline {
         let Some(events) = &mut self.events else { return };
         events.extend(history.ops.iter().map(|op| {
             let (lost, came) = match &op.outcome {
-                Outcome::Ok(Response::Service(Answer::Kv(reply))) => match &reply.result {
+                Outcome::Ok(Response::Service(ServiceResponse::Etcd(reply))) => match &reply.result
+                {
                     Ok(_) => (false, format!("done, revision {}", reply.revision.0)),
                     Err(why) => (true, format!("refused: {why:?}")),
                 },

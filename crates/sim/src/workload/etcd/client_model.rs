@@ -4,13 +4,15 @@
 //! A client that numbers its writes retries with the same sequence number until it knows the outcome.
 
 use crate::params::LoadParams;
+use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Outcome, SequenceNumber};
 use crate::workload::generate;
 use base::Revision;
 use base::prng::Prng;
 use core::time::Duration;
-use kv::command::{Alarm, AlarmChange, Command, Compact, KvError, LeaseGrant, OpReply, Put, Reply};
-use node::event::{Answer, LeaseQuery, Level, RequestError, Response};
+use etcd::{Alarm, AlarmChange, Command, Compact, LeaseGrant, LeaseQuery, OpResult, Put};
+use model::BadRequest;
+use node::event::{Consistency, RequestError, Response, ServiceResponse};
 
 /// The longest requested lease TTL, in seconds.
 pub(crate) const TTL_S_MAX: u64 = 2;
@@ -73,15 +75,15 @@ impl SharedClientState {
 
     fn learn(&mut self, answer: &Response) {
         match answer {
-            Response::Service(Answer::Kv(reply)) => {
+            etcd_result!(Ok(OpResult::Alarms(alarms))) => self.alarms.clone_from(alarms),
+            Response::Service(ServiceResponse::Etcd(reply)) => {
                 self.known = self.known.max(reply.revision);
-                if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
+                if let Ok(OpResult::LeaseGrant { id, .. }) = &reply.result {
                     self.leases.push(*id);
                     let old = self.leases.len().saturating_sub(LEASES_KNOWN);
                     self.leases.drain(..old);
                 }
             }
-            Response::Service(Answer::Alarms(alarms)) => self.alarms.clone_from(alarms),
             _ => {}
         }
     }
@@ -115,7 +117,7 @@ impl SharedClientState {
         match (self.prng.below(3), self.alarms.first()) {
             (0, _) => Command::Compact(Compact { revision: self.known, physical: false }),
             (1, Some(alarm)) => Command::Alarm(AlarmChange { alarm: *alarm, raise: false }),
-            _ => Command::DeleteRange(kv::command::DeleteRange {
+            _ => Command::DeleteRange(etcd::DeleteRange {
                 range: generate::everything(),
                 want_previous: false,
             }),
@@ -140,7 +142,10 @@ impl SharedClientState {
         }
         let query = generate::query(&mut self.prng, self.params.keys, self.known);
         let weak = self.prng.chance(1, 3);
-        Operation::Read(query, if weak { Level::Serializable } else { Level::Linearizable })
+        Operation::Read(
+            query,
+            if weak { Consistency::Serializable } else { Consistency::Linearizable },
+        )
     }
 }
 
@@ -227,38 +232,35 @@ impl ClientModel {
     /// What it learns from an answer to its last request.
     pub(crate) fn on_outcome(&mut self, op: &Op, common: &mut SharedClientState) {
         let numbered = matches!(&op.what, Operation::Write(_, Some(_)));
-        if numbered && op.outcome == Outcome::Failed(RequestError::TooLarge) {
+        if numbered && op.outcome == Outcome::Failed(RequestError::Bad(BadRequest::TooLarge)) {
             // No attempt was accepted, so a smaller write can reuse the sequence number.
             let free = self.retry.take().and(self.number.as_mut());
             free.into_iter().for_each(|(_, last)| *last -= 1);
         }
+        if let Outcome::Failed(RequestError::Bad(
+            why @ (BadRequest::SequenceOld | BadRequest::SequenceGap),
+        )) = op.outcome
+        {
+            self.retry = None;
+            if why == BadRequest::SequenceGap {
+                // The sequence cannot continue, so switch to a new client id.
+                self.number = self.number.map(|(client, _)| (client + 1_000, 0));
+            }
+        }
         let Outcome::Ok(answer) = &op.outcome else { return };
         common.learn(answer);
-        // A write rejected because permissions changed does not consume its sequence number.
-        let late = Err(KvError::RightsChanged);
-        let late = matches!(answer, Response::Service(Answer::Kv(reply)) if reply.result == late);
-        if numbered && !late {
+        if numbered {
             self.retry = None;
         }
         match answer {
-            Response::Service(Answer::Kv(Reply {
-                result: Ok(OpReply::LeaseGrant { id, ttl_s }),
-                ..
-            })) => {
+            etcd_result!(Ok(OpResult::LeaseGrant { id, ttl_s })) => {
                 let renewals = common.prng.below(5);
                 let ttl = Duration::from_secs(*ttl_s);
                 self.held = Some(HeldLease { id: *id, ttl, key_attached: false, renewals })
                     .filter(|_| self.holder);
             }
-            Response::Service(Answer::Lease { status, .. }) if status.ttl_s == 0 => {
+            etcd_result!(Ok(OpResult::Lease { status, .. })) if status.ttl_s == 0 => {
                 self.held = None
-            }
-            Response::Service(Answer::Kv(Reply {
-                result: Err(KvError::SequenceGap { .. }),
-                ..
-            })) => {
-                // The sequence cannot continue, so switch to a new client id.
-                self.number = self.number.map(|(client, _)| (client + 1_000, 0));
             }
             _ => {}
         }

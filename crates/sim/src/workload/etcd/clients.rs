@@ -14,7 +14,8 @@ use crate::world::{Message, World};
 use base::RequestId;
 use base::prng::Prng;
 use core::time::Duration;
-use kv::command::{Command, DeleteRange, KeyRange, Put};
+use etcd::{Command, DeleteRange, KeyRange, Put};
+use model::Unavailable;
 use node::event::{Event, RequestError, Response};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -230,7 +231,9 @@ impl SimClients {
         });
         match &op.outcome {
             Outcome::Ok(_) => world.counts.ok += 1,
-            Outcome::Failed(RequestError::NoSpace) => world.counts.no_space += 1,
+            Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace)) => {
+                world.counts.no_space += 1
+            }
             Outcome::Failed(_) => world.counts.failed += 1,
             Outcome::Unknown => world.counts.unknown += 1,
         }

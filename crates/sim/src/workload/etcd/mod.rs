@@ -20,7 +20,7 @@ use base::{GroupId, RequestId, Revision, Time};
 use client_model::TTL_S_MAX;
 use clients::SimClients;
 use core::time::Duration;
-use node::event::{Answer, Response};
+use node::event::{Response, ServiceResponse};
 use settle::StabilityCheck;
 use watchers::Watchers;
 
@@ -230,7 +230,7 @@ impl EtcdWorkload {
         world.counts.compactions += u64::from(op.compacted() && self.watchers.any_open());
         self.completed.push((id, op.succeeded()));
         self.stability.iter_mut().for_each(|it| it.on_completed(world.now(), id, op));
-        if let Response::Service(Answer::Kv(reply)) = response
+        if let Response::Service(ServiceResponse::Etcd(reply)) = response
             && reply.revision > self.newest
         {
             self.newest = reply.revision;

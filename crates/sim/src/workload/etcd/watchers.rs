@@ -10,7 +10,7 @@ use crate::world::{Message, World};
 use base::prng::Prng;
 use base::{Revision, WatchKey};
 use core::time::Duration;
-use kv::command::KeyRange;
+use etcd::KeyRange;
 use node::event::{Event, WatchEvent, WatchOpen};
 
 /// How often a watcher looks after its watch.

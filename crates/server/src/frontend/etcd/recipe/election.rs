@@ -5,6 +5,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{refusal, refused};
 use api::etcd::recipe::election as etcd_api;
 use api::etcd::recipe::observer::Observer;
+use model::UnknownOutcome;
 use node::event::RequestError;
 use proto::server::election_server::Election;
 use proto::v3electionpb as wire;
@@ -64,7 +65,7 @@ impl Election for ElectionService {
             let end = tokio::select! {
                 end = observe(runner, observer, &responses) => end,
                 () = responses.closed() => return,
-                () = closing => refused(RequestError::Stopped),
+                () = closing => refused(RequestError::Unknown(UnknownOutcome::Stopped)),
             };
             // If the channel is full, the client still sees the stream end.
             let _ = responses.try_send(Err(end));
@@ -100,7 +101,7 @@ async fn observe(
         for leader in seen.drain(..) {
             let response = etcd_api::seen(leader, runner.header);
             if responses.send(Ok(response)).await.is_err() {
-                return refused(RequestError::Stopped);
+                return refused(RequestError::Unknown(UnknownOutcome::Stopped));
             }
         }
     }

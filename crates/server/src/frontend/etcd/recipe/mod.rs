@@ -15,10 +15,10 @@ use api::etcd::kv as etcd_api;
 use api::etcd::recipe::claim::{Claim, Won};
 use api::etcd::recipe::{Next, Outcome, Watch, refused};
 use base::WatchKey;
+use etcd::WatchFilter;
 use futures_util::FutureExt;
-use kv::command::Reply;
-use kv::watch::WatchFilter;
-use node::event::{Answer, Filter, RequestError, Response, WatchChanges, WatchEvent};
+use model::UnknownOutcome;
+use node::event::{Events, Filter, RequestError, Response, ServiceResponse, WatchEvent};
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,11 +84,11 @@ impl RecipeRunner {
 
     async fn ask(&mut self, ask: etcd_api::KvRequest) -> Outcome {
         match self.dispatcher.try_request(self.call.kv(ask), self.bytes).await {
-            Ok((Response::Service(Answer::Kv(response)), header)) => {
+            Ok((Response::Service(ServiceResponse::Etcd(response)), header)) => {
                 self.header = header;
-                Outcome::Reply(response)
+                Outcome::Response(response)
             }
-            Ok(_) => Outcome::Error(RequestError::Stopped),
+            Ok(_) => Outcome::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
             Err(why) => Outcome::Error(why),
         }
     }
@@ -122,13 +122,14 @@ impl RecipeRunner {
                     return Outcome::Changes(event_batch.changes());
                 }
                 WatchPayload::Event(WatchEvent::Changes {
-                    changes: WatchChanges::Etcd(batches),
-                    ..
+                    changes: Events::Etcd(batches), ..
                 }) => {
                     return Outcome::Changes(batches);
                 }
                 WatchPayload::Overflow
-                | WatchPayload::Event(WatchEvent::Compacted { .. } | WatchEvent::Changes { .. }) => {
+                | WatchPayload::Event(
+                    WatchEvent::NotRetained { .. } | WatchEvent::Changes { .. },
+                ) => {
                     return Outcome::Lost;
                 }
                 WatchPayload::Event(WatchEvent::Error(why)) => return Outcome::Error(why),
@@ -161,7 +162,7 @@ pub(super) async fn claim(
     if task.as_mut().now_or_never().is_none() {
         tokio::spawn(task);
     }
-    let stopped = || Err(refused(RequestError::Stopped));
+    let stopped = || Err(refused(RequestError::Unknown(UnknownOutcome::Stopped)));
     receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)
 }
 
@@ -175,7 +176,7 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
         let result = tokio::select! {
             result = runner.perform(next) => result,
             () = outcome.closed(), if !must_finish => Ok(Outcome::Lost),
-            () = dispatcher.closing(), if !must_finish => Ok(Outcome::Error(RequestError::Stopped)),
+            () = dispatcher.closing(), if !must_finish => Ok(Outcome::Error(RequestError::Unknown(UnknownOutcome::Stopped))),
         };
         match result {
             Ok(result) => next = claim.step(result, !outcome.is_closed()),
@@ -192,9 +193,9 @@ async fn queue(mut runner: RecipeRunner, mut claim: Claim, mut outcome: oneshot:
 pub(super) async fn ask(
     mut runner: RecipeRunner,
     ask: etcd_api::KvRequest,
-) -> Result<(Reply, Header), tonic::Status> {
+) -> Result<(etcd::Response, Header), tonic::Status> {
     match runner.ask(ask).await {
-        Outcome::Reply(response) => Ok((response, runner.header)),
+        Outcome::Response(response) => Ok((response, runner.header)),
         Outcome::Error(why) => Err(refusal(refused(why))),
         Outcome::Changes(_) | Outcome::Lost => Err(mismatch()),
     }

@@ -14,9 +14,10 @@ pub mod unversioned;
 use super::model::needs_space;
 use super::replay::{AppliedCommand, Replay, ReplayStep};
 use crate::record::Violation;
+use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Outcome};
-use kv::command::{Command, KvError, Reply};
-use node::event::{Answer, Level, Response};
+use etcd::{Command, KvError, OpResult};
+use node::event::{Consistency, Response, ServiceResponse};
 use order::RealTimeBound;
 use std::collections::BTreeMap;
 
@@ -84,9 +85,7 @@ impl<'a> LinearChecker<'a> {
 
     const fn is_housekeeping(&self, command: &Command) -> bool {
         match command {
-            Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
-                true
-            }
+            Command::LeaseExpire { .. } | Command::LeaseRenew { .. } => true,
             Command::Compact(_) => self.rules.keeps,
             Command::Alarm(change) => self.rules.quota && change.raise,
             _ => false,
@@ -149,10 +148,7 @@ impl<'a> LinearChecker<'a> {
 
     /// Whether the receiving node may have rejected the command for lack of space.
     fn lacks_space(&self, command: &Command, answer: &Response) -> bool {
-        let refused = matches!(
-            answer,
-            Response::Service(Answer::Kv(Reply { result: Err(KvError::NoSpace), .. }))
-        );
+        let refused = matches!(answer, etcd_result!(Err(KvError::NoSpace)));
         self.rules.quota && refused && needs_space(command)
     }
 
@@ -171,7 +167,7 @@ impl<'a> LinearChecker<'a> {
             return if off_log { Ok(None) } else { Err("it is not in the log".into()) };
         };
         let done = self.replay.steps.get(place).and_then(|step| step.done.as_ref());
-        let wanted = done.map(|done| Response::Service(Answer::Kv(done.reply.clone())));
+        let wanted = done.map(|done| Response::Service(ServiceResponse::Etcd(done.reply.clone())));
         if wanted.as_ref() != Some(answer) {
             return Err(format!("{place} should have been answered {wanted:?}"));
         }
@@ -192,7 +188,7 @@ impl<'a> LinearChecker<'a> {
             let done = self.replay.steps.get(*place).and_then(|step| step.done.as_ref());
             done.is_some_and(|it| {
                 matches_request(asked, it)
-                    && Response::Service(Answer::Kv(it.reply.clone())) == *answer
+                    && Response::Service(ServiceResponse::Etcd(it.reply.clone())) == *answer
             })
         };
         (from..=asked.applied_then.min(self.replay.steps.len())).find(permission)
@@ -201,7 +197,10 @@ impl<'a> LinearChecker<'a> {
     /// The candidate positions of a read: those with the response's revision, up to `applied_then`.
     fn range(&self, answer: &Response, applied_then: usize) -> core::ops::Range<usize> {
         let steps = self.replay.steps.get(..=applied_then).unwrap_or(&self.replay.steps);
-        let Response::Service(Answer::Kv(reply)) = answer else { return 0..steps.len() };
+        let Response::Service(ServiceResponse::Etcd(reply)) = answer else { return 0..steps.len() };
+        if reply.revision == base::Revision::ZERO {
+            return 0..steps.len();
+        }
         let start = steps.partition_point(|step| step.revision < reply.revision);
         start..steps.partition_point(|step| step.revision <= reply.revision)
     }
@@ -209,10 +208,10 @@ impl<'a> LinearChecker<'a> {
     fn answers_at(&self, place: usize, op: &Op, answer: &Response) -> bool {
         let Some(step) = self.replay.steps.get(place) else { return false };
         match (&op.what, answer) {
-            (Operation::Read(query, _), Response::Service(Answer::Kv(reply))) => {
+            (Operation::Read(query, _), Response::Service(ServiceResponse::Etcd(reply))) => {
                 self.replay.model.read(step.revision, &step.unversioned, query) == *reply
             }
-            (Operation::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+            (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
                 let ttl = step.unversioned.leases.get(&ask.id).copied().unwrap_or(0);
                 let full = status.remaining_ms == ttl * 1_000;
                 let time = if ask.renew { full } else { status.remaining_ms <= ttl * 1_000 };
@@ -232,10 +231,10 @@ impl<'a> LinearChecker<'a> {
                         later.iter().any(|it| hung(it) == *keys)
                     }
             }
-            (Operation::Leases, Response::Service(Answer::Leases(ids))) => {
+            (Operation::Leases, etcd_result!(Ok(OpResult::Leases(ids)))) => {
                 step.unversioned.leases.keys().eq(ids)
             }
-            (Operation::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+            (Operation::Alarms, etcd_result!(Ok(OpResult::Alarms(alarms)))) => {
                 step.unversioned.alarms.iter().eq(alarms)
             }
             _ => false,
@@ -259,7 +258,7 @@ fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
 }
 
 const fn weak(op: &Op) -> bool {
-    matches!(op.what, Operation::Read(_, Level::Serializable))
+    matches!(op.what, Operation::Read(_, Consistency::Serializable))
 }
 
 #[cfg(test)]
@@ -267,15 +266,23 @@ mod tests {
     use super::super::fixtures::{at, line, op, put, replay, unknown};
     use super::*;
     use crate::record::applied_log::AppliedEntry;
+    use crate::record::history::without_revision;
     use base::Revision;
-    use kv::command::{Compact, KeyRange, LeaseGrant, OpReply, RangeQuery};
-    use kv::command::{LeaseStatus, Query};
-    use node::event::{LeaseQuery, RequestError};
+    use etcd::{
+        Compact, KeyRange, LeaseGrant, LeaseQuery, LeaseStatus, OpResult, Query, RangeQuery,
+    };
+    use model::Unavailable;
+    use node::event::RequestError;
 
     fn wrote(value: &'static str, from: u64, to: u64, revision: u64) -> Op {
-        let result = Ok(OpReply::Put { previous: None });
-        let reply = Reply { revision: Revision(revision), result };
-        op(Operation::Write(put(value), None), from, to, Response::Service(Answer::Kv(reply)))
+        let result = Ok(OpResult::Put { previous: None });
+        let reply = etcd::Response { revision: Revision(revision), result };
+        op(
+            Operation::Write(put(value), None),
+            from,
+            to,
+            Response::Service(ServiceResponse::Etcd(reply)),
+        )
     }
 
     fn log(entries: &[(usize, u64, &'static str)]) -> Vec<AppliedEntry> {
@@ -297,10 +304,10 @@ mod tests {
         let step = &replay.steps[place];
         let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
         op(
-            Operation::Read(query(old), Level::Linearizable),
+            Operation::Read(query(old), Consistency::Linearizable),
             from,
             to,
-            Response::Service(Answer::Kv(reply)),
+            Response::Service(ServiceResponse::Etcd(reply)),
         )
     }
 
@@ -311,7 +318,7 @@ mod tests {
 
     fn weak(mut op: Op) -> Op {
         if let Operation::Read(_, level) = &mut op.what {
-            *level = Level::Serializable;
+            *level = Consistency::Serializable;
         }
         op
     }
@@ -320,7 +327,7 @@ mod tests {
     fn a_good_history_passes() {
         let lines = log(&[(0, 2, "a"), (1, 4, "b"), (3, 7, "c")]);
         let mut failed = wrote("no", 6, 7, 9);
-        failed.outcome = Outcome::Failed(RequestError::NoLeader);
+        failed.outcome = Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
         let ops = [
             wrote("a", 1, 3, 2),
             unknown(Operation::Write(put("b"), None), 3),
@@ -375,7 +382,7 @@ mod tests {
     #[test]
     fn what_was_said_to_have_failed_must_not_appear() {
         let mut failed = wrote("a", 1, 3, 2);
-        failed.outcome = Outcome::Failed(RequestError::NoLeader);
+        failed.outcome = Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
         assert!(says(&[failed], &log(&[(0, 2, "a")])).contains("reported as failed"));
     }
 
@@ -433,10 +440,14 @@ mod tests {
         let mut lines = log(&[(0, 2, "a"), (1, 4, "b")]);
         let compact = Command::Compact(Compact { revision: Revision(3), physical: false });
         lines.push(line(Some(2), None, 6, &compact));
-        let result = Ok(OpReply::Compact);
-        let reply = Reply { revision: Revision(3), result };
-        let compacted =
-            op(Operation::Write(compact, None), 5, 7, Response::Service(Answer::Kv(reply)));
+        let result = Ok(OpResult::Compact);
+        let reply = etcd::Response { revision: Revision(3), result };
+        let compacted = op(
+            Operation::Write(compact, None),
+            5,
+            7,
+            Response::Service(ServiceResponse::Etcd(reply)),
+        );
         let writes = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), compacted];
         let with = |read: Op| [&writes[..], &[read]].concat();
         assert_eq!(says(&with(read(&lines, 3, 8, 9, Some(2))), &lines), "");
@@ -454,7 +465,7 @@ mod tests {
             Operation::Lease(ask),
             from,
             to,
-            Response::Service(Answer::Lease { status, keys: Vec::new() }),
+            without_revision(OpResult::Lease { status, keys: Vec::new() }),
         )
     }
 
@@ -469,10 +480,10 @@ mod tests {
     #[test]
     fn a_renewed_lease_must_exist() {
         let (grant, lines) = leased();
-        let gone = op(Operation::Leases, 7, 8, Response::Service(Answer::Leases(Vec::new())));
+        let gone = op(Operation::Leases, 7, 8, without_revision(OpResult::Leases(Vec::new())));
         assert_eq!(says(&[grant.clone(), renewal(1, 3, 4), gone.clone()], &lines), "");
         assert!(says(&[grant.clone(), renewal(2, 3, 4)], &lines).contains("no state"));
-        let alive = op(Operation::Leases, 3, 4, Response::Service(Answer::Leases(vec![7])));
+        let alive = op(Operation::Leases, 3, 4, without_revision(OpResult::Leases(vec![7])));
         let late = [grant.clone(), alive.clone(), gone, renewal(1, 9, 10)];
         assert!(says(&late, &lines).contains("stale"));
         let mut lost = renewal(0, 5, 5);

@@ -2,9 +2,10 @@
 
 use crate::check::register::{RegisterCall, RegisterOp, first_non_linearizable};
 use crate::record::Violation;
+use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Timestamp};
-use kv::command::{Alarm, Command, KvError, OpReply};
-use node::event::{Answer, Response};
+use etcd::{Alarm, Command, KvError, OpResult};
+use node::event::{Response, ServiceResponse};
 use std::collections::BTreeMap;
 
 /// A lease or an alarm.
@@ -69,7 +70,7 @@ fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
     let answer = op.answered().map(|(_, answer)| answer);
     match (&op.what, answer) {
         (Operation::Write(command, _), answer) => write(command, answer),
-        (Operation::Lease(ask), Some(Response::Service(Answer::Lease { status, .. }))) => {
+        (Operation::Lease(ask), Some(etcd_result!(Ok(OpResult::Lease { status, .. })))) => {
             vec![(Subject::Lease(ask.id), RegisterOp::Read(status.ttl_s > 0))]
         }
         _ => Vec::new(),
@@ -78,11 +79,11 @@ fn acts(op: &Op) -> Vec<(Subject, RegisterOp)> {
 
 fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, RegisterOp)> {
     let result = match answer {
-        Some(Response::Service(Answer::Kv(reply))) => Some(&reply.result),
+        Some(Response::Service(ServiceResponse::Etcd(reply))) => Some(&reply.result),
         _ => None,
     };
     let act = match (command, result) {
-        (Command::LeaseGrant(_), Some(Ok(OpReply::LeaseGrant { id, .. }))) => {
+        (Command::LeaseGrant(_), Some(Ok(OpResult::LeaseGrant { id, .. }))) => {
             Some((Subject::Lease(*id), RegisterOp::CheckpointSwitch { from: false }))
         }
         (Command::LeaseGrant(it), Some(Err(KvError::LeaseExists))) if it.id != 0 => {
@@ -105,7 +106,7 @@ fn write(command: &Command, answer: Option<&Response>) -> Vec<(Subject, Register
             };
             seen.map(|seen| (Subject::Lease(id), RegisterOp::Read(seen)))
         }),
-        (Command::Alarm(it), Some(Ok(OpReply::Alarm(done)))) if !it.raise => {
+        (Command::Alarm(it), Some(Ok(OpResult::Alarm(done)))) if !it.raise => {
             let act = if done.is_empty() {
                 RegisterOp::Read(false)
             } else {
@@ -126,8 +127,8 @@ fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
     for (place, op) in ops.iter().enumerate() {
         let Some((end, answer)) = op.answered() else { continue };
         let shown = |subject: &Subject| match (subject, answer) {
-            (Subject::Lease(id), Response::Service(Answer::Leases(ids))) => Some(ids.contains(id)),
-            (Subject::Alarm(alarm), Response::Service(Answer::Alarms(alarms))) => {
+            (Subject::Lease(id), etcd_result!(Ok(OpResult::Leases(ids)))) => Some(ids.contains(id)),
+            (Subject::Alarm(alarm), etcd_result!(Ok(OpResult::Alarms(alarms)))) => {
                 Some(alarms.contains(alarm))
             }
             _ => None,
@@ -145,15 +146,17 @@ fn lists(ops: &[Op], subjects: &mut BTreeMap<Subject, Vec<RegisterCall>>) {
 mod tests {
     use super::*;
     use crate::check::etcd::fixtures::{op, unknown};
+    use crate::record::history::without_revision;
     use base::Revision;
-    use kv::command::LeaseStatus;
-    use kv::command::{AlarmChange, AlarmKind, LeaseGrant, Reply};
-    use node::event::LeaseQuery;
+    use etcd::{AlarmChange, AlarmKind, LeaseGrant, LeaseQuery, LeaseStatus};
 
     const ALARM: Alarm = Alarm { member: 1, kind: AlarmKind::NoSpace };
 
-    fn wrote(command: Command, from: u64, to: u64, result: Result<OpReply, KvError>) -> Op {
-        let answer = Response::Service(Answer::Kv(Reply { revision: Revision(1), result }));
+    fn wrote(command: Command, from: u64, to: u64, result: Result<OpResult, KvError>) -> Op {
+        let answer = Response::Service(ServiceResponse::Etcd(etcd::Response {
+            revision: Revision(1),
+            result,
+        }));
         op(Operation::Write(command, None), from, to, answer)
     }
 
@@ -162,7 +165,7 @@ mod tests {
     }
 
     fn granted(from: u64, to: u64) -> Op {
-        wrote(grant(0), from, to, Ok(OpReply::LeaseGrant { id: 7, ttl_s: 1 }))
+        wrote(grant(0), from, to, Ok(OpResult::LeaseGrant { id: 7, ttl_s: 1 }))
     }
 
     fn renewed(ttl_s: u64, from: u64, to: u64) -> Op {
@@ -171,12 +174,12 @@ mod tests {
             Operation::Lease(LeaseQuery { id: 7, renew: true }),
             from,
             to,
-            Response::Service(Answer::Lease { status, keys: vec![] }),
+            without_revision(OpResult::Lease { status, keys: vec![] }),
         )
     }
 
     fn listed(ids: Vec<i64>, from: u64, to: u64) -> Op {
-        op(Operation::Leases, from, to, Response::Service(Answer::Leases(ids)))
+        op(Operation::Leases, from, to, without_revision(OpResult::Leases(ids)))
     }
 
     fn good(ops: &[Op]) -> bool {
@@ -196,7 +199,7 @@ mod tests {
     #[test]
     fn a_lease_is_revoked_once() {
         let revoke =
-            |from, to| wrote(Command::LeaseRevoke { id: 7 }, from, to, Ok(OpReply::LeaseRevoke));
+            |from, to| wrote(Command::LeaseRevoke { id: 7 }, from, to, Ok(OpResult::LeaseRevoke));
         assert!(good(&[granted(1, 2), revoke(3, 4)]));
         assert!(!good(&[granted(1, 2), revoke(3, 4), revoke(5, 6)]));
     }
@@ -204,9 +207,9 @@ mod tests {
     #[test]
     fn an_alarm_stands_until_it_is_called_off() {
         let off = AlarmChange { alarm: ALARM, raise: false };
-        let off = wrote(Command::Alarm(off), 3, 4, Ok(OpReply::Alarm(vec![ALARM])));
+        let off = wrote(Command::Alarm(off), 3, 4, Ok(OpResult::Alarm(vec![ALARM])));
         let has_alarm = |alarms, from, to| {
-            op(Operation::Alarms, from, to, Response::Service(Answer::Alarms(alarms)))
+            op(Operation::Alarms, from, to, without_revision(OpResult::Alarms(alarms)))
         };
         assert!(good(&[off.clone(), has_alarm(vec![ALARM], 1, 2), has_alarm(vec![], 5, 6)]));
         let later = has_alarm(vec![], 7, 8);

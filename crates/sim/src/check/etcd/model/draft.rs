@@ -5,9 +5,9 @@ use super::unversioned::Unversioned;
 use base::Revision;
 use base::limits::TXN_OLD_RANGES_MAX;
 use bytes::Bytes;
-use kv::command::{
-    Change, Command, DeleteRange, KeyValue, KvError, OpReply, Put, RangeQuery, RangeReply, Txn,
-    TxnOp, TxnReply,
+use etcd::{
+    Change, Command, DeleteRange, KeyValue, KvError, OpResult, Put, RangeQuery, RangeResult, Txn,
+    TxnOp, TxnResult,
 };
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl<'a> ModelView<'a> {
         WorkingCopy { view: self, pairs, revision: self.at.next(), changes: Vec::new() }
     }
 
-    pub(super) fn run(self, command: &Command) -> Result<(Vec<Change>, OpReply), KvError> {
+    pub(super) fn run(self, command: &Command) -> Result<(Vec<Change>, OpResult), KvError> {
         let op = match command {
             Command::Put(it) => TxnOp::Put(it.clone()),
             Command::DeleteRange(it) => TxnOp::DeleteRange(it.clone()),
@@ -95,25 +95,25 @@ impl<'a> ModelView<'a> {
 }
 
 impl WorkingCopy<'_> {
-    fn op(&mut self, op: &TxnOp) -> OpReply {
+    fn op(&mut self, op: &TxnOp) -> OpResult {
         match op {
-            TxnOp::Range(it) => OpReply::Range(self.range(it)),
+            TxnOp::Range(it) => OpResult::Range(self.range(it)),
             TxnOp::Put(it) => self.put(it),
             TxnOp::DeleteRange(it) => self.delete(it),
             TxnOp::Txn(txn) => {
                 let (succeeded, taken) = self.view.taken(txn);
-                let replies = taken.iter().map(|op| self.op(op)).collect();
-                OpReply::Txn(TxnReply { succeeded, replies })
+                let results = taken.iter().map(|op| self.op(op)).collect();
+                OpResult::Txn(TxnResult { succeeded, results })
             }
         }
     }
 
-    pub(super) fn range(&self, query: &RangeQuery) -> RangeReply {
+    pub(super) fn range(&self, query: &RangeQuery) -> RangeResult {
         let old = query.revision.and_then(|at| self.view.state(at));
         range(old.unwrap_or(&self.pairs), query)
     }
 
-    fn put(&mut self, put: &Put) -> OpReply {
+    fn put(&mut self, put: &Put) -> OpResult {
         let old = self.pairs.get(&put.key).cloned();
         let kept = old.as_deref();
         let kv = Arc::new(KeyValue {
@@ -129,10 +129,10 @@ impl WorkingCopy<'_> {
         let previous = old.as_deref().map(Into::into);
         self.changes.push(Change { kv: (&*kv).into(), deleted: false, previous });
         let previous = old.filter(|_| put.want_previous);
-        OpReply::Put { previous: previous.map(Arc::unwrap_or_clone) }
+        OpResult::Put { previous: previous.map(Arc::unwrap_or_clone) }
     }
 
-    fn delete(&mut self, delete: &DeleteRange) -> OpReply {
+    fn delete(&mut self, delete: &DeleteRange) -> OpResult {
         let gone: Vec<KeyValue> = self
             .pairs
             .values()
@@ -142,7 +142,7 @@ impl WorkingCopy<'_> {
         gone.iter().for_each(|old| self.remove(&old.key));
         let deleted = gone.len() as u64;
         let previous = if delete.want_previous { gone } else { Vec::new() };
-        OpReply::DeleteRange { deleted, previous }
+        OpResult::DeleteRange { deleted, previous }
     }
 
     pub(super) fn remove(&mut self, key: &Bytes) {

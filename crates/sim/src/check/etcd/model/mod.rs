@@ -10,7 +10,7 @@ use crate::record::history::{Batch, SequenceNumber};
 use base::Revision;
 use base::limits::SEQUENCE_REPLY_BYTES_MAX;
 use bytes::Bytes;
-use kv::command::{AlarmKind, Change, Command, KeyValue, KvError, OpReply, Query, Reply};
+use etcd::{AlarmKind, Change, Command, KeyValue, KvError, OpResult, Query};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -31,7 +31,7 @@ pub struct Model {
     history: Vec<Batch>,
     unversioned: Rc<Unversioned>,
     /// Each client's last sequence number and cached reply.
-    last: BTreeMap<u64, (u64, Option<Reply>)>,
+    last: BTreeMap<u64, (u64, Option<etcd::Response>)>,
 }
 
 impl Default for Model {
@@ -73,32 +73,35 @@ impl Model {
     }
 
     /// Applies a command, unless its sequence number marks it as a duplicate.
-    pub fn apply(&mut self, number: SequenceNumber, clock: u64, command: &Command) -> Reply {
-        let Some((client, number)) = number else { return self.run(clock, command) };
+    pub fn apply(
+        &mut self,
+        number: SequenceNumber,
+        clock: u64,
+        command: &Command,
+    ) -> Result<etcd::Response, model::BadRequest> {
+        let Some((client, number)) = number else { return Ok(self.run(clock, command)) };
         let (last, kept) = self.last.get(&client).cloned().unwrap_or_default();
         if number == last + 1 {
             let reply = self.run(clock, command);
             let kept = (size(&reply) <= SEQUENCE_REPLY_BYTES_MAX).then(|| reply.clone());
             self.last.insert(client, (number, kept));
-            return reply;
+            return Ok(reply);
         }
         if number == last
             && let Some(reply) = kept
         {
-            if let Ok(OpReply::LeaseGrant { id, .. }) = &reply.result {
+            if let Ok(OpResult::LeaseGrant { id, .. }) = &reply.result {
                 Rc::make_mut(&mut self.unversioned).renew(*id, clock);
             }
-            return reply;
+            return Ok(reply);
         }
         let again = number <= last && number > 0;
-        let old = KvError::SequenceOld { last };
-        let gap = KvError::SequenceGap { expected: last + 1 };
-        Reply { revision: self.revision(), result: Err(if again { old } else { gap }) }
+        Err(if again { model::BadRequest::SequenceOld } else { model::BadRequest::SequenceGap })
     }
 
-    fn run(&mut self, clock: u64, command: &Command) -> Reply {
+    fn run(&mut self, clock: u64, command: &Command) -> etcd::Response {
         let result = self.refused(command).map_or_else(|| self.act(clock, command), Err);
-        Reply { revision: self.revision(), result }
+        etcd::Response { revision: self.revision(), result }
     }
 
     fn refused(&self, command: &Command) -> Option<KvError> {
@@ -109,7 +112,7 @@ impl Model {
         self.unversioned.alarms.iter().any(|alarm| alarm.kind == kind)
     }
 
-    fn act(&mut self, clock: u64, command: &Command) -> Result<OpReply, KvError> {
+    fn act(&mut self, clock: u64, command: &Command) -> Result<OpResult, KvError> {
         let now = self.revision();
         match command {
             Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) => {
@@ -122,7 +125,7 @@ impl Model {
                     && self.unversioned.compacted == Some(now)
                     && self.has_alarm(AlarmKind::NoSpace) =>
             {
-                Ok(OpReply::Compact)
+                Ok(OpResult::Compact)
             }
             Command::Compact(it) => {
                 if self.unversioned.compacted.is_some_and(|last| it.revision <= last) {
@@ -132,7 +135,7 @@ impl Model {
                     return Err(KvError::FutureRevision);
                 }
                 Rc::make_mut(&mut self.unversioned).compacted = Some(it.revision);
-                Ok(OpReply::Compact)
+                Ok(OpResult::Compact)
             }
             Command::LeaseGrant(it) => {
                 if it.id == 0 || self.unversioned.leases.contains_key(&it.id) {
@@ -141,10 +144,10 @@ impl Model {
                 let unversioned = Rc::make_mut(&mut self.unversioned);
                 unversioned.leases.insert(it.id, it.ttl_s);
                 unversioned.renew(it.id, clock);
-                Ok(OpReply::LeaseGrant { id: it.id, ttl_s: it.ttl_s })
+                Ok(OpResult::LeaseGrant { id: it.id, ttl_s: it.ttl_s })
             }
             Command::LeaseRevoke { id } => {
-                self.end(*id).then_some(OpReply::LeaseRevoke).ok_or(KvError::LeaseNotFound)
+                self.end(*id).then_some(OpResult::LeaseRevoke).ok_or(KvError::LeaseNotFound)
             }
             Command::LeaseExpire { ids } => {
                 let over = |model: &Self, id| {
@@ -152,7 +155,7 @@ impl Model {
                 };
                 let mut ended = ids.clone();
                 ended.retain(|id| over(self, *id) && self.end(*id));
-                Ok(OpReply::LeaseExpire { ended })
+                Ok(OpResult::LeaseExpire { ended })
             }
             Command::LeaseRenew { new_leader, ids } => {
                 let unversioned = Rc::make_mut(&mut self.unversioned);
@@ -163,9 +166,8 @@ impl Model {
                     unversioned.fixed = all;
                 }
                 ids.iter().for_each(|id| unversioned.renew(*id, clock));
-                Ok(OpReply::LeaseRenew)
+                Ok(OpResult::LeaseRenew)
             }
-            Command::Fence { .. } => Ok(OpReply::Fence),
             Command::Alarm(it) => {
                 let alarms = &mut Rc::make_mut(&mut self.unversioned).alarms;
                 let done = if it.raise {
@@ -174,7 +176,7 @@ impl Model {
                 } else {
                     alarms.remove(&it.alarm)
                 };
-                Ok(OpReply::Alarm(done.then_some(it.alarm).into_iter().collect()))
+                Ok(OpResult::Alarm(done.then_some(it.alarm).into_iter().collect()))
             }
         }
     }
@@ -211,15 +213,16 @@ impl Model {
 
     /// Evaluates a query at revision `at`, with the given unversioned state.
     #[must_use]
-    pub fn read(&self, at: Revision, unversioned: &Unversioned, query: &Query) -> Reply {
+    pub fn read(&self, at: Revision, unversioned: &Unversioned, query: &Query) -> etcd::Response {
         let view = self.view(at, unversioned);
         let result = match query {
             Query::Range(query) => view
                 .outside(query)
-                .map_or_else(|| Ok(OpReply::Range(view.draft().range(query))), Err),
+                .map_or_else(|| Ok(OpResult::Range(view.draft().range(query))), Err),
             Query::Txn(txn) => view.run(&Command::Txn(txn.clone())).map(|(_, reply)| reply),
+            other => unreachable!("{other:?} is no read of pairs"),
         };
-        Reply { revision: at, result }
+        etcd::Response { revision: at, result }
     }
 
     fn view<'a>(&'a self, at: Revision, unversioned: &'a Unversioned) -> ModelView<'a> {
@@ -231,9 +234,11 @@ impl Model {
 mod tests {
     use super::*;
     use crate::workload::generate;
+    use ::model::contract::DataModel;
     use base::prng::Prng;
     use base::{Index, KeyspaceId};
-    use kv::command::{Alarm, AlarmChange, Compact, Envelope, LeaseGrant};
+    use etcd::{Alarm, AlarmChange, Compact, LeaseGrant};
+    use model::Envelope;
 
     /// Everything that the log can hold, about few leases.
     fn command(prng: &mut Prng, value: &str, known: Revision) -> Command {
@@ -257,7 +262,7 @@ mod tests {
     #[test]
     fn the_model_agrees_with_the_machine() {
         let mut prng = Prng::new(1);
-        let mut machine = kv::machine::Machine::new(KeyspaceId(1));
+        let mut machine = etcd::Machine::new(KeyspaceId(1));
         let mut model = Model::default();
         for index in 1..4_000 {
             let command = command(&mut prng, &format!("v{index}"), model.revision());
@@ -265,15 +270,18 @@ mod tests {
                 prng.chance(1, 4).then(|| (prng.below(2), prng.between(1, 1 + index / 20)));
             let envelope =
                 Envelope { keyspace: KeyspaceId(1), sequence: number, ..Envelope::default() };
-            let body = kv::encode::encode(&envelope, &command);
+            let body = ::model::machine::entry::encode::<etcd::Data>(&envelope, &command);
             let clock = index * 100;
-            let reply = machine.apply(Index(index), clock, &body).unwrap();
-            assert_eq!(reply, model.apply(number, clock, &command), "{command:?}");
-            assert_eq!(machine.compacted(), model.unversioned.compacted);
+            let reply = machine.apply(Index(index), clock, &body, &|| true).unwrap();
+            assert_eq!(
+                reply,
+                model.apply(number, clock, &command).map(Some).map_err(Into::into),
+                "{command:?}"
+            );
+            assert_eq!(machine.store.compacted(), model.unversioned.compacted);
             let query = Query::Range(generate::range(&mut prng, 3, model.revision()));
-            let Query::Range(range) = &query else { continue };
             let wanted = model.read(model.revision(), &model.unversioned, &query);
-            assert_eq!(machine.query(range), wanted, "{range:?}");
+            assert_eq!(machine.query(&query), wanted, "{query:?}");
         }
         assert!(model.revision() > Revision(1_000));
     }

@@ -2,8 +2,8 @@
 
 use base::Revision;
 use bytes::Bytes;
-use kv::command::{
-    Compare, CompareHow, CompareWith, KeyRange, KeyValue, RangeQuery, RangeReply, Sort, SortTarget,
+use etcd::{
+    Compare, CompareHow, CompareWith, KeyRange, KeyValue, RangeQuery, RangeResult, Sort, SortTarget,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ pub fn inside(range: &KeyRange, key: &[u8]) -> bool {
 }
 
 /// What a range query answers, by etcd's steps: collect, filter, sort, cut.
-pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeReply {
+pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeResult {
     let all: Vec<_> = pairs.values().filter(|kv| inside(&query.range, &kv.key)).collect();
     let count = all.len() as u64;
     if query.count_only {
-        return RangeReply { kvs: Vec::new(), more: false, count };
+        return RangeResult { kvs: Vec::new(), more: false, count };
     }
     let mut left: Vec<KeyValue> =
         all.into_iter().filter(|kv| passes(query, kv)).map(|kv| KeyValue::clone(kv)).collect();
@@ -47,7 +47,7 @@ pub(super) fn range(pairs: &Pairs, query: &RangeQuery) -> RangeReply {
     if query.keys_only {
         left.iter_mut().for_each(|kv| kv.value = Bytes::new());
     }
-    RangeReply { more: passed > left.len(), kvs: left, count }
+    RangeResult { more: passed > left.len(), kvs: left, count }
 }
 
 fn passes(query: &RangeQuery, kv: &KeyValue) -> bool {

@@ -1,6 +1,6 @@
-//! Space accounting in the model: commands that may add data, and the size of cached replies.
+//! Space accounting in the model: commands that may add data, and the size of cached results.
 
-use kv::command::{Command, KeyValue, OpReply, Reply, Txn, TxnOp};
+use etcd::{Command, KeyValue, OpResult, Txn, TxnOp};
 
 /// Whether a command may add something.
 #[must_use]
@@ -20,23 +20,27 @@ pub fn needs_space(command: &Command) -> bool {
 }
 
 /// The size of a reply, which decides whether it is cached.
-pub(super) fn size(reply: &Reply) -> u64 {
+pub(super) fn size(reply: &etcd::Response) -> u64 {
     fn pair(kv: &KeyValue) -> u64 {
         128 + (kv.key.len() + kv.value.len()) as u64
     }
-    fn of(reply: &OpReply) -> u64 {
+    fn of(reply: &OpResult) -> u64 {
         128 + match reply {
-            OpReply::Range(it) => it.kvs.iter().map(pair).sum(),
-            OpReply::Put { previous } => previous.iter().map(pair).sum(),
-            OpReply::DeleteRange { previous, .. } => previous.iter().map(pair).sum(),
-            OpReply::Txn(it) => it.replies.iter().map(of).sum(),
-            OpReply::LeaseExpire { ended } => 8 * ended.len() as u64,
-            OpReply::Alarm(alarms) => 16 * alarms.len() as u64,
-            OpReply::Compact
-            | OpReply::LeaseGrant { .. }
-            | OpReply::LeaseRevoke
-            | OpReply::LeaseRenew
-            | OpReply::Fence => 0,
+            OpResult::Range(it) => it.kvs.iter().map(pair).sum(),
+            OpResult::Put { previous } => previous.iter().map(pair).sum(),
+            OpResult::DeleteRange { previous, .. } => previous.iter().map(pair).sum(),
+            OpResult::Txn(it) => it.results.iter().map(of).sum(),
+            OpResult::LeaseExpire { ended } => 8 * ended.len() as u64,
+            OpResult::Alarm(alarms) => 16 * alarms.len() as u64,
+            OpResult::Compact
+            | OpResult::LeaseGrant { .. }
+            | OpResult::LeaseRevoke
+            | OpResult::LeaseRenew
+            | OpResult::Scan(_)
+            | OpResult::Lease { .. }
+            | OpResult::Leases(_)
+            | OpResult::Alarms(_)
+            | OpResult::HashKv { .. } => 0,
         }
     }
     reply.result.as_ref().map_or(0, of)

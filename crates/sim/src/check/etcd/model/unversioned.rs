@@ -1,7 +1,7 @@
 //! The unversioned state of the model: leases, alarms and the compaction revision.
 
 use base::Revision;
-use kv::command::Alarm;
+use etcd::Alarm;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of a keyspace other than its key-value pairs.

@@ -6,8 +6,9 @@ use crate::record::history::Outcome;
 use api::etcd::error::{Code, Status};
 use base::Revision;
 use core::mem::discriminant;
-use kv::command::{KvError, Reply, RequestError};
-use node::event::{Answer, Response};
+use etcd::KvError;
+use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
+use node::event::{Response, ServiceResponse};
 
 /// What a text means.
 #[derive(Clone, Copy)]
@@ -40,18 +41,24 @@ const TEXTS: &[(&str, ErrorClass)] = &[
         Keyspace(KvError::Compacted { oldest: Revision::ZERO }),
     ),
     ("mvcc: required revision is a future revision", Keyspace(KvError::FutureRevision)),
-    ("sequence number is old", Keyspace(KvError::SequenceOld { last: 0 })),
-    ("sequence number has a gap", Keyspace(KvError::SequenceGap { expected: 0 })),
-    ("revision of auth store is old", Keyspace(KvError::RightsChanged)),
-    ("no leader", Node(RequestError::NoLeader)),
-    ("member cannot confirm permissions", Node(RequestError::RightsUnconfirmed)),
-    ("leader changed", Node(RequestError::LeaderChanged)),
-    ("request timed out", Node(RequestError::TimedOut)),
-    ("request timed out, possibly due to connection lost", Node(RequestError::OutcomeLost)),
-    ("too many requests", Node(RequestError::TooManyRequests)),
-    ("request is too large", Node(RequestError::TooLarge)),
-    ("requested keyspace not found", Node(RequestError::NoSuchKeyspace)),
-    ("server stopped", Node(RequestError::Stopped)),
+    ("sequence number is old", Node(RequestError::Bad(BadRequest::SequenceOld))),
+    ("sequence number has a gap", Node(RequestError::Bad(BadRequest::SequenceGap))),
+    ("revision of auth store is old", Node(RequestError::Unavailable(Unavailable::RightsChanged))),
+    ("no leader", Node(RequestError::Unavailable(Unavailable::NoLeader))),
+    (
+        "member cannot confirm permissions",
+        Node(RequestError::Unavailable(Unavailable::RightsUnconfirmed)),
+    ),
+    ("leader changed", Node(RequestError::Unknown(UnknownOutcome::LeaderChanged))),
+    ("request timed out", Node(RequestError::Unknown(UnknownOutcome::TimedOut))),
+    (
+        "request timed out, possibly due to connection lost",
+        Node(RequestError::Unknown(UnknownOutcome::OutcomeLost)),
+    ),
+    ("too many requests", Node(RequestError::Unavailable(Unavailable::TooManyRequests))),
+    ("request is too large", Node(RequestError::Bad(BadRequest::TooLarge))),
+    ("requested keyspace not found", Node(RequestError::Bad(BadRequest::NoSuchKeyspace))),
+    ("server stopped", Node(RequestError::Unknown(UnknownOutcome::Stopped))),
 ];
 
 /// The lane's original error, if any, with the keyspace's revision.
@@ -65,9 +72,10 @@ impl LaneError {
     pub(super) const fn of(answer: &Response) -> Self {
         match answer {
             Response::Error(why) => Self { keyspace: None, node: Some(*why) },
-            Response::Service(Answer::Kv(Reply { revision, result: Err(why) })) => {
-                Self { keyspace: Some((*revision, *why)), node: None }
-            }
+            Response::Service(ServiceResponse::Etcd(etcd::Response {
+                revision,
+                result: Err(why),
+            })) => Self { keyspace: Some((*revision, *why)), node: None },
             _ => Self { keyspace: None, node: None },
         }
     }
@@ -84,22 +92,24 @@ pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
     let certain = nothing_done(status.code);
     Ok(match *meaning {
         // A client cannot distinguish a full disk from an exceeded quota.
-        Keyspace(KvError::NoSpace) if certain && lane_error.node == Some(RequestError::NoSpace) => {
-            Outcome::Failed(RequestError::NoSpace)
-        }
-        // Reads and writes that follow a permission change also share one text.
-        Keyspace(KvError::RightsChanged)
-            if lane_error.node == Some(RequestError::RightsChanged) =>
+        Keyspace(KvError::NoSpace)
+            if certain
+                && lane_error.node == Some(RequestError::Unavailable(Unavailable::NoSpace)) =>
         {
-            Outcome::Failed(RequestError::RightsChanged)
+            Outcome::Failed(RequestError::Unavailable(Unavailable::NoSpace))
         }
         Keyspace(why) if certain => {
             let (revision, lane_error) = lane_error.keyspace.unwrap_or((Revision::ZERO, why));
             let same = discriminant(&lane_error) == discriminant(&why);
             let result = Err(if same { lane_error } else { why });
-            Outcome::Ok(Response::Service(Answer::Kv(Reply { revision, result })))
+            Outcome::Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
+                revision,
+                result,
+            })))
         }
-        Node(why) if certain || why == RequestError::NoLeader => Outcome::Failed(why),
+        Node(why) if certain || why == RequestError::Unavailable(Unavailable::NoLeader) => {
+            Outcome::Failed(why)
+        }
         _ => Outcome::Unknown,
     })
 }
@@ -130,11 +140,17 @@ mod tests {
 
     #[test]
     fn unknown_is_never_folded_into_failed() {
-        use RequestError::*;
-        for why in [NoLeader, TooManyRequests, TooLarge, NoSpace, NoSuchKeyspace] {
+        for why in [
+            Unavailable::NoLeader.into(),
+            Unavailable::TooManyRequests.into(),
+            BadRequest::TooLarge.into(),
+            Unavailable::NoSpace.into(),
+            BadRequest::NoSuchKeyspace.into(),
+            RequestError::from(BadRequest::SequenceGap),
+        ] {
             assert_eq!(heard(&why.into(), &Response::Error(why)), Outcome::Failed(why));
         }
-        for why in [LeaderChanged, TimedOut, OutcomeLost, Stopped] {
+        for why in RequestError::all().filter(|why| matches!(why, RequestError::Unknown(_))) {
             assert_eq!(heard(&why.into(), &Response::Error(why)), Outcome::Unknown);
             let code = Code::FailedPrecondition;
             let certain = Status { code, ..why.into() };
@@ -144,10 +160,14 @@ mod tests {
 
     #[test]
     fn an_error_has_the_kind_of_its_text_and_the_details_of_the_lane() {
-        let lane_error =
-            |why| Response::Service(Answer::Kv(Reply { revision: Revision(9), result: Err(why) }));
+        let lane_error = |why| {
+            Response::Service(ServiceResponse::Etcd(etcd::Response {
+                revision: Revision(9),
+                result: Err(why),
+            }))
+        };
         let compacted = KvError::Compacted { oldest: Revision(7) };
-        for why in [compacted, KvError::NoSpace, KvError::SequenceOld { last: 3 }] {
+        for why in [compacted, KvError::NoSpace] {
             assert_eq!(heard(&why.into(), &lane_error(why)), Outcome::Ok(lane_error(why)));
         }
         let other = heard(&Status::FUTURE_REVISION, &lane_error(compacted));

@@ -13,8 +13,9 @@ mod read;
 mod requests;
 pub(crate) mod stream;
 
+use crate::record::history::etcd_result;
+use crate::record::history::without_revision;
 use crate::record::history::{Operation, Outcome};
-use ::kv::command::{AlarmChange, AlarmKind, Command, Level, Query, Reply, RequestError};
 use api::etcd::error::Status;
 use api::etcd::header::{Header, signed};
 use api::etcd::kv::response;
@@ -23,7 +24,9 @@ use api::etcd::{kv, lease};
 use base::{ClusterId, KeyspaceId, NodeId, Revision};
 use codec::Codec;
 use errors::LaneError;
-use node::event::{self, Answer, Body, LeaseQuery, Request, Response, StateQuery};
+use etcd::{AlarmChange, AlarmKind, Command, LeaseQuery, OpResult, Query};
+use model::{Consistency, RequestError, UnknownOutcome};
+use node::event::{Body, Request, Response, ServiceResponse};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -45,33 +48,28 @@ pub(crate) fn translate_request(
     Ok(match what {
         Operation::Write(command, sequence) => lane_request(write(codec, command)?, tag, *sequence),
         Operation::Read(query, level) if is_etcd_extension(query, *level) => {
-            read(StateQuery::Service(event::Query::Kv(query.clone()))).with(*level)
+            read(query.clone().into()).with(*level)
         }
         Operation::Read(query, level) => {
-            let serializable = *level == Level::Serializable;
+            let serializable = *level == Consistency::Serializable;
             let ask = match query {
                 Query::Range(it) => kv::range(codec.transmit(requests::range(it, serializable))),
                 Query::Txn(it) => kv::txn(codec.transmit(requests::txn(it, serializable))),
+                other => unreachable!("{other:?} is no read of pairs"),
             };
             lane_request(ask?, tag, None)
         }
         Operation::Lease(LeaseQuery { id, renew: true }) => {
             let request = codec.transmit(wire::LeaseKeepAliveRequest { id: *id });
-            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
-                id: request.id,
-                renew: true,
-            })))
+            read(etcd::Query::Lease(LeaseQuery { id: request.id, renew: true }).into())
         }
         Operation::Lease(LeaseQuery { id, renew: false }) => {
             let request = codec.transmit(time_to_live_request(*id));
-            read(StateQuery::Service(event::Query::Lease(LeaseQuery {
-                id: request.id,
-                renew: false,
-            })))
+            read(etcd::Query::Lease(LeaseQuery { id: request.id, renew: false }).into())
         }
-        Operation::Leases => read(StateQuery::Service(event::Query::Leases)),
+        Operation::Leases => read(etcd::Query::Leases.into()),
         Operation::Alarms => match alarm::alarm(codec.transmit(wire::AlarmRequest::default())) {
-            alarm::AlarmOperation::List(None) => read(StateQuery::Service(event::Query::Alarms)),
+            alarm::AlarmOperation::List(None) => read(etcd::Query::Alarms.into()),
             _ => return Err(Status::WRONG_RESPONSE),
         },
     })
@@ -82,9 +80,9 @@ const fn request(body: Body) -> Request {
 }
 
 /// Whether etcd's API cannot express the query: its transactions with compares are always linearizable.
-fn is_etcd_extension(query: &Query, level: Level) -> bool {
+fn is_etcd_extension(query: &Query, level: Consistency) -> bool {
     let compares = matches!(query, Query::Txn(txn) if !txn.compare.is_empty());
-    compares && level == Level::Serializable
+    compares && level == Consistency::Serializable
 }
 
 fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> {
@@ -108,9 +106,7 @@ fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> 
             _ => Err(Status::WRONG_RESPONSE),
         },
         // Leaders alone propose these.
-        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
-            Err(Status::UNKNOWN_METHOD)
-        }
+        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } => Err(Status::UNKNOWN_METHOD),
     }
 }
 
@@ -125,9 +121,7 @@ fn lane_request(ask: kv::KvRequest, wall_ms: u64, sequence: Option<(u64, u64)>) 
         kv::KvRequest::Write(command) => {
             Request { wall_ms, sequence, ..request(Body::Write(command.into())) }
         }
-        kv::KvRequest::Read { query, level } => {
-            request(Body::Read(StateQuery::Service(event::Query::Kv(query)))).with(level)
-        }
+        kv::KvRequest::Read { query, level } => request(Body::Read(query.into())).with(level),
     }
 }
 
@@ -162,21 +156,21 @@ fn round_trip_response(
 ) -> Result<Read<Response>, Status> {
     Ok(match (what, answer) {
         (_, Response::Error(why)) => return Err(why.into()),
-        (Operation::Write(command, _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Write(command, _), Response::Service(ServiceResponse::Etcd(reply))) => {
             return round_trip_write_reply(codec, command, reply, from);
         }
-        (Operation::Read(Query::Range(_), _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Read(Query::Range(_), _), Response::Service(ServiceResponse::Etcd(reply))) => {
             let mut it = codec.transmit(response::range(reply, from)?);
             read::reply(it.header.take(), from, read::range(it))
         }
-        (Operation::Read(Query::Txn(_), _), Response::Service(Answer::Kv(reply))) => {
+        (Operation::Read(Query::Txn(_), _), Response::Service(ServiceResponse::Etcd(reply))) => {
             read::txn(codec.transmit(response::txn(reply, from)?), from)
         }
-        (Operation::Lease(ask), Response::Service(Answer::Lease { status, .. })) if ask.renew => {
+        (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, .. }))) if ask.renew => {
             let it = codec.transmit(lease::kept_alive(ask.id, signed(status.ttl_s), from));
             read::head(it.header, from).map(|_| read::kept_alive(&it))
         }
-        (Operation::Lease(ask), Response::Service(Answer::Lease { status, keys })) => {
+        (Operation::Lease(ask), etcd_result!(Ok(OpResult::Lease { status, keys }))) => {
             let it = codec.transmit(lease::time_to_live(
                 time_to_live_request(ask.id),
                 status,
@@ -185,16 +179,16 @@ fn round_trip_response(
             ));
             read::head(it.header, from).map(|_| read::time_to_live(it))
         }
-        (Operation::Leases, Response::Service(Answer::Leases(ids))) => {
+        (Operation::Leases, etcd_result!(Ok(OpResult::Leases(ids)))) => {
             let it = codec.transmit(lease::leases(ids, from));
             let ids = it.leases.iter().map(|it| it.id).collect();
-            read::head(it.header, from).map(|_| Response::Service(Answer::Leases(ids)))
+            read::head(it.header, from).map(|_| without_revision(OpResult::Leases(ids)))
         }
-        (Operation::Alarms, Response::Service(Answer::Alarms(alarms))) => {
+        (Operation::Alarms, etcd_result!(Ok(OpResult::Alarms(alarms)))) => {
             let it = codec.transmit(alarm::listed(&alarms, None, from));
             read::head(it.header, from)
                 .and_then(|_| read::alarms(it))
-                .map(|it| Response::Service(Answer::Alarms(it)))
+                .map(|it| without_revision(OpResult::Alarms(it)))
         }
         _ => return Err(Status::WRONG_RESPONSE),
     })
@@ -203,10 +197,10 @@ fn round_trip_response(
 fn round_trip_write_reply(
     codec: &mut Codec,
     command: &Command,
-    reply: Reply,
+    reply: etcd::Response,
     from: Header,
 ) -> Result<Read<Response>, Status> {
-    use ::kv::command::OpReply;
+    use etcd::OpResult;
     Ok(match command {
         Command::Put(_) => {
             let mut it = codec.transmit(response::put(reply, from)?);
@@ -219,23 +213,23 @@ fn round_trip_write_reply(
         Command::Txn(_) => read::txn(codec.transmit(response::txn(reply, from)?), from),
         Command::Compact(_) => {
             let it = codec.transmit(response::compact(reply, from)?);
-            read::reply(it.header, from, OpReply::Compact)
+            read::reply(it.header, from, OpResult::Compact)
         }
         Command::LeaseGrant(_) => {
             let it = codec.transmit(lease::granted(reply, from)?);
             let ttl_s = it.ttl.cast_unsigned();
-            read::reply(it.header, from, OpReply::LeaseGrant { id: it.id, ttl_s })
+            read::reply(it.header, from, OpResult::LeaseGrant { id: it.id, ttl_s })
         }
         Command::LeaseRevoke { .. } => {
             let it = codec.transmit(lease::revoked(reply, from)?);
-            read::reply(it.header, from, OpReply::LeaseRevoke)
+            read::reply(it.header, from, OpResult::LeaseRevoke)
         }
         Command::Alarm(_) => {
             let mut it = codec.transmit(alarm::changed(reply, from)?);
             let header = it.header.take();
-            read::alarms(it).and_then(|it| read::reply(header, from, OpReply::Alarm(it)))
+            read::alarms(it).and_then(|it| read::reply(header, from, OpResult::Alarm(it)))
         }
-        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } | Command::Fence { .. } => {
+        Command::LeaseExpire { .. } | Command::LeaseRenew { .. } => {
             return Err(Status::UNKNOWN_METHOD);
         }
     })
@@ -259,10 +253,10 @@ fn change(change: &AlarmChange) -> wire::AlarmRequest {
 fn direct_outcome(answer: Response) -> Outcome {
     match answer {
         Response::Error(
-            RequestError::LeaderChanged
-            | RequestError::TimedOut
-            | RequestError::OutcomeLost
-            | RequestError::Stopped,
+            RequestError::Unknown(UnknownOutcome::LeaderChanged)
+            | RequestError::Unknown(UnknownOutcome::TimedOut)
+            | RequestError::Unknown(UnknownOutcome::OutcomeLost)
+            | RequestError::Unknown(UnknownOutcome::Stopped),
         ) => Outcome::Unknown,
         Response::Error(why) => Outcome::Failed(why),
         answer => Outcome::Ok(answer),

@@ -1,10 +1,11 @@
 //! Decodes responses as a client does, from the message alone. An inconsistent message is a bug in the API layer.
 
+use crate::record::history::without_revision;
 use api::etcd::header::Header;
 use base::Revision;
 use bytes::Bytes;
-use kv::command::{Alarm, AlarmKind, KeyValue, LeaseStatus, OpReply, RangeReply, Reply, TxnReply};
-use node::event::{Answer, Response};
+use etcd::{Alarm, AlarmKind, KeyValue, LeaseStatus, OpResult, RangeResult, TxnResult};
+use node::event::{Response, ServiceResponse};
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::{AlarmType, response_op};
 use proto::mvccpb;
@@ -16,9 +17,12 @@ pub(super) type Read<T> = Result<T, String>;
 pub(super) fn reply(
     header: Option<wire::ResponseHeader>,
     from: Header,
-    result: OpReply,
+    result: OpResult,
 ) -> Read<Response> {
-    Ok(Response::Service(Answer::Kv(Reply { revision: head(header, from)?, result: Ok(result) })))
+    Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
+        revision: head(header, from)?,
+        result: Ok(result),
+    })))
 }
 
 /// Checks that a header identifies the responding member, and returns its revision.
@@ -29,20 +33,20 @@ pub(super) fn head(header: Option<wire::ResponseHeader>, from: Header) -> Read<R
     (head == wanted).then_some(revision(head.revision)).ok_or_else(wrong)
 }
 
-pub(super) fn range(response: wire::RangeResponse) -> OpReply {
+pub(super) fn range(response: wire::RangeResponse) -> OpResult {
     let wire::RangeResponse { kvs, more, count, .. } = response;
     let kvs = kvs.into_iter().map(pair).collect();
-    OpReply::Range(RangeReply { kvs, more, count: count.cast_unsigned() })
+    OpResult::Range(RangeResult { kvs, more, count: count.cast_unsigned() })
 }
 
-pub(super) fn put(response: wire::PutResponse) -> OpReply {
-    OpReply::Put { previous: response.prev_kv.map(pair) }
+pub(super) fn put(response: wire::PutResponse) -> OpResult {
+    OpResult::Put { previous: response.prev_kv.map(pair) }
 }
 
-pub(super) fn delete(response: wire::DeleteRangeResponse) -> OpReply {
+pub(super) fn delete(response: wire::DeleteRangeResponse) -> OpResult {
     let wire::DeleteRangeResponse { deleted, prev_kvs, .. } = response;
     let previous = prev_kvs.into_iter().map(pair).collect();
-    OpReply::DeleteRange { deleted: deleted.cast_unsigned(), previous }
+    OpResult::DeleteRange { deleted: deleted.cast_unsigned(), previous }
 }
 
 /// A transaction. The headers inside show the revision before it up to its
@@ -50,32 +54,35 @@ pub(super) fn delete(response: wire::DeleteRangeResponse) -> OpReply {
 pub(super) fn txn(response: wire::TxnResponse, from: Header) -> Read<Response> {
     let own = head(response.header, from)?;
     let mut seen = Vec::new();
-    let result = OpReply::Txn(inner(response, &mut seen)?);
+    let result = OpResult::Txn(inner(response, &mut seen)?);
     let first = seen.iter().position(|(changes, _)| *changes).unwrap_or(0);
     let wanted = |at| if at < first { own.prev() } else { own };
     if seen.iter().enumerate().any(|(at, (_, shown))| *shown != wanted(at)) {
         return Err(format!("a transaction of revision {own} shows {seen:?} inside"));
     }
-    Ok(Response::Service(Answer::Kv(Reply { revision: own, result: Ok(result) })))
+    Ok(Response::Service(ServiceResponse::Etcd(etcd::Response {
+        revision: own,
+        result: Ok(result),
+    })))
 }
 
 /// Whether each operation changed something, and which revision it shows.
 type Seen = Vec<(bool, Revision)>;
 
-fn inner(response: wire::TxnResponse, seen: &mut Seen) -> Read<TxnReply> {
+fn inner(response: wire::TxnResponse, seen: &mut Seen) -> Read<TxnResult> {
     let (succeeded, responses) = (response.succeeded, response.responses);
-    let replies = responses.into_iter().map(|it| operation(it, seen)).collect::<Read<_>>()?;
-    Ok(TxnReply { succeeded, replies })
+    let results = responses.into_iter().map(|it| operation(it, seen)).collect::<Read<_>>()?;
+    Ok(TxnResult { succeeded, results })
 }
 
-fn operation(op: wire::ResponseOp, seen: &mut Seen) -> Read<OpReply> {
+fn operation(op: wire::ResponseOp, seen: &mut Seen) -> Read<OpResult> {
     let (changes, header, reply) = match op.response {
         Some(response_op::Response::ResponseRange(it)) => (false, it.header, range(it)),
         Some(response_op::Response::ResponsePut(it)) => (true, it.header, put(it)),
         Some(response_op::Response::ResponseDeleteRange(it)) => {
             (it.deleted > 0, it.header, delete(it))
         }
-        Some(response_op::Response::ResponseTxn(it)) => return inner(it, seen).map(OpReply::Txn),
+        Some(response_op::Response::ResponseTxn(it)) => return inner(it, seen).map(OpResult::Txn),
         None => return Err("an operation of a transaction without an answer".into()),
     };
     let header = header.ok_or("an operation of a transaction without a header")?;
@@ -86,7 +93,7 @@ fn operation(op: wire::ResponseOp, seen: &mut Seen) -> Read<OpReply> {
 /// Decodes a renewal: the new TTL, or zero if the lease is gone.
 pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
     let ttl_s = response.ttl.cast_unsigned();
-    Response::Service(Answer::Lease {
+    without_revision(OpResult::Lease {
         status: LeaseStatus { ttl_s, remaining_ms: ttl_s * 1_000 },
         keys: Vec::new(),
     })
@@ -96,7 +103,7 @@ pub(super) fn kept_alive(response: &wire::LeaseKeepAliveResponse) -> Response {
 pub(super) fn time_to_live(response: wire::LeaseTimeToLiveResponse) -> Response {
     let remaining_ms = u64::try_from(response.ttl).unwrap_or(0) * 1_000;
     let status = LeaseStatus { ttl_s: response.granted_ttl.cast_unsigned(), remaining_ms };
-    Response::Service(Answer::Lease { status, keys: response.keys })
+    without_revision(OpResult::Lease { status, keys: response.keys })
 }
 
 pub(super) fn alarms(response: wire::AlarmResponse) -> Read<Vec<Alarm>> {

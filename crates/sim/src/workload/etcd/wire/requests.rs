@@ -1,7 +1,7 @@
 //! Builds wire requests as etcd's documentation specifies, independently of the server's translation.
 
 use bytes::Bytes;
-use kv::command::{
+use etcd::{
     Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, RangeQuery, SortTarget, Txn,
     TxnOp,
 };

@@ -8,10 +8,9 @@ use crate::workload::etcd::wire::KEYSPACE;
 use api::etcd::watch::encoded_events::{EncodedEvents, Response};
 use api::etcd::watch::{self, StreamOut, WatchStream, end_of_stream};
 use base::{NodeId, Revision, WatchKey};
-use kv::command::{Change, Changes};
-use kv::pair::{Fields, Pair};
-use kv::watch::WatchFilter;
-use node::event::{Caller, Filter, WatchChanges, WatchEvent, WatchOpen};
+use etcd::store::pair::{Fields, Pair};
+use etcd::{Change, Changes, WatchFilter};
+use node::event::{Caller, Events, Filter, WatchEvent, WatchOpen};
 use prost::Message;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::watch_create_request::FilterType;
@@ -115,16 +114,16 @@ impl WatchClient {
         let mut whole: Arc<[Changes]> = Arc::default();
         let event = match event {
             WatchEvent::Opened { revision } => watch::WatchEvent::Opened { revision },
-            WatchEvent::Changes { revision, changes: WatchChanges::Etcd(batches) } => {
+            WatchEvent::Changes { revision, changes: Events::Etcd(batches) } => {
                 let encoded = Arc::new(EncodedEvents::new(&batches));
                 whole = batches;
                 watch::WatchEvent::Changes { revision, encoded }
             }
-            WatchEvent::Changes { changes: WatchChanges::Counter(_), .. } => {
+            WatchEvent::Changes { changes: Events::Counter(_), .. } => {
                 return Err("events of another service".into());
             }
             WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },
-            WatchEvent::Compacted { oldest } => watch::WatchEvent::Compacted { oldest },
+            WatchEvent::NotRetained { oldest } => watch::WatchEvent::Compacted { oldest },
             WatchEvent::Error(why) if end_of_stream(why).is_some() => {
                 return Ok(vec![WatchMessage::Ended]);
             }

@@ -1,0 +1,143 @@
+//! Bounds what one transaction reads and copies, and how much of a response a replica builds when nobody waits for it.
+//!
+//! Nested transactions let a request of a few kilobytes name thousands of ranges, and every replica executes them, also
+//! when it replays its log. The cost is therefore counted before anything changes. It depends only on the replicated
+//! state, never on a node's flags or on how far it has swept, so all replicas reach the same result.
+//!
+//! Deletions are not counted: they skip keys that are already deleted, so all of them together visit each key once.
+
+use crate::error::KvError;
+use crate::read::range;
+use crate::request::{Put, RangeQuery};
+use crate::store::pair::Pair;
+use crate::store::{Store, VERSION_COST};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::limits::{
+    SEQUENCE_REPLY_BYTES_MAX, TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX, TXN_READ_BYTES,
+};
+use model::KeyRange;
+
+/// A response with more pairs is too large for the cache of numbered writes, which counts 128 bytes or more for each.
+const PAIRS_CACHED_MAX: usize = SEQUENCE_REPLY_BYTES_MAX as usize / 128;
+
+/// A response with at most this many pairs is kept without asking whether somebody waits for it.
+const PAIRS_SMALL: usize = 16;
+
+/// What a transaction may still do.
+pub(crate) struct TxnBudget<'a> {
+    /// Accounted bytes of the pairs that its comparisons and ranges visit.
+    read: u64,
+    /// Bytes of the values that its puts keep.
+    copy: u64,
+    /// Ranges at a named revision. Each may pass over deleted keys that are not swept yet, which cannot be counted.
+    old_ranges: u64,
+    /// The bytes that it has put so far, by key: later ranges read them too.
+    puts: BTreeMap<&'a [u8], u64>,
+}
+
+impl<'a> TxnBudget<'a> {
+    /// The budget grows with the keyspace, so that any single range fits.
+    pub(crate) fn new(store: &Store) -> Self {
+        let budget = Self {
+            read: TXN_READ_BYTES + store.bytes_held(),
+            copy: TXN_COPY_BYTES_MAX,
+            old_ranges: TXN_OLD_RANGES_MAX,
+            puts: BTreeMap::new(),
+        };
+        base::mutant!(
+            TxnUnbounded,
+            budget,
+            Self { read: u64::MAX, copy: u64::MAX, old_ranges: u64::MAX, ..budget }
+        )
+    }
+
+    /// Counts the visit of one key, and `bytes` of it that are compared or returned.
+    pub(crate) fn visit(&mut self, bytes: usize) -> Result<(), KvError> {
+        spend(&mut self.read, VERSION_COST + bytes as u64)
+    }
+
+    /// Counts a put.
+    pub(crate) fn put(&mut self, store: &Store, put: &'a Put) -> Result<(), KvError> {
+        let bytes = match &put.value {
+            Some(value) => (put.key.len() + value.len()) as u64,
+            None => {
+                let kept = store.get(&put.key, store.revision()).map_or(0, Pair::bytes);
+                spend(&mut self.copy, kept)?;
+                kept
+            }
+        };
+        self.puts.insert(&put.key, bytes);
+        Ok(())
+    }
+
+    /// Counts a range, as if earlier operations of the transaction had deleted nothing.
+    pub(crate) fn range(&mut self, store: &Store, query: &RangeQuery) -> Result<(), KvError> {
+        let RangeQuery { range, revision, .. } = query;
+        let (at, fetched) = (revision.unwrap_or(store.revision()), range::fetched(query));
+        let reads_values = range::reads_values(query);
+        let bytes = |kv: &Pair| if reads_values { kv.bytes() as usize } else { kv.key().len() };
+        match range {
+            KeyRange::One(key) => self.visit(store.get(key, at).map_or(0, bytes))?,
+            _ if revision.is_none() => {
+                store.pairs(range, at).take(fetched).try_for_each(|kv| self.visit(bytes(kv)))?;
+            }
+            // The count at a named revision visits every key, whatever the limit.
+            _ => {
+                spend(&mut self.old_ranges, 1)?;
+                let mut left = fetched;
+                for kv in store.retained(range, at) {
+                    let kv = kv.filter(|_| left > 0);
+                    left -= usize::from(kv.is_some());
+                    self.visit(kv.map_or(0, bytes))?;
+                }
+            }
+        }
+        self.puts.range::<[u8], _>(range.bounds()).try_for_each(|(key, bytes)| {
+            let bytes = if reads_values { *bytes } else { key.len() as u64 };
+            spend(&mut self.read, VERSION_COST + bytes)
+        })
+    }
+}
+
+fn spend(left: &mut u64, cost: u64) -> Result<(), KvError> {
+    *left = left.checked_sub(cost).ok_or(KvError::TxnTooCostly)?;
+    Ok(())
+}
+
+/// Counts the pairs of a response, and cuts it short if it is large and nobody on this node waits for it.
+///
+/// A response that was cut is still too large for the cache of numbered writes, so the replicated state does not depend
+/// on who waits.
+pub(crate) struct ResponseBudget<'a> {
+    pairs: usize,
+    is_awaited: &'a dyn Fn() -> bool,
+    /// The result of `is_awaited`, which may be slow and is called at most once.
+    awaited: Option<bool>,
+}
+
+impl<'a> ResponseBudget<'a> {
+    pub(crate) fn new(is_awaited: &'a dyn Fn() -> bool) -> Self {
+        Self { pairs: 0, is_awaited, awaited: None }
+    }
+
+    /// Counts pairs that go into the response, and removes those that need not.
+    pub(crate) fn admit(&mut self, pairs: &mut Vec<Pair>) {
+        let room = (PAIRS_CACHED_MAX + 1).saturating_sub(self.pairs);
+        self.pairs += pairs.len();
+        if self.is_cut() {
+            pairs.truncate(base::mutant!(TruncatedResponseCached, room, 0));
+            pairs.shrink_to_fit();
+        }
+    }
+
+    /// Whether further reads can be skipped.
+    pub(crate) fn is_cut(&mut self) -> bool {
+        self.pairs > PAIRS_CACHED_MAX && self.is_dropped()
+    }
+
+    /// Whether the response is thrown away.
+    pub(crate) fn is_dropped(&mut self) -> bool {
+        self.pairs > PAIRS_SMALL && !*self.awaited.get_or_insert_with(self.is_awaited)
+    }
+}

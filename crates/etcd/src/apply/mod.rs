@@ -1,0 +1,133 @@
+//! Executes commands against the state.
+
+mod alarm;
+pub(crate) mod budget;
+mod revision;
+pub(crate) mod state;
+mod txn;
+
+use crate::error::KvError;
+use crate::request::{Command, Compact, Put, Txn};
+use crate::response::OpResult;
+use alloc::vec::Vec;
+use budget::{ResponseBudget, TxnBudget};
+use model::AlarmKind;
+use revision::RevisionDraft;
+use state::Data;
+
+/// Runs a command that was checked. One that is refused changes nothing.
+pub(crate) fn run(
+    state: &mut Data,
+    command: &Command,
+    log_time: u64,
+    response: &mut ResponseBudget<'_>,
+) -> Result<OpResult, KvError> {
+    state.alarms.admit(command)?;
+    match command {
+        Command::Put(put) => run_put(state, put),
+        Command::Txn(txn) => run_txn(state, txn, response),
+        Command::DeleteRange(delete) => {
+            let mut draft = RevisionDraft::begin(state);
+            let result = txn::run_delete(&mut draft, delete, response);
+            draft.seal();
+            Ok(result)
+        }
+        Command::Compact(compact) => run_compact(state, compact),
+        Command::LeaseGrant(grant) => {
+            let is_new = state.leases.grant(grant.id, grant.ttl_s * 1_000, log_time);
+            is_new
+                .then_some(OpResult::LeaseGrant { id: grant.id, ttl_s: grant.ttl_s })
+                .ok_or(KvError::LeaseExists)
+        }
+        Command::LeaseRevoke { id } if end_lease(state, *id) => Ok(OpResult::LeaseRevoke),
+        Command::LeaseRevoke { .. } => Err(KvError::LeaseNotFound),
+        Command::LeaseExpire { ids } => {
+            Ok(OpResult::LeaseExpire { ended: run_expire(state, ids, log_time) })
+        }
+        Command::LeaseRenew { new_leader, ids } => {
+            if *new_leader {
+                state.leases.fix(log_time);
+            }
+            ids.iter().for_each(|id| state.leases.renew(*id, log_time));
+            Ok(OpResult::LeaseRenew)
+        }
+        Command::Alarm(change) => Ok(OpResult::Alarm(state.alarms.change(change))),
+    }
+}
+
+fn run_put(state: &mut Data, put: &Put) -> Result<OpResult, KvError> {
+    txn::check_put(state, put)?;
+    let mut draft = RevisionDraft::begin(state);
+    let result = txn::run_put(&mut draft, put);
+    draft.seal();
+    Ok(result)
+}
+
+/// Also for a transaction that only reads: then the state stays as it is.
+pub(crate) fn run_txn(
+    state: &mut Data,
+    txn: &Txn,
+    response: &mut ResponseBudget<'_>,
+) -> Result<OpResult, KvError> {
+    let plan = txn::plan(state, txn, &mut TxnBudget::new(&state.store))?;
+    let mut draft = RevisionDraft::begin(state);
+    let result = txn::run(&mut draft, &plan, response);
+    draft.seal();
+    Ok(OpResult::Txn(result))
+}
+
+/// As in etcd, revision zero is accepted before the first compaction. Clients use it to learn whether there has been
+/// one.
+///
+/// etcd's recovery procedure for `NOSPACE` starts with a compaction at the newest revision. That step must succeed
+/// even if automatic compaction got there first.
+fn run_compact(state: &mut Data, compact: &Compact) -> Result<OpResult, KvError> {
+    let Data { store, alarms, .. } = state;
+    let newest =
+        store.revision() == compact.revision && store.compacted() == Some(store.revision());
+    if newest && alarms.is_active(AlarmKind::NoSpace) {
+        return Ok(OpResult::Compact);
+    }
+    if store.compacted().is_some_and(|last| compact.revision <= last) {
+        return Err(KvError::Compacted { oldest: store.oldest() });
+    }
+    if compact.revision > store.revision() {
+        return Err(KvError::FutureRevision);
+    }
+    store.compact(compact.revision);
+    base::sometimes!(HistoryCompacted);
+    Ok(OpResult::Compact)
+}
+
+/// Expires each listed lease that still exists and whose TTL has elapsed, each in its own revision. An id may have
+/// been revoked and granted again since the proposal. The new lease survives, because its TTL cannot have elapsed in
+/// log time.
+fn run_expire(state: &mut Data, ids: &[i64], log_time: u64) -> Vec<i64> {
+    let mut ended = Vec::new();
+    for id in ids.iter().copied() {
+        let over =
+            base::mutant!(ExpiryHitsRegrantedLease, state.leases.is_over(id, log_time), true);
+        if over && end_lease(state, id) {
+            ended.push(id);
+        }
+    }
+    if !ended.is_empty() {
+        base::sometimes!(LeaseExpired);
+    }
+    ended
+}
+
+/// Removes a lease and deletes its keys in order, in one revision (none if it has no keys). Returns whether the lease
+/// existed.
+fn end_lease(state: &mut Data, id: i64) -> bool {
+    let Some(keys) = state.leases.end(id) else { return false };
+    let before = state.store.revision();
+    let mut draft = RevisionDraft::begin(state);
+    for key in &keys {
+        let gone = draft.delete_key(key);
+        base::invariant!(I63, gone.is_some_and(|kv| kv.lease() == id));
+    }
+    draft.seal();
+    base::invariant!(I65, state.store.revision() <= before.next());
+    true
+}

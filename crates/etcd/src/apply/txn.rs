@@ -1,0 +1,194 @@
+//! Executes transactions in two phases: it evaluates all comparisons and checks against the initial state, then runs
+//! the operations of the selected branches in order.
+//!
+//! So nothing can fail half way, and there is nothing to undo.
+
+use super::budget::{ResponseBudget, TxnBudget};
+use super::revision::RevisionDraft;
+use super::state::Data;
+use crate::error::KvError;
+use crate::read::range::{self, RangeResult};
+use crate::request::{Compare, CompareHow, CompareWith, DeleteRange, Put, RangeQuery, Txn, TxnOp};
+use crate::response::{OpResult, TxnResult};
+use crate::store::Store;
+use crate::store::pair::{Fields, KeyValue, Pair};
+use alloc::vec::Vec;
+use base::Revision;
+use core::cmp::Ordering;
+use model::KeyRange;
+
+impl Txn {
+    /// Whether both branches are read-only, in which case the transaction needs no log entry.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        self.success.iter().chain(&self.failure).all(|op| match op {
+            TxnOp::Range(_) => true,
+            TxnOp::Txn(txn) => txn.is_read(),
+            TxnOp::Put(_) | TxnOp::DeleteRange(_) => false,
+        })
+    }
+}
+
+/// A transaction whose branches are chosen and whose operations cannot fail.
+pub(crate) struct TxnPlan<'a> {
+    succeeded: bool,
+    steps: Vec<TxnStep<'a>>,
+}
+
+enum TxnStep<'a> {
+    Range(&'a RangeQuery),
+    Put(&'a Put),
+    Delete(&'a DeleteRange),
+    Txn(TxnPlan<'a>),
+}
+
+/// Selects the branches, including nested ones, and checks their operations and their cost, all against the initial
+/// state.
+pub(crate) fn plan<'a>(
+    state: &Data,
+    txn: &'a Txn,
+    budget: &mut TxnBudget<'a>,
+) -> Result<TxnPlan<'a>, KvError> {
+    let mut succeeded = true;
+    for compare in &txn.compare {
+        succeeded = succeeded && holds(&state.store, compare, budget)?;
+    }
+    let taken = if succeeded { &txn.success } else { &txn.failure };
+    let steps = taken.iter().map(|op| step(state, op, budget)).collect::<Result<_, _>>()?;
+    Ok(TxnPlan { succeeded, steps })
+}
+
+fn step<'a>(
+    state: &Data,
+    op: &'a TxnOp,
+    budget: &mut TxnBudget<'a>,
+) -> Result<TxnStep<'a>, KvError> {
+    Ok(match op {
+        TxnOp::Range(query) => {
+            range::check_window(&state.store, query)?;
+            budget.range(&state.store, query)?;
+            TxnStep::Range(query)
+        }
+        TxnOp::Put(put) => {
+            check_put(state, put)?;
+            budget.put(&state.store, put)?;
+            TxnStep::Put(put)
+        }
+        TxnOp::DeleteRange(delete) => TxnStep::Delete(delete),
+        TxnOp::Txn(txn) => TxnStep::Txn(plan(state, txn, budget)?),
+    })
+}
+
+/// Checks that the lease exists, and that the key exists if the put keeps its value or lease.
+pub(crate) fn check_put(state: &Data, put: &Put) -> Result<(), KvError> {
+    let keeps = put.value.is_none() || put.lease.is_none();
+    if keeps && state.store.get(&put.key, state.store.revision()).is_none() {
+        return Err(KvError::KeyNotFound);
+    }
+    match put.lease {
+        Some(lease) if lease != 0 && !state.leases.holds(lease) => Err(KvError::LeaseNotFound),
+        _ => Ok(()),
+    }
+}
+
+/// Runs a plan. Operations see what earlier ones did.
+pub(crate) fn run(
+    draft: &mut RevisionDraft<'_>,
+    plan: &TxnPlan<'_>,
+    response: &mut ResponseBudget<'_>,
+) -> TxnResult {
+    let results = plan.steps.iter().map(|step| run_step(draft, step, response)).collect();
+    TxnResult { succeeded: plan.succeeded, results }
+}
+
+fn run_step(
+    draft: &mut RevisionDraft<'_>,
+    step: &TxnStep<'_>,
+    response: &mut ResponseBudget<'_>,
+) -> OpResult {
+    match step {
+        TxnStep::Range(_) if response.is_cut() => OpResult::Range(RangeResult::default()),
+        TxnStep::Range(query) => {
+            let before = draft.store().revision();
+            let newest = base::mutant!(TxnIgnoresOwnWrites, draft.revision(), before);
+            let at = query.revision.unwrap_or(newest);
+            let page = draft.store().range(&query.range, at, range::fetched(query));
+            OpResult::Range(range::reply_with(page, query, |pairs| response.admit(pairs)))
+        }
+        TxnStep::Put(put) => run_put(draft, put),
+        TxnStep::Delete(delete) => run_delete(draft, delete, response),
+        TxnStep::Txn(plan) => OpResult::Txn(run(draft, plan, response)),
+    }
+}
+
+/// A put whose checks were made.
+pub(crate) fn run_put(draft: &mut RevisionDraft<'_>, put: &Put) -> OpResult {
+    let previous = draft.put(put).filter(|_| put.want_previous);
+    OpResult::Put { previous: previous.map(KeyValue::from) }
+}
+
+/// A deletion; it has nothing to check.
+pub(crate) fn run_delete(
+    draft: &mut RevisionDraft<'_>,
+    delete: &DeleteRange,
+    response: &mut ResponseBudget<'_>,
+) -> OpResult {
+    let gone = draft.delete(&delete.range);
+    let deleted = gone.len() as u64;
+    let mut previous = if delete.want_previous { gone } else { Vec::new() };
+    response.admit(&mut previous);
+    OpResult::DeleteRange { deleted, previous: previous.into_iter().map(KeyValue::from).collect() }
+}
+
+/// Whether a comparison holds for every key of its range. A range without keys counts as one all-zero pair, except
+/// that every value comparison fails, even `NotEqual`.
+fn holds(store: &Store, compare: &Compare, budget: &mut TxnBudget<'_>) -> Result<bool, KvError> {
+    let operand = if let CompareWith::Value(value) = &compare.with { Some(value) } else { None };
+    let mut test = |kv: &Pair| {
+        let kv = kv.fields();
+        budget.visit(kv.key.len() + operand.map_or(0, |it| it.len().min(kv.value.len())))?;
+        Ok(holds_for(compare, &kv))
+    };
+    let mut found = None;
+    if let KeyRange::One(key) = &compare.range {
+        found = store.get(key, store.revision()).map(test).transpose()?;
+    } else {
+        for kv in store.pairs(&compare.range, store.revision()) {
+            if !*found.insert(test(kv)?) {
+                break;
+            }
+        }
+    }
+    Ok(found.unwrap_or_else(|| operand.is_none() && holds_for(compare, &NOTHING)))
+}
+
+const NOTHING: Fields<'_> = Fields {
+    key: &[],
+    create: Revision::ZERO,
+    modified: Revision::ZERO,
+    version: 0,
+    lease: 0,
+    value: &[],
+    extension: &[],
+};
+
+fn holds_for(compare: &Compare, kv: &Fields<'_>) -> bool {
+    let order = match &compare.with {
+        CompareWith::Version(given) => signed(kv.version, *given),
+        CompareWith::Create(given) => signed(kv.create.0, *given),
+        CompareWith::Modified(given) => signed(kv.modified.0, *given),
+        CompareWith::Value(given) => kv.value.cmp(&given[..]),
+        CompareWith::Lease(given) => kv.lease.cmp(given),
+    };
+    match compare.how {
+        CompareHow::Equal => order == Ordering::Equal,
+        CompareHow::Greater => order == Ordering::Greater,
+        CompareHow::Less => order == Ordering::Less,
+        CompareHow::NotEqual => order != Ordering::Equal,
+    }
+}
+
+/// The client's operand may be negative; stored numbers never are.
+fn signed(stored: u64, given: i64) -> Ordering {
+    i128::from(stored).cmp(&i128::from(given))
+}

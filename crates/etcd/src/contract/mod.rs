@@ -1,0 +1,189 @@
+//! Implements [`model::contract`]: this is all that a node sees of etcd's data model.
+
+mod requests;
+
+use crate::apply::budget::ResponseBudget;
+use crate::apply::state::Data;
+use crate::apply::{run, run_txn};
+use crate::error::KvError;
+use crate::read::watch::{self, Events, WatchFilter};
+use crate::read::{range, scan};
+use crate::request::check::{check, check_range, check_txn};
+use crate::request::{Command, DeleteRange, LeaseQuery, LeaseStatus, Put, Query, RangeQuery};
+use crate::response::{OpResult, Response};
+use crate::store::Change;
+use base::Revision;
+use bytes::Bytes;
+use model::contract::{DataModel, Executed, NotRetained, Page};
+use model::digest::digest;
+use model::session::{ALL_SESSIONS, SessionChange, Sessions};
+use model::{KeyRange, Summary};
+
+/// A key that [`DataModel::raise`] writes and deletes.
+const RAISED: &[u8] = b"trimaran/raised";
+
+impl DataModel for Data {
+    const SERVICE: u8 = 1;
+    type Command = Command;
+    type Query = Query;
+    type Response = Response;
+    type Filter = WatchFilter;
+
+    fn apply(
+        &mut self,
+        command: &Command,
+        log_time: u64,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Executed<Response> {
+        let mut budget = ResponseBudget::new(is_awaited);
+        let result = check(command).and_then(|()| run(self, command, log_time, &mut budget));
+        Executed { response: self.respond(result), is_dropped: budget.is_dropped() }
+    }
+
+    fn query(&self, query: &Query) -> Response {
+        self.respond(match query {
+            Query::Range(query) => self.range(query),
+            Query::Txn(txn) => {
+                base::invariant!(I60, txn.is_read());
+                // The copy costs nothing and lets reads and writes share their code.
+                check_txn(txn).and_then(|()| {
+                    run_txn(&mut self.clone(), txn, &mut ResponseBudget::new(&|| true))
+                })
+            }
+            Query::LeaseKeys(id, status) => {
+                Ok(OpResult::Lease { status: *status, keys: self.leases.keys(*id) })
+            }
+            Query::Leases => Ok(OpResult::Leases(self.leases.owned().map(|it| it.id).collect())),
+            Query::EndedLeases(ids) => Ok(OpResult::Leases(
+                ids.iter().copied().filter(|id| !self.leases.holds(*id)).collect(),
+            )),
+            Query::Alarms => Ok(OpResult::Alarms(self.alarms.list())),
+            Query::HashKv(at) => {
+                let (store, at) = (&self.store, at.unwrap_or(self.revision()));
+                let hash = |()| OpResult::HashKv {
+                    hash: store.hash_of_pairs(at),
+                    at,
+                    compacted: store.compacted(),
+                };
+                range::check_revision(store, at).map(hash)
+            }
+            // The leader's timers answer this.
+            Query::Lease(_) => Err(KvError::LeaseNotFound),
+        })
+    }
+
+    fn rejection(&self, command: &Command, has_space: bool) -> Option<Response> {
+        let why = check(command).err().or((!has_space).then_some(KvError::NoSpace))?;
+        Some(self.respond(Err(why)))
+    }
+
+    fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
+        watch::check_retained(&self.store, from)?;
+        let each = |changes: alloc::sync::Arc<[Change]>| {
+            (0..changes.len()).map_while(move |at| changes.get(at).cloned())
+        };
+        Ok(self.store.since(from).flat_map(move |revision| each(revision.changes)))
+    }
+
+    fn changes(
+        &self,
+        filter: &WatchFilter,
+        from: Revision,
+        revisions_max: usize,
+    ) -> Result<Page<Events>, NotRetained> {
+        watch::changes(&self.store, filter, from, revisions_max)
+    }
+
+    fn revision(&self) -> Revision {
+        self.store.revision()
+    }
+
+    fn summary(&self) -> Summary {
+        Summary {
+            revision: self.revision(),
+            keys: self.store.keys(),
+            bytes: self.bytes_held(),
+            history: self.store.bytes_of_history(),
+            alarms: self.alarms.list(),
+        }
+    }
+
+    fn hash(&self) -> u64 {
+        digest(&[self.store.hash(self.revision()), self.leases.digest(), self.alarms.digest()])
+    }
+
+    fn raise(&mut self, by: u64) {
+        self.forget_history();
+        self.store.jump_to(Revision(self.revision().0.saturating_add(by)));
+        // Every revision needs a change, so write a key and delete it again.
+        let key = Bytes::from_static(RAISED);
+        let (value, lease) = (Some(Bytes::new()), Some(0));
+        let put = Put { key: key.clone(), value, lease, want_previous: false };
+        let delete = DeleteRange { range: KeyRange::One(key), want_previous: false };
+        for command in [Command::Put(put), Command::DeleteRange(delete)] {
+            self.apply(&command, 0, &|| false);
+        }
+        self.forget_history();
+    }
+
+    fn validate(&self) {
+        self.store.validate();
+        let everything = KeyRange::From(Bytes::new());
+        let leased = self.store.pairs(&everything, self.revision()).filter(|kv| kv.lease() != 0);
+        self.leases.validate(leased.map(|kv| (kv.key(), kv.lease())));
+    }
+
+    fn sweep(&mut self, budget: usize) -> bool {
+        self.store.sweep(budget)
+    }
+
+    fn is_swept(&self) -> bool {
+        self.store.is_swept()
+    }
+
+    fn sessions(&self) -> Option<&Sessions> {
+        Some(&self.leases)
+    }
+
+    fn sessions_mut(&mut self) -> Option<&mut Sessions> {
+        Some(&mut self.leases)
+    }
+
+    fn opened_session(response: &Response) -> Option<i64> {
+        if let Ok(OpResult::LeaseGrant { id, .. }) = response.result { Some(id) } else { None }
+    }
+
+    fn session_command(change: SessionChange) -> Option<Command> {
+        Some(match change {
+            SessionChange::Expire { ids } => Command::LeaseExpire { ids },
+            SessionChange::Renew { new_leader, ids } => Command::LeaseRenew { new_leader, ids },
+        })
+    }
+
+    fn session_keys_query(id: i64) -> Option<Query> {
+        Some(match id {
+            ALL_SESSIONS => Query::LeaseKeys(id, LeaseStatus::default()),
+            _ => Query::Lease(LeaseQuery { id, renew: false }),
+        })
+    }
+}
+
+impl Data {
+    /// Reads a range, or starts a scan if it is large and the caller can read it in parts.
+    fn range(&self, query: &RangeQuery) -> Result<OpResult, KvError> {
+        check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
+        Ok(scan::answer_or_scan(&self.store, query).map_or_else(OpResult::Scan, OpResult::Range))
+    }
+
+    fn forget_history(&mut self) {
+        let newest = self.revision();
+        if self.store.compacted() < Some(newest) {
+            self.store.compact(newest);
+        }
+        while self.store.sweep(usize::MAX) {}
+    }
+
+    const fn respond(&self, result: Result<OpResult, KvError>) -> Response {
+        Response { revision: self.store.revision(), result }
+    }
+}

@@ -1,0 +1,195 @@
+//! What a node must know of etcd's commands and queries before it executes them: rights, shards and size.
+
+use crate::request::keys::{is_range_unbounded, is_txn_unbounded, of_txn};
+use crate::request::quota::cost;
+use crate::request::{Command, LeaseGrant, LeaseQuery, LeaseStatus, Query};
+use crate::response::{OpResult, Response};
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::{ENTRY_BYTES_MAX, TXN_COPY_BYTES_MAX};
+use base::prng::Prng;
+use core::ops::ControlFlow;
+use core::time::Duration;
+use model::contract::{self, Operation};
+use model::session::{ALL_SESSIONS, SessionStatus};
+use model::{Access, BadRequest, Need, Route, Shards};
+
+impl Operation for Command {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        match self {
+            Self::LeaseGrant(_) => need(Need::User),
+            Self::LeaseRevoke { id } => need(Need::Session(*id, Access::WRITE)),
+            Self::Compact(_) | Self::Alarm(_) => need(Need::Root),
+            Self::LeaseExpire { .. } | Self::LeaseRenew { .. } => need(Need::Node),
+            Self::Put(_) | Self::DeleteRange(_) | Self::Txn(_) => {
+                self.each_range(|range, access| need(Need::Keys(range, access)));
+                // A key attached to a lease is deleted together with the lease's other keys.
+                self.leases().into_iter().for_each(|id| need(Need::Session(id, Access::WRITE)));
+            }
+        }
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        match self {
+            Self::DeleteRange(delete) => delete.want_previous && !delete.range.is_one(),
+            Self::Txn(txn) => is_txn_unbounded(txn),
+            _ => false,
+        }
+    }
+
+    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+        match self {
+            Self::LeaseGrant(LeaseGrant { id, .. }) | Self::LeaseRevoke { id } => {
+                Ok(Route::One(shards.of_session(*id)))
+            }
+            _ => shards.one(&self.ranges()).map(Route::One),
+        }
+    }
+}
+
+impl contract::Command for Command {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Put(_) => "Put",
+            Self::DeleteRange(_) => "DeleteRange",
+            Self::Txn(_) => "Txn",
+            Self::Compact(_) => "Compact",
+            Self::LeaseGrant(_) => "LeaseGrant",
+            Self::LeaseRevoke { .. } => "LeaseRevoke",
+            Self::LeaseExpire { .. } => "LeaseExpire",
+            Self::LeaseRenew { .. } => "LeaseRenew",
+            Self::Alarm(_) => "Alarm",
+        }
+    }
+
+    fn is_free(&self) -> bool {
+        cost(self) == 0
+    }
+
+    /// A put that keeps a value stores that value again, and the value may grow before the command is applied.
+    fn copied_bytes(&self) -> usize {
+        let mut kept = 0usize;
+        self.each_put(&mut |put| kept += usize::from(put.value.is_none()));
+        kept.saturating_mul(ENTRY_BYTES_MAX).min(TXN_COPY_BYTES_MAX as usize)
+    }
+
+    fn complete(&mut self, prng: &mut Prng, session_ttl_min: Duration) {
+        if let Self::LeaseGrant(LeaseGrant { id, ttl_s }) = self {
+            if *id == 0 {
+                *id = new_lease(prng);
+            }
+            // A TTL of 0 marks a reference to a lease that another shard times.
+            if *ttl_s > 0 {
+                let least =
+                    session_ttl_min.as_secs() + u64::from(session_ttl_min.subsec_nanos() > 0);
+                *ttl_s = (*ttl_s).max(least);
+            }
+        }
+    }
+
+    /// The id of a lease determines its shard, so clients may not choose it.
+    fn complete_for_shards(&mut self, prng: &mut Prng) -> Result<(), BadRequest> {
+        if let Self::LeaseGrant(LeaseGrant { id, .. }) = self {
+            if *id != 0 {
+                return Err(BadRequest::SessionIdChosen);
+            }
+            *id = new_lease(prng);
+        }
+        Ok(())
+    }
+
+    fn ended_session(&self) -> Option<i64> {
+        if let Self::LeaseRevoke { id } = self { Some(*id) } else { None }
+    }
+
+    fn waits_for_sweep(&self) -> bool {
+        matches!(self, Self::Compact(compact) if compact.physical)
+    }
+}
+
+/// A fresh random lease id.
+fn new_lease(prng: &mut Prng) -> i64 {
+    (prng.next() >> 1).max(1).cast_signed()
+}
+
+impl Operation for Query {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        match self {
+            Self::Range(query) => need(Need::Keys(Cow::Borrowed(&query.range), Access::READ)),
+            Self::Txn(txn) => of_txn(txn, &mut |range, access| need(Need::Keys(range, access))),
+            Self::Lease(LeaseQuery { id, renew: true }) => need(Need::Session(*id, Access::WRITE)),
+            Self::Lease(LeaseQuery { id, renew: false }) => need(Need::Session(*id, Access::READ)),
+            Self::Leases => need(Need::Session(ALL_SESSIONS, Access::READ)),
+            Self::Alarms => need(Need::User),
+            Self::HashKv(_) => need(Need::Root),
+            Self::LeaseKeys(..) | Self::EndedLeases(_) => need(Need::Node),
+        }
+    }
+
+    fn has_large_response(&self, in_parts: bool) -> bool {
+        match self {
+            Self::Range(query) => {
+                !(in_parts && query.in_parts && query.is_plain()) && is_range_unbounded(query)
+            }
+            Self::Txn(txn) => is_txn_unbounded(txn),
+            _ => false,
+        }
+    }
+
+    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+        match self {
+            Self::Range(query) => match shards.of_range(&query.range) {
+                Some(shard) => Ok(Route::One(shard)),
+                None if query.can_be_merged() => Ok(Route::Many((0..shards.count).collect())),
+                None => Err(BadRequest::SeveralShards),
+            },
+            Self::Txn(txn) => {
+                let mut ranges = Vec::new();
+                of_txn(txn, &mut |range, _| ranges.push(range.into_owned()));
+                shards.one(&ranges).map(Route::One)
+            }
+            Self::Lease(LeaseQuery { id, renew: true }) => Ok(Route::One(shards.of_session(*id))),
+            Self::Lease(LeaseQuery { id, renew: false }) => {
+                let home = shards.of_session(*id);
+                let others = (0..shards.count).filter(|shard| *shard != home);
+                Ok(Route::Many(core::iter::once(home).chain(others).collect()))
+            }
+            Self::Leases => Ok(Route::Many((0..shards.count).collect())),
+            // These cannot be merged across shards.
+            Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::Alarms | Self::HashKv(_) => {
+                Err(BadRequest::SeveralShards)
+            }
+        }
+    }
+}
+
+impl contract::Query for Query {
+    type Response = Response;
+
+    fn can_be_forwarded(&self) -> bool {
+        !matches!(self, Self::HashKv(_))
+    }
+
+    fn session(&self) -> Option<LeaseQuery> {
+        if let Self::Lease(query) = self { Some(*query) } else { None }
+    }
+
+    fn with_session(
+        &self,
+        session: SessionStatus,
+        revision: Revision,
+    ) -> ControlFlow<Response, Self> {
+        let status =
+            LeaseStatus { ttl_s: session.ttl_ms / 1_000, remaining_ms: session.remaining_ms };
+        match self {
+            Self::Lease(LeaseQuery { id, renew: false }) if status.ttl_s > 0 => {
+                ControlFlow::Continue(Self::LeaseKeys(*id, status))
+            }
+            _ => ControlFlow::Break(Response {
+                revision,
+                result: Ok(OpResult::Lease { status, keys: Vec::new() }),
+            }),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Evaluates range queries: collects, filters, sorts and truncates, in that order.
+
+use crate::error::KvError;
+use crate::request::{RangeQuery, SortTarget};
+use crate::store::pair::{Fields, KeyValue, Pair};
+use crate::store::{RangePage, Store};
+use alloc::vec;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use core::cmp::Ordering;
+use model::KeyRange;
+
+/// The result of a range query.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RangeResult {
+    /// The pairs.
+    pub kvs: Vec<KeyValue>,
+    /// Whether `limit` cut something off.
+    pub more: bool,
+    /// The number of keys in the range, ignoring the limit and filters.
+    pub count: u64,
+}
+
+/// Rejects a query at a compacted or future revision.
+pub(crate) fn check_window(store: &Store, query: &RangeQuery) -> Result<(), KvError> {
+    query.revision.map_or(Ok(()), |at| check_revision(store, at))
+}
+
+/// Rejects a compacted or future revision.
+pub(crate) fn check_revision(store: &Store, at: Revision) -> Result<(), KvError> {
+    if at > store.revision() {
+        Err(KvError::FutureRevision)
+    } else if at < base::mutant!(CompactedRevisionServed, store.oldest(), store.oldest().prev()) {
+        Err(KvError::Compacted { oldest: store.oldest() })
+    } else {
+        Ok(())
+    }
+}
+
+/// Answers `query`; where it names no revision, as of `newest`.
+pub(crate) fn evaluate(store: &Store, query: &RangeQuery, newest: Revision) -> RangeResult {
+    let at = query.revision.unwrap_or(newest);
+    if let KeyRange::One(key) = &query.range
+        && !query.count_only
+        && !filters(query)
+    {
+        // Nothing to sort and to cut.
+        let kv = store.get(key, at).map(|kv| answer(kv.clone(), query.keys_only));
+        let kvs = kv.map_or_else(Vec::new, |kv| vec![kv]);
+        return RangeResult { more: false, count: kvs.len() as u64, kvs };
+    }
+    response(store.range(&query.range, at, fetched(query)), query)
+}
+
+/// Builds the response from the fetched pairs and their count.
+pub(crate) fn response(page: RangePage, query: &RangeQuery) -> RangeResult {
+    reply_with(page, query, |_| {})
+}
+
+/// Like [`response`]; `admit` may remove pairs before the response is built.
+pub(crate) fn reply_with(
+    page: RangePage,
+    query: &RangeQuery,
+    admit: impl FnOnce(&mut Vec<Pair>),
+) -> RangeResult {
+    let looked = if query.count_only { page.count } else { page.pairs.len() as u64 };
+    let count = base::mutant!(CountStopsAtLimit, page.count, looked);
+    let mut pairs = page.pairs;
+    if filters(query) {
+        pairs.retain(|kv| passes(query, &kv.fields()));
+    }
+    sort(&mut pairs, query);
+    let more = !query.count_only && cut(&mut pairs, query.limit);
+    admit(&mut pairs);
+    let kvs = pairs.into_iter().map(|kv| answer(kv, query.keys_only)).collect();
+    RangeResult { kvs, more, count }
+}
+
+/// Whether the query returns values or sorts by them.
+pub(crate) fn reads_values(query: &RangeQuery) -> bool {
+    let target = query.sort.map(|(target, order)| order.map_or(target, |order| order.target));
+    !query.count_only && (!query.keys_only || target == Some(SortTarget::Value))
+}
+
+/// The number of pairs to fetch. Filtering and sorting need all of them, except for order NONE with a non-key target,
+/// where etcd truncates before it sorts. Fetching one past the limit determines `more`.
+pub(crate) fn fetched(query: &RangeQuery) -> usize {
+    if query.count_only {
+        return 0;
+    }
+    let all = query.limit == 0 || filters(query) || sorts_before_the_cut(query);
+    if all {
+        usize::MAX
+    } else {
+        usize::try_from(query.limit).unwrap_or(usize::MAX).saturating_add(1)
+    }
+}
+
+fn filters(query: &RangeQuery) -> bool {
+    query.modified != (0, 0) || query.create != (0, 0)
+}
+
+fn sorts_before_the_cut(query: &RangeQuery) -> bool {
+    match query.sort {
+        None | Some((_, None)) => false,
+        Some((_, Some(order))) => order.descending || order.target != SortTarget::Key,
+    }
+}
+
+fn passes(query: &RangeQuery, kv: &Fields<'_>) -> bool {
+    within(query.modified, kv.modified) && within(query.create, kv.create)
+}
+
+const fn within((low, high): (u64, u64), revision: Revision) -> bool {
+    (low == 0 || revision.0 >= low) && (high == 0 || revision.0 <= high)
+}
+
+/// Ties stay in key order, in either direction.
+fn sort(pairs: &mut [Pair], query: &RangeQuery) {
+    match query.sort {
+        None => {}
+        Some((target, None)) => pairs.sort_by(|a, b| compare(target, a, b)),
+        Some((_, Some(order))) if order.descending => {
+            pairs.sort_by(|a, b| compare(order.target, b, a));
+        }
+        Some((_, Some(order))) => pairs.sort_by(|a, b| compare(order.target, a, b)),
+    }
+}
+
+fn compare(target: SortTarget, a: &Pair, b: &Pair) -> Ordering {
+    let (a, b) = (a.fields(), b.fields());
+    match target {
+        SortTarget::Key => a.key.cmp(b.key),
+        SortTarget::Version => a.version.cmp(&b.version),
+        SortTarget::Create => a.create.cmp(&b.create),
+        SortTarget::Modified => a.modified.cmp(&b.modified),
+        SortTarget::Value => a.value.cmp(b.value),
+    }
+}
+
+/// Truncates to `limit` and returns whether any pair was dropped.
+fn cut(pairs: &mut Vec<Pair>, limit: u64) -> bool {
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+    let more = limit != 0 && pairs.len() > limit;
+    if more {
+        pairs.truncate(limit);
+    }
+    more
+}
+
+pub(crate) fn answer(kv: Pair, keys_only: bool) -> KeyValue {
+    let mut kv = KeyValue::from(kv);
+    if keys_only {
+        kv.value = Bytes::new();
+    }
+    kv
+}

@@ -1,0 +1,115 @@
+//! Streams a large range in parts from a snapshot, so that a slow client costs little memory regardless of the size
+//! of the range.
+
+use super::range::{self, RangeResult};
+use crate::request::RangeQuery;
+use crate::store::Store;
+use crate::store::pair::{KeyValue, Pair};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::{RANGE_BYTES_AT_ONCE, RANGE_PAIRS_AT_ONCE};
+use bytes::Bytes;
+use model::KeyRange;
+
+/// A cursor over the unread part of a range. A clone advances independently over the same snapshot.
+#[derive(Clone, Debug)]
+pub struct Scan {
+    store: Store,
+    at: Revision,
+    range: KeyRange,
+    /// The maximum number of pairs still to return.
+    left: u64,
+    keys_only: bool,
+    revision: Revision,
+    count: u64,
+    more: bool,
+}
+
+impl Scan {
+    /// Starts a scan at revision `at` of a range with `count` pairs. `query` must satisfy [`RangeQuery::is_plain`].
+    fn new(store: &Store, query: &RangeQuery, at: Revision, count: u64) -> Self {
+        let left = if query.limit == 0 { count } else { count.min(query.limit) };
+        Self {
+            store: store.without_history(),
+            at,
+            range: query.range.clone(),
+            left,
+            keys_only: query.keys_only,
+            revision: store.revision(),
+            count,
+            more: left < count,
+        }
+    }
+
+    /// The keyspace's revision when the range was asked for.
+    #[must_use]
+    pub const fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// How many pairs the whole range has, whatever the limit.
+    #[must_use]
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Whether the limit cut something off.
+    #[must_use]
+    pub const fn more(&self) -> bool {
+        self.more
+    }
+
+    /// Returns the next pairs, stopping once their size reaches `bytes`. Empty at the end.
+    pub fn next_part(&mut self, bytes: u64) -> Vec<KeyValue> {
+        let (mut part, mut sum) = (Vec::new(), 0);
+        for pair in self.store.pairs(&self.range, self.at) {
+            if self.left == 0 || sum >= bytes {
+                break;
+            }
+            self.left -= 1;
+            sum += Pair::bytes(pair).max(1);
+            part.push(pair.clone());
+        }
+        if let Some(last) = part.last() {
+            // The immediate successor of the last key.
+            let start = Bytes::from([last.key(), &[0]].concat());
+            self.store.forget_below(&start);
+            self.range = match &self.range {
+                KeyRange::Span { end, .. } => KeyRange::Span { start, end: end.clone() },
+                KeyRange::One(_) | KeyRange::From(_) => KeyRange::From(start),
+            };
+        }
+        part.into_iter().map(|pair| range::answer(pair, self.keys_only)).collect()
+    }
+}
+
+/// Scans are equal if they are at the same position in the same state.
+impl PartialEq for Scan {
+    fn eq(&self, other: &Self) -> bool {
+        (self.revision, self.at, self.left) == (other.revision, other.at, other.left)
+            && self.range == other.range
+    }
+}
+
+impl Eq for Scan {}
+
+/// Answers `query`, or returns a scan if the result is large and the caller can read it in parts.
+pub(crate) fn answer_or_scan(store: &Store, query: &RangeQuery) -> Result<RangeResult, Box<Scan>> {
+    let newest = store.revision();
+    if !query.in_parts || !query.is_plain() {
+        return Ok(range::evaluate(store, query, newest));
+    }
+    let at = query.revision.unwrap_or(newest);
+    let page = store.range(&query.range, at, range::fetched(query).min(RANGE_PAIRS_AT_ONCE + 1));
+    if is_large(query, &page.pairs) {
+        return Err(Box::new(Scan::new(store, query, at, page.count)));
+    }
+    Ok(range::response(page, query))
+}
+
+/// Whether there is too much for one answer.
+fn is_large(query: &RangeQuery, first: &[Pair]) -> bool {
+    let bytes: u64 = first.iter().map(Pair::bytes).sum();
+    first.len() > RANGE_PAIRS_AT_ONCE || (!query.keys_only && bytes > RANGE_BYTES_AT_ONCE)
+}

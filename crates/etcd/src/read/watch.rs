@@ -1,0 +1,143 @@
+//! Reads filtered pages of history for watches.
+
+use crate::store::{Change, Changes, Store};
+use alloc::borrow::Cow;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::WATCH_BATCH_BYTES_MAX;
+use model::contract::{Change as _, Filter, NotRetained, Page};
+use model::{Access, KeyRange, Need};
+
+/// A batch of watch events: revisions with at least one wanted change, whole and in order.
+pub type Events = Arc<[Changes]>;
+
+/// Selects the changes that a watch receives. The `Ord` implementation is arbitrary.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WatchFilter {
+    /// The watched keys.
+    pub range: KeyRange,
+    /// Exclude puts.
+    pub no_put: bool,
+    /// Exclude deletions.
+    pub no_delete: bool,
+    /// Include the previous pair.
+    pub want_previous: bool,
+}
+
+impl WatchFilter {
+    /// Whether the watch wants this change.
+    #[must_use]
+    pub fn wants(&self, change: &Change) -> bool {
+        let unwanted = if change.deleted { self.no_delete } else { self.no_put };
+        !unwanted && self.range.contains(change.kv.key())
+    }
+
+    /// The matching changes of a revision, or `None`. If the filter removes nothing, returns the revision's own list,
+    /// so that all such watches share it.
+    #[must_use]
+    pub fn of_revision(&self, changes: &Changes) -> Option<Changes> {
+        let as_is = |change: &Change| {
+            self.wants(change) && (self.want_previous || change.previous.is_none())
+        };
+        if changes.changes.iter().all(as_is) {
+            return Some(changes.clone());
+        }
+        let selected: Arc<[Change]> = changes
+            .changes
+            .iter()
+            .filter(|change| self.wants(change))
+            .map(|c| self.trim(c))
+            .collect();
+        (!selected.is_empty()).then_some(Changes { revision: changes.revision, changes: selected })
+    }
+
+    /// The change as the watch receives it.
+    #[must_use]
+    pub fn trim(&self, change: &Change) -> Change {
+        Change {
+            kv: change.kv.clone(),
+            deleted: change.deleted,
+            previous: change.previous.clone().filter(|_| self.want_previous),
+        }
+    }
+}
+
+impl Filter for WatchFilter {
+    type Change = Change;
+    type Events = Events;
+
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        need(Need::Keys(Cow::Borrowed(&self.range), Access::READ));
+    }
+
+    fn keys(&self) -> KeyRange {
+        self.range.clone()
+    }
+
+    fn select<'a>(&self, changes: impl Iterator<Item = &'a Change>) -> Events {
+        let wanted: Vec<_> = changes.filter(|it| self.wants(it)).map(|it| self.trim(it)).collect();
+        let batch = |changes: &[Change]| {
+            Some(Changes { revision: changes.first()?.revision(), changes: changes.into() })
+        };
+        wanted.chunk_by(|a, b| a.revision() == b.revision()).filter_map(batch).collect()
+    }
+}
+
+/// Rejects a watch from a compacted revision.
+pub(crate) fn check_retained(store: &Store, from: Revision) -> Result<(), NotRetained> {
+    let oldest = store.compacted().filter(|oldest| from < *oldest);
+    oldest.map_or(Ok(()), |oldest| Err(NotRetained { oldest }))
+}
+
+/// The matching changes of at most `revisions_max` (at least one) revisions from `from` on. A page also ends at
+/// `WATCH_BATCH_BYTES_MAX`.
+///
+/// A range of few keys is read through their versions, so that changes of other keys cost nothing. Otherwise the
+/// history is scanned, and the limit counts all revisions, matching or not: a page may be empty although more follow.
+pub(crate) fn changes(
+    store: &Store,
+    filter: &WatchFilter,
+    from: Revision,
+    revisions_max: usize,
+) -> Result<Page<Events>, NotRetained> {
+    check_retained(store, from)?;
+    if from > store.revision() {
+        return Ok(Page { events: Events::default(), next: from, visited: 0 });
+    }
+    let (limit, end) = (revisions_max.max(1), store.revision().next());
+    let keys_max = usize::try_from(end.0 - from.0).map_or(limit, |behind| behind.min(limit));
+    // The revision after the last one that fits says where the next page begins.
+    let page = match store.changes_by_key(&filter.range, from, limit.saturating_add(1), keys_max) {
+        Some((changes, keys)) => page(filter, changes.into_iter(), limit, end, keys),
+        None => page(filter, store.since(from), limit, end, keys_max),
+    };
+    base::invariant!(I59, page.next > from);
+    Ok(page)
+}
+
+/// Filters the first revisions of `history`, which ends before `end`. Finding it has already cost `visited`.
+fn page(
+    filter: &WatchFilter,
+    history: impl Iterator<Item = Changes>,
+    limit: usize,
+    end: Revision,
+    mut visited: usize,
+) -> Page<Events> {
+    let (mut batches, mut next, mut bytes) = (Vec::new(), end, 0u64);
+    for (seen, changes) in history.enumerate() {
+        if seen >= limit {
+            next = changes.revision;
+            break;
+        }
+        visited += changes.changes.len();
+        let Some(wanted) = filter.of_revision(&changes) else { continue };
+        bytes = wanted.changes.iter().map(Change::bytes).fold(bytes, u64::saturating_add);
+        if bytes > WATCH_BATCH_BYTES_MAX && !batches.is_empty() {
+            next = changes.revision;
+            break;
+        }
+        batches.push(wanted);
+    }
+    Page { events: batches.into(), next, visited }
+}

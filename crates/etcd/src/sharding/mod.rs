@@ -1,0 +1,7 @@
+//! What a keyspace with several shards needs: merged responses, and leases that are used in other shards.
+
+mod merge;
+mod references;
+
+pub use merge::Merge;
+pub use references::{MissingReferences, ReferenceStep, References, after_verifying};

@@ -1,0 +1,122 @@
+//! Writes the state as chunks, and restores it from them.
+//!
+//! ```text
+//! head      revision u64 | compacted revision + 1 u64 | n v, n alarms
+//! leases    for each: id i64 | ttl ms v | log time from which it counts v | fixed u8
+//! keys      the versions that can still be read or watched (`version`)
+//! ```
+//!
+//! The chunks do not depend on tree shape, sweep progress, or whether the state was itself restored. Derived data is
+//! not stored: the keys attached to each lease, the changes of each revision, digests and byte counts.
+
+mod prefetch;
+mod restore;
+mod version;
+
+use crate::apply::state::Data;
+use crate::store::VersionCursor;
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use base::codec::{Reader, Writer};
+use bytes::Bytes;
+use model::chunk::{FIRST_KIND, SnapshotError, fill};
+use model::codec::Codec;
+use model::contract::Checkpoint;
+use prefetch::Prefetch;
+use restore::PartialData;
+
+/// Leases, by id.
+const LEASES: u8 = FIRST_KIND;
+/// Versions, by key and revision.
+const KEYS: u8 = FIRST_KIND + 1;
+
+/// The start of the next chunk.
+#[derive(Clone, Debug, Default)]
+pub struct Cursor(Option<Next>);
+
+#[derive(Clone, Debug)]
+enum Next {
+    /// Leases, from this id on.
+    Leases(i64),
+    /// Versions, from this one on.
+    Keys(VersionCursor),
+    End,
+}
+
+impl Checkpoint for Data {
+    type Cursor = Cursor;
+    type Partial = PartialData;
+
+    fn freeze(&self) -> Self {
+        Self { store: self.store.without_history(), ..self.clone() }
+    }
+
+    fn put_head(&self, out: &mut Vec<u8>) {
+        out.put_u64(self.store.revision().0);
+        out.put_u64(self.store.compacted().map_or(0, |revision| revision.next().0));
+        self.alarms.list().put(out);
+    }
+
+    /// Releases keys as it encodes them, so overwritten data is held twice only until then.
+    fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
+        let (chunk, next) = match cursor.0.as_ref().unwrap_or(&Next::Leases(i64::MIN)) {
+            Next::Leases(from) => self.leases_chunk(*from),
+            Next::Keys(from) => self.versions_chunk(from),
+            Next::End => return None,
+        };
+        if let Next::Keys(from) = &next {
+            self.store.forget_below(&from.key);
+        }
+        cursor.0 = Some(next);
+        chunk.or_else(|| self.next_chunk(cursor))
+    }
+
+    fn take_head(head: &mut Reader, log_time: u64) -> Result<PartialData, SnapshotError> {
+        PartialData::new(head, log_time)
+    }
+
+    fn add_chunk(
+        partial: &mut PartialData,
+        kind: u8,
+        mut items: Reader,
+    ) -> Result<(), SnapshotError> {
+        let mut is_first = true;
+        while items.left() > 0 {
+            match kind {
+                LEASES => partial.add_lease(&mut items)?,
+                KEYS => partial.add_version(&mut items, is_first)?,
+                got => return Err(SnapshotError::Kind { got }),
+            }
+            is_first = false;
+        }
+        Ok(())
+    }
+
+    fn finish(partial: PartialData) -> Result<Self, SnapshotError> {
+        partial.finish()
+    }
+}
+
+impl Data {
+    fn leases_chunk(&self, from: i64) -> (Option<Bytes>, Next) {
+        let (chunk, next) = fill(LEASES, self.leases.times_from(from), |out, lease, _| {
+            lease.put(out);
+            hash64(&lease.id.to_le_bytes())
+        });
+        (chunk, next.map_or(Next::Keys(VersionCursor::default()), |lease| Next::Leases(lease.id)))
+    }
+
+    /// The digest of a version serves as its hash: nothing is hashed here.
+    fn versions_chunk(&self, from: &VersionCursor) -> (Option<Bytes>, Next) {
+        let (chunk, next) =
+            fill(KEYS, Prefetch::new(self.store.kept_from(from)), |out, kept, first| {
+                version::write(out, kept, first);
+                kept.version.digest()
+            });
+        let cursor = next.map(|kept| VersionCursor {
+            key: kept.version.key().into(),
+            revision: kept.version.modified(),
+        });
+        (chunk, cursor.map_or(Next::End, Next::Keys))
+    }
+}

@@ -1,0 +1,148 @@
+//! The snapshot encoding of one version of a key.
+//!
+//! ```text
+//! version   flags u8 | key b, unless SAME | revision v | sub-revision v?
+//!           | revision - create v?, version v? | lease i64? | extension b?
+//!           | value b, unless DELETED
+//! ```
+//!
+//! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
+//! no extension.
+
+use crate::store::{KeptVersion, RestoredPair, RestoredVersion};
+use alloc::vec::Vec;
+use base::Revision;
+use base::codec::{Reader, Writer};
+use bytes::Bytes;
+use model::codec::{Read, invalid, read_flags};
+
+/// It is of the same key as the version before it in the chunk.
+const SAME: u8 = 1;
+/// It is of the same key as the last version of the chunk before.
+const CONTINUED: u8 = 2;
+const DELETED: u8 = 4;
+const SUB_REVISION: u8 = 8;
+const CREATED: u8 = 16;
+const LEASE: u8 = 32;
+const EXTENSION: u8 = 64;
+
+/// The key that a version belongs to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum VersionKey {
+    /// The key of the previous version.
+    Same,
+    /// The key with which the previous chunk ended.
+    Continued(Bytes),
+    /// A new key.
+    New(Bytes),
+}
+
+pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
+    let (same, kv) = (!kept.first && !opening, kept.version.fields());
+    let lives = !kept.version.is_deleted();
+    let created = lives && (kv.create != kv.modified || kv.version != 1);
+    let (leased, extended) = (kv.lease != 0, !kv.extension.is_empty());
+    out.put_u8(
+        flag(same, SAME)
+            | flag(!kept.first && opening, CONTINUED)
+            | flag(!lives, DELETED)
+            | flag(kept.sub_revision != 0, SUB_REVISION)
+            | flag(created, CREATED)
+            | flag(leased, LEASE)
+            | flag(extended, EXTENSION),
+    );
+    if !same {
+        out.put_bytes(kv.key);
+    }
+    out.put_varint(kv.modified.0);
+    if kept.sub_revision != 0 {
+        out.put_varint(u64::from(kept.sub_revision));
+    }
+    if created {
+        out.put_varint(kv.modified.0 - kv.create.0);
+        out.put_varint(kv.version);
+    }
+    if leased {
+        out.put_u64(kv.lease.cast_unsigned());
+    }
+    if extended {
+        out.put_bytes(kv.extension);
+    }
+    if lives {
+        out.put_bytes(kv.value);
+    }
+}
+
+/// Reads a version's flags and key.
+pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
+    let known = SAME | CONTINUED | DELETED | SUB_REVISION | CREATED | LEASE | EXTENSION;
+    let flags = read_flags(reader, known, "flags of a version")?;
+    let version_key = match flags & (SAME | CONTINUED) {
+        0 => VersionKey::New(reader.bytes()?),
+        SAME => VersionKey::Same,
+        CONTINUED => VersionKey::Continued(reader.bytes()?),
+        both => return invalid("flags of a version", both),
+    };
+    if flags & DELETED != 0 && flags & (CREATED | LEASE | EXTENSION) != 0 {
+        return invalid("flags of a deletion", flags);
+    }
+    Ok((flags, version_key))
+}
+
+/// The rest of a version.
+pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
+    let revision = Revision(reader.varint()?);
+    let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
+    if flags & DELETED != 0 {
+        return Ok(RestoredVersion { revision, sub_revision, kv: None });
+    }
+    let (age, version) = match flags & CREATED {
+        0 => (0, 1),
+        _ => read_created(reader)?,
+    };
+    let create = match revision.0.checked_sub(age) {
+        Some(create) => Revision(create),
+        None => return invalid("age of a pair", age),
+    };
+    let lease = if flags & LEASE == 0 { 0 } else { read_lease(reader)? };
+    let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
+    let value = reader.bytes()?;
+    let kv = RestoredPair { create, version, lease, extension, value };
+    Ok(RestoredVersion { revision, sub_revision, kv: Some(kv) })
+}
+
+// An optional field must not hold its default value, so that each state has exactly one encoding.
+
+fn read_sub_revision(reader: &mut Reader) -> Read<u32> {
+    match reader.varint()? {
+        0 => invalid("place of a change", 0u8),
+        sub_revision => {
+            u32::try_from(sub_revision).or_else(|_| invalid("place of a change", sub_revision))
+        }
+    }
+}
+
+fn read_created(reader: &mut Reader) -> Read<(u64, u64)> {
+    match (reader.varint()?, reader.varint()?) {
+        (0, 1) => invalid("age of a pair", 0u8),
+        both => Ok(both),
+    }
+}
+
+fn read_lease(reader: &mut Reader) -> Read<i64> {
+    match reader.u64()? {
+        0 => invalid("lease of a pair", 0u8),
+        lease => Ok(lease.cast_signed()),
+    }
+}
+
+fn read_extension(reader: &mut Reader) -> Read<Bytes> {
+    match reader.bytes()? {
+        empty if empty.is_empty() => invalid("extension of a pair", 0u8),
+        bytes => Ok(bytes),
+    }
+}
+
+const fn flag(on: bool, bit: u8) -> u8 {
+    if on { bit } else { 0 }
+}

@@ -1,0 +1,16 @@
+//! Memory accounting. The costs are constants because all replicas must compute the same total on every platform and
+//! build. They are upper bounds: at a million keys, a key with its first version and change has 265 bytes of overhead
+//! (accounted as 448), and 145 once its history is compacted.
+
+use super::pair::Pair;
+
+/// The overhead of a version: the pair's header, its tree slot, and slack in the tree and the allocator.
+pub(crate) const VERSION: u64 = 320;
+
+/// The overhead of a change in the history, including its revision's record.
+pub(super) const CHANGE: u64 = 128;
+
+/// The cost of a version. A tombstone is a version without a value.
+pub(super) fn of_version(kv: &Pair) -> u64 {
+    VERSION + kv.bytes()
+}

@@ -1,0 +1,47 @@
+//! The types in which a store exports versions to a snapshot and imports them again.
+
+use super::pair::Pair;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+
+/// A version that can still be read or watched.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeptVersion<'a> {
+    /// Whether it is the first of its key that is kept.
+    pub(crate) first: bool,
+    /// The position of the change in its revision; 0 if that revision can no longer be watched.
+    pub(crate) sub_revision: u32,
+    /// The version itself.
+    pub(crate) version: &'a Pair,
+}
+
+/// A decoded version of the key that is being restored.
+#[derive(Debug)]
+pub(crate) struct RestoredVersion {
+    pub(crate) revision: Revision,
+    pub(crate) sub_revision: u32,
+    /// The pair; `None` where the key was deleted.
+    pub(crate) kv: Option<RestoredPair>,
+}
+
+/// The fields of a decoded version other than key and revision. The store copies the bytes.
+#[derive(Debug)]
+pub(crate) struct RestoredPair {
+    pub(crate) create: Revision,
+    pub(crate) version: u64,
+    pub(crate) lease: i64,
+    pub(crate) extension: Bytes,
+    pub(crate) value: Bytes,
+}
+
+/// The key and revision at which an iteration over versions resumes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct VersionCursor {
+    pub(crate) key: Vec<u8>,
+    pub(crate) revision: Revision,
+}
+
+/// The reason why restored data is inconsistent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Contradiction(pub(crate) &'static str);

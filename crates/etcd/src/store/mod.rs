@@ -1,0 +1,398 @@
+//! The in-memory MVCC store: key versions and change history in persistent ordered trees.
+//!
+//! [`Store::put`] and [`Store::delete`] build a revision one change at a time, and [`Store::seal`] appends it to the
+//! history. Every read names a revision, so unsealed changes are visible to their own transaction, which reads at the
+//! next revision, and not to readers at the current one.
+//!
+//! Two trees index the same pairs:
+//!
+//! ```text
+//! index     key       -> its versions, the newest inline    reads and counts
+//! history   revision  -> its changes, in order              watches
+//! ```
+//!
+//! Both trees share each pair's allocation. Clones are copy-on-write.
+
+mod audit;
+mod cost;
+mod kept;
+mod key;
+mod key_versions;
+mod page;
+pub mod pair;
+mod record;
+pub(crate) mod restore;
+mod sweep;
+mod walk;
+
+use self::pair::Pair;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::Revision;
+use core::mem::size_of;
+pub(crate) use cost::VERSION as VERSION_COST;
+pub(crate) use kept::{Contradiction, KeptVersion, RestoredPair, RestoredVersion, VersionCursor};
+use key_versions::{KeyVersions, Older};
+use model::KeyRange;
+use model::digest::digest;
+use model::tree;
+use model::tree::Tree;
+pub use page::{REVISION_EMPTY, RangePage};
+pub use record::{Change, Changes};
+use record::{Contribution, RevisionRecord, Sums};
+use sweep::Sweep;
+
+const _: () = assert!(
+    2 * (size_of::<KeyVersions>() + size_of::<Pair>()) <= cost::VERSION as usize,
+    "the cost covers a version"
+);
+const _: () = assert!(size_of::<KeyVersions>() == 64, "a line of the cache");
+const _: () = assert!(size_of::<Older>() < size_of::<KeyVersions>(), "an older version takes less");
+const _: () = assert!(
+    size_of::<RevisionRecord>() + size_of::<Change>() + size_of::<[usize; 2]>()
+        <= cost::CHANGE as usize,
+    "the cost covers a change"
+);
+
+/// The versioned pairs of a keyspace. `create <= modified <= newest` for each pair (I51).
+///
+/// A clone is a cheap snapshot, for readers that are slower than the writers.
+#[derive(Clone, Debug)]
+pub struct Store {
+    index: Tree<KeyVersions>,
+    history: Tree<RevisionRecord>,
+    /// The newest sealed revision.
+    revision: Revision,
+    /// The newest revision in the trees: `revision`, or the one being built.
+    newest: Revision,
+    /// Changes in the revision that is being built.
+    drafted: u32,
+    sums: Sums,
+    compacted: Option<Revision>,
+    floor: CompactedSums,
+    sweep: Sweep,
+}
+
+/// The totals at the compacted revision, which give the digest and size of the retained data in constant time. They
+/// do not depend on sweep progress.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct CompactedSums {
+    /// The digest and the bytes of the pairs that existed then.
+    live: u64,
+    live_bytes: u64,
+    /// The digest of all changes before it. Those at it are kept for watches.
+    written_before: u64,
+    /// The bytes of all changes up to it.
+    written_bytes: u64,
+}
+
+impl Default for Store {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Store {
+    /// An empty store.
+    pub(crate) fn new() -> Self {
+        Self {
+            index: Tree::default(),
+            history: Tree::default(),
+            revision: REVISION_EMPTY,
+            newest: REVISION_EMPTY,
+            drafted: 0,
+            sums: Sums::default(),
+            compacted: None,
+            floor: CompactedSums::default(),
+            sweep: Sweep::default(),
+        }
+    }
+
+    /// The pair of `key` as it was at revision `at`.
+    #[must_use]
+    pub fn get(&self, key: &[u8], at: Revision) -> Option<&Pair> {
+        self.index.get(key)?.at(at)
+    }
+
+    /// The first `limit` pairs of the range as it was at revision `at`, and
+    /// the count of all of them.
+    #[must_use]
+    pub fn range(&self, range: &KeyRange, at: Revision, limit: usize) -> RangePage {
+        if let KeyRange::One(key) = range {
+            return page(self.get(key, at).into_iter(), limit);
+        }
+        if range.is_empty() {
+            return RangePage::default();
+        }
+        let pairs = self.pairs(range, at);
+        if at < self.newest {
+            return page(pairs, limit);
+        }
+        let pairs = pairs.take(limit).cloned().collect();
+        RangePage { pairs, count: self.index.weight_of(range.bounds()) }
+    }
+
+    /// The pairs of the range as it was at revision `at`, in the order of their keys.
+    pub(crate) fn pairs<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        at: Revision,
+    ) -> impl Iterator<Item = &'a Pair> {
+        // Keys that are deleted now matter only to a read of the past.
+        self.entries(range, at >= self.newest).filter_map(move |entry| entry.at(at))
+    }
+
+    /// For each key of the range that the last compaction has left, its pair at revision `at`, if it had one. Sweep
+    /// progress does not affect the result.
+    pub(crate) fn retained<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        at: Revision,
+    ) -> impl Iterator<Item = Option<&'a Pair>> {
+        let compacted = self.compacted.unwrap_or_default();
+        let is_retained =
+            move |entry: &&KeyVersions| entry.now().is_some() || entry.last.modified() >= compacted;
+        self.entries(range, false).filter(is_retained).map(move |entry| entry.at(at))
+    }
+
+    fn entries<'a>(
+        &'a self,
+        range: &'a KeyRange,
+        skip_deleted: bool,
+    ) -> impl Iterator<Item = &'a KeyVersions> {
+        let entries = self.index.iter_from(range.start()).skip_weightless(skip_deleted);
+        entries.take_while(|entry| range.contains(tree::Item::key(*entry)))
+    }
+
+    /// The changes of a range in the first `revisions_max` revisions from `from` on that have any, found through the
+    /// versions of its keys; also the number of keys. `None` if the range has more than `keys_max` keys, deleted ones
+    /// included. `from` must not be below the compacted revision.
+    pub(crate) fn changes_by_key(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        revisions_max: usize,
+        keys_max: usize,
+    ) -> Option<(Vec<Changes>, usize)> {
+        let entries: Vec<_> = self.entries(range, false).take(keys_max + 1).collect();
+        if entries.len() > keys_max {
+            return None;
+        }
+        let mut positions = BTreeMap::<Revision, Vec<u32>>::new();
+        for entry in &entries {
+            for version in entry.versions_from(from) {
+                let is_full = positions.len() >= revisions_max;
+                if is_full && positions.last_key_value()?.0 < &version.modified() {
+                    break;
+                }
+                positions.entry(version.modified()).or_default().push(version.sub_revision());
+                if positions.len() > revisions_max {
+                    positions.pop_last();
+                }
+            }
+        }
+        let changes = |(revision, mut positions): (Revision, Vec<u32>)| {
+            let all = &self.history.get(&revision)?.changes;
+            if positions.len() == all.len() {
+                return Some(Changes { revision, changes: all.clone() });
+            }
+            positions.sort_unstable();
+            let changes = positions.iter().map(|at| all.get(*at as usize).cloned());
+            Some(Changes { revision, changes: changes.collect::<Option<_>>()? })
+        };
+        Some((positions.into_iter().map(changes).collect::<Option<_>>()?, entries.len()))
+    }
+
+    /// Writes `key` in the revision that is being built. `make` gets the current pair and the sub-revision of the
+    /// change, and returns the new pair.
+    pub fn put(&mut self, key: &[u8], make: impl FnOnce(Option<&Pair>, u32) -> Pair) -> Change {
+        self.newest = self.revision.next();
+        let (revision, sub_revision) = (self.newest, self.drafted);
+        let change = self.index.alter(key, |entry| {
+            let previous = entry.as_ref().and_then(|entry| entry.now().cloned());
+            let kv = make(previous.as_ref(), sub_revision);
+            check(&kv, revision);
+            let made = match entry {
+                Some(entry) => {
+                    entry.push(kv.clone());
+                    tree::Edit::Keep
+                }
+                None => tree::Edit::Set(KeyVersions::new(kv.clone())),
+            };
+            (made, Change { kv, deleted: false, previous })
+        });
+        self.drafted += 1;
+        self.count(&change);
+        change
+    }
+
+    /// Deletes `key` in the revision that is being built, if it exists.
+    pub fn delete(&mut self, key: &[u8]) -> Option<Change> {
+        let (revision, sub_revision) = (self.revision.next(), self.drafted);
+        let change = self.index.alter(key, |entry| {
+            let done = entry.and_then(|entry| {
+                let previous = entry.now()?.clone();
+                let kv = Pair::deletion(key, revision, sub_revision);
+                entry.push(kv.clone());
+                Some(Change { kv, deleted: true, previous: Some(previous) })
+            });
+            (tree::Edit::Keep, done)
+        })?;
+        self.newest = revision;
+        self.drafted += 1;
+        self.count(&change);
+        Some(change)
+    }
+
+    fn count(&mut self, change: &Change) {
+        let over = change.previous.as_ref().map(Contribution::of);
+        self.sums.add(Contribution::of(&change.kv), change.deleted, over);
+    }
+
+    /// Ends the revision that is being built: all its changes, in order.
+    pub fn seal(&mut self, changes: Changes) {
+        base::invariant!(I50, changes.revision == self.revision.next());
+        base::invariant!(I53, !changes.changes.is_empty());
+        let Changes { revision, changes } = changes;
+        base::invariant!(I50, self.newest == revision);
+        base::invariant!(I91, changes.len() == self.drafted as usize);
+        self.sweep.add_debt(changes.len());
+        self.drafted = 0;
+        self.revision = revision;
+        self.history.insert(RevisionRecord { revision, changes, sums: self.sums });
+    }
+
+    /// Makes revisions below `revision` unavailable to reads and watches. `revision` must be above the last
+    /// compaction, and must exist or be zero.
+    pub fn compact(&mut self, revision: Revision) {
+        base::invariant!(I61, revision <= self.revision);
+        base::invariant!(I61, self.compacted.is_none_or(|last| last < revision));
+        let (before, at) = (self.sums_at(revision.prev()), self.sums_at(revision));
+        self.floor = CompactedSums {
+            live: at.live,
+            live_bytes: at.live_bytes,
+            written_before: before.written,
+            written_bytes: at.written_bytes,
+        };
+        if self.is_swept() {
+            self.sweep.clear_debt();
+        }
+        self.compacted = Some(revision);
+        self.sweep.restart_revision();
+        self.history.alter(&revision, |record| {
+            (tree::Edit::Keep, record.into_iter().for_each(RevisionRecord::forget_previous))
+        });
+    }
+
+    /// Jumps to `revision` without recording it in the history; the next write gets the revision after it. Older
+    /// revisions can no longer be read.
+    pub fn jump_to(&mut self, revision: Revision) {
+        base::invariant!(I61, revision >= self.revision && self.is_swept());
+        (self.revision, self.newest) = (revision, revision);
+    }
+
+    /// The running totals up to and including `revision`, which must be retained or the initial one.
+    fn sums_at(&self, revision: Revision) -> Sums {
+        let record = self.history.get(&revision);
+        base::invariant!(I61, record.is_some() || revision <= REVISION_EMPTY);
+        record.map_or_else(Sums::default, |record| record.sums)
+    }
+
+    /// Frees about `budget` compacted changes and returns whether more remain. Reads are unaffected.
+    pub fn sweep(&mut self, budget: usize) -> bool {
+        let Some(to) = self.compacted else { return false };
+        self.sweep.advance(to, &mut self.index, &mut self.history, budget)
+    }
+
+    /// Whether all compacted versions have been freed.
+    #[must_use]
+    pub fn is_swept(&self) -> bool {
+        self.compacted.is_none_or(|to| self.sweep.reached(to, &self.history))
+    }
+
+    /// The newest sealed revision.
+    #[must_use]
+    pub const fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// The oldest revision that can be read.
+    #[must_use]
+    pub fn oldest(&self) -> Revision {
+        self.compacted.map_or(REVISION_EMPTY, |revision| revision.max(REVISION_EMPTY))
+    }
+
+    /// The revision of the last compaction, if there was one.
+    #[must_use]
+    pub const fn compacted(&self) -> Option<Revision> {
+        self.compacted
+    }
+
+    /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
+    /// revision.
+    pub fn since(&self, from: Revision) -> impl Iterator<Item = Changes> + '_ {
+        self.history.iter_from(&from).map(RevisionRecord::changes)
+    }
+
+    /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
+    #[must_use]
+    pub const fn bytes_held(&self) -> u64 {
+        self.floor.live_bytes + self.sums.written_bytes - self.floor.written_bytes
+    }
+
+    /// The part of [`Store::bytes_held`] that is uncompacted history rather than live pairs.
+    #[must_use]
+    pub const fn bytes_of_history(&self) -> u64 {
+        self.bytes_held() - self.sums.live_bytes
+    }
+
+    /// The revision at which a compaction halves the bytes of the history.
+    #[must_use]
+    pub fn middle(&self) -> Revision {
+        let oldest = self.compacted.unwrap_or_default().max(REVISION_EMPTY).min(self.revision);
+        let (mut low, mut high) = (oldest, self.revision);
+        let half = self.floor.written_bytes.midpoint(self.sums.written_bytes);
+        while low.next() < high {
+            let middle = Revision(low.0.midpoint(high.0));
+            if self.sums_at(middle).written_bytes < half {
+                low = middle;
+            } else {
+                high = middle;
+            }
+        }
+        if high == self.revision && low > oldest { low } else { high }
+    }
+
+    /// How many keys exist.
+    #[must_use]
+    pub fn keys(&self) -> u64 {
+        self.index.weight()
+    }
+
+    /// A hash of the live pairs at the readable revision `at`, independent of compaction.
+    #[must_use]
+    pub fn hash_of_pairs(&self, at: Revision) -> u64 {
+        digest(&[at.0, self.sums_at(at).live])
+    }
+
+    /// A hash of the retained versions up to the readable revision `at`, independent of internal layout.
+    #[must_use]
+    pub fn hash(&self, at: Revision) -> u64 {
+        let sums = if at == self.revision { self.sums } else { self.sums_at(at) };
+        let compacted = self.compacted.map_or(0, |revision| revision.next().0);
+        let written = sums.written.wrapping_sub(self.floor.written_before);
+        digest(&[at.0, compacted, self.floor.live, written])
+    }
+}
+
+fn check(kv: &Pair, revision: Revision) {
+    let kv = kv.fields();
+    base::invariant!(I51, kv.create <= kv.modified && kv.modified == revision);
+    base::invariant!(I52, kv.version >= 1);
+}
+
+fn page<'a>(mut pairs: impl Iterator<Item = &'a Pair>, limit: usize) -> RangePage {
+    let first: Vec<_> = pairs.by_ref().take(limit).cloned().collect();
+    let count = (first.len() + pairs.count()) as u64;
+    RangePage { pairs: first, count }
+}

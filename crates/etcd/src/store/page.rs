@@ -1,0 +1,17 @@
+//! The result of reading a range from the store.
+
+use super::pair::Pair;
+use alloc::vec::Vec;
+use base::Revision;
+
+/// The revision of a keyspace before its first write.
+pub const REVISION_EMPTY: Revision = Revision(1);
+
+/// Some pairs of a range, and how many there are.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RangePage {
+    /// The first pairs in key order, as many as were asked for.
+    pub pairs: Vec<Pair>,
+    /// How many pairs the whole range has.
+    pub count: u64,
+}

@@ -1,0 +1,433 @@
+//! The in-memory form of one version of a key: a single immutable, shared allocation.
+//!
+//! ```text
+//! pair      flags u8 | modified u64 | digest u64 | key length v | sub-revision v?
+//!           | age v?, version v? | lease u64? | extension length v?
+//!           | key | extension | value
+//! ```
+//!
+//! A store holds millions of small pairs and reads few of them. Optional fields therefore take no bytes at their
+//! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use base::checksum::hash64;
+use base::codec::Writer;
+use bytes::{Buf, Bytes};
+use core::fmt;
+use model::digest::digest;
+
+/// The version is a tombstone.
+const DELETED: u8 = 1;
+const SUB_REVISION: u8 = 2;
+/// It is not the first version since its creation.
+const WRITTEN: u8 = 4;
+const LEASE: u8 = 8;
+const EXTENSION: u8 = 16;
+
+/// Offsets of the fixed fields after the flags.
+const MODIFIED_AT: usize = 1;
+const DIGEST_AT: usize = 9;
+/// Flags, modified and digest.
+const FIXED_BYTES: usize = 17;
+/// The maximum header size: the fixed fields, five varints of ten bytes and a lease.
+const HEAD_BYTES_MAX: usize = FIXED_BYTES + 5 * 10 + 8;
+
+/// A key with its value and metadata.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeyValue {
+    /// The key.
+    pub key: Bytes,
+    /// The revision that created it (last, if it was deleted before).
+    pub create: Revision,
+    /// The revision that wrote it last.
+    pub modified: Revision,
+    /// Writes since its creation, starting at 1.
+    pub version: u64,
+    /// The attached lease; 0 is none.
+    pub lease: i64,
+    /// The value.
+    pub value: Bytes,
+    /// Reserved for other APIs (flags, access lists), kept byte for byte.
+    pub extension: Bytes,
+}
+
+/// One version of a key. A clone shares its bytes.
+#[derive(Clone)]
+pub struct Pair(Arc<[u8]>);
+
+/// A borrowed view of a pair's decoded fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Fields<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// The revision that created it (last, if it was deleted before).
+    pub create: Revision,
+    /// The revision that wrote it last.
+    pub modified: Revision,
+    /// Writes since its creation, starting at 1.
+    pub version: u64,
+    /// The attached lease; 0 is none.
+    pub lease: i64,
+    /// The value.
+    pub value: &'a [u8],
+    /// Reserved for other APIs, kept byte for byte.
+    pub extension: &'a [u8],
+}
+
+/// One version's contribution to the store's digest.
+fn digest_of(kv: &Fields<'_>, deleted: bool) -> u64 {
+    digest(&[
+        u64::from(deleted),
+        kv.modified.0,
+        kv.create.0,
+        kv.version,
+        kv.lease.cast_unsigned(),
+        hash64(kv.key),
+        hash64(kv.value),
+        hash64(kv.extension),
+    ])
+}
+
+impl Pair {
+    /// Creates the pair for change number `sub_revision` of its revision.
+    pub(crate) fn new(fields: &Fields<'_>, sub_revision: u32) -> Self {
+        Self::of(fields, sub_revision, 0)
+    }
+
+    /// Creates the tombstone for change number `sub_revision` of its revision.
+    pub(crate) fn deletion(key: &[u8], modified: Revision, sub_revision: u32) -> Self {
+        let (create, version, lease) = (Revision::ZERO, 0, 0);
+        let (value, extension) = (&[][..], &[][..]);
+        let fields = Fields { key, create, modified, version, lease, value, extension };
+        Self::of(&fields, sub_revision, DELETED)
+    }
+
+    /// Copies key and value. A slice would pin the whole entry body: one byte from a large transaction would keep all
+    /// of it alive after log truncation, unseen by memory accounting.
+    fn of(fields: &Fields<'_>, sub_revision: u32, deleted: u8) -> Self {
+        let Fields { key, create, modified, version, lease, value, extension } = *fields;
+        let written = create != modified || version != 1;
+        let flags = deleted
+            | flag(sub_revision != 0, SUB_REVISION)
+            | flag(written, WRITTEN)
+            | flag(lease != 0, LEASE)
+            | flag(!extension.is_empty(), EXTENSION);
+        let capacity = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
+        let mut bytes = Vec::with_capacity(capacity);
+        bytes.put_u8(flags);
+        bytes.put_u64(modified.0);
+        bytes.put_u64(digest_of(fields, deleted != 0));
+        bytes.put_varint(key.len() as u64);
+        if sub_revision != 0 {
+            bytes.put_varint(u64::from(sub_revision));
+        }
+        if written {
+            bytes.put_varint(modified.0.wrapping_sub(create.0));
+            bytes.put_varint(version);
+        }
+        if lease != 0 {
+            bytes.put_u64(lease.cast_unsigned());
+        }
+        if !extension.is_empty() {
+            bytes.put_varint(extension.len() as u64);
+        }
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(extension);
+        bytes.extend_from_slice(value);
+        // Allocates the exact size.
+        Self(Arc::from(&bytes[..]))
+    }
+
+    /// The key.
+    #[must_use]
+    pub fn key(&self) -> &[u8] {
+        let head = self.head();
+        head.rest.get(..head.key).unwrap_or_default()
+    }
+
+    /// The revision that wrote it.
+    #[must_use]
+    pub fn modified(&self) -> Revision {
+        Revision(self.number(MODIFIED_AT))
+    }
+
+    /// The attached lease; 0 is none.
+    #[must_use]
+    pub fn lease(&self) -> i64 {
+        if self.flags() & LEASE == 0 { 0 } else { self.head().lease }
+    }
+
+    /// Whether this is a tombstone, in which only the key and the revision are meaningful.
+    #[must_use]
+    pub fn is_deleted(&self) -> bool {
+        self.flags() & DELETED != 0
+    }
+
+    /// The zero-based position of this change in its revision (I91). Meaningless once the revision can no longer be
+    /// watched.
+    pub(crate) fn sub_revision(&self) -> u32 {
+        if self.flags() & SUB_REVISION == 0 { 0 } else { self.head().sub_revision }
+    }
+
+    /// This pair's contribution to the store's digest.
+    pub(crate) fn digest(&self) -> u64 {
+        self.number(DIGEST_AT)
+    }
+
+    /// Recomputes the digest from the fields.
+    pub(crate) fn computed_digest(&self) -> u64 {
+        digest_of(&self.fields(), self.is_deleted())
+    }
+
+    /// Decodes all fields.
+    #[must_use]
+    pub fn fields(&self) -> Fields<'_> {
+        let head = self.head();
+        let modified = self.modified();
+        let (key, rest) = head.rest.split_at_checked(head.key).unwrap_or_default();
+        let (extension, value) = rest.split_at_checked(head.extension).unwrap_or_default();
+        Fields {
+            key,
+            create: Revision(modified.0.wrapping_sub(head.age)),
+            modified,
+            version: head.version,
+            lease: head.lease,
+            value,
+            extension,
+        }
+    }
+
+    /// How many bytes key, value and extension have.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.head().rest.len() as u64
+    }
+
+    /// Whether both share one allocation.
+    pub(crate) fn is_shared(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    fn flags(&self) -> u8 {
+        self.0.first().copied().unwrap_or_default()
+    }
+
+    fn number(&self, at: usize) -> u64 {
+        TrustedReader(self.0.get(at..).unwrap_or_default()).u64()
+    }
+
+    fn head(&self) -> PairHeader<'_> {
+        let flags = self.flags();
+        let mut reader = TrustedReader(self.0.get(FIXED_BYTES..).unwrap_or_default());
+        let key = reader.length();
+        let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { reader.varint() as u32 };
+        let (age, version) =
+            if flags & WRITTEN == 0 { (0, 1) } else { (reader.varint(), reader.varint()) };
+        let lease = if flags & LEASE == 0 { 0 } else { reader.u64().cast_signed() };
+        let extension = if flags & EXTENSION == 0 { 0 } else { reader.length() };
+        PairHeader { key, sub_revision, age, version, lease, extension, rest: reader.0 }
+    }
+}
+
+/// The decoded header. `rest` holds the key, extension and value.
+struct PairHeader<'a> {
+    key: usize,
+    sub_revision: u32,
+    age: u64,
+    version: u64,
+    lease: i64,
+    extension: usize,
+    rest: &'a [u8],
+}
+
+/// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.
+struct TrustedReader<'a>(&'a [u8]);
+
+impl TrustedReader<'_> {
+    fn u64(&mut self) -> u64 {
+        let Some((first, rest)) = self.0.split_first_chunk() else { return 0 };
+        self.0 = rest;
+        u64::from_le_bytes(*first)
+    }
+
+    fn varint(&mut self) -> u64 {
+        if let Some((byte @ 0..0x80, rest)) = self.0.split_first() {
+            self.0 = rest;
+            return u64::from(*byte);
+        }
+        let (mut value, mut shift) = (0, 0);
+        while let Some((byte, rest)) = self.0.split_first() {
+            self.0 = rest;
+            value |= u64::from(byte & 0x7f).wrapping_shl(shift);
+            shift += 7;
+            if byte & 0x80 == 0 {
+                break;
+            }
+        }
+        value
+    }
+
+    fn length(&mut self) -> usize {
+        usize::try_from(self.varint()).unwrap_or(usize::MAX)
+    }
+}
+
+impl AsRef<[u8]> for Pair {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Key and value are slices that keep the whole pair alive.
+impl From<Pair> for KeyValue {
+    fn from(pair: Pair) -> Self {
+        let (modified, head) = (pair.modified(), pair.head());
+        let PairHeader { key, age, version, lease, extension, rest, .. } = head;
+        let create = Revision(modified.0.wrapping_sub(age));
+        let skipped = pair.0.len() - rest.len();
+        let mut value = Bytes::from_owner(pair);
+        value.advance(skipped);
+        let key = value.split_to(key);
+        let extension = if extension == 0 { Bytes::new() } else { value.split_to(extension) };
+        Self { key, create, modified, version, lease, value, extension }
+    }
+}
+
+impl From<&KeyValue> for Pair {
+    fn from(kv: &KeyValue) -> Self {
+        Self::new(&kv.fields(), 0)
+    }
+}
+
+impl From<KeyValue> for Pair {
+    fn from(kv: KeyValue) -> Self {
+        Self::from(&kv)
+    }
+}
+
+impl KeyValue {
+    pub(crate) fn fields(&self) -> Fields<'_> {
+        Fields {
+            key: &self.key,
+            create: self.create,
+            modified: self.modified,
+            version: self.version,
+            lease: self.lease,
+            value: &self.value,
+            extension: &self.extension,
+        }
+    }
+}
+
+/// Compares the fields and ignores the sub-revision.
+impl PartialEq for Pair {
+    fn eq(&self, other: &Self) -> bool {
+        self.fields() == other.fields()
+    }
+}
+
+impl Eq for Pair {}
+
+impl fmt::Debug for Pair {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        KeyValue::from(self.clone()).fmt(f)
+    }
+}
+
+const fn flag(on: bool, bit: u8) -> u8 {
+    if on { bit } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+
+    fn bytes(len: usize) -> impl Strategy<Value = Vec<u8>> {
+        proptest::collection::vec(any::<u8>(), 0..len)
+    }
+
+    proptest! {
+        #[test]
+        fn a_pair_says_what_it_was_told(
+            (key, value, extension) in (bytes(200), bytes(600), bytes(200)),
+            (create, modified, version) in (any::<u64>(), any::<u64>(), any::<u64>()),
+            (lease, sub_revision) in (any::<i64>(), any::<u32>()),
+            usual in any::<[bool; 4]>(),
+        ) {
+            let create = Revision(if usual[0] { modified } else { create });
+            let version = if usual[1] { 1 } else { version };
+            let lease = if usual[2] { 0 } else { lease };
+            let sub_revision = if usual[3] { 0 } else { sub_revision };
+            let (key, value, extension) = (&key[..], &value[..], &extension[..]);
+            let modified = Revision(modified);
+            let fields = Fields { key, create, modified, version, lease, value, extension };
+            let pair = Pair::new(&fields, sub_revision);
+            prop_assert_eq!(pair.fields(), fields);
+            prop_assert_eq!((pair.key(), pair.modified(), pair.lease()), (key, modified, lease));
+            prop_assert_eq!((pair.sub_revision(), pair.is_deleted()), (sub_revision, false));
+            prop_assert_eq!(pair.digest(), digest_of(&fields, false));
+            let kv = KeyValue::from(pair.clone());
+            prop_assert_eq!(kv.fields(), fields);
+            prop_assert_eq!(Pair::from(kv), pair);
+        }
+    }
+
+    /// Two versions that differ in one field differ in the digest.
+    #[test]
+    fn every_field_counts() {
+        let kv = Fields {
+            key: b"",
+            create: Revision(0),
+            modified: Revision(0),
+            version: 0,
+            lease: 0,
+            value: b"",
+            extension: b"",
+        };
+        let kvs = [
+            kv,
+            Fields { key: b"x", ..kv },
+            Fields { create: Revision(1), ..kv },
+            Fields { modified: Revision(1), ..kv },
+            Fields { version: 1, ..kv },
+            Fields { lease: 1, ..kv },
+            Fields { value: b"x", ..kv },
+            Fields { extension: b"x", ..kv },
+        ];
+        let mut digests: BTreeSet<u64> = kvs.iter().map(|kv| digest_of(kv, false)).collect();
+        digests.insert(digest_of(&kv, true));
+        assert_eq!(digests.len(), kvs.len() + 1);
+    }
+
+    #[test]
+    fn a_deletion_says_of_what_and_when() {
+        let pair = Pair::deletion(b"k", Revision(9), 300);
+        assert!(pair.is_deleted());
+        assert_eq!(
+            (pair.key(), pair.modified(), pair.sub_revision()),
+            (&b"k"[..], Revision(9), 300)
+        );
+        assert_eq!(pair.digest(), digest_of(&pair.fields(), true));
+    }
+
+    /// A usual pair: what stands beside key and value is less than half a line
+    /// of a processor's cache.
+    #[test]
+    fn what_is_usual_takes_little() {
+        let fields = Fields {
+            key: &[b'k'; 20],
+            create: Revision(900_000),
+            modified: Revision(2_000_000),
+            version: 100,
+            lease: 0,
+            value: &[b'v'; 256],
+            extension: &[],
+        };
+        assert_eq!(Pair::new(&fields, 0).as_ref().len() - 276, 22);
+        let first = Fields { create: fields.modified, version: 1, ..fields };
+        assert_eq!(Pair::new(&first, 0).as_ref().len() - 276, 18);
+    }
+}

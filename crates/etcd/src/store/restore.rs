@@ -1,0 +1,245 @@
+//! Rebuilds a store from the versions in a snapshot.
+//!
+//! The input is untrusted, so every step validates it: the result is as consistent as a store built by commands. The
+//! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
+//! and sub-revision.
+
+use super::kept::{Contradiction, RestoredPair, RestoredVersion};
+use super::key_versions::KeyVersions;
+use super::page::REVISION_EMPTY;
+use super::pair::{Fields, Pair};
+use super::record::{Change, Contribution, RevisionRecord, Sums};
+use super::sweep::Sweep;
+use super::{CompactedSums, Store};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use core::iter::Peekable;
+use model::tree::Builder;
+
+type Checked<T> = Result<T, Contradiction>;
+
+/// A change that is not yet in the history.
+#[derive(Debug)]
+struct PendingChange {
+    change: Change,
+    weight: Contribution,
+    /// The pair before.
+    over: Option<Contribution>,
+}
+
+/// A change's position in the history. These are sorted instead of the changes because they are smaller.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct ChangePosition {
+    revision: Revision,
+    sub_revision: u32,
+    /// The index into `changes`.
+    at: usize,
+}
+
+/// A partially restored store.
+#[derive(Debug)]
+pub(crate) struct StoreRestore {
+    revision: Revision,
+    compacted: Option<Revision>,
+    index: Builder<KeyVersions>,
+    /// The key being restored; empty before the first.
+    key: Vec<u8>,
+    /// Its versions so far.
+    open: Option<KeyVersions>,
+    changes: Vec<Option<PendingChange>>,
+    order: Vec<ChangePosition>,
+    /// The sums up to and including the compacted revision.
+    floor: Sums,
+}
+
+impl StoreRestore {
+    pub(crate) fn new(revision: Revision, compacted: Option<Revision>) -> Self {
+        Self {
+            revision,
+            compacted,
+            index: Builder::default(),
+            key: Vec::new(),
+            open: None,
+            changes: Vec::new(),
+            order: Vec::new(),
+            floor: Sums::default(),
+        }
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    pub(crate) fn begin(&mut self, key: &[u8]) -> Checked<()> {
+        check(self.key[..] < *key, "keys are not in order")?;
+        self.close()?;
+        self.key.clear();
+        self.key.extend_from_slice(key);
+        Ok(())
+    }
+
+    pub(crate) fn add(&mut self, version: RestoredVersion) -> Checked<()> {
+        let version = self.pair(&version);
+        let (revision, deleted) = (version.modified(), version.is_deleted());
+        self.check(&version)?;
+        let compacted = self.compacted.unwrap_or_default();
+        let weight = Contribution::of(&version);
+        if revision <= compacted && !deleted {
+            self.floor.add_live(weight);
+        }
+        if revision >= compacted {
+            let previous = self.open.as_ref().and_then(|entry| entry.now().cloned());
+            let over = previous.as_ref().map(Contribution::of);
+            let previous = base::mutant!(PreviousValuesNotRestored, previous, None);
+            let change = Change { kv: version.clone(), deleted, previous };
+            self.order.push(ChangePosition {
+                revision,
+                sub_revision: version.sub_revision(),
+                at: self.changes.len(),
+            });
+            self.changes.push(Some(PendingChange { change, weight, over }));
+        }
+        match &mut self.open {
+            Some(entry) => entry.push(version),
+            none => *none = Some(KeyVersions::new(version)),
+        }
+        Ok(())
+    }
+
+    /// Builds the pair for a version of the current key.
+    fn pair(&self, version: &RestoredVersion) -> Pair {
+        let RestoredVersion { revision, sub_revision, kv } = version;
+        let Some(RestoredPair { create, version, lease, extension, value }) = kv else {
+            return Pair::deletion(&self.key, *revision, *sub_revision);
+        };
+        let fields = Fields {
+            key: &self.key,
+            create: *create,
+            modified: *revision,
+            version: *version,
+            lease: *lease,
+            value,
+            extension,
+        };
+        Pair::new(&fields, *sub_revision)
+    }
+
+    /// Whether this can be the next version of the key.
+    fn check(&self, version: &Pair) -> Checked<()> {
+        let (revision, deleted) = (version.modified(), version.is_deleted());
+        let compacted = self.compacted.unwrap_or_default();
+        let last = self.open.as_ref().map(|entry| entry.last.modified());
+        check(!self.key.is_empty(), "a version has no key")?;
+        check(last.is_none_or(|last| last < revision), "versions are not in order")?;
+        check(revision > REVISION_EMPTY, "a version is from before the first")?;
+        check(revision <= self.revision, "a version is from the future")?;
+        check(last.is_none() || revision > compacted, "a version cannot be read any more")?;
+        check(!deleted || revision >= compacted, "a deletion cannot be seen any more")?;
+        check(
+            revision >= compacted || version.sub_revision() == 0,
+            "a place cannot be watched any more",
+        )?;
+        let before = self.open.as_ref().and_then(KeyVersions::now);
+        let follows = match deleted {
+            true => before.is_some() || revision == compacted,
+            false if revision <= compacted => is_plausible(&version.fields()),
+            false => follows(&version.fields(), before.map(Pair::fields)),
+        };
+        check(follows, "a version does not follow on the one before")
+    }
+
+    pub(crate) fn finish(mut self) -> Checked<Store> {
+        self.close()?;
+        let compacted = self.compacted.unwrap_or_default();
+        self.order.sort_unstable();
+        let mut order = core::mem::take(&mut self.order).into_iter().peekable();
+        let mut history = Builder::default();
+        let mut sums = self.floor;
+        let mut revision = compacted.max(REVISION_EMPTY.next());
+        while revision <= self.revision {
+            let changes = self.revision_of(revision, &mut order, &mut sums)?;
+            if revision == compacted {
+                self.floor = sums;
+            }
+            history.push(RevisionRecord { revision, changes, sums });
+            revision = revision.next();
+        }
+        Ok(Store {
+            index: self.index.into(),
+            history: history.into(),
+            revision: self.revision,
+            newest: self.revision,
+            drafted: 0,
+            sums,
+            compacted: self.compacted,
+            floor: CompactedSums {
+                live: self.floor.live,
+                live_bytes: self.floor.live_bytes,
+                // The restored sums start at the compacted revision.
+                written_before: 0,
+                written_bytes: self.floor.written_bytes,
+            },
+            sweep: Sweep::through(compacted),
+        })
+    }
+
+    /// Takes the changes of `revision` from the front of `order`.
+    fn revision_of(
+        &mut self,
+        revision: Revision,
+        order: &mut Peekable<impl Iterator<Item = ChangePosition>>,
+        sums: &mut Sums,
+    ) -> Checked<Arc<[Change]>> {
+        let mut next = |sub_revision| {
+            let position = order.next_if(|it| it.revision == revision)?;
+            let pending = self.changes.get_mut(position.at).and_then(Option::take);
+            pending.map(|pending| (position.sub_revision as usize == sub_revision, pending))
+        };
+        let mut take = |sub_revision| {
+            let Some((fits, pending)) = next(sub_revision) else { return Ok(None) };
+            check(fits, "changes have no order")?;
+            if Some(revision) == self.compacted {
+                // Its pairs are in the floor.
+                sums.add_written(pending.weight);
+            } else {
+                sums.add(pending.weight, pending.change.deleted, pending.over);
+            }
+            Ok(Some(pending.change))
+        };
+        let first = take(0)?.ok_or(Contradiction("a revision has no change"))?;
+        // Most revisions have one change.
+        let Some(second) = take(1)? else { return Ok(Arc::from([first])) };
+        let mut all = Vec::from([first, second]);
+        while let Some(change) = take(all.len())? {
+            all.push(change);
+        }
+        Ok(all.into())
+    }
+
+    fn close(&mut self) -> Checked<()> {
+        let entry = self.open.take();
+        check(entry.is_some() || self.key.is_empty(), "a key has no version")?;
+        entry.into_iter().for_each(|entry| self.index.push(entry));
+        Ok(())
+    }
+}
+
+/// Whether a pair whose earlier versions were compacted has plausible metadata.
+fn is_plausible(kv: &Fields<'_>) -> bool {
+    let since = kv.modified.0.checked_sub(kv.create.0);
+    let writes = kv.version.checked_sub(1);
+    let (Some(since), Some(writes)) = (since, writes) else { return false };
+    // Each write after the creation had a revision of its own.
+    kv.create > REVISION_EMPTY && writes <= since && (writes > 0) == (since > 0)
+}
+
+/// Whether `kv` is a valid successor of `before`, or a valid first version.
+fn follows(kv: &Fields<'_>, before: Option<Fields<'_>>) -> bool {
+    let wanted = before.map_or((kv.modified, 0), |before| (before.create, before.version));
+    (Some(kv.version), kv.create) == (wanted.1.checked_add(1), wanted.0)
+}
+
+const fn check(holds: bool, or: &'static str) -> Checked<()> {
+    if holds { Ok(()) } else { Err(Contradiction(or)) }
+}

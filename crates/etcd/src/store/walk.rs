@@ -1,0 +1,67 @@
+//! Iterates over the versions that can still be read or watched, regardless of sweep progress.
+
+use super::Store;
+use super::kept::{KeptVersion, VersionCursor};
+use super::key_versions::KeyVersions;
+use base::Revision;
+use model::tree::Tree;
+
+impl Store {
+    /// A clone for iteration only. It omits the history, which iteration does not need and which would pin versions
+    /// that are compacted meanwhile.
+    pub(crate) fn without_history(&self) -> Self {
+        Self { history: Tree::default(), ..self.clone() }
+    }
+
+    /// Releases the keys below `key` from a clone whose iteration has passed them.
+    pub(crate) fn forget_below(&mut self, key: &[u8]) {
+        self.index.forget_below(key);
+    }
+
+    /// The retained versions in order of key and revision, starting at `cursor`. Sweep progress does not affect the
+    /// result.
+    pub(crate) fn kept_from<'a>(
+        &'a self,
+        cursor: &VersionCursor,
+    ) -> impl Iterator<Item = KeptVersion<'a>> + use<'a> {
+        let compacted = self.compacted;
+        let index = self.index.iter_from(&cursor.key);
+        let mut from = cursor.revision;
+        index.flat_map(move |entry| {
+            // The start revision applies only to the first key.
+            kept_of(entry, core::mem::take(&mut from), compacted)
+        })
+    }
+}
+
+/// The retained versions of one key from `from` on.
+fn kept_of(
+    entry: &KeyVersions,
+    from: Revision,
+    compacted: Option<Revision>,
+) -> impl Iterator<Item = KeptVersion<'_>> {
+    let compacted = compacted.unwrap_or_default();
+    let retained_from = retained_from(entry, compacted);
+    let first = first_at(entry, retained_from);
+    entry.versions_from(from.max(retained_from)).map(move |version| KeptVersion {
+        first: version.modified() == first,
+        sub_revision: if version.modified() >= compacted { version.sub_revision() } else { 0 },
+        version,
+    })
+}
+
+/// The revision from which a key's versions are retained: that of the version visible at the compacted revision, or
+/// the next if that version is an older tombstone.
+fn retained_from(entry: &KeyVersions, compacted: Revision) -> Revision {
+    match entry.version_at(compacted) {
+        Some(version) if !version.is_deleted() || version.modified() == compacted => {
+            version.modified()
+        }
+        _ => compacted.next(),
+    }
+}
+
+fn first_at(entry: &KeyVersions, retained_from: Revision) -> Revision {
+    let older = entry.older.as_ref().and_then(|older| older.iter_from(&retained_from).next());
+    older.map_or_else(|| entry.last.modified(), |older| older.pair.modified())
+}

@@ -1,0 +1,140 @@
+//! What applying one entry may cost. A transaction of 20 x 20 x 20 nested ranges over 1,000 keys took more than a
+//! gigabyte on every replica, and again at each start.
+
+use crate::build::{Keyspace, all, at, compare, delete, one, op_delete, op_put, put, query, txn};
+use crate::shortcuts::{Shortcuts, encode};
+use base::Revision;
+use base::limits::{TXN_COPY_BYTES_MAX, TXN_OLD_RANGES_MAX};
+use etcd::{
+    Command, Compact, CompareHow, CompareWith, DeleteRange, KvError, OpResult, Put, RangeQuery,
+    Txn, TxnOp,
+};
+use model::Envelope;
+use model::contract::DataModel;
+
+fn many(op: TxnOp, count: usize) -> TxnOp {
+    TxnOp::Txn(txn(vec![op; count]))
+}
+
+/// 8,000 copies of an operation.
+fn cubed(op: TxnOp) -> TxnOp {
+    many(many(many(op, 20), 20), 20)
+}
+
+fn with_keys(count: usize, value: &str) -> Keyspace {
+    let mut keyspace = Keyspace::new();
+    for first in (0..count).step_by(100) {
+        let puts = (first..count.min(first + 100)).map(|at| op_put(&format!("k{at:04}"), value));
+        keyspace.txn_ok(txn(puts.collect::<Vec<_>>()));
+    }
+    keyspace
+}
+
+fn is_refused(keyspace: &mut Keyspace, ops: impl Into<Vec<TxnOp>>) -> bool {
+    let before = keyspace.0.hash();
+    let refused = keyspace.txn(txn(ops)).result == Err(KvError::TxnTooCostly);
+    assert!(!refused || keyspace.0.hash() == before, "it changed something");
+    refused
+}
+
+#[test]
+fn a_transaction_that_reads_too_much_changes_nothing() {
+    let mut keyspace = with_keys(1000, "v");
+    let holds = compare(all(), CompareHow::Greater, CompareWith::Version(0));
+    let sorted = RangeQuery { limit: 1, modified: (1, 0), ..query(all()) };
+    let costly = [
+        TxnOp::Range(query(all())),
+        TxnOp::Range(sorted),
+        TxnOp::Range(RangeQuery { count_only: true, ..at(2, all()) }),
+        TxnOp::Txn(Txn { compare: vec![holds], success: vec![], failure: vec![] }),
+    ];
+    for op in costly {
+        assert!(is_refused(&mut keyspace, [op_put("mark", "1"), cubed(op.clone())]), "{op:?}");
+        let read = keyspace.0.read_txn(&txn([cubed(op.clone())]));
+        assert_eq!(read.result, Err(KvError::TxnTooCostly));
+        assert!(!is_refused(&mut keyspace, vec![op; 128]), "as many as etcd takes without nesting");
+    }
+    let cheap = [
+        RangeQuery { count_only: true, ..query(all()) },
+        RangeQuery { limit: 1, ..query(all()) },
+        query(one("k0001")),
+    ];
+    for query in cheap {
+        assert!(!is_refused(&mut keyspace, [cubed(TxnOp::Range(query))]));
+    }
+}
+
+#[test]
+fn values_count_also_if_the_transaction_has_just_put_them() {
+    let (mut keyspace, large) = (Keyspace::new(), "v".repeat(1 << 20));
+    let gets = many(TxnOp::Range(query(one("large"))), 100);
+    assert!(is_refused(&mut keyspace, [op_put("large", &large), gets.clone()]));
+    assert!(!is_refused(&mut keyspace, [gets.clone(), op_put("large", &large)]));
+    let keys = many(TxnOp::Range(RangeQuery { keys_only: true, ..query(all()) }), 100);
+    assert!(!is_refused(&mut keyspace, [op_put("large", &large), keys]));
+    assert!(is_refused(&mut keyspace, [gets]));
+}
+
+#[test]
+fn puts_that_keep_large_values_are_bounded() {
+    let mut keyspace = with_keys(40, &"v".repeat(1 << 20));
+    let keep = |at| TxnOp::Put(Put { value: None, ..put(&format!("k{at:04}"), "") });
+    let fit = (TXN_COPY_BYTES_MAX >> 20) - 1;
+    assert!(is_refused(&mut keyspace, (0..=fit).map(keep).collect::<Vec<_>>()));
+    assert!(!is_refused(&mut keyspace, (0..fit).map(keep).collect::<Vec<_>>()));
+}
+
+#[test]
+fn one_pass_over_any_keyspace_fits_and_so_do_all_deletions() {
+    let mut keyspace = with_keys(70, &"v".repeat(1 << 20));
+    let everything = TxnOp::Range(query(all()));
+    assert!(!is_refused(&mut keyspace, [everything.clone()]));
+    assert!(is_refused(&mut keyspace, vec![everything; 2]));
+    assert!(!is_refused(&mut keyspace, [cubed(op_delete(all()))]));
+    assert_eq!(keyspace.0.store.keys(), 0);
+}
+
+/// Replicas sweep at different times, and must agree on the result.
+#[test]
+fn the_bound_does_not_depend_on_the_sweep() {
+    let mut keyspace = with_keys(2000, "v");
+    let revision = keyspace.delete(delete(all())).revision;
+    let reads = |at_revision: Revision| {
+        let range = TxnOp::Range(at(at_revision.0, all()));
+        [many(many(range, 16), TXN_OLD_RANGES_MAX as usize / 16)]
+    };
+    assert!(is_refused(&mut keyspace, reads(revision)), "deleted keys are visited too");
+    let revision = keyspace.put(put("k", "v")).revision;
+    keyspace.apply(&Command::Compact(Compact { revision, physical: false }));
+    assert!(!keyspace.0.is_swept());
+    assert!(!is_refused(&mut keyspace, reads(revision)));
+}
+
+#[test]
+fn replicas_agree_whether_or_not_they_build_a_response() {
+    for count in [3, 100, 300, 512, 513, 1000] {
+        let deletion = DeleteRange { want_previous: true, ..delete(all()) };
+        let range = TxnOp::Range(query(all()));
+        for command in
+            [Command::Txn(txn([range, op_put("a", "1")])), Command::DeleteRange(deletion)]
+        {
+            let envelope = Envelope { sequence: Some((7, 1)), ..Envelope::default() };
+            let (body, mut asked) = (encode(&envelope, &command), with_keys(count, ""));
+            let mut other = Keyspace(asked.0.clone());
+            let response = asked.0.run(0, &body);
+            let pairs = match response.clone().unwrap().result.unwrap() {
+                OpResult::DeleteRange { previous, .. } => previous.len(),
+                OpResult::Txn(txn) => match &txn.results[0] {
+                    OpResult::Range(range) => range.kvs.len(),
+                    other => panic!("{other:?}"),
+                },
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(pairs, count);
+            let unawaited = other.0.apply(other.0.applied().next(), 0, &body, &|| false).unwrap();
+            let lost = Err(model::UnknownOutcome::OutcomeLost.into());
+            assert_eq!(unawaited, if count == 3 { response.map(Some) } else { lost });
+            assert_eq!(asked.0.hash(), other.0.hash(), "{count} keys");
+        }
+    }
+}

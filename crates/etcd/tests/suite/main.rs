@@ -1,0 +1,17 @@
+//! One test per rule of the keyspace.
+#![expect(clippy::unwrap_used, reason = "in a test a panic is the message")]
+
+mod budget;
+mod build;
+mod compaction;
+mod large;
+mod leases;
+mod naive_model;
+mod ranges;
+mod refusals;
+mod revisions;
+mod shapes;
+mod shortcuts;
+mod snapshots;
+mod txns;
+mod watches;

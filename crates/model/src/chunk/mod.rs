@@ -1,0 +1,141 @@
+//! Cuts a state into chunks with content-defined boundaries. It uses nothing else of the crate.
+//!
+//! ```text
+//! chunk     "TRIMST" | format u8 = 1 | kind u8 | items to the end | check u64
+//! check     hash64 of everything before it
+//! ```
+//!
+//! The boundaries decide how many chunks survive a change unmodified; those can be shared with an older checkpoint
+//! and need not be sent. Fixed-size boundaries would all shift when an early item grows. Instead, an item of n bytes
+//! starts a chunk with probability n / [`MEAN_BYTES`], decided by its hash. The mean chunk size is thus independent
+//! of item size, and a boundary depends only on its item, with two exceptions: there is none before [`LEAST_BYTES`],
+//! because each chunk is a file, and one is forced before `CHUNK_BYTES_AIM` is exceeded. If a change moves a forced
+//! boundary, old and new boundaries realign at the next one that both allow.
+
+mod error;
+
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use base::codec::{Reader, Writer};
+use base::limits::{CHUNK_BYTES_AIM, CHUNK_BYTES_MAX};
+use bytes::Bytes;
+pub use error::SnapshotError;
+
+/// The first bytes of every chunk.
+const MAGIC: &[u8; 6] = b"TRIMST";
+
+/// The format that is written. A reader refuses every other one.
+const FORMAT: u8 = 1;
+
+/// The head, with the log position and the hash of the whole state.
+pub(crate) const HEAD: u8 = 1;
+/// The last write of each client.
+pub(crate) const SEQUENCES: u8 = 2;
+/// The first kind that a data model may use. Kinds must not decrease from chunk to chunk.
+pub const FIRST_KIND: u8 = 3;
+
+/// Magic, format and kind.
+const HEAD_BYTES: usize = MAGIC.len() + 2;
+/// The trailing checksum.
+const CHECK_BYTES: usize = 8;
+
+/// The minimum chunk size for a content-defined boundary.
+const LEAST_BYTES: usize = 64 << 10;
+
+/// An item of this size always qualifies as a boundary.
+const MEAN_BYTES: u64 = 256 << 10;
+
+const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
+
+/// A chunk that is being filled.
+pub(crate) struct ChunkBuilder {
+    /// The chunk so far, followed by the item being written.
+    pub(crate) bytes: Vec<u8>,
+    /// The offset of the item being written.
+    kept: usize,
+}
+
+impl ChunkBuilder {
+    pub(crate) fn begin(kind: u8) -> Self {
+        let mut bytes = Vec::with_capacity(CHUNK_BYTES_AIM);
+        bytes.extend_from_slice(MAGIC);
+        bytes.put_u8(FORMAT);
+        bytes.put_u8(kind);
+        Self { bytes, kept: HEAD_BYTES }
+    }
+
+    /// Whether nothing is in it yet.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.kept == HEAD_BYTES
+    }
+
+    /// Keeps the item that was just written, or removes it if it starts the next chunk. Returns whether it was kept.
+    pub(crate) fn keep(&mut self, hash: u64) -> bool {
+        let size = self.bytes.len() - self.kept;
+        let stays = self.is_empty() || !self.is_cut(hash, size);
+        if stays {
+            self.kept = self.bytes.len();
+        } else {
+            self.bytes.truncate(self.kept);
+        }
+        stays
+    }
+
+    fn is_cut(&self, hash: u64, size: usize) -> bool {
+        let drawn = (u128::from(hash) * u128::from(MEAN_BYTES)) >> 64;
+        let by_hash = self.kept >= LEAST_BYTES && drawn < size as u128;
+        by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
+    }
+
+    pub(crate) fn seal(self) -> Bytes {
+        let mut bytes = self.bytes;
+        let check = hash64(&bytes);
+        bytes.put_u64(check);
+        base::invariant!(I90, bytes.len() <= CHUNK_BYTES_MAX, "{} bytes", bytes.len());
+        // Releases the spare capacity.
+        bytes.into_boxed_slice().into()
+    }
+}
+
+/// Fills one chunk from `items`. `write` encodes an item, given whether it is the chunk's first, and returns its
+/// hash. Returns the chunk, unless it is empty, and the first item of the next chunk.
+pub fn fill<T>(
+    kind: u8,
+    items: impl Iterator<Item = T>,
+    mut write: impl FnMut(&mut Vec<u8>, &T, bool) -> u64,
+) -> (Option<Bytes>, Option<T>) {
+    let mut builder = ChunkBuilder::begin(kind);
+    for item in items {
+        let first = builder.is_empty();
+        let hash = write(&mut builder.bytes, &item, first);
+        if !builder.keep(hash) {
+            return (Some(builder.seal()), Some(item));
+        }
+    }
+    let chunk = (!builder.is_empty()).then(|| builder.seal());
+    (chunk, None)
+}
+
+/// The kind of a chunk, and a reader of its items.
+pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
+    let mut reader = Reader::new(chunk.clone());
+    if reader.take(MAGIC.len()).is_ok_and(|magic| magic[..] != MAGIC[..]) {
+        return Err(SnapshotError::NotOurs);
+    }
+    let (format, kind) = (reader.u8()?, reader.u8()?);
+    if format != FORMAT {
+        return Err(SnapshotError::Format { got: format });
+    }
+    let size = reader.left().checked_sub(CHECK_BYTES).ok_or(SnapshotError::Damaged)?;
+    let items = reader.take(size)?;
+    let (covered, check) = (chunk.len() - CHECK_BYTES, reader.u64()?);
+    if chunk.get(..covered).is_none_or(|covered| hash64(covered) != check) {
+        return Err(SnapshotError::Damaged);
+    }
+    Ok((kind, Reader::new(items)))
+}
+
+/// Fails with a contradiction named `what` if `wrong` holds.
+pub const fn refuse_if(wrong: bool, what: &'static str) -> Result<(), SnapshotError> {
+    if wrong { Err(SnapshotError::Contradiction { what }) } else { Ok(()) }
+}

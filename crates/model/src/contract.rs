@@ -1,0 +1,288 @@
+//! The traits that a data model implements. `service/counter` is the smallest example.
+//!
+//! A method has a default only if a data model without sessions, history to free or several shards needs nothing else.
+//! Rights and bounds have none.
+
+use crate::chunk::SnapshotError;
+use crate::codec::Codec;
+use crate::request::error::BadRequest;
+use crate::request::key_range::KeyRange;
+use crate::request::rights::Need;
+use crate::request::shards::{Route, Shards};
+use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
+use crate::summary::Summary;
+use alloc::vec::Vec;
+use base::Revision;
+use base::codec::Reader;
+use base::prng::Prng;
+use bytes::Bytes;
+use core::fmt::Debug;
+use core::ops::ControlFlow;
+use core::time::Duration;
+
+/// What a node must know of any request before it executes it.
+pub trait Operation: Codec + Clone + Debug {
+    /// Calls `need` for each permission that the caller must have.
+    fn each_need(&self, need: &mut dyn FnMut(Need));
+
+    /// Whether the response is built in one piece and may be as large as the whole state. `in_parts`: the caller can
+    /// receive a large result as a stream.
+    fn has_large_response(&self, in_parts: bool) -> bool;
+
+    /// The shards that it needs, of a keyspace with more than one. A command needs exactly one.
+    fn route(&self, _shards: &Shards) -> Result<Route, BadRequest> {
+        Ok(Route::One(0))
+    }
+}
+
+/// A change of the state: the content of a log entry.
+pub trait Command: Operation {
+    /// The name of the operation, for the audit log.
+    fn name(&self) -> &'static str;
+
+    /// Whether it needs no space, and so runs even when the quota or the disk is exhausted.
+    fn is_free(&self) -> bool;
+
+    /// The most bytes that applying it stores beyond its own size.
+    fn copied_bytes(&self) -> usize;
+
+    /// Fills in what the client left open and all replicas must agree on, such as the id of a new session.
+    fn complete(&mut self, _prng: &mut Prng, _session_ttl_min: Duration) {}
+
+    /// Fills in what decides its shard, in a keyspace with more than one.
+    fn complete_for_shards(&mut self, _prng: &mut Prng) -> Result<(), BadRequest> {
+        Ok(())
+    }
+
+    /// The session that it ends, together with that session's keys.
+    fn ended_session(&self) -> Option<i64> {
+        None
+    }
+
+    /// Whether its response waits until [`DataModel::is_swept`].
+    fn waits_for_sweep(&self) -> bool {
+        false
+    }
+}
+
+/// A read of the state.
+pub trait Query: Operation {
+    /// What it is answered with.
+    type Response;
+
+    /// Whether a node other than the one that received it may answer it.
+    fn can_be_forwarded(&self) -> bool {
+        true
+    }
+
+    /// What the leader must answer first, from its timers.
+    fn session(&self) -> Option<SessionQuery> {
+        None
+    }
+
+    /// Follows the leader's answer to [`Query::session`], with the response or with a query that completes it.
+    fn with_session(&self, _: SessionStatus, _: Revision) -> ControlFlow<Self::Response, Self> {
+        ControlFlow::Continue(self.clone())
+    }
+}
+
+/// The response to a command or a query.
+pub trait Response: Codec + Clone + Debug {
+    /// The revision of the state that gave it.
+    fn revision(&self) -> Revision;
+
+    /// Whether the request succeeded. A command that failed has changed nothing.
+    fn is_ok(&self) -> bool;
+
+    /// Its approximate size in memory.
+    fn bytes(&self) -> u64;
+
+    /// The keys, if it answers [`DataModel::session_keys_query`].
+    fn session_keys(&self) -> Option<&[Bytes]> {
+        None
+    }
+}
+
+/// One change of the state, as watches see it. A clone shares its keys and values.
+pub trait Change: Clone + Debug {
+    /// The key by which watches find it; see [`Filter::keys`].
+    fn key(&self) -> &[u8];
+
+    /// The revision that it belongs to.
+    fn revision(&self) -> Revision;
+
+    /// The bytes of the keys and values that it keeps in memory.
+    fn bytes(&self) -> u64;
+}
+
+/// Selects the changes that a watch receives. Watches with equal filters share their work.
+pub trait Filter: Clone + Ord + Debug {
+    /// What it selects from.
+    type Change: 'static;
+    /// A batch of whole revisions, which all watches that receive it share.
+    type Events;
+
+    /// Calls `need` for each permission that the caller must have.
+    fn each_need(&self, need: &mut dyn FnMut(Need));
+
+    /// A range that holds the key of every change that the watch may want.
+    fn keys(&self) -> KeyRange;
+
+    /// Makes a batch of those `changes` that the watch wants. They are whole revisions, in order.
+    fn select<'a>(&self, changes: impl Iterator<Item = &'a Self::Change>) -> Self::Events;
+}
+
+/// A page of history, filtered for one watch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Page<Events> {
+    /// The matching changes.
+    pub events: Events,
+    /// The revision at which to resume. It is above the current revision once all history was examined, even if
+    /// nothing matched.
+    pub next: Revision,
+    /// How many keys and changes were visited: the cost of the page.
+    pub visited: usize,
+}
+
+/// The requested history is no longer kept.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NotRetained {
+    /// The oldest revision that can be watched.
+    pub oldest: Revision,
+}
+
+/// The result of [`DataModel::apply`].
+#[derive(Debug)]
+pub struct Executed<R> {
+    /// The response.
+    pub response: R,
+    /// Nobody waits for the response, and it may be incomplete. If it is, it is still too large to be cached
+    /// ([`base::limits::SEQUENCE_REPLY_BYTES_MAX`]), so the replicated state does not depend on who waits.
+    pub is_dropped: bool,
+}
+
+/// The replicated state of one shard. It is deterministic: the commands and their order decide everything. A clone is
+/// cheap and shares what does not change.
+pub trait DataModel: Checkpoint + Default + Clone + Debug {
+    /// The number that names this data model in log entries, checkpoints and backups. 0 is reserved.
+    const SERVICE: u8;
+    /// Its writes.
+    type Command: Command;
+    /// Its reads.
+    type Query: Query<Response = Self::Response>;
+    /// Its responses.
+    type Response: Response;
+    /// Its watches.
+    type Filter: Filter;
+
+    /// Executes a command at this log time, in milliseconds. Its work and memory must have a bound that is the same on
+    /// every replica. `is_awaited` says whether a client of this node may wait for a large response.
+    fn apply(
+        &mut self,
+        command: &Self::Command,
+        log_time: u64,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Executed<Self::Response>;
+
+    /// Reads the state as it is.
+    fn query(&self, query: &Self::Query) -> Self::Response;
+
+    /// The response to a command that needs no log entry, because no state would accept it or it lacks space.
+    fn rejection(&self, command: &Self::Command, has_space: bool) -> Option<Self::Response>;
+
+    /// All changes from revision `from` on, in order.
+    fn changes_since(
+        &self,
+        from: Revision,
+    ) -> Result<impl Iterator<Item = <Self::Filter as Filter>::Change>, NotRetained>;
+
+    /// The changes that match `filter` from revision `from` on, of at most `revisions_max` revisions and at least one.
+    fn changes(
+        &self,
+        filter: &Self::Filter,
+        from: Revision,
+        revisions_max: usize,
+    ) -> Result<Page<<Self::Filter as Filter>::Events>, NotRetained>;
+
+    /// The newest revision. It grows with every change that can be watched.
+    fn revision(&self) -> Revision;
+
+    /// The current statistics.
+    fn summary(&self) -> Summary;
+
+    /// A hash of everything that clients can see.
+    fn hash(&self) -> u64;
+
+    /// Raises the revision by at least `by` and discards the history, keeping the data. Used when acknowledged writes
+    /// were lost, so that revisions which clients have seen are not reused.
+    fn raise(&mut self, by: u64);
+
+    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    fn validate(&self) {}
+
+    /// Frees about `budget` changes that are no longer retained, and returns whether more remain. Replicas may sweep at
+    /// any time and rate: no response or hash depends on it.
+    fn sweep(&mut self, _budget: usize) -> bool {
+        false
+    }
+
+    /// Whether there is nothing to free.
+    fn is_swept(&self) -> bool {
+        true
+    }
+
+    /// Its sessions, if it has any. The leader then counts their time.
+    fn sessions(&self) -> Option<&Sessions> {
+        None
+    }
+
+    /// The same table as [`DataModel::sessions`].
+    fn sessions_mut(&mut self) -> Option<&mut Sessions> {
+        None
+    }
+
+    /// The session that a command opened, given its response.
+    fn opened_session(_response: &Self::Response) -> Option<i64> {
+        None
+    }
+
+    /// The command that applies a change which the leader's timers ask for.
+    fn session_command(_change: SessionChange) -> Option<Self::Command> {
+        None
+    }
+
+    /// The query for the keys of a session, or of [`crate::session::ALL_SESSIONS`].
+    fn session_keys_query(_id: i64) -> Option<Self::Query> {
+        None
+    }
+}
+
+/// How a state is written as chunks ([`crate::chunk`]) and read back.
+///
+/// The chunks must depend only on the applied commands, so that every replica can supply any chunk that another lacks.
+pub trait Checkpoint: Sized {
+    /// Where the next chunk starts.
+    type Cursor: Default + Clone + Debug;
+    /// A state that is being restored.
+    type Partial: Debug;
+
+    /// A cheap copy, to be encoded on another thread.
+    #[must_use]
+    fn freeze(&self) -> Self;
+
+    /// Appends what belongs in the first chunk.
+    fn put_head(&self, out: &mut Vec<u8>);
+
+    /// Encodes the next chunk of a frozen state, and may release what it has encoded. `None` after the last.
+    fn next_chunk(&mut self, cursor: &mut Self::Cursor) -> Option<Bytes>;
+
+    /// Starts a restore with what [`Checkpoint::put_head`] wrote at this log time. All input is untrusted.
+    fn take_head(head: &mut Reader, log_time: u64) -> Result<Self::Partial, SnapshotError>;
+
+    /// Adds the items of the next chunk.
+    fn add_chunk(partial: &mut Self::Partial, kind: u8, items: Reader)
+    -> Result<(), SnapshotError>;
+
+    /// Returns the restored state. The caller compares its hash.
+    fn finish(partial: Self::Partial) -> Result<Self, SnapshotError>;
+}

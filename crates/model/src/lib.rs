@@ -1,0 +1,30 @@
+//! What all data models share, and the contract that each of them implements.
+//!
+//! ```text
+//!   log entry --> Machine: decode the envelope, check the fence, filter duplicates --> DataModel::apply
+//! ```
+//!
+//! A data model implements the traits of [`contract`]. It never sees an [`Envelope`]: [`machine::Machine`] wraps every
+//! data model and does what must hold for all of them, so none can forget it. [`tree`], [`session`], [`chunk`] and
+//! [`codec`] are the parts that a data model is built from.
+#![cfg_attr(not(test), no_std)]
+
+extern crate alloc;
+
+pub mod chunk;
+pub mod codec;
+pub mod contract;
+pub mod digest;
+pub mod machine;
+mod request;
+pub mod session;
+mod summary;
+pub mod tree;
+
+pub use request::Consistency;
+pub use request::envelope::{ClientId, Envelope};
+pub use request::error::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
+pub use request::key_range::KeyRange;
+pub use request::rights::{Access, Need};
+pub use request::shards::{Route, Shards};
+pub use summary::{Alarm, AlarmKind, Limits, Summary};

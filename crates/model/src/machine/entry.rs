@@ -1,0 +1,75 @@
+//! The body of a log entry. It is encoded once, at the node that took the request; log, peers and apply see the same
+//! bytes.
+//!
+//! ```text
+//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | otherwise: its command
+//! ```
+
+use crate::codec::{Codec, Read, invalid};
+use crate::contract::DataModel;
+use crate::request::envelope::Envelope;
+use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
+use bytes::Bytes;
+
+/// The format that is written. A reader refuses every other one.
+const FORMAT: u8 = 2;
+
+/// In place of a service: the entry is a fence.
+const FENCE: u8 = 0;
+
+/// What an entry does.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Payload<C> {
+    /// Follows a revocation of permissions: rejects all later requests that were authorized before this auth revision.
+    Fence(u64),
+    /// A command of the data model.
+    Command(C),
+}
+
+/// Encodes a command of the data model `M`.
+pub fn encode<M: DataModel>(envelope: &Envelope, command: &M::Command) -> Bytes {
+    let mut out = begin(envelope, M::SERVICE);
+    command.put(&mut out);
+    out.into()
+}
+
+/// Encodes a fence, which a shard of any data model applies.
+#[must_use]
+pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
+    let mut out = begin(envelope, FENCE);
+    out.put_varint(auth_revision);
+    out.into()
+}
+
+fn begin(envelope: &Envelope, service: u8) -> Vec<u8> {
+    let mut out = Vec::with_capacity(128);
+    out.put_u8(FORMAT);
+    envelope.put(&mut out);
+    out.put_u8(service);
+    out
+}
+
+/// The inverse of [`encode`] and [`encode_fence`]. Byte strings are slices of `body`: nothing is copied.
+pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)> {
+    let mut reader = Reader::new(body);
+    let envelope = take_envelope(&mut reader)?;
+    let payload = match reader.u8()? {
+        FENCE => Payload::Fence(reader.varint()?),
+        service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
+        other => return invalid("service of a command", other),
+    };
+    reader.finish().map(|()| (envelope, payload))
+}
+
+/// The envelope of an entry of any data model. The rest is not looked at.
+pub fn envelope(body: &Bytes) -> Read<Envelope> {
+    take_envelope(&mut Reader::new(body.clone()))
+}
+
+fn take_envelope(reader: &mut Reader) -> Read<Envelope> {
+    match reader.u8()? {
+        FORMAT => Envelope::take(reader),
+        other => invalid("command format", other),
+    }
+}

@@ -1,0 +1,237 @@
+//! The state machine of a shard: a data model, and around it what must hold for every data model. It may use all other
+//! modules of the crate.
+//!
+//! Two machines that applied the same entries are in the same state and gave the same responses, on whatever computer
+//! and build.
+
+pub mod entry;
+mod sequences;
+pub mod snapshot;
+
+use crate::codec::{Read, invalid};
+use crate::contract::{Command, DataModel, Executed, Response};
+use crate::digest::digest;
+use crate::request::envelope::Envelope;
+use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
+use crate::session::{Sessions, fingerprint_keys};
+use crate::summary::{Limits, Summary};
+use base::{Index, KeyspaceId, NodeId, Time, mutant};
+use bytes::Bytes;
+use core::ops::Deref;
+use core::time::Duration;
+use entry::Payload;
+use sequences::Sequences;
+
+/// The state of one shard. It dereferences to its data model for reading; only log entries change that.
+#[derive(Clone, Debug)]
+pub struct Machine<M: DataModel> {
+    keyspace: KeyspaceId,
+    /// Grows with every entry (I54).
+    applied: Index,
+    /// The newest log time that an entry carried, in milliseconds; never goes back.
+    log_time: u64,
+    /// The minimum auth revision at which a request must have been authorized.
+    fence: u64,
+    sequences: Sequences<M::Response>,
+    data: M,
+}
+
+/// The outcome of a log entry: the data model's response, `None` for a fence, or why the data model was not asked.
+pub type Applied<R> = Result<Option<R>, RequestError>;
+
+/// What a node does for a shard beside applying its log: it enforces the limits. This is not replicated.
+pub trait Policy<M: DataModel> {
+    /// The policy for these limits.
+    fn new(limits: Limits) -> Self;
+
+    /// Whether a command fits in the quota.
+    fn has_space(&mut self, machine: &Machine<M>, command: &M::Command) -> bool;
+
+    /// The next command that node `me` should propose by itself, at node time `now`.
+    fn housekeeping(
+        &mut self,
+        _machine: &Machine<M>,
+        _me: NodeId,
+        _leads: bool,
+        _now: Time,
+    ) -> Option<M::Command> {
+        None
+    }
+
+    /// The longest allowed time between calls to [`Policy::housekeeping`].
+    fn interval(&self) -> Duration {
+        Duration::MAX
+    }
+
+    /// Whether no command waits for the next [`Policy::housekeeping`].
+    fn is_idle(&self) -> bool {
+        true
+    }
+}
+
+impl<M: DataModel> Machine<M> {
+    /// The state before the first entry.
+    #[must_use]
+    pub fn new(keyspace: KeyspaceId) -> Self {
+        let (sequences, data) = (Sequences::new(), M::default());
+        Self { keyspace, applied: Index::ZERO, log_time: 0, fence: 0, sequences, data }
+    }
+
+    /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command also counts as
+    /// applied. A large response is built only if `is_awaited` says that a client of this node may wait for it.
+    ///
+    /// # Errors
+    /// This build cannot decode the entry. The state is unchanged, and the replica must stop: skipping the entry would
+    /// diverge from replicas that can.
+    pub fn apply(
+        &mut self,
+        index: Index,
+        log_time: u64,
+        body: &Bytes,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Read<Applied<M::Response>> {
+        let (envelope, payload) = self.decode(body)?;
+        self.skip(index);
+        self.log_time = self.log_time.max(log_time);
+        Ok(match payload {
+            Payload::Fence(auth_revision) => {
+                self.fence = self.fence.max(auth_revision);
+                Ok(None)
+            }
+            Payload::Command(command) if self.is_authorized(&envelope, &command) => {
+                self.execute_once(&envelope, &command, is_awaited).map(Some)
+            }
+            Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
+        })
+    }
+
+    /// Whether the caller's authorization is still valid. A node granted it at some auth revision and, for the end of a
+    /// session, for the keys that the session had at the time.
+    fn is_authorized(&self, envelope: &Envelope, command: &M::Command) -> bool {
+        let same_keys = |(id, authorized)| {
+            let keys = self.sessions().map(|it| fingerprint_keys(&it.keys(id)));
+            mutant!(LeaseKeysNotCompared, keys == Some(authorized), true)
+        };
+        mutant!(RevocationFenceIgnored, envelope.auth_revision >= self.fence, true)
+            && command.ended_session().zip(envelope.session_keys).is_none_or(same_keys)
+    }
+
+    /// Executes a command, unless it repeats its client's last one: that gets the cached response.
+    fn execute_once(
+        &mut self,
+        envelope: &Envelope,
+        command: &M::Command,
+        is_awaited: &dyn Fn() -> bool,
+    ) -> Result<M::Response, RequestError> {
+        let number = mutant!(RetryNotDeduplicated, envelope.number(), None);
+        if let Some(number) = number
+            && let Some(response) = self.sequences.check(number, envelope.user_since)?
+        {
+            base::sometimes!(SequenceRepeated);
+            // The client takes the repeated response for a new session, and measures the TTL from it.
+            if let Some((id, sessions)) = M::opened_session(response).zip(self.data.sessions_mut())
+            {
+                sessions.renew(id, self.log_time);
+            }
+            return Ok(response.clone());
+        }
+        let before = self.revision();
+        let Executed { response, is_dropped } = self.data.apply(command, self.log_time, is_awaited);
+        base::invariant!(I55, response.is_ok() || self.revision() == before);
+        if let Some(number) = number.filter(|_| mutant!(ErrorNotCached, true, response.is_ok())) {
+            self.sequences.record(number, envelope.user_since, self.applied, &response);
+        }
+        if is_dropped { Err(UnknownOutcome::OutcomeLost.into()) } else { Ok(response) }
+    }
+
+    /// Passes over the entry at `index`, which holds no command.
+    pub fn skip(&mut self, index: Index) {
+        base::invariant!(I54, index > self.applied, "{index} after {}", self.applied);
+        self.applied = index;
+        self.data.sessions_mut().into_iter().for_each(Sessions::begin_entry);
+    }
+
+    fn decode(&self, body: &Bytes) -> Read<(Envelope, Payload<M::Command>)> {
+        match entry::decode::<M>(body.clone())? {
+            both if both.0.keyspace == self.keyspace => Ok(both),
+            (envelope, _) => invalid("keyspace", envelope.keyspace.0),
+        }
+    }
+
+    /// Whether an encoded entry needs no space; `None` if [`Machine::apply`] could not decode it. An undecodable entry
+    /// stops every replica, so call this before proposing a body from another node.
+    #[must_use]
+    pub fn is_free(&self, body: &Bytes) -> Option<bool> {
+        self.decode(body).ok().map(|(_, payload)| match payload {
+            Payload::Fence(_) => true,
+            Payload::Command(command) => command.is_free(),
+        })
+    }
+
+    /// Encodes a command that a node proposes on its own behalf.
+    pub fn encode_own(&self, command: &M::Command) -> Bytes {
+        let (keyspace, auth_revision) = (self.keyspace, Envelope::OF_NODE);
+        entry::encode::<M>(&Envelope { keyspace, auth_revision, ..Envelope::default() }, command)
+    }
+
+    /// The last entry that was applied or skipped.
+    pub const fn applied(&self) -> Index {
+        self.applied
+    }
+
+    /// The newest log time that an applied entry carried, in milliseconds.
+    pub const fn log_time(&self) -> u64 {
+        self.log_time
+    }
+
+    /// The minimum auth revision at which a read or write must have been authorized.
+    pub const fn fence(&self) -> u64 {
+        self.fence
+    }
+
+    /// Resets the fence when this state seeds a new cluster, which gets no requests that the old one authorized.
+    pub const fn lift_fence(&mut self) {
+        self.fence = 0;
+    }
+
+    /// Lifts the fence, and calls [`DataModel::raise`].
+    pub fn raise(&mut self, by: u64) {
+        self.lift_fence();
+        self.data.raise(by);
+    }
+
+    /// Calls [`DataModel::sweep`].
+    pub fn sweep(&mut self, budget: usize) -> bool {
+        self.data.sweep(budget)
+    }
+
+    /// The data model's statistics, with the cached responses counted as data.
+    pub fn summary(&self) -> Summary {
+        let summary = self.data.summary();
+        Summary { bytes: summary.bytes + self.cached_bytes(), ..summary }
+    }
+
+    /// The accounted bytes of the cached responses. They count towards the quota.
+    pub const fn cached_bytes(&self) -> u64 {
+        self.sequences.bytes_held()
+    }
+
+    /// A hash of the whole state, equal on all replicas at the same applied index.
+    pub fn hash(&self) -> u64 {
+        digest(&[self.data.hash(), self.sequences.digest(), self.fence])
+    }
+
+    /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.
+    pub fn validate(&self) {
+        self.data.validate();
+        self.sequences.validate();
+    }
+}
+
+impl<M: DataModel> Deref for Machine<M> {
+    type Target = M;
+
+    fn deref(&self) -> &M {
+        &self.data
+    }
+}

@@ -1,0 +1,401 @@
+//! Deduplicates retries by caching each client's last sequence number and response.
+//!
+//! A client numbers its commands 1, 2, 3 and so on. The next number is applied, a repeat of the last number gets the
+//! cached response, and any other number is rejected. That includes gaps: a client whose command was lost must not
+//! conclude from a later success that all earlier commands took effect.
+//!
+//! Each user has its own clients, so no user can read or use up the numbers of another. The table is bounded in
+//! clients and in bytes, and so is each user's share of the bytes. A full table evicts from the user that holds most,
+//! the least recently active client in log order first, so all replicas evict alike.
+//!
+//! An evicted client gets a gap error: it must restart as a new client and treat
+//! its in-flight command as having an unknown outcome. Only a client's very first command could thus be applied
+//! twice, so a client may start with a harmless one that confirms that its id is free.
+
+use crate::codec::{Codec, Read};
+use crate::contract::Response;
+use crate::digest::digest;
+use crate::request::envelope::ClientId;
+use crate::request::error::BadRequest;
+use crate::tree::{Item, Tree};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Index;
+use base::codec::{Reader, Writer};
+use base::limits::{
+    SEQUENCE_BYTES_MAX, SEQUENCE_BYTES_PER_USER_MAX, SEQUENCE_REPLY_BYTES_MAX, SEQUENCES_MAX,
+};
+
+/// The overhead of a client's entry on top of its response.
+const CLIENT_COST: u64 = 256;
+
+/// The last command of a client.
+#[derive(Clone, Debug)]
+pub(super) struct LastWrite<R> {
+    pub(super) client: ClientId,
+    pub(super) sequence: u64,
+    /// [`crate::Envelope::user_since`]. A later user of the same name does not get the response.
+    pub(super) user_since: u64,
+    /// The command's log index. The lowest is evicted first.
+    pub(super) index: Index,
+    /// The response, unless it was too large to cache.
+    pub(super) response: Option<Arc<R>>,
+}
+
+/// An entry of the eviction order.
+#[derive(Clone, Debug)]
+struct Recency {
+    /// The client's user, and the index of its last command.
+    position: (u64, Index),
+    client: ClientId,
+}
+
+/// What the clients of one user hold.
+#[derive(Clone, Copy, Debug)]
+struct Share {
+    user: u64,
+    clients: u64,
+    bytes: u64,
+}
+
+impl<R: Clone> Item for LastWrite<R> {
+    type Key = ClientId;
+    type Fence = ClientId;
+
+    fn key(&self) -> &ClientId {
+        &self.client
+    }
+
+    fn fence(&self) -> ClientId {
+        self.client
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+impl Item for Recency {
+    type Key = (u64, Index);
+    type Fence = (u64, Index);
+
+    fn key(&self) -> &(u64, Index) {
+        &self.position
+    }
+
+    fn fence(&self) -> (u64, Index) {
+        self.position
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+impl Item for Share {
+    type Key = u64;
+    type Fence = u64;
+
+    fn key(&self) -> &u64 {
+        &self.user
+    }
+
+    fn fence(&self) -> u64 {
+        self.user
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+/// The last command of each client that is remembered (I67).
+#[derive(Clone, Debug)]
+pub(super) struct Sequences<R: Clone> {
+    clients: Tree<LastWrite<R>>,
+    recency: Tree<Recency>,
+    shares: Tree<Share>,
+    digest: u64,
+    bytes: u64,
+}
+
+impl<R: Response> Sequences<R> {
+    pub(super) fn new() -> Self {
+        let (clients, recency, shares) = Default::default();
+        Self { clients, recency, shares, digest: 0, bytes: 0 }
+    }
+
+    /// The cached response if the number repeats the client's last one, and `None` if it is the next one.
+    pub(super) fn check(
+        &self,
+        (client, sequence): (ClientId, u64),
+        user_since: u64,
+    ) -> Result<Option<&R>, BadRequest> {
+        let last = self.clients.get(&client);
+        let last_sequence = last.map_or(0, |last| last.sequence);
+        if Some(sequence) == last_sequence.checked_add(1) {
+            return Ok(None);
+        }
+        if sequence > last_sequence || sequence == 0 {
+            return Err(BadRequest::SequenceGap);
+        }
+        let same = last.filter(|last| (last.sequence, last.user_since) == (sequence, user_since));
+        same.and_then(|last| last.response.as_deref()).map(Some).ok_or(BadRequest::SequenceOld)
+    }
+
+    /// Records a newly applied command and its response.
+    pub(super) fn record(
+        &mut self,
+        (client, sequence): (ClientId, u64),
+        user_since: u64,
+        index: Index,
+        response: &R,
+    ) {
+        let last_sequence = self.clients.get(&client).map_or(0, |last| last.sequence);
+        base::invariant!(I67, last_sequence + 1 == sequence);
+        self.forget(client);
+        let is_small = response.bytes() <= SEQUENCE_REPLY_BYTES_MAX;
+        let response = is_small.then(|| Arc::new(response.clone()));
+        self.remember(LastWrite { client, sequence, user_since, index, response });
+        self.evict(client.user);
+    }
+
+    fn remember(&mut self, last: LastWrite<R>) {
+        let (client, bytes, share) = (last.client, last.bytes(), self.share(last.client.user));
+        self.bytes += bytes;
+        self.digest = self.digest.wrapping_add(last.digest());
+        self.recency.insert(Recency { position: (client.user, last.index), client });
+        self.clients.insert(last);
+        self.shares.insert(Share {
+            clients: share.clients + 1,
+            bytes: share.bytes + bytes,
+            ..share
+        });
+    }
+
+    /// The last write of each client, ascending from `client`.
+    pub(super) fn iter_from(&self, client: ClientId) -> impl Iterator<Item = &LastWrite<R>> {
+        self.clients.iter_from(&client)
+    }
+
+    /// Inserts an item from [`Sequences::iter_from`]. Returns whether it is valid and the table is within its limits.
+    pub(super) fn restore(&mut self, last: LastWrite<R>) -> bool {
+        let is_valid = last.bytes() <= CLIENT_COST + SEQUENCE_REPLY_BYTES_MAX
+            && last.sequence > 0
+            && self.clients.iter_from(&last.client).next().is_none()
+            && self.recency.get(&(last.client.user, last.index)).is_none();
+        if is_valid {
+            self.remember(last);
+        }
+        is_valid && self.count() <= SEQUENCES_MAX as u64 && self.bytes <= SEQUENCE_BYTES_MAX
+    }
+
+    /// How many clients are remembered.
+    fn count(&self) -> u64 {
+        self.clients.weight()
+    }
+
+    fn share(&self, user: u64) -> Share {
+        self.shares.get(&user).copied().unwrap_or(Share { user, clients: 0, bytes: 0 })
+    }
+
+    /// Restores the limits after a write of the user `writer`.
+    fn evict(&mut self, writer: u64) {
+        while let Some(user) = self.user_over_limit(writer)
+            && let Some(client) = self.oldest_client(user)
+        {
+            self.forget(client);
+        }
+    }
+
+    fn user_over_limit(&self, writer: u64) -> Option<u64> {
+        let largest = |size: fn(&Share) -> u64| self.shares.iter().max_by_key(|it| size(it));
+        // Without authentication all clients are user 0, and have the whole table.
+        if writer != 0 && self.share(writer).bytes > SEQUENCE_BYTES_PER_USER_MAX {
+            Some(writer)
+        } else if self.bytes > SEQUENCE_BYTES_MAX {
+            largest(|it| it.bytes).map(|it| it.user)
+        } else if self.count() > SEQUENCES_MAX as u64 {
+            largest(|it| it.clients).map(|it| it.user)
+        } else {
+            None
+        }
+    }
+
+    fn oldest_client(&self, user: u64) -> Option<ClientId> {
+        self.recency.iter_from(&(user, Index::ZERO)).next().map(|it| it.client)
+    }
+
+    fn forget(&mut self, client: ClientId) {
+        let Some(last) = self.clients.get(&client).cloned() else { return };
+        self.clients.remove(&client);
+        self.recency.remove(&(client.user, last.index));
+        let share = self.share(client.user);
+        let (clients, bytes) = (share.clients - 1, share.bytes - last.bytes());
+        if clients == 0 {
+            self.shares.remove(&client.user);
+        } else {
+            self.shares.insert(Share { clients, bytes, ..share });
+        }
+        self.digest = self.digest.wrapping_sub(last.digest());
+        self.bytes -= last.bytes();
+    }
+
+    pub(super) const fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(super) const fn bytes_held(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Asserts that both trees hold the same clients and that the totals match.
+    pub(super) fn validate(&self) {
+        self.clients.validate();
+        self.recency.validate();
+        let (mut bytes, mut sum) = (0, 0u64);
+        for recency in self.recency.iter() {
+            let last =
+                self.clients.get(&recency.client).filter(|last| last.index == recency.position.1);
+            base::invariant!(I67, last.is_some());
+            bytes += last.map_or(0, |last| last.bytes());
+            sum = sum.wrapping_add(last.map_or(0, LastWrite::digest));
+        }
+        base::invariant!(I67, self.clients.weight() == self.recency.weight());
+        base::invariant!(I67, self.clients.weight() <= SEQUENCES_MAX as u64);
+        base::invariant!(I67, (bytes, sum) == (self.bytes, self.digest));
+        let shares =
+            self.shares.iter().fold((0, 0), |sum, it| (sum.0 + it.clients, sum.1 + it.bytes));
+        base::invariant!(I67, shares == (self.count(), self.bytes));
+    }
+}
+
+impl<R: Response> LastWrite<R> {
+    fn bytes(&self) -> u64 {
+        CLIENT_COST + self.response.as_deref().map_or(0, R::bytes)
+    }
+
+    fn digest(&self) -> u64 {
+        let revision = self.response.as_ref().map_or(0, |response| response.revision().0);
+        let client = self.client.id ^ self.client.user;
+        digest(&[client, self.sequence, self.user_since, self.index.0, revision, self.bytes()])
+    }
+}
+
+impl<R: Response> Codec for LastWrite<R> {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u64(self.client.user);
+        out.put_u64(self.client.id);
+        [self.sequence, self.user_since, self.index.0]
+            .into_iter()
+            .for_each(|it| out.put_varint(it));
+        self.response.as_deref().cloned().put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok(Self {
+            client: ClientId { user: reader.u64()?, id: reader.u64()? },
+            sequence: reader.varint()?,
+            user_since: reader.varint()?,
+            index: Index(reader.varint()?),
+            response: <Option<R> as Codec>::take(reader)?.map(Arc::new),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BadRequest::{SequenceGap, SequenceOld};
+    use super::*;
+    use base::Revision;
+
+    /// A response that is only a revision and a size.
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    struct Stub(u64, u64);
+
+    impl Codec for Stub {
+        fn put(&self, _: &mut Vec<u8>) {}
+
+        fn take(_: &mut Reader) -> Read<Self> {
+            Ok(Self(0, 0))
+        }
+    }
+
+    impl Response for Stub {
+        fn revision(&self) -> Revision {
+            Revision(self.0)
+        }
+
+        fn is_ok(&self) -> bool {
+            true
+        }
+
+        fn bytes(&self) -> u64 {
+            self.1
+        }
+    }
+
+    fn small(revision: u64) -> Stub {
+        Stub(revision, 128)
+    }
+
+    fn client(id: u64) -> ClientId {
+        ClientId { user: 0, id }
+    }
+
+    #[test]
+    fn a_client_counts_from_one_without_gaps() {
+        let mut sequences = Sequences::new();
+        for wrong in [0, 2, 9, u64::MAX] {
+            assert_eq!(sequences.check((client(7), wrong), 0), Err(SequenceGap));
+        }
+        for sequence in 1..=3 {
+            assert_eq!(sequences.check((client(7), sequence), 0), Ok(None));
+            sequences.record((client(7), sequence), 0, Index(sequence), &small(sequence));
+        }
+        assert_eq!(sequences.check((client(7), 3), 0), Ok(Some(&small(3))));
+        assert_eq!(sequences.check((client(7), 2), 0), Err(SequenceOld));
+        assert_eq!(sequences.check((client(7), 5), 0), Err(SequenceGap));
+        assert_eq!(sequences.check((client(8), 1), 0), Ok(None), "another client");
+        sequences.validate();
+    }
+
+    #[test]
+    fn the_client_silent_for_longest_is_forgotten() {
+        let mut sequences = Sequences::new();
+        let clients = SEQUENCES_MAX as u64;
+        (1..=clients).for_each(|it| sequences.record((client(it), 1), 0, Index(it), &small(it)));
+        sequences.record((client(1), 2), 0, Index(clients + 1), &small(1));
+        sequences.record((client(clients + 1), 1), 0, Index(clients + 2), &small(1));
+        sequences.validate();
+        assert_eq!(sequences.check((client(2), 1), 0), Ok(None), "forgotten");
+        assert_eq!(sequences.check((client(2), 2), 0), Err(SequenceGap), "it must not go on");
+        assert_eq!(sequences.check((client(1), 2), 0), Ok(Some(&small(1))), "it wrote again");
+        assert_eq!(sequences.check((client(3), 1), 0), Ok(Some(&small(3))));
+    }
+
+    #[test]
+    fn a_large_response_is_not_kept_but_its_effect_is_known() {
+        let mut sequences = Sequences::new();
+        sequences.record((client(1), 1), 0, Index(1), &Stub(1, SEQUENCE_REPLY_BYTES_MAX + 1));
+        assert_eq!(sequences.check((client(1), 1), 0), Err(SequenceOld));
+        assert!(sequences.bytes_held() < 1000);
+        sequences.validate();
+    }
+
+    #[test]
+    fn a_user_with_many_clients_evicts_only_its_own() {
+        let large = Stub(1, SEQUENCE_REPLY_BYTES_MAX);
+        for (count, flood) in [(2 * SEQUENCES_MAX as u64, small(1)), (1_300, large)] {
+            let (mut sequences, quiet) = (Sequences::new(), ClientId { user: 1, id: 7 });
+            sequences.record((quiet, 1), 0, Index(1), &small(9));
+            for id in 2..count {
+                sequences.record((ClientId { user: 2, id }, 1), 0, Index(id), &flood);
+            }
+            sequences.validate();
+            assert_eq!(sequences.check((quiet, 1), 0), Ok(Some(&small(9))));
+            assert_eq!(sequences.check((ClientId { user: 2, id: 2 }, 2), 0), Err(SequenceGap));
+            assert!(sequences.share(2).bytes <= SEQUENCE_BYTES_PER_USER_MAX);
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Writes a machine as chunks, and restores it from them.
+//!
+//! ```text
+//! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64 | the data model's head
+//! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v | 0, or 1 and the response
+//! others     the data model's chunks
+//! ```
+//!
+//! The hash in the head detects a missing or substituted chunk.
+
+use super::Machine;
+use super::sequences::{LastWrite, Sequences};
+use crate::chunk::{self, ChunkBuilder, HEAD, SEQUENCES, SnapshotError, refuse_if};
+use crate::codec::{Codec, read_number};
+use crate::contract::DataModel;
+use crate::request::envelope::ClientId;
+use crate::summary::Summary;
+use alloc::boxed::Box;
+use base::checksum::hash64;
+use base::codec::{Reader, Writer};
+use base::{Index, KeyspaceId, mutant};
+use bytes::Bytes;
+use core::fmt;
+
+/// A machine at one index, which yields its chunks in order.
+///
+/// It shares all unmodified data with the machine and may be encoded and dropped on another thread.
+#[derive(Clone)]
+pub struct Frozen<M: DataModel> {
+    machine: Machine<M>,
+    summary: Summary,
+    next: NextChunk<M::Cursor>,
+}
+
+#[derive(Clone)]
+enum NextChunk<C> {
+    Head,
+    /// Last writes, from this client on.
+    Sequences(ClientId),
+    Data(C),
+}
+
+impl<M: DataModel> Frozen<M> {
+    /// Takes a cheap snapshot.
+    pub fn of(machine: &Machine<M>) -> Self {
+        let sequences =
+            mutant!(SnapshotWithoutSequences, machine.sequences.clone(), Sequences::new());
+        let frozen = Machine { sequences, data: machine.data.freeze(), ..*machine };
+        Self { machine: frozen, summary: machine.summary(), next: NextChunk::Head }
+    }
+
+    /// The statistics of the state.
+    pub const fn summary(&self) -> &Summary {
+        &self.summary
+    }
+
+    fn head(&self) -> Bytes {
+        let Machine { keyspace, applied, log_time, fence, ref data, .. } = self.machine;
+        let applied = mutant!(CheckpointIndexAhead, applied, applied.next());
+        let mut chunk = ChunkBuilder::begin(HEAD);
+        for number in [keyspace.0, applied.0, log_time, fence, self.machine.hash()] {
+            chunk.bytes.put_u64(number);
+        }
+        data.put_head(&mut chunk.bytes);
+        chunk.seal()
+    }
+
+    /// Encodes the next chunk; `None` after the last. No work happens between calls.
+    pub fn next_chunk(&mut self) -> Option<Bytes> {
+        match &mut self.next {
+            NextChunk::Head => {
+                self.next = NextChunk::Sequences(ClientId::default());
+                Some(self.head())
+            }
+            NextChunk::Sequences(from) => {
+                let clients = self.machine.sequences.iter_from(*from);
+                let (chunk, next) = chunk::fill(SEQUENCES, clients, |out, last, _| {
+                    last.put(out);
+                    hash64(&last.client.id.to_le_bytes())
+                });
+                let data = || NextChunk::Data(M::Cursor::default());
+                self.next = next.map_or_else(data, |last| NextChunk::Sequences(last.client));
+                chunk.or_else(|| self.next_chunk())
+            }
+            NextChunk::Data(cursor) => self.machine.data.next_chunk(cursor),
+        }
+    }
+}
+
+/// Omits the state, which is too large to print.
+impl<M: DataModel> fmt::Debug for Frozen<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Frozen").field("summary", &self.summary).finish_non_exhaustive()
+    }
+}
+
+/// A restore in progress. It rejects corrupt, missing, duplicate and out-of-order chunks, and after one error all
+/// others. Its work should not run on a latency-sensitive thread.
+#[derive(Debug)]
+pub struct Restore<M: DataModel> {
+    keyspace: KeyspaceId,
+    /// `Ok(None)` until the head has been read.
+    partial: Result<Option<Box<PartialMachine<M>>>, SnapshotError>,
+}
+
+#[derive(Debug)]
+struct PartialMachine<M: DataModel> {
+    /// Everything but the data.
+    machine: Machine<M>,
+    data: M::Partial,
+    hash: u64,
+    /// The kind of the last chunk.
+    kind: u8,
+}
+
+impl<M: DataModel> Restore<M> {
+    /// Starts restoring `keyspace`.
+    #[must_use]
+    pub const fn new(keyspace: KeyspaceId) -> Self {
+        Self { keyspace, partial: Ok(None) }
+    }
+
+    /// Adds the next chunk, in the order in which [`Frozen`] yields them.
+    pub fn add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
+        self.try_add(chunk).inspect_err(|why| self.partial = Err(*why))
+    }
+
+    fn try_add(&mut self, chunk: &Bytes) -> Result<(), SnapshotError> {
+        let partial = self.partial.as_mut().map_err(|why| *why)?;
+        match (partial, chunk::open(chunk)?) {
+            (partial @ None, (HEAD, head)) => {
+                *partial = Some(Box::new(PartialMachine::new(self.keyspace, head)?));
+                Ok(())
+            }
+            (Some(partial), (kind, items)) if kind != HEAD && kind >= partial.kind => {
+                partial.add(kind, items)
+            }
+            (_, (kind, _)) => Err(SnapshotError::OutOfOrder { kind }),
+        }
+    }
+
+    /// Verifies that the snapshot is complete and returns the machine.
+    pub fn finish(self) -> Result<Machine<M>, SnapshotError> {
+        let PartialMachine { machine, data, hash, .. } =
+            *self.partial?.ok_or(SnapshotError::Incomplete)?;
+        let machine = Machine { data: M::finish(data)?, ..machine };
+        if machine.hash() == hash { Ok(machine) } else { Err(SnapshotError::Incomplete) }
+    }
+}
+
+impl<M: DataModel> PartialMachine<M> {
+    fn new(keyspace: KeyspaceId, mut head: Reader) -> Result<Self, SnapshotError> {
+        let got = head.u64()?;
+        if got != keyspace.0 {
+            return Err(SnapshotError::Keyspace { got });
+        }
+        let applied = Index(read_number(&mut head, "applied index")?);
+        let (log_time, fence, hash) = (head.u64()?, head.u64()?, head.u64()?);
+        let data = M::take_head(&mut head, log_time)?;
+        head.finish()?;
+        let machine = Machine { applied, log_time, fence, ..Machine::new(keyspace) };
+        Ok(Self { machine, data, hash, kind: HEAD })
+    }
+
+    fn add(&mut self, kind: u8, mut items: Reader) -> Result<(), SnapshotError> {
+        self.kind = kind;
+        refuse_if(items.left() == 0, "a chunk is empty")?;
+        if kind != SEQUENCES {
+            return M::add_chunk(&mut self.data, kind, items);
+        }
+        while items.left() > 0 {
+            let last = LastWrite::take(&mut items)?;
+            refuse_if(last.index > self.machine.applied, "a client's last write is in the future")?;
+            refuse_if(
+                !self.machine.sequences.restore(last),
+                "a client is out of order or beyond the limits",
+            )?;
+        }
+        Ok(())
+    }
+}

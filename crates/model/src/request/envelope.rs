@@ -1,0 +1,87 @@
+//! The part of a log entry that is the same for all data models (docs/reference/formats.md).
+//!
+//! ```text
+//! envelope  keyspace v | caller b | auth revision v | wall ms v | flags u8
+//!           | flag 1: client v, sequence v, user since v | flag 2: session keys u64
+//! ```
+
+use crate::codec::{Codec, Read, read_flags};
+use alloc::vec::Vec;
+use base::KeyspaceId;
+use base::checksum::hash64;
+use base::codec::{Reader, Writer};
+use bytes::Bytes;
+
+const SEQUENCE: u8 = 1;
+const SESSION_KEYS: u8 = 2;
+
+/// Who sent a command, and under which conditions it may take effect.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Envelope {
+    /// The target keyspace.
+    pub keyspace: KeyspaceId,
+    /// The caller's name; empty if anonymous.
+    pub caller: Bytes,
+    /// The auth revision at which the caller was authorized; [`Envelope::OF_NODE`] for a node.
+    pub auth_revision: u64,
+    /// The caller's clock in milliseconds since 1970. Informational only.
+    pub wall_ms: u64,
+    /// (client, sequence): a retry under the same pair takes effect once.
+    pub sequence: Option<(u64, u64)>,
+    /// With `sequence`: the auth revision at which the caller was created or last got a password. It tells the caller
+    /// from an earlier user of the same name.
+    pub user_since: u64,
+    /// For a command that ends a session: the fingerprint of the session's keys for which the caller was authorized.
+    pub session_keys: Option<u64>,
+}
+
+impl Envelope {
+    /// The `auth_revision` of commands that a node proposes on its own behalf.
+    pub const OF_NODE: u64 = u64::MAX;
+
+    /// The client and sequence number of a numbered write.
+    #[must_use]
+    pub fn number(&self) -> Option<(ClientId, u64)> {
+        let (id, sequence) = self.sequence?;
+        let is_user = base::mutant!(SequenceNumbersShared, !self.caller.is_empty(), false);
+        let user = if is_user { hash64(&self.caller).max(1) } else { 0 };
+        Some((ClientId { user, id }, sequence))
+    }
+}
+
+impl Codec for Envelope {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.keyspace.0);
+        out.put_bytes(&self.caller);
+        out.put_varint(self.auth_revision);
+        out.put_varint(self.wall_ms);
+        out.put_u8(
+            self.sequence.map_or(0, |_| SEQUENCE) | self.session_keys.map_or(0, |_| SESSION_KEYS),
+        );
+        if let Some((client, sequence)) = self.sequence {
+            [client, sequence, self.user_since].into_iter().for_each(|it| out.put_varint(it));
+        }
+        self.session_keys.into_iter().for_each(|keys| out.put_u64(keys));
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let (keyspace, caller) = (KeyspaceId(reader.varint()?), reader.bytes()?);
+        let (auth_revision, wall_ms) = (reader.varint()?, reader.varint()?);
+        let flags = read_flags(reader, SEQUENCE | SESSION_KEYS, "envelope flags")?;
+        let (sequence, user_since) = match flags & SEQUENCE {
+            0 => (None, 0),
+            _ => (Some((reader.varint()?, reader.varint()?)), reader.varint()?),
+        };
+        let session_keys = (flags & SESSION_KEYS != 0).then(|| reader.u64()).transpose()?;
+        Ok(Self { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys })
+    }
+}
+
+/// A client that numbers its writes. The same id under another user is another client.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct ClientId {
+    /// A hash of the user's name; 0 without a user. Only `root` chooses names, so a user cannot force a collision.
+    pub user: u64,
+    /// The id that the client chose.
+    pub id: u64,
+}

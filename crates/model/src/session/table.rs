@@ -1,0 +1,267 @@
+//! The replicated table of sessions and their attached keys.
+//!
+//! Only log entries create and end sessions; the leader tracks their deadlines in `timers`. The log records just enough
+//! about renewals for the next leader: which sessions may have been renewed since their last entry, and when the TTL of
+//! the others started.
+
+use super::time::{ALL_SESSIONS, SessionTime};
+use crate::digest::digest;
+use crate::tree::{Builder, Edit, Item, Tree};
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use bytes::Bytes;
+
+/// The accounted memory of a session, and the overhead of each attached key.
+const SESSION_COST: u64 = 256;
+const KEY_COST: u64 = 128;
+
+/// A session and its keys. The id is never 0.
+#[derive(Clone, Debug)]
+struct SessionEntry {
+    time: SessionTime,
+    keys: Tree<AttachedKey>,
+}
+
+/// A key attached to a session. It is a copy, so that it does not keep the value's allocation alive.
+#[derive(Clone, Debug)]
+struct AttachedKey(Bytes);
+
+impl Item for SessionEntry {
+    type Key = i64;
+    type Fence = i64;
+
+    fn key(&self) -> &i64 {
+        &self.time.id
+    }
+
+    fn fence(&self) -> i64 {
+        self.time.id
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+impl Item for AttachedKey {
+    type Key = [u8];
+    type Fence = Bytes;
+
+    fn key(&self) -> &[u8] {
+        &self.0
+    }
+
+    fn fence(&self) -> Bytes {
+        self.0.clone()
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+impl SessionEntry {
+    fn keys(&self) -> Vec<Bytes> {
+        self.keys.iter().map(|key| key.0.clone()).collect()
+    }
+}
+
+/// All sessions of a keyspace.
+#[derive(Clone, Debug, Default)]
+pub struct Sessions {
+    held: Tree<SessionEntry>,
+    /// The number of sessions with [`SessionTime::fixed`] set.
+    fixed: u64,
+    /// Those that the last entry granted, renewed or ended.
+    touched: Vec<i64>,
+    digest: u64,
+    bytes: u64,
+}
+
+impl Sessions {
+    /// Must be called before each entry is applied.
+    pub fn begin_entry(&mut self) {
+        self.touched.clear();
+    }
+
+    /// The sessions that the last entry granted, renewed or ended.
+    pub fn touched(&self) -> &[i64] {
+        &self.touched
+    }
+
+    /// Adds a session whose TTL starts at `log_time`. Returns `false` if the id is 0 or in use.
+    pub fn grant(&mut self, id: i64, ttl_ms: u64, log_time: u64) -> bool {
+        let is_new = self.restore(SessionTime { id, ttl_ms, since: log_time, fixed: false });
+        self.touched.extend(is_new.then_some(id));
+        is_new
+    }
+
+    /// Adds a session that was granted before. Returns `false` if the id is 0 or in use.
+    pub fn restore(&mut self, time: SessionTime) -> bool {
+        if time.id == ALL_SESSIONS || self.holds(time.id) {
+            return false;
+        }
+        self.add(&time);
+        self.bytes += SESSION_COST;
+        self.held.insert(SessionEntry { time, keys: Tree::default() });
+        true
+    }
+
+    /// Removes a session and returns its attached keys in order.
+    pub fn end(&mut self, id: i64) -> Option<Vec<Bytes>> {
+        let held = self.held.get(&id)?;
+        let (keys, time) = (held.keys(), held.time);
+        self.held.remove(&id);
+        self.subtract(&time);
+        self.touched.push(id);
+        self.bytes -= SESSION_COST + keys.iter().map(|key| cost(key)).sum::<u64>();
+        Some(keys)
+    }
+
+    /// Restarts the TTL of a session that this shard owns. The leader may then renew it without an entry.
+    pub fn renew(&mut self, id: i64, log_time: u64) {
+        let Some(before) = self.time(id).filter(|time| time.ttl_ms > 0) else { return };
+        let time = SessionTime { since: log_time, fixed: false, ..before };
+        self.held
+            .alter(&id, |held| (Edit::Keep, held.into_iter().for_each(|held| held.time = time)));
+        self.subtract(&before);
+        self.add(&time);
+        self.touched.push(id);
+    }
+
+    /// Handles a leader change. The new leader does not know about unlogged renewals, so every session that may have
+    /// had one restarts its TTL and becomes fixed. Sessions that were already fixed keep their deadline.
+    pub fn fix(&mut self, log_time: u64) {
+        let mut all = Builder::default();
+        for held in core::mem::take(&mut self.held).iter() {
+            let SessionEntry { mut time, keys } = held.clone();
+            if time.ttl_ms > 0 && !time.fixed {
+                self.subtract(&time);
+                let since = base::mutant!(LeaseNotExtended, log_time, time.since);
+                time = SessionTime { since, fixed: true, ..time };
+                self.add(&time);
+            }
+            all.push(SessionEntry { time, keys });
+        }
+        self.held = all.into();
+    }
+
+    fn add(&mut self, time: &SessionTime) {
+        self.fixed += u64::from(time.fixed);
+        self.digest = self.digest.wrapping_add(time.digest());
+    }
+
+    fn subtract(&mut self, time: &SessionTime) {
+        self.fixed -= u64::from(time.fixed);
+        self.digest = self.digest.wrapping_sub(time.digest());
+    }
+
+    /// Moves a key from a session to another; either may be 0, and the first may
+    /// have ended.
+    pub fn move_key(&mut self, key: &[u8], from: i64, to: i64) {
+        if from == to {
+            return;
+        }
+        if from != 0 && self.change(from, |keys| keys.remove(key)) {
+            self.bytes -= cost(key);
+        }
+        if to != 0 {
+            let attached = AttachedKey(Bytes::copy_from_slice(key));
+            let done = self.change(to, |keys| {
+                keys.insert(attached);
+                true
+            });
+            base::invariant!(I63, done, "{key:?} on {to}");
+            self.bytes += cost(key);
+        }
+    }
+
+    fn change(&mut self, id: i64, change: impl FnOnce(&mut Tree<AttachedKey>) -> bool) -> bool {
+        self.held.alter(&id, |held| (Edit::Keep, held.is_some_and(|held| change(&mut held.keys))))
+    }
+
+    /// Whether there is a session or a reference with this id.
+    pub fn holds(&self, id: i64) -> bool {
+        self.held.get(&id).is_some()
+    }
+
+    /// Whether the TTL has elapsed in log time. This is necessary for expiry but not sufficient, because the
+    /// session may have been renewed since.
+    pub fn is_over(&self, id: i64, log_time: u64) -> bool {
+        self.time(id).is_some_and(|time| time.end() <= log_time)
+    }
+
+    /// The keys of a session, in order, or those of [`ALL_SESSIONS`].
+    pub fn keys(&self, id: i64) -> Vec<Bytes> {
+        match id {
+            ALL_SESSIONS => self.held.iter().flat_map(SessionEntry::keys).collect(),
+            _ => self.held.get(&id).map(SessionEntry::keys).unwrap_or_default(),
+        }
+    }
+
+    /// The timing of a session.
+    pub fn time(&self, id: i64) -> Option<SessionTime> {
+        self.held.get(&id).map(|held| held.time)
+    }
+
+    /// The sessions that this shard owns, in id order.
+    pub fn owned(&self) -> impl Iterator<Item = SessionTime> + '_ {
+        self.times_from(i64::MIN).filter(|session| session.ttl_ms > 0)
+    }
+
+    /// The ids of other shards' sessions that this shard references, ascending from `from`.
+    pub fn references(&self, from: i64) -> impl Iterator<Item = i64> + '_ {
+        self.times_from(from).filter(|session| session.ttl_ms == 0).map(|session| session.id)
+    }
+
+    /// The sessions from this id on.
+    pub fn times_from(&self, id: i64) -> impl Iterator<Item = SessionTime> + '_ {
+        self.held.iter_from(&id).map(|held| held.time)
+    }
+
+    /// The number of fixed sessions.
+    pub const fn fixed(&self) -> u64 {
+        self.fixed
+    }
+
+    /// A hash of all sessions, without their keys.
+    pub const fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// The accounted bytes of the sessions and their keys.
+    pub const fn bytes_held(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Asserts that the attached keys are exactly the `owned` ones, each of which is given with its session.
+    pub fn validate<'a>(&self, owned: impl Iterator<Item = (&'a [u8], i64)>) {
+        self.held.validate();
+        let (mut attached, mut fixed, mut bytes, mut sum) = (0, 0, 0, 0u64);
+        for held in self.held.iter() {
+            held.keys.validate();
+            attached += held.keys.weight();
+            bytes += SESSION_COST;
+            fixed += u64::from(held.time.fixed);
+            sum = sum.wrapping_add(held.time.digest());
+            bytes += held.keys.iter().map(|key| cost(&key.0)).sum::<u64>();
+        }
+        for (key, id) in owned {
+            let is_attached = self.held.get(&id).is_some_and(|held| held.keys.get(key).is_some());
+            base::invariant!(I63, is_attached, "{key:?}");
+            attached -= 1;
+        }
+        base::invariant!(I63, attached == 0, "{attached} attached keys name no session");
+        base::invariant!(I58, (bytes, fixed, sum) == (self.bytes, self.fixed, self.digest));
+    }
+}
+
+const fn cost(key: &[u8]) -> u64 {
+    KEY_COST + key.len() as u64
+}
+
+/// A fingerprint of a sorted set of keys.
+#[must_use]
+pub fn fingerprint_keys(keys: &[Bytes]) -> u64 {
+    keys.iter().fold(0, |sum, key| digest(&[sum, hash64(key)]))
+}

@@ -1,0 +1,77 @@
+//! What the log and the leader know about the time of a session.
+
+use crate::codec::{Codec, Read, read_flags};
+use crate::digest::digest;
+use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
+
+/// The wildcard id that selects the keys of all sessions. No session has this id.
+pub const ALL_SESSIONS: i64 = 0;
+
+/// The timing of a session according to the log. Most renewals are not logged: only the leader knows them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionTime {
+    /// The session's id.
+    pub id: i64,
+    /// The time to live in milliseconds. 0 marks a reference to a session that another shard owns and expires.
+    pub ttl_ms: u64,
+    /// The log time at which the TTL started: that of the grant or of a renewal entry.
+    pub since: u64,
+    /// Whether no leader has renewed the session after `since`. Renewing a fixed session requires a log entry first.
+    pub fixed: bool,
+}
+
+/// A request that only the leader can answer: it renews a session or reads its remaining time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionQuery {
+    /// The session's id.
+    pub id: i64,
+    /// Whether to restart the TTL.
+    pub renew: bool,
+}
+
+/// The leader's response to a [`SessionQuery`].
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct SessionStatus {
+    /// The granted TTL in milliseconds; 0 if the session does not exist.
+    pub ttl_ms: u64,
+    /// The remaining TTL in milliseconds.
+    pub remaining_ms: u64,
+}
+
+impl SessionTime {
+    /// The deadline in log time, ignoring unlogged renewals.
+    #[must_use]
+    pub const fn end(&self) -> u64 {
+        self.since.saturating_add(self.ttl_ms)
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        digest(&[self.id.cast_unsigned(), self.ttl_ms, self.since, self.fixed.into()])
+    }
+}
+
+impl Codec for SessionTime {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.id.put(out);
+        out.put_varint(self.ttl_ms);
+        out.put_varint(self.since);
+        out.put_u8(self.fixed.into());
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let (id, ttl_ms, since) = (i64::take(reader)?, reader.varint()?, reader.varint()?);
+        Ok(Self { id, ttl_ms, since, fixed: read_flags(reader, 1, "session flags")? != 0 })
+    }
+}
+
+impl Codec for SessionStatus {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.ttl_ms);
+        out.put_varint(self.remaining_ms);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok(Self { ttl_ms: reader.varint()?, remaining_ms: reader.varint()? })
+    }
+}

@@ -1,0 +1,186 @@
+//! Tracks session deadlines on the leader, using the leader's clock.
+//!
+//! The log records that a session exists and a lower bound on its remaining TTL. Only the leader knows about later
+//! renewals. This module never changes the state: the leader proposes the expiry, and the log entry ends the session. A
+//! new leader starts from the log, which restores the full TTL only if an earlier leader may have renewed the session.
+//! A session may therefore expire late, but never early.
+
+use super::time::SessionTime;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::Time;
+use base::limits::SESSIONS_PER_ENTRY_MAX;
+use core::time::Duration;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Timer {
+    ttl: Duration,
+    deadline: Time,
+    /// The expiry has been proposed, so the session can no longer be renewed.
+    ending: bool,
+}
+
+/// The deadlines of a keyspace's sessions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Timers {
+    sessions: BTreeMap<i64, Timer>,
+    /// The sessions that are not `ending`, earliest deadline first.
+    queue: BTreeSet<(Time, i64)>,
+}
+
+impl Timers {
+    /// Starts or restarts the timer of a session from its logged time. At `now` log time is at least `log_time`.
+    pub(super) fn start_timer(&mut self, session: SessionTime, log_time: u64, now: Time) {
+        self.revoked(session.id);
+        let left = Duration::from_millis(session.end().saturating_sub(log_time));
+        let ttl = Duration::from_millis(session.ttl_ms);
+        let timer = Timer { ttl, deadline: now + left, ending: false };
+        self.queue.insert((timer.deadline, session.id));
+        self.sessions.insert(session.id, timer);
+    }
+
+    /// Stops tracking a session that was revoked or has expired.
+    pub(super) fn revoked(&mut self, id: i64) {
+        if let Some(timer) = self.sessions.remove(&id) {
+            self.queue.remove(&(timer.deadline, id));
+        }
+    }
+
+    /// Restarts the TTL of a session at `now` and returns it. Returns `None` if the session does not exist or
+    /// its expiry has been proposed. The renewal must not be acknowledged until the node has subsequently confirmed
+    /// its leadership.
+    pub(super) fn renewed(&mut self, id: i64, now: Time) -> Option<Duration> {
+        let timer = self
+            .sessions
+            .get_mut(&id)
+            .filter(|timer| base::mutant!(RenewedWhileExpiring, !timer.ending, true))?;
+        self.queue.remove(&(timer.deadline, id));
+        base::sometimes!(LeaseRenewed);
+        // A delayed renewal must not move the deadline backwards.
+        timer.deadline = timer.deadline.max(now + timer.ttl);
+        self.queue.insert((timer.deadline, id));
+        Some(timer.ttl)
+    }
+
+    /// Returns expired sessions, most overdue first: at most `max`, and no more than fit in one entry. The caller must
+    /// propose their expiry at once and report the outcome with [`Timers::revoked`] or [`Timers::withdrawn`]; until
+    /// then they are not returned again.
+    pub(super) fn due(&mut self, now: Time, max: usize) -> Vec<i64> {
+        let mut ids = Vec::new();
+        while ids.len() < max.min(SESSIONS_PER_ENTRY_MAX)
+            && let Some(next) = self.queue.first().copied().filter(|(deadline, _)| *deadline <= now)
+        {
+            self.queue.remove(&next);
+            let timer = self.sessions.get_mut(&next.1);
+            base::invariant!(I64, timer.as_ref().is_some_and(|it| it.deadline == next.0));
+            if let Some(timer) = timer {
+                timer.ending = true;
+            }
+            ids.push(next.1);
+        }
+        ids
+    }
+
+    /// Requeues sessions whose proposed expiry will never be committed.
+    pub(super) fn withdrawn(&mut self, ids: &[i64]) {
+        for id in ids {
+            if let Some(timer) = self.sessions.get_mut(id) {
+                timer.ending = false;
+                self.queue.insert((timer.deadline, *id));
+            }
+        }
+    }
+
+    /// When the next session is due.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.queue.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// The time that a session has left; zero if it is ending.
+    pub(super) fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
+        self.sessions.get(&id).map(|timer| timer.deadline.since(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(seconds: u64) -> Time {
+        Time(seconds * 1_000_000_000)
+    }
+
+    /// The log time when all sessions here were granted.
+    const GRANTED: u64 = 7_000;
+
+    fn grant(timers: &mut Timers, id: i64, ttl_s: u64, now: Time) {
+        let ttl_ms = ttl_s * 1_000;
+        timers.start_timer(SessionTime { id, ttl_ms, since: GRANTED, fixed: false }, GRANTED, now);
+    }
+
+    fn sample() -> Timers {
+        let mut timers = Timers::default();
+        for (id, ttl_s) in [(1, 10), (2, 5), (3, 20)] {
+            grant(&mut timers, id, ttl_s, at(100));
+        }
+        timers
+    }
+
+    #[test]
+    fn nothing_is_due_before_its_time() {
+        let mut timers = sample();
+        assert_eq!(timers.deadline(), Some(at(105)));
+        assert_eq!(timers.due(Time(at(105).0 - 1), 10), []);
+        assert_eq!(timers.due(at(110), 10), [2, 1], "the most overdue first");
+        assert_eq!(timers.due(at(110), 10), [], "named once");
+        assert_eq!(timers.deadline(), Some(at(120)));
+        assert_eq!(timers.remaining(3, at(110)), Some(Duration::from_secs(10)));
+        assert_eq!(timers.remaining(1, at(111)), Some(Duration::ZERO));
+    }
+
+    #[test]
+    fn a_renewal_gives_the_full_time_and_never_takes_some_back() {
+        let mut timers = sample();
+        assert_eq!(timers.renewed(2, at(103)), Some(Duration::from_secs(5)));
+        assert_eq!(timers.renewed(2, at(101)), Some(Duration::from_secs(5)));
+        assert_eq!(timers.remaining(2, at(103)), Some(Duration::from_secs(5)));
+        assert_eq!(timers.due(at(107), 10), []);
+        assert_eq!(timers.renewed(9, at(107)), None);
+    }
+
+    /// The end is in the log, perhaps: nobody may be told that the session lives.
+    #[test]
+    fn a_session_whose_end_is_proposed_is_not_renewed_until_it_is_withdrawn() {
+        let mut timers = sample();
+        assert_eq!(timers.due(at(105), 10), [2]);
+        assert_eq!(timers.renewed(2, at(105)), None);
+        timers.withdrawn(&[2, 9]);
+        assert_eq!(timers.renewed(2, at(105)), Some(Duration::from_secs(5)));
+        assert_eq!(timers.due(at(109), 10), []);
+        assert_eq!(timers.due(at(110), 1), [1]);
+        assert_eq!(timers.due(at(110), 10), [2]);
+        timers.revoked(2);
+        timers.withdrawn(&[2]);
+        assert_eq!(timers.remaining(2, at(110)), None);
+    }
+
+    #[test]
+    fn a_session_has_the_rest_of_its_time() {
+        let mut timers = Timers::default();
+        let session = |id| SessionTime { id, ttl_ms: 10_000, since: GRANTED, fixed: true };
+        timers.start_timer(session(1), GRANTED + 4_000, at(200));
+        timers.start_timer(session(2), GRANTED + 11_000, at(200));
+        assert_eq!(timers.due(at(205), 10), [2], "over while nobody counted");
+        assert_eq!(timers.due(at(206), 10), [1]);
+    }
+
+    #[test]
+    fn an_entry_takes_only_so_many() {
+        let mut timers = Timers::default();
+        (1..=600).for_each(|id| grant(&mut timers, id, 1, at(0)));
+        assert_eq!(timers.due(at(1), usize::MAX).len(), SESSIONS_PER_ENTRY_MAX);
+        assert_eq!(timers.due(at(1), usize::MAX).len(), 600 - SESSIONS_PER_ENTRY_MAX);
+        grant(&mut timers, 1, 1, at(1));
+        assert_eq!(timers.due(at(2), 5), [1], "granted anew");
+    }
+}

@@ -1,0 +1,87 @@
+//! What operators set for a keyspace, and what they see of it.
+
+use crate::codec::{Codec, Read, invalid};
+use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
+use base::{NodeId, Revision};
+use core::time::Duration;
+
+/// The storage limits of a keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Limits {
+    /// Bytes of data and history; `None` is no limit.
+    pub quota: Option<u64>,
+    /// The history retention period; `None` disables auto-compaction.
+    pub keep_history: Option<Duration>,
+    /// The shortest time to live that a session is granted.
+    pub session_ttl_min: Duration,
+}
+
+/// Statistics of a state, for operators and for shard placement.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Summary {
+    /// It grows with every change that can be watched.
+    pub revision: Revision,
+    /// How many keys exist.
+    pub keys: u64,
+    /// Bytes that the state holds.
+    pub bytes: u64,
+    /// The part of `bytes` that is history, which a compaction frees.
+    pub history: u64,
+    /// The active alarms. They block either writes that need space or all writes.
+    pub alarms: Vec<Alarm>,
+}
+
+/// The condition that an alarm reports.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[repr(u8)]
+pub enum AlarmKind {
+    /// The member is out of space. Commands that need more are rejected.
+    NoSpace = 1,
+    /// Its data differs from that of others: no write is accepted.
+    Corrupt = 2,
+}
+
+/// A member's alarm. It stays active until it is cleared.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Alarm {
+    /// The member's id.
+    pub member: u64,
+    /// The reported condition.
+    pub kind: AlarmKind,
+}
+
+impl Summary {
+    /// Whether writes that need space are rejected.
+    #[must_use]
+    pub const fn is_read_only(&self) -> bool {
+        !self.alarms.is_empty()
+    }
+
+    /// The active alarms, plus `NoSpace` for each node whose disk is `full`. The latter clear automatically.
+    #[must_use]
+    pub fn alarms_with_disks(&self, full: &[NodeId]) -> Vec<Alarm> {
+        let disks = full.iter().map(|node| Alarm { member: node.0, kind: AlarmKind::NoSpace });
+        let mut all: Vec<Alarm> = self.alarms.iter().copied().chain(disks).collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+}
+
+impl Codec for Alarm {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.member);
+        out.put_u8(self.kind as u8);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let member = reader.varint()?;
+        let kind = match reader.u8()? {
+            1 => AlarmKind::NoSpace,
+            2 => AlarmKind::Corrupt,
+            other => return invalid("kind of alarm", other),
+        };
+        Ok(Self { member, kind })
+    }
+}

@@ -94,7 +94,7 @@ pub enum Input {
         /// The log position of the checkpoint.
         place: Place,
         /// The log time of the entry at that position.
-        clock: u64,
+        log_time: u64,
         /// The membership at that position.
         members: Members,
     },
@@ -339,7 +339,7 @@ pub struct Stable {
     /// applied. Defaults to the position before the first entry.
     pub base: Place,
     /// The log time of the entry at that position.
-    pub base_clock: u64,
+    pub base_log_time: u64,
     /// The highest index of entries that do not continue `base` and that no record has discarded yet, because of a
     /// crash between a checkpoint and its [`Write::Restore`]. The first step writes that record.
     pub stale: Option<Index>,

@@ -328,10 +328,10 @@ impl Run {
                 self.crash(to.0);
                 continue;
             }
-            let Checkpoint { place, clock, members } = checkpoint;
+            let Checkpoint { place, log_time, members } = checkpoint;
             let members = members.unwrap_or_else(|| self.world.node(to.0).setup.members.clone());
             self.world.node(to.0).commit = place.index;
-            self.feed(to.0, Input::Restore { place, clock, members });
+            self.feed(to.0, Input::Restore { place, log_time, members });
         }
     }
 

@@ -347,10 +347,10 @@ impl Life {
         kept.truncate(1);
         let plain = Bytes::from(format!("{group} at {index}"));
         let chunk = Chunk { id: content_id(&plain), bytes: plain.len() as u32 };
-        let (ballot, clock, chunks) = (Ballot::new(5, NodeId(3)), 8, vec![chunk]);
+        let (ballot, log_time, chunks) = (Ballot::new(5, NodeId(3)), 8, vec![chunk]);
         let (protocol, members) = (0, Bytes::new());
         let contents =
-            Contents { group, index, ballot, clock, chunks, service: 1, protocol, members };
+            Contents { group, index, ballot, log_time, chunks, service: 1, protocol, members };
         let owner = kit::options().owner;
         let write = write_chunk(&owner, group, slot, chunk.id, &plain);
         let manifest = write_manifest(&owner, slot, &contents);

@@ -86,7 +86,7 @@ impl HistoryBuilder {
             index: Index(self.log.len() as u64 + 1),
             ballot: Ballot::new(1, NodeId(1)),
             kind: EntryKind::Command,
-            clock: time,
+            log_time: time,
             body: model::machine::entry::encode::<etcd::Data>(&envelope, command),
         };
         self.log.push(AppliedEntry { entry, at: at(time) });
@@ -425,7 +425,7 @@ fn progress_that_is_told_too_early() {
 fn the_early_death_of_a_lease() {
     let last = |it: &mut Evidence, millis| {
         let line = it.log.last_mut().expect("the end of the lease");
-        (line.at, line.entry.clock) = (at(millis), millis);
+        (line.at, line.entry.log_time) = (at(millis), millis);
     };
     assert_eq!(says(|it| last(it, 1_500)), "");
     assert!(says(|it| last(it, 1_499)).contains("lease: it ended at"));
@@ -442,7 +442,7 @@ fn a_lease_that_never_dies_or_too_late() {
     assert!(left.contains("lease: never ended"), "{left}");
     let late = says(|it| {
         let line = it.log.last_mut().expect("the end of the lease");
-        (line.at, line.entry.clock) = (at(1_620), 1_620);
+        (line.at, line.entry.log_time) = (at(1_620), 1_620);
     });
     assert!(late.contains("later than"), "{late}");
 }
@@ -465,8 +465,8 @@ fn a_lease_that_is_renewed_after_its_end() {
 
 #[test]
 fn log_time_that_goes_back_or_is_too_fast() {
-    assert!(says(|it| it.log[4].entry.clock = 1).contains("clock: "));
-    assert!(says(|it| it.log[0].entry.clock = 20).contains("clock: "));
+    assert!(says(|it| it.log[4].entry.log_time = 1).contains("log_time: "));
+    assert!(says(|it| it.log[0].entry.log_time = 20).contains("log_time: "));
 }
 
 #[test]

@@ -183,7 +183,7 @@ fn kinds() -> Vec<EventKind> {
             }
             let line = &mut it.log[place];
             line.at.time = base::Time(line.at.time.0.saturating_sub(501_000_000));
-            line.entry.clock = line.entry.clock.saturating_sub(500);
+            line.entry.log_time = line.entry.log_time.saturating_sub(500);
             true
         }),
         mostly(
@@ -213,8 +213,8 @@ fn kinds() -> Vec<EventKind> {
         ),
         always("log time goes back", |it, prng| {
             let place = prng.between(1, it.log.len() as u64 - 1) as usize;
-            it.log[place - 1].entry.clock += 1;
-            it.log[place].entry.clock = 0;
+            it.log[place - 1].entry.log_time += 1;
+            it.log[place].entry.log_time = 0;
             true
         }),
         always("a node holds less than the others", |it, prng| {
@@ -267,8 +267,8 @@ fn swap(it: &mut Evidence, prng: &mut Prng) -> bool {
     let Some(place) = prng.pick(&pairs).copied() else { return false };
     it.log.swap(place, place + 1);
     let (one, two) = (it.log[place].clone(), it.log[place + 1].clone());
-    (it.log[place].at, it.log[place].entry.clock) = (two.at, two.entry.clock);
-    (it.log[place + 1].at, it.log[place + 1].entry.clock) = (one.at, one.entry.clock);
+    (it.log[place].at, it.log[place].entry.log_time) = (two.at, two.entry.log_time);
+    (it.log[place + 1].at, it.log[place + 1].entry.log_time) = (one.at, one.entry.log_time);
     true
 }
 

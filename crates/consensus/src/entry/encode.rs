@@ -34,7 +34,7 @@ pub(crate) fn put_entries(into: &mut Vec<u8>, entries: &[Entry]) {
 pub(crate) fn put_entry(into: &mut Vec<u8>, entry: &Entry) {
     put_ballot(into, entry.ballot);
     into.put_u8(entry.kind as u8);
-    into.put_varint(entry.clock);
+    into.put_varint(entry.log_time);
     into.put_bytes(&entry.body);
 }
 
@@ -60,12 +60,12 @@ pub(crate) fn read_entry(reader: &mut Reader, index: Index) -> Result<Entry, Cod
     let byte = reader.u8()?;
     let kind =
         EntryKind::from_u8(byte).ok_or_else(|| invalid("kind of an entry", u64::from(byte)))?;
-    let clock = read_number(reader, "clock")?;
+    let log_time = read_number(reader, "clock")?;
     let body = reader.bytes()?;
     if body.len() > ENTRY_BYTES_MAX {
         return Err(invalid("length of an entry", body.len() as u64));
     }
-    Ok(Entry { index, ballot, kind, clock, body })
+    Ok(Entry { index, ballot, kind, log_time, body })
 }
 
 /// Reads a bounded counter; `what` names it in the error.

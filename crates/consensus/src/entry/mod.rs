@@ -53,7 +53,7 @@ pub struct Entry {
     pub kind: EntryKind,
     /// The leader's clock when it was proposed, in milliseconds of log time:
     /// never goes back along the log.
-    pub clock: u64,
+    pub log_time: u64,
     /// The command, encoded once at the node that took the request.
     pub body: Bytes,
 }

@@ -35,12 +35,12 @@ pub(crate) fn check_entries(
     entries: &[Entry],
 ) -> Result<(), &'static str> {
     let mut before = prev;
-    let mut clock = log.clock_at(prev.index).unwrap_or(0);
+    let mut log_time = log.log_time_at(prev.index).unwrap_or(0);
     for entry in entries {
         if entry.index != before.index.next() || entry.ballot < before.ballot {
             return Err("entries out of order");
         }
-        if entry.ballot.round > round || entry.clock < clock {
+        if entry.ballot.round > round || entry.log_time < log_time {
             return Err("an entry from the future or the past");
         }
         if entry.kind == EntryKind::Members && Members::decode(&entry.body).is_err() {
@@ -52,7 +52,7 @@ pub(crate) fn check_entries(
             return Err("contradicts a committed or matched entry");
         }
         before = Place { ballot: entry.ballot, index: entry.index };
-        clock = known.map_or(entry.clock, |mine| mine.clock);
+        log_time = known.map_or(entry.log_time, |mine| mine.log_time);
     }
     Ok(())
 }

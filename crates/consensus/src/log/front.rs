@@ -62,8 +62,8 @@ impl Log {
             return false;
         };
         invariant!(I28, upto <= self.commit, "trimmed to {upto}, committed up to {}", self.commit);
-        let clock = self.clock_at(upto).unwrap_or_default();
-        self.advance_base(place, clock);
+        let log_time = self.log_time_at(upto).unwrap_or_default();
+        self.advance_base(place, log_time);
         true
     }
 
@@ -76,22 +76,34 @@ impl Log {
 
     /// Replaces the log up to `place` with a local checkpoint that the protocol accepts. Returns the LSN of the
     /// write.
-    pub fn restore(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
+    pub fn restore(
+        &mut self,
+        place: Place,
+        log_time: u64,
+        members: Members,
+        out: &mut Outbox,
+    ) -> Lsn {
         let keep = mutant!(RestoreKeepsLog, self.holds(place), true);
         if keep {
             self.uncommitted_bytes -= self.bytes(self.commit, place.index);
-            self.advance_base(place, clock);
+            self.advance_base(place, log_time);
         } else {
-            self.reset_to(place, clock, members);
+            self.reset_to(place, log_time, members);
         }
         (self.commit, self.unreported_commit) = (place.index, None);
         self.write_restore(keep, out)
     }
 
     /// Replaces the whole log with a checkpoint above the commit index. The caller manages entries after `place`.
-    pub fn skip_to(&mut self, place: Place, clock: u64, members: Members, out: &mut Outbox) -> Lsn {
+    pub fn skip_to(
+        &mut self,
+        place: Place,
+        log_time: u64,
+        members: Members,
+        out: &mut Outbox,
+    ) -> Lsn {
         invariant!(I136, place.index > self.commit, "{place:?}, committed up to {}", self.commit);
-        self.reset_to(place, clock, members);
+        self.reset_to(place, log_time, members);
         (self.commit, self.unreported_commit) = (place.index, None);
         self.write_restore(true, out)
     }
@@ -114,7 +126,7 @@ impl Log {
     }
 
     /// Moves the base to `place` and keeps the entries after it.
-    fn advance_base(&mut self, place: Place, clock: u64) {
+    fn advance_base(&mut self, place: Place, log_time: u64) {
         let gone = self.offset(place.index.next()).unwrap_or(0).min(self.entries.len());
         self.held_bytes -= self.entries.drain(..gone).map(|entry| entry.cost()).sum::<usize>();
         // After a restart or a follower's long absence, most of the capacity is unused.
@@ -128,19 +140,19 @@ impl Log {
         {
             self.runs.insert(0, (front.index, front.ballot));
         }
-        (self.base, self.base_clock) = (place, clock);
+        (self.base, self.base_log_time) = (place, log_time);
         self.refresh_last();
     }
 
     /// Discards all entries. What was durable up to `place` remains so, in the checkpoint.
-    fn reset_to(&mut self, place: Place, clock: u64, members: Members) {
+    fn reset_to(&mut self, place: Place, log_time: u64, members: Members) {
         self.roster.reset_to(members);
         self.entries.clear();
         self.runs.clear();
         self.writes.clear();
         (self.uncommitted_bytes, self.held_bytes) = (0, 0);
         self.durable = self.durable.min(place.index);
-        (self.base, self.base_clock) = (place, clock);
+        (self.base, self.base_log_time) = (place, log_time);
         self.refresh_last();
     }
 }

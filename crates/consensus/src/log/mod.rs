@@ -27,12 +27,12 @@ use base::{Ballot, Index, Lsn, invariant, mutant};
 pub struct Log {
     /// The position before `entries`, and its log time.
     base: Place,
-    base_clock: u64,
+    base_log_time: u64,
     /// Dense: the k-th has the index `base.index + 1 + k`.
     entries: VecDeque<Entry>,
     /// The position and log time of the last entry, or of the base. Cached because every step reads them.
     last: Place,
-    clock: u64,
+    log_time: u64,
     /// (first index, ballot) for each run of equal ballots, in order. Answers ballot lookups without reading entries.
     runs: Vec<(Index, Ballot)>,
     /// Pending writes: once the LSN is durable, the log is durable up to the index. Neither column decreases.
@@ -55,15 +55,15 @@ impl Log {
     /// Everything up to `base` is committed.
     #[must_use]
     pub fn recovered(
-        (base, clock): (Place, u64),
+        (base, log_time): (Place, u64),
         members: Members,
         stale: Option<Index>,
         entries: Vec<Entry>,
     ) -> Self {
         let (commit, roster) = (base.index, Roster::new(members));
-        let (last, base_clock) = (base, clock);
+        let (last, base_log_time) = (base, log_time);
         let mut log =
-            Self { base, base_clock, last, clock, commit, stale, roster, ..Self::default() };
+            Self { base, base_log_time, last, log_time, commit, stale, roster, ..Self::default() };
         log.entries.reserve_exact(entries.len());
         for entry in entries {
             log.push_next(entry);
@@ -110,17 +110,17 @@ impl Log {
 
     /// The log time of the last entry.
     #[must_use]
-    pub const fn clock(&self) -> u64 {
-        self.clock
+    pub const fn log_time(&self) -> u64 {
+        self.log_time
     }
 
     /// The log time of the entry at `index`, if that is known.
     #[must_use]
-    pub fn clock_at(&self, index: Index) -> Option<u64> {
+    pub fn log_time_at(&self, index: Index) -> Option<u64> {
         if index == self.base.index {
-            return Some(self.base_clock);
+            return Some(self.base_log_time);
         }
-        self.entry(index).map(|entry| entry.clock)
+        self.entry(index).map(|entry| entry.log_time)
     }
 
     /// The commit index. commit <= last.
@@ -234,7 +234,7 @@ impl Log {
     /// to that of the previous entry if necessary. Its write may not be durable yet.
     pub fn learn(&mut self, mut entry: Entry, pending: Option<Lsn>) {
         let index = entry.index;
-        entry.clock = entry.clock.max(self.clock);
+        entry.log_time = entry.log_time.max(self.log_time);
         self.push(entry);
         let newest = self.writes.back().map(|(lsn, _)| *lsn);
         match newest.max(pending) {
@@ -253,9 +253,15 @@ impl Log {
     fn push(&mut self, entry: Entry) {
         let last = self.last;
         invariant!(I16, entry.index == last.index.next(), "{} after {}", entry.index, last.index);
-        invariant!(I18, entry.clock >= self.clock, "{} after {}", entry.clock, self.clock);
+        invariant!(
+            I18,
+            entry.log_time >= self.log_time,
+            "{} after {}",
+            entry.log_time,
+            self.log_time
+        );
         self.last = entry.place(last.ballot);
-        self.clock = entry.clock;
+        self.log_time = entry.log_time;
         if self.runs.last().is_none_or(|(_, ballot)| *ballot != entry.ballot) {
             self.runs.push((entry.index, entry.ballot));
         }
@@ -289,11 +295,11 @@ impl Log {
         self.durable = mutant!(DurableIndexNotLowered, self.durable.min(keep), self.durable);
     }
 
-    /// Recomputes `last` and `clock`.
+    /// Recomputes `last` and `log_time`.
     fn refresh_last(&mut self) {
-        let end = self.entries.back().map(|entry| (entry.index, entry.clock));
-        let (index, clock) = end.unwrap_or((self.base.index, self.base_clock));
-        (self.last, self.clock) = (self.place(index).unwrap_or(self.base), clock);
+        let end = self.entries.back().map(|entry| (entry.index, entry.log_time));
+        let (index, log_time) = end.unwrap_or((self.base.index, self.base_log_time));
+        (self.last, self.log_time) = (self.place(index).unwrap_or(self.base), log_time);
     }
 
     /// Every write up to `lsn` is durable.
@@ -378,7 +384,7 @@ mod tests {
     fn entry(index: u64, term: u64) -> Entry {
         let ballot = Ballot::new(term, NodeId(1));
         let body = Bytes::from(vec![0; 10]);
-        Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: index, body }
+        Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: index, body }
     }
 
     fn log(terms: &[u64]) -> (Log, Outbox) {

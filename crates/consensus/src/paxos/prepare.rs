@@ -166,12 +166,12 @@ impl Paxos {
         let done = promises.values().filter(|promise| promise.done);
         let chosen = done.map(|promise| promise.commit).max().unwrap_or_default();
         core.adopt_chosen(&mut inherited, chosen, out);
-        let clock = core.adopt_open(&inherited, out);
+        let log_time = core.adopt_open(&inherited, out);
         let opening = Place { ballot: core.state.promised, index: core.end().next() };
         let peers = promises
             .into_iter()
             .map(|(peer, promise)| (peer, PeerProgress::new(promise, opening.index, now)));
-        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
+        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), log_time, now));
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 }
@@ -277,21 +277,21 @@ impl Core {
     /// Proposes all remaining slots again under this ballot, with no-ops for holes and stale entries. Returns the log
     /// time of the last one.
     fn adopt_open(&mut self, inherited: &Inherited, out: &mut Outbox) -> u64 {
-        let (mut clock, mut index) = (self.log.clock(), self.log.commit());
+        let (mut log_time, mut index) = (self.log.log_time(), self.log.commit());
         for (place, entry) in inherited.proposals(self.log.last()) {
             while index.next() < place {
                 index = index.next();
                 sometimes!(HoleFilled);
-                self.accept(no_op(index, self.state.promised, clock), out);
+                self.accept(no_op(index, self.state.promised, log_time), out);
             }
             index = place;
             let Some(entry) = entry else {
                 sometimes!(LateEntryLeftOut);
-                self.accept(no_op(index, self.state.promised, clock), out);
+                self.accept(no_op(index, self.state.promised, log_time), out);
                 continue;
             };
             sometimes!(EntryInherited);
-            clock = clock.max(entry.clock);
+            log_time = log_time.max(entry.log_time);
             let origin = mutant!(InheritedEntryRestamped, entry.ballot, self.state.promised);
             self.accept(Entry { ballot: origin, ..entry.clone() }, out);
         }
@@ -302,13 +302,13 @@ impl Core {
             self.state.held,
             self.end()
         );
-        clock
+        log_time
     }
 }
 
 /// The filler for a slot in which the quorum has no valid entry. It has the log time of the previous slot.
-fn no_op(index: Index, ballot: Ballot, clock: u64) -> Entry {
-    Entry { index, ballot, kind: EntryKind::NoOp, clock, body: Bytes::new() }
+fn no_op(index: Index, ballot: Ballot, log_time: u64) -> Entry {
+    Entry { index, ballot, kind: EntryKind::NoOp, log_time, body: Bytes::new() }
 }
 
 /// Rejects a part that no correct acceptor would send, before any of it is used.

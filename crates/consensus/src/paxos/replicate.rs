@@ -24,9 +24,9 @@ impl Replicate for Paxos {
         invariant!(I106, leader.transfer.is_none(), "proposes while it hands over");
         let core = &mut self.core;
         let index = core.end().next();
-        let before = core.entry(index.prev()).map_or(core.log.clock(), |entry| entry.clock);
-        let clock = leader.clock(now, before);
-        core.accept(Entry { index, ballot: core.state.promised, kind, clock, body }, out);
+        let before = core.entry(index.prev()).map_or(core.log.log_time(), |entry| entry.log_time);
+        let log_time = leader.log_time(now, before);
+        core.accept(Entry { index, ballot: core.state.promised, kind, log_time, body }, out);
         invariant!(I135, core.state.held == index, "proposed {index}, held {}", core.state.held);
     }
 

@@ -19,7 +19,7 @@ impl Restore for Paxos {
     /// Accepted slots above the checkpoint are kept, because each is a separate promise. A leader whose log ends
     /// earlier has been deposed without knowing it.
     fn restore(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) {
-        let RestorePoint { place, clock, members } = checkpoint;
+        let RestorePoint { place, log_time, members } = checkpoint;
         if matches!(self.role, Role::Leader(_)) && self.core.end() < place.index {
             self.follow(now, None, out);
         }
@@ -29,7 +29,7 @@ impl Restore for Paxos {
         } else {
             sometimes!(RestoreVoidedLog);
         }
-        core.state.written = core.log.skip_to(place, clock, members, out);
+        core.state.written = core.log.skip_to(place, log_time, members, out);
         core.state.window.skip_to(place.index);
         core.trim.on_restored(place.index);
         core.state.durable_held = core.state.durable_held.max(place.index);

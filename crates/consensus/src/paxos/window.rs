@@ -175,7 +175,7 @@ mod tests {
 
     fn slot(index: u64, round: u64) -> AcceptedSlot {
         let (kind, body) = (EntryKind::Command, Bytes::from_static(b"ten bytes."));
-        let entry = Entry { index: Index(index), ballot: ballot(1), kind, clock: 0, body };
+        let entry = Entry { index: Index(index), ballot: ballot(1), kind, log_time: 0, body };
         AcceptedSlot { entry, accepted: ballot(round), lsn: Lsn::ZERO }
     }
 

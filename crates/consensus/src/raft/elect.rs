@@ -319,8 +319,8 @@ impl Raft {
         let index = self.core.log.last().index.next();
         let opening = Place { ballot: Ballot::new(self.core.state.term, self.core.me), index };
         let peers = self.core.peers().into_iter().map(|peer| (peer, Progress::new(index, now)));
-        let clock = self.core.log.clock();
-        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), clock, now));
+        let log_time = self.core.log.log_time();
+        self.role = Role::Leader(Leader::new(peers.collect(), (opening, true), log_time, now));
         self.append(now, EntryKind::Open, self.core.opening_body.clone(), out);
     }
 

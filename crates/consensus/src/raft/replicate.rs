@@ -22,10 +22,10 @@ impl Replicate for Raft {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I106, leader.transfer.is_none(), "appends while it hands over");
         let log = &mut self.core.log;
-        let clock = leader.clock(now, log.clock());
+        let log_time = leader.log_time(now, log.log_time());
         let ballot = Ballot::new(self.core.state.term, self.core.me);
         let index = log.last().index.next();
-        let cut = log.put(Entry { index, ballot, kind, clock, body }, out);
+        let cut = log.put(Entry { index, ballot, kind, log_time, body }, out);
         invariant!(I22, !cut, "a leader rewrote {index}");
     }
 

@@ -42,7 +42,7 @@ pub(crate) struct Leader<P> {
     /// Whether it may propose; under Zab not before a quorum has accepted what it inherited.
     pub(crate) established: bool,
     /// The log time at which this leadership began; `since` is the local time.
-    clock: u64,
+    log_time: u64,
     since: Time,
     pub(crate) rounds: Rounds,
     /// Proposals are rejected during a transfer.
@@ -52,18 +52,18 @@ pub(crate) struct Leader<P> {
 }
 
 impl<P: PeerState> Leader<P> {
-    /// A leader that begins `now`, at the log time `clock`.
+    /// A leader that begins `now`, at the log time `log_time`.
     pub(crate) fn new(
         peers: PeerMap<P>,
         (opening, established): (Place, bool),
-        clock: u64,
+        log_time: u64,
         now: Time,
     ) -> Self {
         Self {
             peers,
             opening,
             established,
-            clock,
+            log_time,
             since: now,
             rounds: Rounds::default(),
             transfer: None,
@@ -83,8 +83,8 @@ impl<P: PeerState> Leader<P> {
 
     /// The log time for the entry after one with the time `before`. It never decreases, whatever the nodes' clocks
     /// show.
-    pub(crate) fn clock(&self, now: Time, before: u64) -> u64 {
-        before.max(self.clock.saturating_add(now.millis_since(self.since)))
+    pub(crate) fn log_time(&self, now: Time, before: u64) -> u64 {
+        before.max(self.log_time.saturating_add(now.millis_since(self.since)))
     }
 
     /// The earlier of the check-quorum and transfer deadlines.

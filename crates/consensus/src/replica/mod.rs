@@ -61,8 +61,8 @@ pub(crate) trait Replica: Elect + Replicate + Restore {
             Input::Reach { quorum } => self.core_mut().isolated = !quorum,
             Input::Defer(defers) => self.core_mut().backoff.defers = defers,
             Input::Trim { upto } => self.trim(now, Some(upto)),
-            Input::Restore { place, clock, members } if self.takes(place) => {
-                self.restore(now, RestorePoint { place, clock, members }, out);
+            Input::Restore { place, log_time, members } if self.takes(place) => {
+                self.restore(now, RestorePoint { place, log_time, members }, out);
             }
             Input::Restore { .. } => out.drop_message("a checkpoint that leads no further"),
             Input::Change { id, change } => self.change(now, id, change, out),

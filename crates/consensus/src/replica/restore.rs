@@ -9,7 +9,7 @@ use base::{Lsn, Time, sometimes};
 /// The position of a checkpoint that was restored, with the log time and the membership there.
 pub(crate) struct RestorePoint {
     pub(crate) place: Place,
-    pub(crate) clock: u64,
+    pub(crate) log_time: u64,
     pub(crate) members: Members,
 }
 
@@ -24,7 +24,7 @@ pub(crate) trait Restore: Roles {
     /// Replaces a log without gaps by a checkpoint, and returns the write that records it. A leader whose log lacks
     /// that position has been deposed without knowing it.
     fn restore_log(&mut self, now: Time, checkpoint: RestorePoint, out: &mut Outbox) -> Lsn {
-        let RestorePoint { place, clock, members } = checkpoint;
+        let RestorePoint { place, log_time, members } = checkpoint;
         if self.core().log.place(place.index) == Some(place) {
             sometimes!(RestoreKeptLog);
         } else {
@@ -35,6 +35,6 @@ pub(crate) trait Restore: Roles {
         }
         let core = self.core_mut();
         core.trim.on_restored(place.index);
-        core.log.restore(place, clock, members, out)
+        core.log.restore(place, log_time, members, out)
     }
 }

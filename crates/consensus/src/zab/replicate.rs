@@ -25,9 +25,9 @@ impl Replicate for Zab {
         let Role::Leader(leader) = &self.role else { return };
         invariant!(I144, leader.established, "proposes before its history is committed");
         let log = &mut self.core.log;
-        let clock = leader.clock(now, log.clock());
+        let log_time = leader.log_time(now, log.log_time());
         let (ballot, index) = (self.core.state.promised, log.last().index.next());
-        let cut = log.put(Entry { index, ballot, kind, clock, body }, out);
+        let cut = log.put(Entry { index, ballot, kind, log_time, body }, out);
         invariant!(I143, !cut, "a leader rewrote {index}");
     }
 

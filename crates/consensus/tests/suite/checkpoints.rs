@@ -49,7 +49,7 @@ fn place(index: u64, term: u64) -> Place {
 
 fn entry(index: u64, term: u64) -> Entry {
     let ballot = Ballot::new(term, NodeId(1));
-    Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: 0, body: "y".into() }
+    Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: 0, body: "y".into() }
 }
 
 fn sent(seen: &[Output]) -> Vec<Content> {
@@ -354,7 +354,8 @@ fn a_checkpoint_that_is_no_news_or_contradicts_is_refused_by_name() {
     // Old, the same, older than the log beyond it, and of a term never promised.
     for at in [place(1, 1), place(2, 1), place(3, 0), place(9, 3)] {
         assert!(!world.replica(2).takes(at));
-        let seen = world.turn(2, Input::Restore { place: at, clock: 0, members: members.clone() });
+        let seen =
+            world.turn(2, Input::Restore { place: at, log_time: 0, members: members.clone() });
         assert_eq!(dropped(&seen), ["a checkpoint that leads no further"]);
         assert_eq!(seen.len(), 1);
     }

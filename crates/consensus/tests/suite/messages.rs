@@ -18,7 +18,7 @@ const PLACE: Place = Place { ballot: BALLOT, index: Index(300) };
 
 fn entry(index: u64, body: &[u8]) -> Entry {
     let body = Bytes::copy_from_slice(body);
-    Entry { index: Index(index), ballot: BALLOT, kind: EntryKind::Command, clock: 1, body }
+    Entry { index: Index(index), ballot: BALLOT, kind: EntryKind::Command, log_time: 1, body }
 }
 
 /// Each kind of message and its bytes: protocol, version, kind, term, fields.

@@ -253,7 +253,7 @@ fn it_does_not_commit_by_what_its_leader_remembers_of_it() {
     lose(&mut world, 2, true);
     let ballot = base::Ballot::new(0, NodeId(3));
     let kind = consensus::entry::EntryKind::Command;
-    let other = Entry { index: Index(1), ballot, kind, clock: 0, body: "other".into() };
+    let other = Entry { index: Index(1), ballot, kind, log_time: 0, body: "other".into() };
     let (prev, commit) = (Place::default(), Index(0));
     inject(&mut world, 3, 2, 0, Content::Append { prev, commit, entries: vec![other] });
     inject(&mut world, 1, 2, 1, Content::Heartbeat { commit: Index(1), round: 0 });

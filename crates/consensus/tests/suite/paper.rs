@@ -21,7 +21,7 @@ fn entries(terms: &[u64]) -> Vec<Entry> {
         index: Index(index),
         ballot: Ballot::new(*term, NodeId(*term)),
         kind: EntryKind::Command,
-        clock: 0,
+        log_time: 0,
         body: format!("{index} of {term}").into(),
     };
     (1..).zip(terms).map(entry).collect()

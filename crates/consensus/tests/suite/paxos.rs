@@ -144,7 +144,10 @@ fn a_hole_below_what_was_accepted_becomes_a_no_op() {
     let (hole, kept) = (at(&mut world, 3, 2), at(&mut world, 3, 3));
     assert_eq!((hole.kind, hole.ballot, hole.body.len()), (EntryKind::NoOp, own, 0));
     assert_eq!((kept.ballot, &kept.body[..]), (first, &b"n2 gets it"[..]));
-    assert!(hole.clock <= kept.clock && hole.ballot > kept.ballot, "ballots fall, time does not");
+    assert!(
+        hole.log_time <= kept.log_time && hole.ballot > kept.ballot,
+        "ballots fall, time does not"
+    );
     assert_eq!((world.node(2).commit, world.node(3).commit), (Index(4), Index(4)));
 }
 

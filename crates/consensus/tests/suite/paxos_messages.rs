@@ -10,7 +10,7 @@ const BALLOT: Ballot = Ballot { round: 7, node: NodeId(1) };
 
 fn entry(index: u64) -> Entry {
     let (ballot, body) = (Ballot::new(5, NodeId(2)), Bytes::from_static(b"x"));
-    Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: 9, body }
+    Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: 9, body }
 }
 
 fn samples() -> Vec<(bool, Content, &'static [u8])> {

@@ -109,7 +109,8 @@ fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing
     let term = world.replica(2).status().ballot.round;
     let other = Ballot::new(0, NodeId(3));
     let body = bytes::Bytes::from_static(b"older");
-    let entry = Entry { index: Index(1), ballot: other, kind: EntryKind::Command, clock: 0, body };
+    let entry =
+        Entry { index: Index(1), ballot: other, kind: EntryKind::Command, log_time: 0, body };
     let end = Place { ballot: other, index: Index(1) };
     let content = Content::Pulled { prev: Place::default(), last: end, entries: vec![entry] };
     let message = Message { term, non_voting: false, content };

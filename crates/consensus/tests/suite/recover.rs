@@ -26,9 +26,9 @@ fn open(voters: &[u64], stable: Stable) -> Result<Protocol, OpenError> {
     Protocol::open(ProtocolKind::Raft, setup(voters), stable)
 }
 
-fn entry(index: u64, term: u64, clock: u64) -> Entry {
+fn entry(index: u64, term: u64, log_time: u64) -> Entry {
     let ballot = Ballot::new(term, NodeId(1));
-    Entry { index: Index(index), ballot, kind: EntryKind::Command, clock, body: Bytes::new() }
+    Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time, body: Bytes::new() }
 }
 
 /// The record that a replica writes when it votes for itself in its first term.
@@ -104,7 +104,7 @@ fn a_log_with_a_gap_or_a_step_back_is_damaged() {
 
 fn behind(base: u64, entries: Vec<Entry>) -> Stable {
     let place = Place { ballot: Ballot::new(1, NodeId(1)), index: Index(base) };
-    Stable { base: place, base_clock: 5, ..stable(Some(vote()), entries) }
+    Stable { base: place, base_log_time: 5, ..stable(Some(vote()), entries) }
 }
 
 #[test]
@@ -165,6 +165,6 @@ fn log_time_never_goes_back_over_a_change_of_leader() {
     world.elect(2);
     world.now += core::time::Duration::from_millis(20);
     world.propose(2, "y");
-    let clocks: Vec<u64> = world.node(2).log().iter().map(|entry| entry.clock).collect();
+    let clocks: Vec<u64> = world.node(2).log().iter().map(|entry| entry.log_time).collect();
     assert_eq!(clocks, [0, 300, 300, 320]);
 }

@@ -11,7 +11,7 @@ const PLACE: Place = Place { ballot: Ballot { round: 5, node: NodeId(2) }, index
 
 fn entry(index: u64) -> Entry {
     let (ballot, body) = (Ballot::new(5, NodeId(2)), Bytes::from_static(b"x"));
-    Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: 9, body }
+    Entry { index: Index(index), ballot, kind: EntryKind::Command, log_time: 9, body }
 }
 
 fn samples() -> Vec<(Content, &'static [u8])> {

@@ -71,7 +71,7 @@ pub struct Node {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Checkpoint {
     pub place: Place,
-    pub clock: u64,
+    pub log_time: u64,
     /// Who took part then; as at the beginning if it is not said.
     pub members: Option<Members>,
 }
@@ -196,9 +196,9 @@ impl World {
         let upto = node.commit.min(durable);
         if let Some(entry) = node.replica.as_ref().and_then(|replica| replica.entry(upto)) {
             let place = Place { ballot: entry.ballot, index: upto };
-            let clock = entry.clock;
+            let log_time = entry.log_time;
             let members = node.replica.as_ref().map(|it| it.roster().at(upto).clone());
-            node.checkpoint = Checkpoint { place, clock, members };
+            node.checkpoint = Checkpoint { place, log_time, members };
         }
         node.checkpoint.place.index
     }
@@ -208,11 +208,11 @@ impl World {
         if !self.flip(id, checkpoint.clone()) {
             return Vec::new();
         }
-        let Checkpoint { place, clock, members } = checkpoint;
+        let Checkpoint { place, log_time, members } = checkpoint;
         let node = self.node(id);
         node.commit = node.commit.max(place.index);
         let members = members.unwrap_or_else(|| self.node(id).setup.members.clone());
-        self.turn(id, Input::Restore { place, clock, members })
+        self.turn(id, Input::Restore { place, log_time, members })
     }
 
     /// Only the disk has it: the machine is not replaced yet.
@@ -467,7 +467,7 @@ impl Node {
         }
         if self.gaps {
             let base = &self.checkpoint;
-            (stable.base, stable.base_clock) = (base.place, base.clock);
+            (stable.base, stable.base_log_time) = (base.place, base.log_time);
             (stable.entries, stable.accepted) =
                 slots.split_off(&base.place.index.next()).into_values().unzip();
         } else {
@@ -479,8 +479,8 @@ impl Node {
     /// The log goes on from the checkpoint, if it has that place or begins
     /// right behind it; else it is void.
     fn begin(&self, stable: &mut Stable) {
-        let Checkpoint { place, clock, .. } = self.checkpoint;
-        (stable.base, stable.base_clock) = (place, clock);
+        let Checkpoint { place, log_time, .. } = self.checkpoint;
+        (stable.base, stable.base_log_time) = (place, log_time);
         let first = stable.entries.first().map(|entry| entry.index);
         let at = stable.entries.iter().find(|entry| entry.index == place.index);
         if at.is_some_and(|entry| entry.ballot == place.ballot) {

@@ -159,7 +159,7 @@ impl ModelNode {
                 self.applied = place.index;
                 turn.restored = Some(place);
                 let members = Members::new(scope.quorums.voters());
-                (NOW, Input::Restore { place, clock: 0, members })
+                (NOW, Input::Restore { place, log_time: 0, members })
             }
             NodeAction::Crash { keep } => return self.crash(keep, scope, turn),
             NodeAction::LoseDisk => return self.lose_disk(scope, turn),

@@ -30,7 +30,7 @@ pub struct Contents {
     /// The ballot of that entry.
     pub ballot: Ballot,
     /// The log time of that entry.
-    pub clock: u64,
+    pub log_time: u64,
     /// The chunks of the state, in order; at most [`CHUNKS_MAX`].
     pub chunks: Vec<Chunk>,
     /// The group's data model, as numbered by `service`; 0 for the metadata group.
@@ -51,7 +51,7 @@ impl Contents {
         out.put_u64(self.index.0);
         out.put_u64(self.ballot.round);
         out.put_u64(self.ballot.node.0);
-        out.put_u64(self.clock);
+        out.put_u64(self.log_time);
         out.put_varint(self.chunks.len() as u64);
         for chunk in &self.chunks {
             out.extend_from_slice(&chunk.id.0);
@@ -71,7 +71,7 @@ impl Contents {
         let group = GroupId(reader.u64()?);
         let index = Index(reader.u64()?);
         let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
-        let clock = reader.u64()?;
+        let log_time = reader.u64()?;
         let count = reader.varint()?;
         refuse("count of chunks", count, count > CHUNKS_MAX as u64)?;
         let wanted = count as usize * LISTED_BYTES;
@@ -81,7 +81,7 @@ impl Contents {
         let chunks = (0..count).map(|_| listed(&mut reader)).collect::<Result<_, _>>()?;
         let (service, protocol, members) = (reader.u8()?, reader.u8()?, reader.bytes()?);
         reader.finish()?;
-        Ok(Self { group, index, ballot, clock, chunks, service, protocol, members })
+        Ok(Self { group, index, ballot, log_time, chunks, service, protocol, members })
     }
 
     /// The content hash: checkpoints with equal ids are identical.
@@ -126,7 +126,7 @@ mod tests {
             group: GroupId(1),
             index: Index(42),
             ballot: Ballot::new(5, NodeId(3)),
-            clock: 77,
+            log_time: 77,
             chunks: plain.iter().map(chunk).collect(),
             service: 1,
             protocol: 1,
@@ -139,7 +139,7 @@ mod tests {
         let contents = contents();
         assert_eq!(Contents::decode(contents.encode()), Ok(contents.clone()));
         assert_eq!((contents.bytes(), contents.id()), (3003, contents.clone().id()));
-        let other = Contents { clock: 78, ..contents.clone() };
+        let other = Contents { log_time: 78, ..contents.clone() };
         assert_ne!(other.id(), contents.id());
         let named = Contents { protocol: 2, members: Bytes::from("n1 n2 n3"), ..contents };
         assert_eq!(Contents::decode(named.encode()), Ok(named.clone()));

@@ -22,7 +22,7 @@ pub struct SlotRecord {
     /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
     /// The leader's clock when it was first proposed.
-    pub clock: u64,
+    pub log_time: u64,
     /// The entries on this disk are known to be committed up to this index.
     pub committed: Index,
     /// The payload, opaque to the log.
@@ -33,10 +33,10 @@ impl SlotRecord {
     /// The kind and the body of its record.
     #[must_use]
     pub fn record(self) -> (RecordKind, Bytes) {
-        let Self { index, ballot, accepted, entry_kind, clock, committed, body } = self;
+        let Self { index, ballot, accepted, entry_kind, log_time, committed, body } = self;
         let inherited = ballot != accepted;
         let distance = distance(index, committed);
-        let kind = RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited };
+        let kind = RecordKind::Slot { index, accepted, entry_kind, log_time, distance, inherited };
         if !inherited {
             return (kind, body);
         }
@@ -75,7 +75,7 @@ mod tests {
         let (index, accepted) = (Index(1 << 40), Ballot::new(7, NodeId(3)));
         let (ballot, committed) = (Ballot::new(ballot, NodeId(3)), Index(committed));
         let body = Bytes::from_static(b"what was decided");
-        SlotRecord { index, ballot, accepted, entry_kind: 1, clock: 8, committed, body }
+        SlotRecord { index, ballot, accepted, entry_kind: 1, log_time: 8, committed, body }
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub struct RecoveredEntry {
     /// The entry kind, as numbered by the protocol.
     pub entry_kind: u8,
     /// The leader's clock when it was proposed.
-    pub clock: u64,
+    pub log_time: u64,
     /// The era that was in force when it was written.
     pub era: Era,
     /// The payload, opaque to the log.
@@ -198,19 +198,21 @@ impl Replay {
         state.era = era;
         state.committed = state.committed.max(kind.committed());
         match kind {
-            RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } => {
+            RecordKind::Entry { index, ballot, entry_kind, log_time, cut, .. } => {
                 if cut {
                     state.cut(index);
                 }
                 let (body, accepted, lsn) = (own_copy(&body), ballot, link.lsn);
-                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                let entry =
+                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 state.put(index, entry, self.checkpointed.get(&group));
             }
-            RecordKind::Slot { index, accepted, entry_kind, clock, inherited, .. } => {
+            RecordKind::Slot { index, accepted, entry_kind, log_time, inherited, .. } => {
                 let body = own_copy(&body);
                 let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
                 let lsn = link.lsn;
-                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                let entry =
+                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Again { first, last, accepted, .. } => {

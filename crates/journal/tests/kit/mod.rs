@@ -26,12 +26,12 @@ pub(crate) fn options() -> Options {
 
 pub(crate) fn entry(group: u64, index: u64, cut: bool, body: &[u8]) -> Record {
     let (index, ballot) = (Index(index), Ballot::new(5, NodeId(3)));
-    let (entry_kind, clock, distance) = (1, 8, 0);
+    let (entry_kind, log_time, distance) = (1, 8, 0);
     Record {
         group: GroupId(group),
         incarnation: Incarnation(1),
         era: Era(1),
-        kind: RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut },
+        kind: RecordKind::Entry { index, ballot, entry_kind, log_time, distance, cut },
         body: Bytes::copy_from_slice(body),
     }
 }
@@ -43,7 +43,7 @@ pub(crate) fn slot(group: u64, index: u64, round: u64, committed: u64, body: &[u
         ballot: Ballot::new(4, NodeId(3)),
         accepted: Ballot::new(round, NodeId(3)),
         entry_kind: 1,
-        clock: 8,
+        log_time: 8,
         committed: Index(committed),
         body: Bytes::copy_from_slice(body),
     }
@@ -156,16 +156,17 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
         if let RecordKind::Cut { index } = record.kind {
             bound = bound.min(index);
         }
-        if let RecordKind::Entry { index, ballot, entry_kind, clock, cut, .. } = record.kind {
+        if let RecordKind::Entry { index, ballot, entry_kind, log_time, cut, .. } = record.kind {
             let (era, body, lsn) = (record.era, record.body.clone(), *lsn);
             let accepted = under(index, ballot);
             if log_start < Some(index) && index < bound {
-                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                let entry =
+                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
             bound = if cut { bound.min(index) } else { bound };
         }
-        if let RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited } =
+        if let RecordKind::Slot { index, accepted, entry_kind, log_time, distance, inherited } =
             record.kind
         {
             committed =
@@ -175,7 +176,8 @@ fn model_of(group: GroupId, records: &[Record]) -> GroupRecovered {
             let ballot = if inherited { Ballot::new(4, NodeId(3)) } else { accepted };
             let accepted = under(index, accepted);
             if log_start < Some(index) && index < bound {
-                let entry = RecoveredEntry { ballot, accepted, entry_kind, clock, era, body, lsn };
+                let entry =
+                    RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 entries.entry(index).or_insert(entry);
             }
         }

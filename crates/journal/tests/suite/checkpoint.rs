@@ -35,7 +35,7 @@ fn contents(index: u64, chunks: &[u64]) -> Contents {
         group: GROUP,
         index: Index(index),
         ballot: Ballot::new(5, NodeId(3)),
-        clock: 77,
+        log_time: 77,
         chunks: chunks.iter().map(|at| chunk(&plain(*at))).collect(),
         service: 1,
         protocol: 3,

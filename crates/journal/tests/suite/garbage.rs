@@ -62,10 +62,10 @@ proptest! {
         let mut record = crate::kit::entry(numbers[1], numbers[2], cut, &body);
         record.incarnation = base::Incarnation(numbers[3]);
         record.era = base::Era(numbers[4]);
-        if let RecordKind::Entry { entry_kind: kind, clock, ballot, .. } =
+        if let RecordKind::Entry { entry_kind: kind, log_time, ballot, .. } =
             &mut record.kind
         {
-            (*kind, *clock, ballot.round) = (entry_kind, numbers[5], numbers[6]);
+            (*kind, *log_time, ballot.round) = (entry_kind, numbers[5], numbers[6]);
         }
         let lsn = base::Lsn(numbers[7].max(1));
         let link = RecordLink { lsn, durable: lsn.prev(), prev_hash: numbers[6] };

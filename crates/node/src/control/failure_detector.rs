@@ -145,7 +145,11 @@ pub(crate) fn on_capacity(
 /// Ticks the replicas that are awake, and sends one heartbeat for all of them to each peer.
 pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
     let reminder = |Replica { log, leadership, quiescence, .. }: &Replica| {
-        (log.sender.group, Activity::Quiescent, leadership.heartbeat(quiescence.time(now), log))
+        (
+            log.sender.group,
+            Activity::Quiescent,
+            leadership.heartbeat(quiescence.group_time(now), log),
+        )
     };
     let mut groups: Vec<GroupHeartbeat> = host.groups.take_unannounced().map(reminder).collect();
     host.for_replicas(Selection::Awake, now, out, |replica, turn| {

@@ -177,7 +177,7 @@ impl ShardReconciler {
             let (service, protocol) = (creation.service as u8, creation.protocol as u8);
             let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
             let contents =
-                Contents { group, index, ballot, clock: 0, chunks, service, protocol, members };
+                Contents { group, index, ballot, log_time: 0, chunks, service, protocol, members };
             let source = GroupMachine::new(group, creation.service).freeze();
             let job = job::Checkpoint::new(host.own.owner, (Slot::A, None), contents, source);
             out.push(Action::Job(Job::checkpoint(job)));

@@ -289,8 +289,16 @@ mod tests {
         let (group, index, ballot) = (GroupId(1), Index(5), Ballot::default());
         let ids = chunks.iter().map(|chunk| chunk.id).collect();
         let members = Bytes::new();
-        let contents =
-            Contents { group, index, ballot, clock: 0, chunks, service: 1, protocol: 1, members };
+        let contents = Contents {
+            group,
+            index,
+            ballot,
+            log_time: 0,
+            chunks,
+            service: 1,
+            protocol: 1,
+            members,
+        };
         let offer = Offer { id: contents.id(), index, bytes: 2 };
         let mut fetch = Fetch::new(NodeId(1), offer, at(0));
         assert_eq!(fetch.next(at(0), PATIENCE), Some(FetchStep::Request(Vec::from([offer.id]))));

@@ -25,7 +25,7 @@ pub struct Restored {
     /// The log position of the state.
     pub place: Place,
     /// The log time there.
-    pub clock: u64,
+    pub log_time: u64,
     /// The protocol named by the checkpoint; `None` means the cluster's bootstrap protocol.
     pub protocol: Option<ProtocolKind>,
     /// The members, if a checkpoint records them.
@@ -71,8 +71,8 @@ pub(crate) fn restore(
         GroupMachine::new(group, ServiceKind::default()),
         Place { ballot: Ballot::ZERO, index: Index::ZERO },
     );
-    let (clock, protocol, members, stored) = Default::default();
-    Ok(Restored { machine, place, clock, protocol, members, stored, damaged })
+    let (log_time, protocol, members, stored) = Default::default();
+    Ok(Restored { machine, place, log_time, protocol, members, stored, damaged })
 }
 
 /// The state of the checkpoint `kept`.
@@ -82,11 +82,19 @@ pub(crate) fn restored(
     older: Option<StoredCheckpoint>,
     damaged: Vec<String>,
 ) -> Restored {
-    let Contents { index, ballot, clock, protocol, .. } = kept.contents;
+    let Contents { index, ballot, log_time, protocol, .. } = kept.contents;
     let protocol = ProtocolKind::from_u8(protocol);
     let members = Members::decode(&kept.contents.members).ok();
     let stored = StoredCheckpoints::found(Some(kept), older);
-    Restored { machine, place: Place { ballot, index }, clock, protocol, members, stored, damaged }
+    Restored {
+        machine,
+        place: Place { ballot, index },
+        log_time,
+        protocol,
+        members,
+        stored,
+        damaged,
+    }
 }
 
 /// The older checkpoint if all of it is intact, or what is wrong with it. Nothing on disk records that an earlier

@@ -140,7 +140,7 @@ impl Groups {
         touched.retain(|group| {
             let Some(replica) = all.get(group) else { return false };
             let alarm = awake.entry(*group).or_default();
-            let next = replica.deadline().map(|due| replica.quiescence.clock(due));
+            let next = replica.deadline().map(|due| replica.quiescence.node_time(due));
             // Most events only postpone the deadline. One early timer is cheaper than reinserting it in every turn.
             let early = alarm.is_some_and(|alarm| now < alarm && next.is_none_or(|it| alarm <= it));
             if !early && *alarm != next {

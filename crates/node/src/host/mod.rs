@@ -97,7 +97,7 @@ impl ReplicaHost {
     ) -> (&'a mut Groups, TurnContext<'a>) {
         let turn = TurnContext {
             now,
-            clock: now,
+            group_time: now,
             durable: self.durable,
             own: &self.own,
             connectivity: &self.connectivity,
@@ -124,7 +124,7 @@ impl ReplicaHost {
     ) -> Option<T> {
         let (groups, mut turn) = self.split(now, out);
         let replica = groups.wake(now, group, |node| turn.connectivity.heard(node))?;
-        turn.now = replica.quiescence.time(now);
+        turn.group_time = replica.quiescence.group_time(now);
         Some(work(replica, &mut turn))
     }
 
@@ -138,7 +138,7 @@ impl ReplicaHost {
     ) {
         let (groups, mut turn) = self.split(now, out);
         groups.for_each_selected(selection, |replica| {
-            turn.now = replica.quiescence.time(now);
+            turn.group_time = replica.quiescence.group_time(now);
             work(replica, &mut turn);
         });
     }

@@ -145,7 +145,7 @@ mod tests {
             group: GROUP,
             index: Index(5),
             ballot,
-            clock: 0,
+            log_time: 0,
             chunks: Vec::new(),
             service: 1,
             protocol: 1,

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_trip_is_measured_whatever_the_clocks_message_and_however_long_the_other_waits() {
+    fn a_round_trip_does_not_depend_on_clock_offsets_or_on_how_long_the_peer_waits() {
         let (mut one, mut two) = (RoundTrips::new(1), RoundTrips::new(2));
         // The clock of the second is a minute ahead; 30 ms there, 10 ms back.
         let (here, there) = (Time::ZERO + ms(500), Time::ZERO + ms(60_500));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_echo_of_a_clock_that_is_gone_measures_nothing() {
+    fn an_echo_from_an_earlier_process_measures_nothing() {
         let mut one = RoundTrips::new(1);
         let echo = Some((Time::ZERO + ms(900), ms(5)));
         one.on_stamp(Time::ZERO + ms(20), TWO, Stamp { process: 2, sent: Time::ZERO, echo });

@@ -180,7 +180,7 @@ impl WatchTable {
             out,
             |Replica { watches, state, log, .. }, turn| {
                 let Some(service) = state.service() else { return };
-                for closed in watches.fill(turn.now, service, log.term(), turn.out) {
+                for closed in watches.fill(turn.group_time, service, log.term(), turn.out) {
                     self.all.remove(&closed);
                 }
             },

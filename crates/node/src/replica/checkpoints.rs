@@ -88,7 +88,7 @@ impl Checkpointer {
             group: log.sender.group,
             index: base::mutant!(CheckpointIndexAhead, index, ahead),
             ballot: state.place.ballot,
-            clock: state.clock,
+            log_time: state.log_time,
             chunks: Vec::new(),
             service: state.machine.kind().map_or(0, |it| it as u8),
             protocol: protocol.kind() as u8,
@@ -182,13 +182,14 @@ impl Checkpointer {
         offer: Offer,
     ) {
         let applied = machine.applied();
-        let useful = offer.index > applied && turn.space.may_fetch(turn.clock);
+        let useful = offer.index > applied && turn.space.may_fetch(turn.now);
         // A running fetch is completed even if a newer checkpoint exists: the log continues from either.
         let free = self.fetch.as_ref().is_none_or(|fetch| {
             let source = fetch.from();
-            let heard = turn.connectivity.hears(turn.clock, source);
+            let heard = turn.connectivity.hears(turn.now, source);
             // A source sends nothing while its disk hangs, or while it does not hear this node.
-            let sends = !turn.stall.has(log.me, source) && coordinator.is_there(turn.now, source);
+            let sends =
+                !turn.stall.has(log.me, source) && coordinator.is_there(turn.group_time, source);
             let stays = heard && (source == from || sends);
             fetch.is_over(applied) || !stays && !fetch.is_busy()
         });
@@ -200,7 +201,7 @@ impl Checkpointer {
         self.stored.cancel();
         let (group, Offer { index, bytes, .. }) = (log.sender.group, offer);
         turn.out.push(Action::Note(Note::Behind { group, index, bytes, from }));
-        self.fetch = Some(Fetch::new(from, offer, turn.now));
+        self.fetch = Some(Fetch::new(from, offer, turn.group_time));
         self.state_bytes = machine.summary().bytes;
         self.continue_fetch(turn, log, applied);
     }
@@ -222,7 +223,7 @@ impl Checkpointer {
     ) {
         let (owner, group, slot) = (turn.own.owner, log.sender.group, self.stored.next_slot());
         let Some(fetch) = self.fetch_from(from) else { return };
-        let job = match fetch.on_part(turn.now, id, &plain) {
+        let job = match fetch.on_part(turn.group_time, id, &plain) {
             FetchedPart::ChunkSearch(contents) => {
                 let (wanted, begun) = (contents.chunks, false);
                 Job::search_chunks(job::ChunkSearch { group, slot, wanted, begun })
@@ -267,7 +268,7 @@ impl Checkpointer {
             InstallError::Damaged(chunks) => {
                 base::sometimes!(FetchedChunkDamaged);
                 if let Some(fetch) = &mut self.fetch {
-                    fetch.on_damaged(turn.now, log.election_timeout, chunks);
+                    fetch.on_damaged(turn.group_time, log.election_timeout, chunks);
                 }
                 self.continue_fetch(turn, log, applied);
             }
@@ -289,7 +290,7 @@ impl Checkpointer {
         self.fetch.take_if(|fetch| fetch.is_over(applied));
         let Some(fetch) = &mut self.fetch else { return };
         let from = fetch.from();
-        match fetch.next(turn.now, log.election_timeout) {
+        match fetch.next(turn.group_time, log.election_timeout) {
             Some(FetchStep::Request(ids)) => {
                 ids.into_iter()
                     .for_each(|id| log.send(turn, from, PeerMessage::ChunkRequest { id }));

@@ -27,17 +27,17 @@ impl LeadershipPolicy {
     }
 
     /// What the coordinator needs to know about this replica.
-    pub(super) fn own(&self, now: Time, log: &ReplicatedLog) -> LocalStatus {
+    pub(super) fn own(&self, group_time: Time, log: &ReplicatedLog) -> LocalStatus {
         let protocol = log.protocol();
         let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
-        let candidate = protocol.is_candidate(|node| self.coordinator.is_there(now, node));
+        let candidate = protocol.is_candidate(|node| self.coordinator.is_there(group_time, node));
         let (ballot, leader, is_promise_large) =
             (status.ballot, status.leader, protocol.is_promise_large());
         LocalStatus { ballot, leader, candidate, is_promise_large, heard, last }
     }
 
-    pub(crate) fn heartbeat(&self, now: Time, log: &ReplicatedLog) -> Heartbeat {
-        self.coordinator.heartbeat(now, &self.own(now, log))
+    pub(crate) fn heartbeat(&self, group_time: Time, log: &ReplicatedLog) -> Heartbeat {
+        self.coordinator.heartbeat(group_time, &self.own(group_time, log))
     }
 
     /// Whether this leader should hand over because it cannot commit.
@@ -53,8 +53,8 @@ impl LeadershipPolicy {
         let waits = status.filter(|it| it.commit < it.last).map(|it| it.commit);
         self.commit_since.take_if(|(commit, _)| Some(*commit) != waits);
         let Some(commit) = waits else { return false };
-        let (_, since) = *self.commit_since.get_or_insert((commit, turn.now));
-        let late = turn.now.since(since) >= log.election_timeout * STALL_ELECTIONS;
+        let (_, since) = *self.commit_since.get_or_insert((commit, turn.group_time));
+        let late = turn.group_time.since(since) >= log.election_timeout * STALL_ELECTIONS;
         turn.stall.is_stalled() && late && turn.stall.blocking(log.me, log.members()).is_empty()
     }
 
@@ -66,14 +66,14 @@ impl LeadershipPolicy {
         own: &LocalStatus,
     ) -> Option<Input> {
         // Until the first sync is measured, the disk is assumed to be slow.
-        let sync = turn.stall.latency(turn.clock, log.election_timeout / 2);
-        self.coordinator.update_deferral(turn.now, own, sync).map(Input::Defer)
+        let sync = turn.stall.latency(turn.now, log.election_timeout / 2);
+        self.coordinator.update_deferral(turn.group_time, own, sync).map(Input::Defer)
     }
 
     /// Whether it is this replica's turn to campaign.
-    pub(super) fn should_campaign(&mut self, now: Time, log: &ReplicatedLog) -> bool {
-        self.coordinator.deadline().is_some_and(|due| due <= now)
-            && self.coordinator.claims(now, &self.own(now, log))
+    pub(super) fn should_campaign(&mut self, group_time: Time, log: &ReplicatedLog) -> bool {
+        self.coordinator.deadline().is_some_and(|due| due <= group_time)
+            && self.coordinator.claims(group_time, &self.own(group_time, log))
     }
 
     /// Responds to `id` when the transfer to `to` ends, or at once if the protocol did not begin it.

@@ -62,7 +62,7 @@ impl Replica {
                 writes.on_forwarded(log, applied, (from, call_id), place);
             }
             PeerMessage::NotProposed { call_id, why } => {
-                writes.on_not_proposed(turn.now, log, (from, call_id), why);
+                writes.on_not_proposed(turn.group_time, log, (from, call_id), why);
             }
             PeerMessage::LeaderQuery { call_id, auth_revision, query } => {
                 let origin = ReadOrigin::Peer(from, call_id, auth_revision);

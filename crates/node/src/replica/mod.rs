@@ -102,7 +102,7 @@ impl Replica {
         healing: Option<LogRepair>,
     ) -> Self {
         Self {
-            state: AppliedState::new(state.machine, state.place, state.clock, limits.service),
+            state: AppliedState::new(state.machine, state.place, state.log_time, limits.service),
             writes: WritePath::new(process, limits.sweep_per_turn),
             reads: ReadPath::new(process, log.lead_since, log.election_timeout),
             watches: Watches::default(),
@@ -167,7 +167,7 @@ impl Replica {
     }
 
     fn on_leader_change(&mut self, turn: &mut TurnContext<'_>, lead: Lead) {
-        (self.log.lead, self.log.lead_since) = (lead, turn.clock);
+        (self.log.lead, self.log.lead_since) = (lead, turn.now);
         self.writes.on_leader_change(&self.log);
         let (group, term, leader) = (self.log.sender.group, self.log.term(), lead.leader);
         turn.out.push(Action::Note(Note::Lead { group, term, leader }));
@@ -180,7 +180,7 @@ impl Replica {
     fn apply(&mut self, turn: &mut TurnContext<'_>, commit: Index) {
         let Self { log, state, writes, watches, .. } = self;
         let (group, ballot) = (log.sender.group, state.place.ballot);
-        turn.wal.committed(turn.clock, group, log.retained.incarnation, commit);
+        turn.wal.committed(turn.now, group, log.retained.incarnation, commit);
         if let GroupMachine::Unloaded(unloaded) = &mut state.machine {
             let indexes = (unloaded.next_index().0..=commit.0).map(Index);
             return unloaded
@@ -193,7 +193,8 @@ impl Replica {
                 base::invariant!(I75, false, "{index} is committed and not in the log");
                 return;
             };
-            let Ok(response) = state.apply(entry, turn.now, &|| writes.pending.awaits(entry))
+            let Ok(response) =
+                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
             else {
                 *turn.halt = Some(Halt::UnknownCommand { group, index });
                 return;
@@ -207,7 +208,7 @@ impl Replica {
                 while service.sweep(SWEEP_SLICE_MAX) {}
             }
         }
-        writes.resolve_old_writes(turn.now, log, state);
+        writes.resolve_old_writes(turn.group_time, log, state);
         if state.place.ballot != ballot {
             self.broadcast_timeline(turn);
         }
@@ -228,13 +229,13 @@ impl Replica {
                 }
                 (WriteOrigin::Client(id), Err(why)) => writes.fail(turn, id, why),
                 (WriteOrigin::Housekeeping, result) => {
-                    writes.on_housekeeping_done(turn.now, log, result.is_ok());
+                    writes.on_housekeeping_done(turn.group_time, log, result.is_ok());
                 }
                 (WriteOrigin::Service(number), Ok(_)) => {
                     reads.on_service_command_applied(turn, log, state, number);
                 }
                 (WriteOrigin::Service(number), Err(_)) => {
-                    state.sessions.on_dropped(number, turn.now + log.election_timeout);
+                    state.sessions.on_dropped(number, turn.group_time + log.election_timeout);
                 }
             }
         }
@@ -290,7 +291,7 @@ impl Replica {
 
     /// Proposes the next command that the session timers of a leader ask for, such as an expiry.
     fn propose_for_sessions(&mut self, turn: &mut TurnContext<'_>) {
-        let lag = self.clock_lag();
+        let lag = self.log_time_lag();
         let Self { log, state: AppliedState { machine, sessions, .. }, writes, reads, .. } = self;
         if !log.leads() || !log.protocol().status().serves {
             for ((origin, query), _) in sessions.stop() {
@@ -299,7 +300,9 @@ impl Replica {
             return;
         }
         let Some((table, log_time)) = session_table(machine) else { return };
-        let Some((number, change)) = sessions.next(table, log_time, lag, turn.now) else { return };
+        let Some((number, change)) = sessions.next(table, log_time, lag, turn.group_time) else {
+            return;
+        };
         let Some(body) = machine.service().and_then(|it| it.encode_session_change(change)) else {
             return;
         };
@@ -307,13 +310,13 @@ impl Replica {
             Ok((index, ballot)) => {
                 writes.pending.place(WriteOrigin::Service(number), index, ballot, body)
             }
-            Err(_) => sessions.on_dropped(number, turn.now + log.election_timeout),
+            Err(_) => sessions.on_dropped(number, turn.group_time + log.election_timeout),
         }
         self.advance(turn);
     }
 
     /// How much of the time that a service counts may be lost when the leader dies.
-    fn clock_lag(&self) -> Duration {
+    fn log_time_lag(&self) -> Duration {
         self.log.election_timeout / 8
     }
 
@@ -414,7 +417,7 @@ impl Replica {
             Err(why) => return *turn.halt = Some(Halt::Disk(why.of_disk(log.sender.group))),
         };
         checkpoints.fetch = None;
-        let Contents { group, index, ballot, clock, .. } = kept.contents;
+        let Contents { group, index, ballot, log_time, .. } = kept.contents;
         let (place, bytes) = (Place { ballot, index }, kept.contents.bytes());
         // Otherwise the log has caught up meanwhile, and the checkpoint is as good as a local one.
         let restores_log = log.protocol().takes(place);
@@ -423,7 +426,7 @@ impl Replica {
             return turn.out.push(Action::Job(Job::drop_state(machine)));
         }
         base::sometimes!(CheckpointInstalled);
-        let old = state.replace(machine, place, clock);
+        let old = state.replace(machine, place, log_time);
         state.service().into_iter().for_each(|service| self.watches.on_installed(service));
         writes.pending.on_skipped(index, &mut writes.outcomes);
         if let GroupMachine::Unloaded(unloaded) = old {
@@ -436,7 +439,7 @@ impl Replica {
             let members = members.unwrap_or_else(|_| self.initial_members.clone());
             self.checkpoints.stored.on_installed(kept);
             self.advance(turn);
-            self.step(turn, Input::Restore { place, clock, members });
+            self.step(turn, Input::Restore { place, log_time, members });
             turn.wal.release_behind(group, index);
         } else {
             self.checkpoints.on_written(turn, kept);
@@ -450,14 +453,15 @@ impl Replica {
         let Self { log, state, writes, watches, .. } = self;
         for entry in entries {
             let (group, index) = (log.sender.group, entry.index);
-            let Ok(response) = state.apply(entry, turn.now, &|| writes.pending.awaits(entry))
+            let Ok(response) =
+                state.apply(entry, turn.group_time, &|| writes.pending.awaits(entry))
             else {
                 return *turn.halt = Some(Halt::UnknownCommand { group, index });
             };
             writes.pending.on_applied(index, entry.ballot, response, &mut writes.outcomes);
             state.service().into_iter().for_each(|service| watches.on_changed(service));
         }
-        writes.resolve_old_writes(turn.now, log, state);
+        writes.resolve_old_writes(turn.group_time, log, state);
         log.dirty = true;
         if !entries.is_empty() {
             self.broadcast_timeline(turn);
@@ -475,8 +479,8 @@ impl Replica {
     }
 
     /// The voters that lack entries which this leader wrote a while ago.
-    pub(crate) fn lagging_voters(&self, clock: Time) -> Vec<NodeId> {
-        let mut lagging = self.log.protocol().behind(self.quiescence.time(clock));
+    pub(crate) fn lagging_voters(&self, now: Time) -> Vec<NodeId> {
+        let mut lagging = self.log.protocol().behind(self.quiescence.group_time(now));
         lagging.retain(|node| self.log.members().votes(*node));
         lagging
     }
@@ -491,12 +495,8 @@ impl Replica {
     }
 
     /// A partial snapshot of the local state, if there has been no leader for `timeout`.
-    pub(crate) fn snapshot_without_leader(
-        &self,
-        clock: Time,
-        timeout: Duration,
-    ) -> Option<Snapshot> {
-        let leaderless = self.log.leader().is_none() && clock.since(self.log.lead_since) >= timeout;
+    pub(crate) fn snapshot_without_leader(&self, now: Time, timeout: Duration) -> Option<Snapshot> {
+        let leaderless = self.log.leader().is_none() && now.since(self.log.lead_since) >= timeout;
         (leaderless && !self.lacks_state())
             .then(|| self.state.snapshot(self.log.protocol().kind(), true))
     }

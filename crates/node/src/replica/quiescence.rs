@@ -46,54 +46,54 @@ pub(crate) struct Quiescence {
 
 impl Quiescence {
     /// Converts node time to group time.
-    pub(crate) fn time(&self, clock: Time) -> Time {
-        let clock = self.since.unwrap_or(clock);
-        Time(clock.0.saturating_sub(u64::try_from(self.paused.as_nanos()).unwrap_or(u64::MAX)))
+    pub(crate) fn group_time(&self, now: Time) -> Time {
+        let now = self.since.unwrap_or(now);
+        Time(now.0.saturating_sub(u64::try_from(self.paused.as_nanos()).unwrap_or(u64::MAX)))
     }
 
     /// Converts group time to node time.
-    pub(crate) fn clock(&self, time: Time) -> Time {
-        time + self.paused
+    pub(crate) fn node_time(&self, group_time: Time) -> Time {
+        group_time + self.paused
     }
 
     /// Records the idle position, or `None` if busy. Returns whether the replica has been idle there for `patience`.
     pub(crate) fn note(
         &mut self,
-        now: Time,
+        group_time: Time,
         position: Option<IdlePosition>,
         patience: Duration,
     ) -> bool {
         self.idle_at = match (self.idle_at, position) {
             (Some((at, since)), Some(position)) if at == position => Some((position, since)),
-            (_, position) => position.map(|position| (position, now)),
+            (_, position) => position.map(|position| (position, group_time)),
         };
-        self.idle_at.is_some_and(|(_, since)| since + patience <= now)
+        self.idle_at.is_some_and(|(_, since)| since + patience <= group_time)
     }
 
     /// Records the activity that a peer reports.
     pub(crate) fn on_activity(
         &mut self,
-        now: Time,
+        group_time: Time,
         from: NodeId,
         activity: Activity,
         position: IdlePosition,
     ) {
         self.others.retain(|(id, ..)| *id != from);
         if activity != Activity::Awake {
-            self.others.push((from, position, now));
+            self.others.push((from, position, group_time));
         }
     }
 
     /// Whether a peer recently reported being idle at this position.
     pub(crate) fn has_heard(
         &self,
-        now: Time,
+        group_time: Time,
         from: NodeId,
         position: IdlePosition,
         heartbeat_ttl: Duration,
     ) -> bool {
         self.others.iter().any(|(id, at, heard)| {
-            (*id, *at) == (from, position) && now.since(*heard) < heartbeat_ttl
+            (*id, *at) == (from, position) && group_time.since(*heard) < heartbeat_ttl
         })
     }
 
@@ -107,22 +107,22 @@ impl Quiescence {
         self.idle
     }
 
-    /// Quiesces at the end of a turn if scheduled and still idle, and returns whether it did. `clock` is node time.
-    pub(crate) fn maybe_begin(&mut self, clock: Time, position: Option<IdlePosition>) -> bool {
+    /// Quiesces at the end of a turn if scheduled and still idle, and returns whether it did. `now` is node time.
+    pub(crate) fn maybe_begin(&mut self, now: Time, position: Option<IdlePosition>) -> bool {
         let still_idle = position.is_some() && self.idle_at.map(|(at, _)| at) == position;
         let is_quiescent = core::mem::take(&mut self.idle) && still_idle;
         if is_quiescent {
-            self.since = Some(clock);
+            self.since = Some(now);
         }
         is_quiescent
     }
 
     /// Wakes the replica. The group's clock advances only by the silence of the leader, which was last `heard` at the
     /// given time.
-    pub(crate) fn wake(&mut self, clock: Time, heard: Option<Time>) {
+    pub(crate) fn wake(&mut self, now: Time, heard: Option<Time>) {
         let Some(since) = self.since.take() else { return };
-        let silent = heard.map_or(Duration::ZERO, |heard| clock.since(heard.max(since)));
-        self.paused += clock.since(since).saturating_sub(silent);
+        let silent = heard.map_or(Duration::ZERO, |heard| now.since(heard.max(since)));
+        self.paused += now.since(since).saturating_sub(silent);
         (self.idle_at, self.idle) = (None, false);
         self.others.clear();
     }
@@ -157,15 +157,15 @@ mod tests {
     #[test]
     fn time_stands_still_but_for_the_silence_of_the_leader() {
         let mut rest = quiescent();
-        assert_eq!(rest.time(at(60)), at(5));
+        assert_eq!(rest.group_time(at(60)), at(5));
         rest.wake(at(60), Some(at(58)));
-        assert_eq!(rest.time(at(60)), at(7), "two seconds of silence");
-        assert_eq!(rest.clock(at(7)), at(60));
+        assert_eq!(rest.group_time(at(60)), at(7), "two seconds of silence");
+        assert_eq!(rest.node_time(at(7)), at(60));
         rest.wake(at(61), None);
-        assert_eq!(rest.time(at(61)), at(8), "it was awake");
+        assert_eq!(rest.group_time(at(61)), at(8), "it was awake");
         let mut leads = quiescent();
         leads.wake(at(60), None);
-        assert_eq!(leads.time(at(61)), at(6));
+        assert_eq!(leads.group_time(at(61)), at(6));
     }
 
     #[test]
@@ -184,8 +184,9 @@ mod tests {
     #[test]
     fn others_are_calm_at_one_place_and_for_a_while() {
         let mut rest = Quiescence::default();
-        let heard =
-            |rest: &Quiescence, now, index| rest.has_heard(now, NodeId(2), position(index), SECOND);
+        let heard = |rest: &Quiescence, group_time, index| {
+            rest.has_heard(group_time, NodeId(2), position(index), SECOND)
+        };
         rest.on_activity(at(1), NodeId(2), Activity::Idle, position(7));
         assert!(heard(&rest, at(1), 7) && !heard(&rest, at(1), 8) && !heard(&rest, at(2), 7));
         rest.on_activity(at(2), NodeId(2), Activity::Awake, position(7));

@@ -23,7 +23,7 @@ pub(crate) struct AppliedState {
     /// The position of the last applied entry.
     pub(super) place: Place,
     /// The log time of that entry.
-    pub(super) clock: u64,
+    pub(super) log_time: u64,
     /// The leaderships that led there.
     pub(super) timeline: Timeline,
     /// What the node does for the service beside applying its log; `None` for the metadata group.
@@ -34,13 +34,13 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
-    pub(super) fn new(machine: GroupMachine, place: Place, clock: u64, limits: Limits) -> Self {
+    pub(super) fn new(machine: GroupMachine, place: Place, log_time: u64, limits: Limits) -> Self {
         let (policy, sessions) =
             (machine.kind().map(|it| Policy::new(it, limits)), SessionLeader::default());
         Self {
             machine,
             place,
-            clock,
+            log_time,
             timeline: Timeline::starting_at(place),
             policy,
             sessions,
@@ -53,14 +53,14 @@ impl AppliedState {
     pub(super) fn apply(
         &mut self,
         entry: &Entry,
-        now: Time,
+        group_time: Time,
         is_awaited: &dyn Fn() -> bool,
     ) -> Result<Option<Response>, CodecError> {
         let response = self.machine.apply(entry, is_awaited)?;
-        (self.place, self.clock) = (entry.place(self.place.ballot), entry.clock);
+        (self.place, self.log_time) = (entry.place(self.place.ballot), entry.log_time);
         self.timeline.push(entry, self.place.ballot);
         if let Some((table, log_time)) = session_table(&self.machine) {
-            self.sessions.on_applied(table, log_time, now);
+            self.sessions.on_applied(table, log_time, group_time);
         }
         Ok(response)
     }
@@ -70,7 +70,7 @@ impl AppliedState {
         &mut self,
         machine: GroupMachine,
         place: Place,
-        clock: u64,
+        log_time: u64,
     ) -> GroupMachine {
         let old = base::mutant!(
             InstallKeepsOldState,
@@ -81,7 +81,7 @@ impl AppliedState {
         if self.machine.kind() != old.kind() {
             self.policy = self.machine.kind().map(|it| Policy::new(it, self.limits));
         }
-        (self.place, self.clock) = (place, clock);
+        (self.place, self.log_time) = (place, log_time);
         self.timeline = Timeline::starting_at(place);
         old
     }
@@ -137,7 +137,7 @@ impl AppliedState {
             Some(metadata) => Source::Metadata(Some(metadata.for_backup().encode())),
             None => self.machine.freeze(),
         };
-        Snapshot::new(self.place, self.clock, protocol, partial, source)
+        Snapshot::new(self.place, self.log_time, protocol, partial, source)
     }
 }
 

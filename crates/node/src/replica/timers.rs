@@ -22,7 +22,8 @@ impl Replica {
     fn work_deadline(&self) -> Option<Time> {
         let service = self.state.machine.service();
         let deadlines = [
-            service.and_then(|it| self.state.sessions.deadline(it.sessions()?, self.clock_lag())),
+            service
+                .and_then(|it| self.state.sessions.deadline(it.sessions()?, self.log_time_lag())),
             (!self.state.is_swept()).then_some(Time::ZERO),
             self.writes.pending.deadline(),
             self.reads.deadline(),
@@ -33,10 +34,10 @@ impl Replica {
     }
 
     pub(crate) fn on_timeout(&mut self, turn: &mut TurnContext<'_>) {
-        if self.log.protocol().deadline().is_some_and(|due| due <= turn.now) {
+        if self.log.protocol().deadline().is_some_and(|due| due <= turn.group_time) {
             self.step(turn, Input::Timeout);
         }
-        if self.leadership.should_campaign(turn.now, &self.log) {
+        if self.leadership.should_campaign(turn.group_time, &self.log) {
             self.step(turn, Input::Claim);
         }
         let lacks_state = self.lacks_state();
@@ -44,7 +45,7 @@ impl Replica {
         self.writes.on_timeout(turn, &self.log);
         self.advance(turn);
         self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());
-        self.log.dirty |= self.deadline().is_some_and(|due| due <= turn.now)
+        self.log.dirty |= self.deadline().is_some_and(|due| due <= turn.group_time)
             || self.reads.needs_flush()
             || self.writes.pending.any_parked();
     }
@@ -61,15 +62,15 @@ impl Replica {
         if self.leadership.check_commit_stuck(turn, &self.log) {
             self.transfer_leadership(turn, None);
         }
-        let mut own = self.leadership.own(turn.now, &self.log);
+        let mut own = self.leadership.own(turn.group_time, &self.log);
         own.candidate &= !turn.stall.is_stalled();
         if let Some(input) = self.leadership.update_deferral(turn, &self.log, &own) {
             self.step(turn, input);
         }
-        if let Some(quorum) = self.leadership.coordinator.tick(turn.now, &own) {
+        if let Some(quorum) = self.leadership.coordinator.tick(turn.group_time, &own) {
             self.step(turn, Input::Reach { quorum });
         }
-        (activity, self.leadership.coordinator.heartbeat(turn.now, &own))
+        (activity, self.leadership.coordinator.heartbeat(turn.group_time, &own))
     }
 
     /// Handles another replica's heartbeat. `both_ways`: the sender hears this node.
@@ -86,14 +87,20 @@ impl Replica {
         }
         self.remind_follower(turn, from, heartbeat.last);
         let position = (heartbeat.ballot, heartbeat.last);
-        self.quiescence.on_activity(turn.now, from, activity, position);
+        self.quiescence.on_activity(turn.group_time, from, activity, position);
         let leader_quiesces = self.log.leader() == Some(from) && activity == Activity::Quiescent;
         if leader_quiesces && self.idle_position(turn) == Some(position) {
-            self.quiescence.note(turn.now, Some(position), Duration::ZERO);
+            self.quiescence.note(turn.group_time, Some(position), Duration::ZERO);
             self.quiescence.schedule();
         }
-        let own = self.leadership.own(turn.now, &self.log);
-        if self.leadership.coordinator.on_heartbeat(turn.now, from, both_ways, heartbeat, &own) {
+        let own = self.leadership.own(turn.group_time, &self.log);
+        if self.leadership.coordinator.on_heartbeat(
+            turn.group_time,
+            from,
+            both_ways,
+            heartbeat,
+            &own,
+        ) {
             // A leader that has stepped down is treated like one whose connection has closed.
             base::sometimes!(StepDownAnnounced);
             self.step(turn, Input::Link { peer: from, up: false });
@@ -127,12 +134,13 @@ impl Replica {
 
     /// A leader quiesces once it and all other members have been idle at the same position.
     fn update_activity(&mut self, turn: &TurnContext<'_>) -> Activity {
-        let (now, position, timeout) =
-            (turn.now, self.idle_position(turn), self.log.election_timeout);
-        let long_enough = self.quiescence.note(now, position, timeout);
+        let (group_time, position, timeout) =
+            (turn.group_time, self.idle_position(turn), self.log.election_timeout);
+        let long_enough = self.quiescence.note(group_time, position, timeout);
         let Some(position) = position.filter(|_| long_enough) else { return Activity::Awake };
-        let is_idle =
-            |id| id == self.log.me || self.quiescence.has_heard(now, id, position, timeout / 2);
+        let is_idle = |id| {
+            id == self.log.me || self.quiescence.has_heard(group_time, id, position, timeout / 2)
+        };
         let all_idle = || self.log.participants().into_iter().all(is_idle);
         if !self.log.leads() || !all_idle() {
             return Activity::Idle;
@@ -144,9 +152,9 @@ impl Replica {
     /// Quiesces at the end of a turn if that was decided and the replica is still idle. Returns when to wake it.
     pub(crate) fn maybe_quiesce(&mut self, turn: &TurnContext<'_>) -> Option<Time> {
         let quiesces = self.quiescence.is_idle()
-            && self.quiescence.maybe_begin(turn.clock, self.idle_position(turn));
+            && self.quiescence.maybe_begin(turn.now, self.idle_position(turn));
         quiesces.then(|| {
-            turn.clock
+            turn.now
                 + self
                     .state
                     .policy

@@ -16,9 +16,9 @@ use metadata::state::LocalNode;
 #[derive(Debug)]
 pub(crate) struct TurnContext<'a> {
     /// The group's time. It stands still while the group is quiescent.
-    pub(crate) now: Time,
+    pub(crate) group_time: Time,
     /// The node's time.
-    pub(crate) clock: Time,
+    pub(crate) now: Time,
     pub(crate) durable: Lsn,
     pub(crate) own: &'a LocalNode,
     pub(crate) connectivity: &'a Connectivity,

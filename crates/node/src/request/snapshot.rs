@@ -11,7 +11,7 @@ use service::{ServiceKind, StateSnapshot};
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     place: Place,
-    clock: u64,
+    log_time: u64,
     protocol: ProtocolKind,
     partial: bool,
     source: Source,
@@ -21,12 +21,12 @@ impl Snapshot {
     /// A snapshot of `source`, which is the state at this log position and log time.
     pub const fn new(
         place: Place,
-        clock: u64,
+        log_time: u64,
         protocol: ProtocolKind,
         partial: bool,
         source: Source,
     ) -> Self {
-        Self { place, clock, protocol, partial, source }
+        Self { place, log_time, protocol, partial, source }
     }
 
     /// The log position of the snapshot.
@@ -37,8 +37,8 @@ impl Snapshot {
 
     /// The log time of the entry at that position.
     #[must_use]
-    pub const fn clock(&self) -> u64 {
-        self.clock
+    pub const fn log_time(&self) -> u64 {
+        self.log_time
     }
 
     /// Whether no majority confirmed that the snapshot is current. It has all writes up to its revision, but may lack

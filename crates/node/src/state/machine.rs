@@ -147,7 +147,7 @@ impl GroupMachine {
                     .map(Response::from))
             }
             Self::Service(state) if command => {
-                let applied = state.apply(entry.index, entry.clock, &entry.body, is_awaited)?;
+                let applied = state.apply(entry.index, entry.log_time, &entry.body, is_awaited)?;
                 Ok(Some(applied.map_or_else(Response::Error, |it| {
                     it.map_or(Response::Done, Response::Service)
                 })))

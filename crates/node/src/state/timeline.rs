@@ -52,7 +52,7 @@ impl Timeline {
         if self.runs.len() == RUNS_MAX {
             self.runs.remove(0);
         }
-        let digest = crc32c(&entry.body) ^ crc32c(&entry.clock.to_le_bytes());
+        let digest = crc32c(&entry.body) ^ crc32c(&entry.log_time.to_le_bytes());
         self.runs.push(Run { first: entry.index, ballot, digest: Some(digest) });
     }
 
@@ -120,7 +120,8 @@ mod tests {
         let mut timeline = Timeline::starting_at(Place { ballot: base, index: Index(from as u64) });
         for (index, letter) in (1..).map(Index).zip(log.bytes()).skip(from) {
             let (ballot, body) = (ballot(letter), Vec::from([letter]).into());
-            timeline.push(&Entry { index, ballot, kind: EntryKind::Open, clock: 0, body }, ballot);
+            timeline
+                .push(&Entry { index, ballot, kind: EntryKind::Open, log_time: 0, body }, ballot);
         }
         Timeline { is_ordered: true, ..timeline }
     }

@@ -35,7 +35,7 @@ pub struct Head {
     /// The log position of the state.
     pub place: Place,
     /// The log time there.
-    pub clock: u64,
+    pub log_time: u64,
     /// The newest revision.
     pub revision: Revision,
     /// How many keys exist.
@@ -49,7 +49,7 @@ impl Head {
         let mut out = Vec::with_capacity(HEAD_BYTES);
         put_reserved(MAGIC, self.cluster, &mut out);
         let Place { ballot, index } = self.place;
-        let place = [self.keyspace.0, index.0, ballot.round, ballot.node.0, self.clock];
+        let place = [self.keyspace.0, index.0, ballot.round, ballot.node.0, self.log_time];
         place.iter().chain(&[self.revision.0, self.keys]).for_each(|number| out.put_u64(*number));
         out.extend([
             self.partial.into(),
@@ -75,7 +75,7 @@ impl Head {
         let (cluster, keyspace, index) =
             (ClusterId(reader.u64()?), KeyspaceId(reader.u64()?), Index(reader.u64()?));
         let place = Place { index, ballot: Ballot::new(reader.u64()?, NodeId(reader.u64()?)) };
-        let (clock, revision, keys) = (reader.u64()?, Revision(reader.u64()?), reader.u64()?);
+        let (log_time, revision, keys) = (reader.u64()?, Revision(reader.u64()?), reader.u64()?);
         let [flags, service, protocol, _] = reader.u32()?.to_le_bytes();
         if crc32c(bytes.get(..CRC_AT).unwrap_or_default()) != reader.u32()? {
             return Err(BackupError::Damaged { what: "head" });
@@ -85,6 +85,6 @@ impl Head {
         let protocol = ProtocolKind::from_u8(protocol).ok_or(unknown("protocol", protocol))?;
         let known = || ServiceKind::from_u8(service).ok_or(unknown("service", service));
         let service = (service != 0).then(known).transpose()?;
-        Ok(Self { cluster, keyspace, service, protocol, place, clock, revision, keys, partial })
+        Ok(Self { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial })
     }
 }

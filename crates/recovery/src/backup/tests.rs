@@ -78,7 +78,7 @@ fn what_is_written_is_read_and_ends_as_etcds_snapshots_do() {
         let found = read(&file).unwrap();
         let Some(Found::Head(head)) = found.first() else { panic!("{found:?}") };
         assert_eq!((head.cluster, head.keyspace), (ClusterId(7), KEYSPACE));
-        assert_eq!((head.place, head.clock, head.keys), (snapshot.place(), keys, keys));
+        assert_eq!((head.place, head.log_time, head.keys), (snapshot.place(), keys, keys));
         assert_eq!(head.revision, snapshot.revision());
         let (mut count, mut bytes) = (0, 0);
         for chunk in &found[1..found.len() - 1] {

@@ -41,12 +41,12 @@ impl Writing {
     /// The backup of this state of a keyspace, made in `cluster`.
     #[must_use]
     pub fn new(cluster: ClusterId, keyspace: KeyspaceId, snapshot: Snapshot) -> Self {
-        let (place, clock) = (snapshot.place(), snapshot.clock());
+        let (place, log_time) = (snapshot.place(), snapshot.log_time());
         let (revision, keys) = (snapshot.revision(), snapshot.keys());
         let (service, protocol, partial) =
             (snapshot.service(), snapshot.protocol(), snapshot.is_partial());
         let head =
-            Head { cluster, keyspace, service, protocol, place, clock, revision, keys, partial };
+            Head { cluster, keyspace, service, protocol, place, log_time, revision, keys, partial };
         let ahead = Some(snapshot.clone());
         let contents = contents(&head);
         let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
@@ -111,7 +111,7 @@ pub(super) fn contents(head: &Head) -> Contents {
         group,
         index,
         ballot,
-        clock: head.clock,
+        log_time: head.log_time,
         chunks: Vec::new(),
         service: head.service.map_or(0, |it| it as u8),
         protocol: head.protocol as u8,

@@ -158,9 +158,10 @@ impl Importer {
         }
         self.states.insert(group);
         let (ballot, promise) = Protocol::bootstrap(protocol);
-        let (index, clock, chunks) = (head.place.index, head.clock, Vec::new());
+        let (index, log_time, chunks) = (head.place.index, head.log_time, Vec::new());
         let (service, protocol) = (head.service.map_or(0, |it| it as u8), protocol as u8);
-        let contents = Contents { group, index, ballot, clock, chunks, service, protocol, members };
+        let contents =
+            Contents { group, index, ballot, log_time, chunks, service, protocol, members };
         let here = self.metadata.keyspaces().shard(group);
         if here.is_none_or(|shard| shard.nodes.contains(&self.owner.node)) {
             let restoring = StateRestore::new(group, service);
@@ -243,7 +244,7 @@ impl Importer {
             service,
             protocol,
             place,
-            clock: 0,
+            log_time: 0,
             revision,
             keys: 0,
             partial: true,
@@ -283,10 +284,10 @@ impl Importer {
         let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
         let (ballot, promise) = Protocol::bootstrap(protocol);
         let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
-        let (index, clock, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
+        let (index, log_time, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
         let (protocol, members) = (protocol as u8, Bytes::new());
         let contents =
-            Contents { group, index, ballot, clock, chunks, service: 0, protocol, members };
+            Contents { group, index, ballot, log_time, chunks, service: 0, protocol, members };
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
         self.groups.push((contents, self.owner.incarnation, promise));
         Ok(())

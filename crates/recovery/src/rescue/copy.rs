@@ -19,7 +19,7 @@ pub(super) struct GroupCopy {
     pub(super) protocol: ProtocolKind,
     machine: GroupMachine,
     place: Place,
-    clock: u64,
+    log_time: u64,
     /// Whether the replica was an initial member or has received the group's state since. A newly added replica that
     /// has received nothing does not know what the group held.
     initialized: bool,
@@ -36,13 +36,13 @@ impl GroupCopy {
         stable: Stable,
     ) -> Self {
         let protocol = state.protocol.unwrap_or(protocol);
-        let Restored { machine, place, clock, members, .. } = state;
+        let Restored { machine, place, log_time, members, .. } = state;
         let initialized = members.is_some() || group <= GroupId::DEFAULT;
         let accepted = stable.accepted.iter().copied().map(Some).chain(core::iter::repeat(None));
         let entry =
             |(entry, accepted): (Entry, Option<Ballot>)| (accepted.unwrap_or(entry.ballot), entry);
         let entries = stable.entries.into_iter().zip(accepted).map(entry).collect();
-        Self { protocol, machine, place, clock, initialized, entries }
+        Self { protocol, machine, place, log_time, initialized, entries }
     }
 
     /// An empty state, for a group of which no copy survived.
@@ -51,7 +51,7 @@ impl GroupCopy {
         let index = machine.applied().next();
         machine.service_mut().into_iter().for_each(|it| it.skip(index));
         let place = Place { index, ..Place::default() };
-        Self { protocol, machine, place, clock: 0, initialized: false, entries: Vec::new() }
+        Self { protocol, machine, place, log_time: 0, initialized: false, entries: Vec::new() }
     }
 
     /// The last log position, ordered as in elections.
@@ -65,7 +65,7 @@ impl GroupCopy {
     }
 
     pub(super) fn into_state(self) -> (GroupMachine, Index, u64) {
-        (self.machine, self.place.index, self.clock)
+        (self.machine, self.place.index, self.log_time)
     }
 
     /// Whether nothing was ever written.
@@ -97,7 +97,7 @@ impl GroupCopy {
             };
             self.machine.apply(&entry, &|| false).map_err(unknown)?;
             self.place = entry.place(self.place.ballot);
-            self.clock = self.clock.max(entry.clock);
+            self.log_time = self.log_time.max(entry.log_time);
         }
         Ok(self)
     }

@@ -105,7 +105,7 @@ fn write_chunks(
     raise: u64,
 ) -> Result<Contents, RescueError> {
     let protocol = copy.protocol as u8;
-    let (mut machine, index, clock) = copy.into_state();
+    let (mut machine, index, log_time) = copy.into_state();
     match &mut machine {
         GroupMachine::Metadata(state) => *state = metadata.clone(),
         other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
@@ -120,5 +120,5 @@ fn write_chunks(
     }
     let (ballot, members) = (Ballot::ZERO, Bytes::new());
     let service = machine.kind().map_or(0, |it| it as u8);
-    Ok(Contents { group, index, ballot, clock, chunks, service, protocol, members })
+    Ok(Contents { group, index, ballot, log_time, chunks, service, protocol, members })
 }

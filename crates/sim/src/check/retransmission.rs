@@ -118,7 +118,7 @@ mod tests {
             index: Index(index),
             ballot: Ballot::default(),
             kind: EntryKind::Command,
-            clock: 0,
+            log_time: 0,
             body: Bytes::from(vec![0; 10_000]),
         };
         let entries: Vec<Entry> = indexes.map(entry).collect();

@@ -75,7 +75,13 @@ mod tests {
 
     fn entry(index: u64, body: &'static str) -> Entry {
         let ballot = Ballot::new(1, NodeId(1));
-        Entry { index: Index(index), ballot, kind: EntryKind::Command, clock: 0, body: body.into() }
+        Entry {
+            index: Index(index),
+            ballot,
+            kind: EntryKind::Command,
+            log_time: 0,
+            body: body.into(),
+        }
     }
 
     #[test]

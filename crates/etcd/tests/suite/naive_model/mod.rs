@@ -30,11 +30,11 @@ fn apply_numbered(
     sequence: Option<(u64, u64)>,
 ) -> Result<Response, RequestError> {
     let body = encode(&Envelope { sequence, ..Envelope::default() }, command);
-    machine.run(clock_at(machine.applied().next()), &body)
+    machine.run(log_time_at(machine.applied().next()), &body)
 }
 
 /// The log's clock at an index, in milliseconds: a second an entry.
-const fn clock_at(index: Index) -> u64 {
+const fn log_time_at(index: Index) -> u64 {
     index.0 * 1_000
 }
 
@@ -96,7 +96,7 @@ fn the_machine_does_what_the_naive_one_does() {
             let again = sequence.is_some_and(|(client, it)| {
                 naive.last_write.get(&client).is_some_and(|last_write| last_write.0 == it)
             });
-            let log_time = clock_at(machine.applied().next());
+            let log_time = log_time_at(machine.applied().next());
             let wanted = match sequence {
                 Some(sequence) => naive.apply_numbered(command, log_time, sequence),
                 None => Ok(naive.apply(command, log_time)),
@@ -224,7 +224,7 @@ proptest! {
         let (mut machine, mut naive) = (Machine::new(KeyspaceId(0)), Naive::new());
         for command in &commands {
             apply(&mut machine, command);
-            naive.apply(command, clock_at(machine.applied()));
+            naive.apply(command, log_time_at(machine.applied()));
         }
         let (mut seen, mut next) = (Vec::new(), Revision(from));
         if let Some(oldest) = naive.compacted.filter(|oldest| next < *oldest) {

@@ -88,10 +88,10 @@ pub enum DecodedRecord {
 pub fn encode_header(record: &Record, link: &RecordLink, seal: &Seal, out: &mut Vec<u8>) -> u64 {
     base::invariant!(I31, link.durable < link.lsn);
     let mut distance = 0;
-    let (kind, entry_kind, index, ballot, clock, flags) = match record.kind {
-        RecordKind::Entry { index, ballot, entry_kind, clock, distance: below, cut } => {
+    let (kind, entry_kind, index, ballot, log_time, flags) = match record.kind {
+        RecordKind::Entry { index, ballot, entry_kind, log_time, distance: below, cut } => {
             distance = below;
-            (KIND_ENTRY, entry_kind, index, ballot, clock, if cut { FLAG_CUT } else { 0 })
+            (KIND_ENTRY, entry_kind, index, ballot, log_time, if cut { FLAG_CUT } else { 0 })
         }
         RecordKind::Vote { ballot } => (KIND_VOTE, 0, Index::ZERO, ballot, 0, 0),
         RecordKind::Watermark => (KIND_WATERMARK, 0, Index::ZERO, Ballot::ZERO, 0, 0),
@@ -100,10 +100,10 @@ pub fn encode_header(record: &Record, link: &RecordLink, seal: &Seal, out: &mut 
             (KIND_RESTORE, 0, index, ballot, 0, if keep { FLAG_KEEP } else { 0 })
         }
         RecordKind::Cut { index } => (KIND_CUT, 0, index, Ballot::ZERO, 0, 0),
-        RecordKind::Slot { index, accepted, entry_kind, clock, distance: below, inherited } => {
+        RecordKind::Slot { index, accepted, entry_kind, log_time, distance: below, inherited } => {
             distance = below;
             let flags = if inherited { FLAG_INHERITED } else { 0 };
-            (KIND_SLOT, entry_kind, index, accepted, clock, flags)
+            (KIND_SLOT, entry_kind, index, accepted, log_time, flags)
         }
         // The first index is stored in the clock field.
         RecordKind::Again { first, last, accepted, distance: below } => {
@@ -127,7 +127,7 @@ pub fn encode_header(record: &Record, link: &RecordLink, seal: &Seal, out: &mut 
     out.put_u64(index.0);
     out.put_u64(ballot.round);
     out.put_u64(ballot.node.0);
-    out.put_u64(clock);
+    out.put_u64(log_time);
     out.put_u64(link.prev_hash);
     out.put_u32(record.body.len() as u32);
     out.put_u32(crc32c(&record.body));
@@ -202,7 +202,7 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
     let era = Era(reader.u64()?);
     let index = Index(reader.u64()?);
     let ballot = Ballot::new(reader.u64()?, NodeId(reader.u64()?));
-    let clock = reader.u64()?;
+    let log_time = reader.u64()?;
     let link = RecordLink { lsn, durable, prev_hash: reader.u64()? };
     let body_bytes = reader.u32()? as usize;
     let body_crc = reader.u32()?;
@@ -218,7 +218,7 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
     let kind = match kind {
         KIND_ENTRY => {
             let cut = flags & FLAG_CUT != 0;
-            RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }
+            RecordKind::Entry { index, ballot, entry_kind, log_time, distance, cut }
         }
         KIND_VOTE => RecordKind::Vote { ballot },
         KIND_WATERMARK if index == Index::ZERO => RecordKind::Watermark,
@@ -230,10 +230,10 @@ fn parse(header: Bytes) -> Result<HeaderFields, CodecError> {
             if inherited && body_bytes < ORIGIN_BYTES {
                 return Err(CodecError::Invalid { what: "body length", got: body_bytes as u64 });
             }
-            RecordKind::Slot { index, accepted, entry_kind, clock, distance, inherited }
+            RecordKind::Slot { index, accepted, entry_kind, log_time, distance, inherited }
         }
         KIND_AGAIN => {
-            RecordKind::Again { first: Index(clock), last: index, accepted: ballot, distance }
+            RecordKind::Again { first: Index(log_time), last: index, accepted: ballot, distance }
         }
         other => return Err(CodecError::Invalid { what: "record kind", got: u64::from(other) }),
     };

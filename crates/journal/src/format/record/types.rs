@@ -18,7 +18,7 @@ pub enum RecordKind {
         /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
         /// The leader's clock when it was proposed.
-        clock: u64,
+        log_time: u64,
         /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
         /// Entries of this group with an older LSN, at this index or above, are invalid.
@@ -61,7 +61,7 @@ pub enum RecordKind {
         /// The entry kind, as numbered by the protocol.
         entry_kind: u8,
         /// The leader's clock when it was first proposed.
-        clock: u64,
+        log_time: u64,
         /// The entries in this log are known to be committed up to `index - distance`; 0 means unknown.
         distance: u32,
         /// It was first proposed under another ballot: the body begins with that

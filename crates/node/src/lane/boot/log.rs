@@ -138,8 +138,8 @@ fn stable(
     durable: Lsn,
     healing: bool,
 ) -> Result<Stable, BootError> {
-    let (base, base_clock) = (state.place, state.clock);
-    let empty = Stable { base, base_clock, durable, ..Stable::default() };
+    let (base, base_log_time) = (state.place, state.log_time);
+    let empty = Stable { base, base_log_time, durable, ..Stable::default() };
     let Some(mut found) = found else {
         // A new log does not reach back to the older checkpoint. It must record that, or it would appear complete if
         // the newest checkpoint became corrupt.
@@ -173,8 +173,8 @@ fn stable(
         }
         let kind = EntryKind::from_u8(entry.entry_kind)
             .ok_or_else(|| bad(index, "its kind is unknown; a newer version wrote it"))?;
-        let (ballot, clock, body) = (entry.ballot, entry.clock, entry.body);
-        entries.push(Entry { index, ballot, kind, clock, body });
+        let (ballot, log_time, body) = (entry.ballot, entry.log_time, entry.body);
+        entries.push(Entry { index, ballot, kind, log_time, body });
     }
     let committed = found.committed;
     Ok(Stable { vote, entries, accepted, committed, ..empty })

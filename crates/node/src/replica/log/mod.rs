@@ -89,7 +89,7 @@ impl ReplicatedLog {
         let sender =
             if let Input::ProtocolMessage { from, .. } = &input { Some(*from) } else { None };
         self.outbox.lsn = turn.wal.last_lsn();
-        self.protocol.step(turn.now, input, &mut self.outbox);
+        self.protocol.step(turn.group_time, input, &mut self.outbox);
         (self.has_output, self.dirty) = (true, true);
         if let (Some(from), Some(why)) = (sender, self.outbox.dropped.take()) {
             turn.out.push(Action::Note(Note::Dropped { from, why }));
@@ -106,7 +106,7 @@ impl ReplicatedLog {
         if turn.wal.pending_bytes() > self.pending_bytes_max {
             // The queue of a hung disk must not grow without bound.
             base::sometimes!(DiskBehind);
-            self.queue_full.get_or_insert((turn.now, turn.wal.durable()));
+            self.queue_full.get_or_insert((turn.group_time, turn.wal.durable()));
             return Err(Refusal::Busy);
         }
         self.submit(turn, |id| Input::Propose { id, kind, body })
@@ -177,7 +177,7 @@ impl ReplicatedLog {
     pub(super) fn check_queue_stuck(&mut self, turn: &TurnContext<'_>) -> bool {
         let Some((since, durable)) = self.queue_full else { return false };
         let advanced = turn.wal.durable() > durable;
-        let late = turn.now.since(since) >= self.election_timeout * STALL_ELECTIONS;
+        let late = turn.group_time.since(since) >= self.election_timeout * STALL_ELECTIONS;
         self.queue_full.take_if(|_| advanced);
         late && !advanced
     }
@@ -259,14 +259,14 @@ impl ReplicatedLog {
 fn record_of(write: Write) -> (RecordKind, Bytes) {
     match write {
         Write::Entry { entry, cut, committed } => {
-            let Entry { index, ballot, kind, clock, body } = entry;
+            let Entry { index, ballot, kind, log_time, body } = entry;
             let (entry_kind, distance) = (kind as u8, slot::distance(index, committed));
-            (RecordKind::Entry { index, ballot, entry_kind, clock, distance, cut }, body)
+            (RecordKind::Entry { index, ballot, entry_kind, log_time, distance, cut }, body)
         }
         Write::Slot { entry, accepted, committed } => {
-            let Entry { index, ballot, kind, clock, body } = entry;
+            let Entry { index, ballot, kind, log_time, body } = entry;
             let entry_kind = kind as u8;
-            SlotRecord { index, ballot, accepted, entry_kind, clock, committed, body }.record()
+            SlotRecord { index, ballot, accepted, entry_kind, log_time, committed, body }.record()
         }
         Write::Again { first, last, accepted, committed } => {
             (slot::again((first, last), accepted, committed), Bytes::new())

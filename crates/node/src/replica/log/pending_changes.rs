@@ -27,7 +27,7 @@ pub(crate) fn reason_to_reject(
     metadata: &Metadata,
     body: &Bytes,
 ) -> Option<NotProposed> {
-    let is_heard = |node| turn.connectivity.hears(turn.clock, node);
+    let is_heard = |node| turn.connectivity.hears(turn.now, node);
     let change = match Change::decode(body).ok()? {
         Change::Join(member) => members::Change::Add(member.id, 0),
         Change::Promote(node) => members::Change::Promote(node),
@@ -47,7 +47,7 @@ pub(crate) fn reason_to_reject(
         return Some(NotProposed::NotLeader);
     }
     let is_promotion = matches!(change, members::Change::Promote(_));
-    match log.protocol().would(turn.now, change).err()? {
+    match log.protocol().would(turn.group_time, change).err()? {
         // It was added a moment ago.
         ChangeError::Unknown(node) if metadata.learns(node) && is_promotion => {
             Some(NotProposed::LearnerBehind)

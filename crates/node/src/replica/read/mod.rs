@@ -86,7 +86,7 @@ impl ReadPath {
                 .gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
         }
         if self.pending.any_gathered() {
-            let id = self.pending.start_batch(turn.clock);
+            let id = self.pending.start_batch(turn.now);
             log.step(turn, Input::Read { id });
         }
     }
@@ -154,11 +154,11 @@ impl ReadPath {
         lacks_state: bool,
     ) {
         let RestartGuard::Waiting { until, asked } = self.guard else { return };
-        if until > turn.now {
+        if until > turn.group_time {
             return;
         }
         self.guard = if log.leader().is_some() || lacks_state {
-            RestartGuard::Waiting { until: turn.now + log.election_timeout, asked }
+            RestartGuard::Waiting { until: turn.group_time + log.election_timeout, asked }
         } else {
             RestartGuard::TimedOut { asked }
         };
@@ -288,7 +288,7 @@ impl ReadPath {
         let Some(((table, _), request)) = session_table(&state.machine).zip(query.session()) else {
             return;
         };
-        match (state.sessions.answer(request, table, turn.now), origin) {
+        match (state.sessions.answer(request, table, turn.group_time), origin) {
             (SessionOutcome::Status(status), ReadOrigin::Client(id)) => {
                 self.complete(turn, log, state, (id, query), status)
             }
@@ -346,7 +346,9 @@ impl ReadPath {
         number: u64,
     ) {
         let Some((table, log_time)) = session_table(&state.machine) else { return };
-        for ((origin, query), _) in state.sessions.on_committed(number, table, log_time, turn.now) {
+        for ((origin, query), _) in
+            state.sessions.on_committed(number, table, log_time, turn.group_time)
+        {
             self.serve_as_leader(turn, log, state, origin, &query);
         }
     }

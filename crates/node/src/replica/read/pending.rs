@@ -73,13 +73,13 @@ impl Reads {
     }
 
     /// Closes the current batch and returns the id of its read index request.
-    pub(crate) fn start_batch(&mut self, clock: Time) -> RequestId {
+    pub(crate) fn start_batch(&mut self, now: Time) -> RequestId {
         self.last_question += 1;
         let question = RequestId(self.last_question);
         // The next turn has about as many.
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
-        self.asked.insert(question, ReadBatch { requested: clock, reads });
+        self.asked.insert(question, ReadBatch { requested: now, reads });
         question
     }
 

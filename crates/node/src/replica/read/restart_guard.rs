@@ -34,8 +34,8 @@ pub(crate) enum RestartGuard {
 }
 
 impl RestartGuard {
-    pub(crate) fn new(now: Time, patience: Duration) -> Self {
-        let waits = Self::Waiting { until: now + patience * WAIT_ELECTIONS, asked: false };
+    pub(crate) fn new(group_time: Time, patience: Duration) -> Self {
+        let waits = Self::Waiting { until: group_time + patience * WAIT_ELECTIONS, asked: false };
         base::mutant!(StaleReadAfterRestart, waits, Self::CaughtUp)
     }
 

@@ -179,12 +179,16 @@ impl WritePath {
     /// The leader did not propose a forwarded command, so it may be retried.
     pub(super) fn on_not_proposed(
         &mut self,
-        now: Time,
+        group_time: Time,
         log: &mut ReplicatedLog,
         (from, call_id): (NodeId, CallId),
         why: NotProposed,
     ) {
-        let after = if log.leader() == Some(from) { now + log.unknown_timeout() } else { now };
+        let after = if log.leader() == Some(from) {
+            group_time + log.unknown_timeout()
+        } else {
+            group_time
+        };
         self.outcomes.extend(self.pending.on_not_proposed(from, call_id, why, after));
         log.dirty = true;
     }
@@ -206,22 +210,22 @@ impl WritePath {
     /// Decides the writes that were sent to former leaders, once an entry of the current one is applied.
     pub(super) fn resolve_old_writes(
         &mut self,
-        now: Time,
+        group_time: Time,
         log: &ReplicatedLog,
         state: &AppliedState,
     ) {
         // An entry of a former leader decides nothing: Multi-Paxos may still commit an older one after it.
         let ballot = state.place.ballot;
         if ballot == log.lead.ballot {
-            let (applied, until) = (state.machine.applied(), now + log.unknown_timeout());
+            let (applied, until) = (state.machine.applied(), group_time + log.unknown_timeout());
             let entry = |index| log.protocol().entry(index);
             self.pending.on_begun(ballot, applied, entry, until, &mut self.outcomes);
         }
     }
 
     pub(super) fn on_timeout(&mut self, turn: &TurnContext<'_>, log: &ReplicatedLog) {
-        let times = (turn.now, turn.now + log.unknown_timeout());
-        let is_heard = |node| turn.connectivity.hears(turn.clock, node);
+        let times = (turn.group_time, turn.group_time + log.unknown_timeout());
+        let is_heard = |node| turn.connectivity.hears(turn.now, node);
         self.pending.on_timeout(times, is_heard, &mut self.outcomes);
     }
 
@@ -232,22 +236,29 @@ impl WritePath {
         log: &mut ReplicatedLog,
         state: &mut AppliedState,
     ) {
-        if log.leader().is_none() || turn.now < self.housekeeping_after {
+        if log.leader().is_none() || turn.group_time < self.housekeeping_after {
             return;
         }
         let AppliedState { machine, policy, .. } = state;
         let body = machine.housekeeping(turn.own, log.leads()).or_else(|| {
-            policy.as_mut()?.housekeeping(machine.service()?, log.me, log.leads(), turn.clock)
+            policy.as_mut()?.housekeeping(machine.service()?, log.me, log.leads(), turn.now)
         });
         if let Some(body) = body {
-            self.housekeeping_after = turn.now + log.election_timeout * HOUSEKEEPING_TIMEOUTS;
+            self.housekeeping_after =
+                turn.group_time + log.election_timeout * HOUSEKEEPING_TIMEOUTS;
             self.write(turn, log, machine, WriteOrigin::Housekeeping, body);
         }
     }
 
     /// After a failure the next command waits: the leader would reject it too.
-    pub(super) fn on_housekeeping_done(&mut self, now: Time, log: &ReplicatedLog, applied: bool) {
-        self.housekeeping_after = if applied { now } else { now + log.unknown_timeout() };
+    pub(super) fn on_housekeeping_done(
+        &mut self,
+        group_time: Time,
+        log: &ReplicatedLog,
+        applied: bool,
+    ) {
+        self.housekeeping_after =
+            if applied { group_time } else { group_time + log.unknown_timeout() };
     }
 
     /// Delays the response to this request until discarded history has been freed.

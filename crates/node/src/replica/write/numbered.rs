@@ -83,7 +83,7 @@ mod tests {
             index: Index(index),
             ballot: BEFORE,
             kind: EntryKind::Command,
-            clock: 0,
+            log_time: 0,
             body: Bytes::from(vec![*client, *sequence]),
         };
         (1..).zip(numbers).map(entry).collect()

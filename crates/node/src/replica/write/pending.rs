@@ -346,17 +346,17 @@ impl Writes {
     /// still heard.
     pub(crate) fn on_timeout(
         &mut self,
-        (now, again): (Time, Time),
+        (group_time, again): (Time, Time),
         heard: impl Fn(NodeId) -> bool,
         outcomes: &mut Vec<WriteOutcome>,
     ) {
-        if self.unknown_until.is_some_and(|unknown_until| unknown_until <= now) {
+        if self.unknown_until.is_some_and(|unknown_until| unknown_until <= group_time) {
             for it in self.forwarded.values_mut().filter(|it| heard(it.to)) {
                 it.until = it.until.map(|until| until.max(again));
             }
-            self.give_up(|it| it.until.is_some_and(|until| until <= now), outcomes);
+            self.give_up(|it| it.until.is_some_and(|until| until <= group_time), outcomes);
         }
-        self.retry_rejected(|after| after <= now);
+        self.retry_rejected(|after| after <= group_time);
     }
 
     /// When [`Writes::on_timeout`] has something to do.
@@ -493,7 +493,7 @@ mod tests {
             index: Index(index),
             ballot: BALLOT,
             kind: consensus::entry::EntryKind::Command,
-            clock: 0,
+            log_time: 0,
             body: Bytes::from_static(body),
         };
         let log: Vec<Entry> = (base + 1..).zip(bodies).map(entry).collect();

@@ -11,14 +11,14 @@ pub fn check(replay: &Replay, fast: u64) -> Option<Violation> {
     let mut before = 0;
     for (place, step) in replay.steps.iter().enumerate() {
         let passed = step.at.time.since(Time::ZERO).as_millis() * u128::from(fast) / 1_000;
-        if step.clock < before || u128::from(step.clock) > passed + 1 {
+        if step.log_time < before || u128::from(step.log_time) > passed + 1 {
             let what = format!(
                 "log time {} at {place}, after {before}, when {passed} ms had passed",
-                step.clock
+                step.log_time
             );
             return Some(Violation::new("clock", what));
         }
-        before = step.clock;
+        before = step.log_time;
     }
     None
 }
@@ -30,7 +30,7 @@ mod tests {
 
     fn good(clocks: [u64; 2], fast: u64) -> bool {
         let mut lines = [line(None, None, 100, &put("a")), line(None, None, 200, &put("b"))];
-        lines.iter_mut().zip(clocks).for_each(|(line, clock)| line.entry.clock = clock);
+        lines.iter_mut().zip(clocks).for_each(|(line, clock)| line.entry.log_time = clock);
         check(&replay(&lines), fast).is_none()
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn line(
         kind: EntryKind::Command,
         // Far ahead of the world's, so that a lease that a test wants to see end too
         // early has had its time by the log's clock.
-        clock: millis * 1_000,
+        log_time: millis * 1_000,
         body: ::model::machine::entry::encode::<etcd::Data>(&envelope, command),
     };
     AppliedEntry { entry, at: at(millis) }

@@ -15,7 +15,7 @@ pub struct ReplayStep {
     /// When the entry was first applied.
     pub at: Timestamp,
     /// The entry's log time, in milliseconds.
-    pub clock: u64,
+    pub log_time: u64,
     /// The command and its expected reply; `None` if the entry is not a command, or is rejected for its rights or
     /// its sequence number.
     pub done: Option<AppliedCommand>,
@@ -55,7 +55,7 @@ impl Replay {
         let mut model = Model::default();
         let first = ReplayStep {
             at: Timestamp::default(),
-            clock: 0,
+            log_time: 0,
             done: None,
             opens: false,
             revision: model.revision(),
@@ -76,7 +76,7 @@ impl Replay {
                     Ok((envelope, Payload::Command(_))) if envelope.auth_revision < fence => None,
                     Ok((envelope, Payload::Command(command))) => {
                         let (asked, number) = (asked(envelope.wall_ms), envelope.sequence);
-                        let reply = model.apply(number, entry.clock, &command).ok();
+                        let reply = model.apply(number, entry.log_time, &command).ok();
                         reply.map(|reply| AppliedCommand { asked, number, command, reply })
                     }
                 },
@@ -85,7 +85,7 @@ impl Replay {
             let opens = entry.kind == EntryKind::Open;
             steps.push(ReplayStep {
                 at: *at,
-                clock: entry.clock,
+                log_time: entry.log_time,
                 done,
                 opens,
                 revision,

@@ -76,13 +76,13 @@ impl Model {
     pub fn apply(
         &mut self,
         number: SequenceNumber,
-        clock: u64,
+        log_time: u64,
         command: &Command,
     ) -> Result<etcd::Response, model::BadRequest> {
-        let Some((client, number)) = number else { return Ok(self.run(clock, command)) };
+        let Some((client, number)) = number else { return Ok(self.run(log_time, command)) };
         let (last, kept) = self.last.get(&client).cloned().unwrap_or_default();
         if number == last + 1 {
-            let reply = self.run(clock, command);
+            let reply = self.run(log_time, command);
             let kept = (size(&reply) <= SEQUENCE_REPLY_BYTES_MAX).then(|| reply.clone());
             self.last.insert(client, (number, kept));
             return Ok(reply);
@@ -91,7 +91,7 @@ impl Model {
             && let Some(reply) = kept
         {
             if let Ok(OpResult::LeaseGrant { id, .. }) = &reply.result {
-                Rc::make_mut(&mut self.unversioned).renew(*id, clock);
+                Rc::make_mut(&mut self.unversioned).renew(*id, log_time);
             }
             return Ok(reply);
         }
@@ -99,8 +99,8 @@ impl Model {
         Err(if again { model::BadRequest::SequenceOld } else { model::BadRequest::SequenceGap })
     }
 
-    fn run(&mut self, clock: u64, command: &Command) -> etcd::Response {
-        let result = self.refused(command).map_or_else(|| self.act(clock, command), Err);
+    fn run(&mut self, log_time: u64, command: &Command) -> etcd::Response {
+        let result = self.refused(command).map_or_else(|| self.act(log_time, command), Err);
         etcd::Response { revision: self.revision(), result }
     }
 
@@ -112,7 +112,7 @@ impl Model {
         self.unversioned.alarms.iter().any(|alarm| alarm.kind == kind)
     }
 
-    fn act(&mut self, clock: u64, command: &Command) -> Result<OpResult, KvError> {
+    fn act(&mut self, log_time: u64, command: &Command) -> Result<OpResult, KvError> {
         let now = self.revision();
         match command {
             Command::Put(_) | Command::DeleteRange(_) | Command::Txn(_) => {
@@ -143,7 +143,7 @@ impl Model {
                 }
                 let unversioned = Rc::make_mut(&mut self.unversioned);
                 unversioned.leases.insert(it.id, it.ttl_s);
-                unversioned.renew(it.id, clock);
+                unversioned.renew(it.id, log_time);
                 Ok(OpResult::LeaseGrant { id: it.id, ttl_s: it.ttl_s })
             }
             Command::LeaseRevoke { id } => {
@@ -151,7 +151,7 @@ impl Model {
             }
             Command::LeaseExpire { ids } => {
                 let over = |model: &Self, id| {
-                    model.unversioned.over.get(&id).is_some_and(|at| *at <= clock)
+                    model.unversioned.over.get(&id).is_some_and(|at| *at <= log_time)
                 };
                 let mut ended = ids.clone();
                 ended.retain(|id| over(self, *id) && self.end(*id));
@@ -162,10 +162,10 @@ impl Model {
                 if *new_leader {
                     let all: BTreeSet<i64> = unversioned.leases.keys().copied().collect();
                     all.difference(&unversioned.fixed.clone())
-                        .for_each(|id| unversioned.renew(*id, clock));
+                        .for_each(|id| unversioned.renew(*id, log_time));
                     unversioned.fixed = all;
                 }
-                ids.iter().for_each(|id| unversioned.renew(*id, clock));
+                ids.iter().for_each(|id| unversioned.renew(*id, log_time));
                 Ok(OpResult::LeaseRenew)
             }
             Command::Alarm(it) => {
@@ -271,11 +271,11 @@ mod tests {
             let envelope =
                 Envelope { keyspace: KeyspaceId(1), sequence: number, ..Envelope::default() };
             let body = ::model::machine::entry::encode::<etcd::Data>(&envelope, &command);
-            let clock = index * 100;
-            let reply = machine.apply(Index(index), clock, &body, &|| true).unwrap();
+            let log_time = index * 100;
+            let reply = machine.apply(Index(index), log_time, &body, &|| true).unwrap();
             assert_eq!(
                 reply,
-                model.apply(number, clock, &command).map(Some).map_err(Into::into),
+                model.apply(number, log_time, &command).map(Some).map_err(Into::into),
                 "{command:?}"
             );
             assert_eq!(machine.store.compacted(), model.unversioned.compacted);

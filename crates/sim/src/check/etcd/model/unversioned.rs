@@ -21,10 +21,10 @@ pub struct Unversioned {
 }
 
 impl Unversioned {
-    /// Restarts the TTL of a lease, if it exists, at `clock`.
-    pub(super) fn renew(&mut self, id: i64, clock: u64) {
+    /// Restarts the TTL of a lease, if it exists, at `log_time`.
+    pub(super) fn renew(&mut self, id: i64, log_time: u64) {
         if let Some(ttl_s) = self.leases.get(&id) {
-            self.over.insert(id, clock + ttl_s * 1_000);
+            self.over.insert(id, log_time + ttl_s * 1_000);
             self.fixed.remove(&id);
         }
     }

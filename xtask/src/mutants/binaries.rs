@@ -12,7 +12,7 @@ const BUILD: &str =
     "env CARGO_TARGET_DIR=target/mutants cargo test --release --features base/mutants";
 
 /// The crates whose integration tests kill mutants.
-const CRATES: &str = "-p sim -p explore -p consensus -p journal -p kv -p node";
+const CRATES: &str = "-p sim -p explore -p consensus -p journal -p etcd -p node";
 
 /// The environment variable that enables mutants.
 pub(super) const NAMED: &str = "TRIMARAN_MUTANT";
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_target_is_named_after_its_file_or_folder() {
         assert_eq!(name("crates/consensus/tests/random.rs"), "random");
-        assert_eq!(name("crates/kv/tests/rules/main.rs"), "rules");
+        assert_eq!(name("crates/etcd/tests/suite/main.rs"), "rules");
     }
 
     #[test]

@@ -53,7 +53,7 @@ const fn flips(name: &'static str) -> TargetedMutant {
 
 /// etcd's command semantics, rule by rule.
 const fn rules(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/kv/tests/rules/main.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/etcd/tests/suite/main.rs", protocol: "" }
 }
 
 /// Nodes that come and go, and shards that follow.

@@ -119,9 +119,9 @@ mod tests {
             ("d.rs", ""),
         ]);
         assert_eq!(found.len(), 1);
-        let cycle = "crates/kv/src/a.rs:1 → crates/kv/src/b.rs, \
-                    crates/kv/src/b.rs:2 → crates/kv/src/c/mod.rs, \
-                    crates/kv/src/c/mod.rs:1 → crates/kv/src/a.rs";
+        let cycle = "crates/etcd/src/a/mod.rs:1 → crates/etcd/src/b/mod.rs, \
+                    crates/etcd/src/b/mod.rs:2 → crates/etcd/src/c/mod/mod.rs, \
+                    crates/etcd/src/c/mod/mod.rs:1 → crates/etcd/src/a/mod.rs";
         assert!(found[0].contains(cycle), "{found:?}");
     }
 

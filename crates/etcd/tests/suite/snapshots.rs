@@ -202,7 +202,7 @@ fn small() -> Machine {
 fn a_small_state_to_the_byte() {
     let number = |number: u64| number.to_le_bytes();
     // Keyspace, applied, log time, fence, hash; revision, compacted.
-    let head = [0, 8, 80, 0, 0xcd74_8a36_30a1_c227, 6, 5].map(number);
+    let head = [0, 8, 80, 0, 0x54ef_0bb1_4db9_0220, 6, 5].map(number);
     let wanted: [(u8, &[&[u8]]); 4] = [
         (1, &[head.as_flattened(), b"\x01\xac\x02\x01"]),
         // Client 7 without a user wrote number 1 at index 5, and its response was a put at revision 5.

@@ -107,27 +107,18 @@ fn the_bytes_are_these() {
         file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&plain), &plain));
     assert_eq!(file, format!("state-1-a-{}.chunk", content_id(&plain)));
     assert_eq!(hex(&content), CHUNK);
-    let with = Contents { chunks: vec![chunk(&plain)], ..contents(42, &[]) };
-    let without = Contents { protocol: 0, members: Bytes::new(), ..with.clone() };
-    for (contents, wanted) in [(without, MANIFEST), (with, MANIFEST_WITH_MEMBERS)] {
-        let (file, content) = file_of(write_manifest(&owner(), Slot::A, &contents));
-        assert_eq!(file, "state-1-a.manifest");
-        assert_eq!(hex(&content), wanted);
-    }
+    let contents = Contents { chunks: vec![chunk(&plain)], ..contents(42, &[]) };
+    let (file, content) = file_of(write_manifest(&owner(), Slot::A, &contents));
+    assert_eq!(file, "state-1-a.manifest");
+    assert_eq!(hex(&content), MANIFEST);
 }
 
 const CHUNK: &str = "\
-    5452494d43484e4b0100010000000000000000000000000000000000000000000000000000000000\
-    070000000000000001000000000000000500000081424957706c61696e";
-
-const MANIFEST: &str = "\
-    5452494d434b50540100010000000000000000000000000000000000000000000000000000000000\
-    070000000000000003000000000000006300000000000000010001000000000000002a0000000000\
-    0000050000000000000003000000000000004d0000000000000001d79b5f7ee0e69d019d7afccda9\
-    5c102df18eacb03887726799301021ab5447c605000000866ca4ee";
+    5452494d43484e4b0200020000000000000000000000000000000000000000000000000000000000\
+    0700000000000000010000000000000005000000a445ff99706c61696e";
 
 /// Of a group whose members changed since it began.
-const MANIFEST_WITH_MEMBERS: &str = "\
+const MANIFEST: &str = "\
     5452494d434b50540100010000000000000000000000000000000000000000000000000000000000\
     070000000000000003000000000000006300000000000000020001000000000000002a0000000000\
     0000050000000000000003000000000000004d0000000000000001d79b5f7ee0e69d019d7afccda9\

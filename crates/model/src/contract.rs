@@ -29,9 +29,9 @@ pub trait Operation: Codec + Clone + Debug {
     /// receive a large result as a stream.
     fn has_large_response(&self, in_parts: bool) -> bool;
 
-    /// The shards that it needs, of a keyspace with more than one. A command needs exactly one.
+    /// The shards that it needs, of a keyspace with more than one ([`DataModel::SHARDED`]). A command needs exactly one.
     fn route(&self, _shards: &Shards) -> Result<Route, BadRequest> {
-        Ok(Route::One(0))
+        Err(BadRequest::SeveralShards)
     }
 }
 
@@ -41,7 +41,7 @@ pub trait Command: Operation {
     fn name(&self) -> &'static str;
 
     /// Whether it needs no space, and so runs even when the quota or the disk is exhausted.
-    fn is_free(&self) -> bool;
+    fn needs_no_space(&self) -> bool;
 
     /// The most bytes that applying it stores beyond its own size.
     fn copied_bytes(&self) -> usize;
@@ -166,6 +166,8 @@ pub struct Executed<R> {
 pub trait DataModel: Checkpoint + Default + Clone + Debug {
     /// The number that names this data model in log entries, checkpoints and backups. 0 is reserved.
     const SERVICE: u8;
+    /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
+    const SHARDED: bool = false;
     /// Its writes.
     type Command: Command;
     /// Its reads.

@@ -175,7 +175,7 @@ impl contract::Command for Command {
         "Add"
     }
 
-    fn is_free(&self) -> bool {
+    fn needs_no_space(&self) -> bool {
         true
     }
 

@@ -31,17 +31,15 @@ impl ServiceKind {
     }
 }
 
-/// Declares an enum with a variant for each service, which holds that service's `$name`, or a `$wrapper` of it.
+/// Declares an enum with a variant for each service, which holds that service's `$name`, or a `$wrapper` of its
+/// `Data`.
 macro_rules! per_service {
-    ($(#[$attribute:meta])* $enum:ident: $($wrapper:ident of)? ($name:ident)) => {
-        $crate::list::per_service! {
-            @ $(#[$attribute])* $enum,
-            Etcd($crate::list::per_service!(@ $($wrapper)? [etcd::$name])),
-            Counter($crate::list::per_service!(@ $($wrapper)? [$crate::counter::$name])),
-        }
+    ($(#[$attribute:meta])* $enum:ident: $name:ident) => {
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name),);
     };
-    (@ [$type:ty]) => { $type };
-    (@ $wrapper:ident [$type:ty]) => { $wrapper<$type> };
+    ($(#[$attribute:meta])* $enum:ident: $wrapper:ident<Data>) => {
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd($wrapper<etcd::Data>), Counter($wrapper<$crate::counter::Data>),);
+    };
     (@ $(#[$attribute:meta])* $enum:ident, $($service:ident($type:ty),)*) => {
         $(#[$attribute])*
         #[allow(missing_docs, clippy::large_enum_variant, reason = "one variant for each service")]
@@ -99,6 +97,14 @@ macro_rules! each {
 }
 
 pub(crate) use {each, per_service};
+
+impl ServiceKind {
+    /// Whether its keyspaces may have more than one shard.
+    #[must_use]
+    pub const fn is_sharded(self) -> bool {
+        each!(self => own::Data::SHARDED)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -17,37 +17,37 @@ pub use model::{BadRequest, Envelope, KeyRange, Need, Route, Shards};
 per_service! {
     /// A change to a service's state: the content of a log entry.
     #[derive(Clone, PartialEq, Eq, Debug)]
-    Command: (Command)
+    Command: Command
 }
 
 per_service! {
     /// A read request to a service.
     #[derive(Clone, PartialEq, Eq, Debug)]
-    Query: (Query)
+    Query: Query
 }
 
 per_service! {
     /// A service's response.
     #[derive(Clone, PartialEq, Eq, Debug)]
-    ServiceResponse: (Response)
+    ServiceResponse: Response
 }
 
 per_service! {
     /// Selects the changes that a watch receives. The `Ord` implementation is arbitrary.
     #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    Filter: (WatchFilter)
+    Filter: WatchFilter
 }
 
 per_service! {
     /// One change of a service's state.
     #[derive(Clone, PartialEq, Eq, Debug)]
-    Change: (Change)
+    Change: Change
 }
 
 per_service! {
     /// A batch of watch events: whole revisions in order, shared by all watches that receive the same batch.
     #[derive(Clone, PartialEq, Eq, Debug)]
-    Events: (Events)
+    Events: Events
 }
 
 /// Between nodes, a value is the number of its service and then that service's encoding.
@@ -109,8 +109,8 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.name())
     }
 
-    fn is_free(&self) -> bool {
-        each!(Command(it) = self => it.is_free())
+    fn needs_no_space(&self) -> bool {
+        each!(Command(it) = self => it.needs_no_space())
     }
 
     fn copied_bytes(&self) -> usize {

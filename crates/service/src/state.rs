@@ -16,25 +16,25 @@ use model::{Limits, Summary};
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
     #[derive(Clone, Debug)]
-    State: Machine of (Data)
+    State: Machine<Data>
 }
 
 per_service! {
     /// What a node does for a shard beside applying its log.
     #[derive(Debug)]
-    Policy: (Policy)
+    Policy: Policy
 }
 
 per_service! {
     /// A snapshot of a state, which yields chunks.
     #[derive(Clone, Debug)]
-    StateSnapshot: Frozen of (Data)
+    StateSnapshot: Frozen<Data>
 }
 
 per_service! {
     /// A restore in progress.
     #[derive(Debug)]
-    Restore: RestoreOf of (Data)
+    Restore: RestoreOf<Data>
 }
 
 impl State {
@@ -160,8 +160,8 @@ impl State {
 
     /// Whether an encoded entry needs no space; `None` if [`State::apply`] could not decode it.
     #[must_use]
-    pub fn is_free(&self, body: &Bytes) -> Option<bool> {
-        each!(State(it) = self => it.is_free(body))
+    pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
+        each!(State(it) = self => it.needs_no_space(body))
     }
 
     /// Frees about `budget` changes that are no longer retained, and returns whether more remain.

@@ -465,8 +465,8 @@ fn a_lease_that_is_renewed_after_its_end() {
 
 #[test]
 fn log_time_that_goes_back_or_is_too_fast() {
-    assert!(says(|it| it.log[4].entry.log_time = 1).contains("log_time: "));
-    assert!(says(|it| it.log[0].entry.log_time = 20).contains("log_time: "));
+    assert!(says(|it| it.log[4].entry.log_time = 1).contains("clock: "));
+    assert!(says(|it| it.log[0].entry.log_time = 20).contains("clock: "));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::metadata::{DependencyKind, Package};
 use super::tree::{RepoTree, SourceFile};
-use super::{Diagnostic, tokens};
+use super::{Diagnostic, IMPURE_CRATES, tokens};
 
 /// The allowed dependencies of each crate. All others are rejected.
 const DEPENDENCIES: &[(&str, &[&str])] = &[
@@ -89,21 +89,13 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
     ("api", &["etcd", "zookeeper", "consul"], "no API may lean on another one's quirks"),
 ];
 
-/// The external crates that a pure crate or the simulator may link. Crates without a row are unrestricted; licences
-/// are checked for all.
+/// The external crates that a pure crate or the simulator may link. A pure crate without a row may link only `bytes`;
+/// any other is unrestricted.
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
-    ("consensus", &["bytes"]),
-    ("model", &["bytes"]),
-    ("etcd", &["bytes"]),
     ("cluster", &[]),
-    ("journal", &["bytes"]),
     ("proto", &["prost", "tonic", "tonic-prost"]),
     ("api", &["bytes", "prost"]),
-    ("service", &["bytes"]),
-    ("metadata", &["bytes"]),
-    ("node", &["bytes"]),
-    ("recovery", &["bytes"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),
 ];
@@ -136,7 +128,11 @@ pub(super) fn manifest(package: &Package) -> Vec<Diagnostic> {
 }
 
 fn may_link(from: &str, to: &str, kind: DependencyKind) -> bool {
-    let Some(linked) = row(OUTSIDE, from) else { return true };
+    let Some(linked) =
+        row(OUTSIDE, from).or((!IMPURE_CRATES.contains(&from)).then_some(&["bytes"]))
+    else {
+        return true;
+    };
     match kind {
         DependencyKind::Normal => linked.contains(&to),
         DependencyKind::Build => false,

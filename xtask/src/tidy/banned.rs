@@ -2,7 +2,7 @@
 
 use super::metadata::Package;
 use super::tree::RepoTree;
-use super::{Diagnostic, PURE_CRATES};
+use super::{Diagnostic, IMPURE_CRATES};
 
 const NO_STD: &str = "#![cfg_attr(not(test), no_std)]";
 const PRINTS: &[&str] = &["print", "println", "eprint", "eprintln"];
@@ -12,7 +12,7 @@ const TOOLS: &[&str] = &["xtask", "bench", "protoc"];
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for source in tree.sources() {
-        let (file, pure) = (source.file, PURE_CRATES.contains(&source.crate_name));
+        let (file, pure) = (source.file, !IMPURE_CRATES.contains(&source.crate_name));
         let mut report =
             |line, message| found.push(Diagnostic::error(&file.path, line, "banned", message));
         if pure && source.module.is_empty() && !file.text.contains(NO_STD) {

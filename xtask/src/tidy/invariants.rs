@@ -140,8 +140,7 @@ mod tests {
         check(&tree).into_iter().map(|found| found.to_string()).collect()
     }
 
-    const ROW: &str =
-        "| I7 | revisions grow | crates/etcd/src/a/mod.rs | crates/etcd/src/a/mod.rs `they_grow` |\n";
+    const ROW: &str = "| I7 | revisions grow | crates/etcd/src/a/mod.rs | crates/etcd/src/a/mod.rs `they_grow` |\n";
 
     fn code(name: &str) -> String {
         format!("base::invariant!(\n {name},\n a < b); fn they_grow() {{}}")
@@ -150,7 +149,8 @@ mod tests {
     #[test]
     fn a_matching_catalog_passes() {
         assert_eq!(messages(&code("I7"), ROW), Vec::<String>::new());
-        let quoted = ROW.replacen("crates/etcd/src/a/mod.rs", "`crates/etcd/src/a/mod.rs` (`step`)", 1);
+        let quoted =
+            ROW.replacen("crates/etcd/src/a/mod.rs", "`crates/etcd/src/a/mod.rs` (`step`)", 1);
         assert_eq!(messages(&code("I7"), &quoted), Vec::<String>::new());
     }
 

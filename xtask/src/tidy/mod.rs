@@ -15,19 +15,19 @@ mod tree;
 use std::fmt;
 use xtask::Result;
 
-/// The crates without clock, sockets, files, threads, environment or randomness.
-const PURE_CRATES: &[&str] = &[
-    "base",
-    "consensus",
-    "model",
-    "etcd",
-    "cluster",
-    "journal",
-    "service",
-    "metadata",
-    "node",
-    "recovery",
-    "api",
+/// The crates that may use a clock, sockets, files, threads, the environment or randomness. All others are pure.
+const IMPURE_CRATES: &[&str] = &[
+    "bench",
+    "cli",
+    "client",
+    "diagnosis",
+    "explore",
+    "proto",
+    "server",
+    "sim",
+    "sim-view",
+    "tls",
+    "xtask",
 ];
 
 /// A violation of a rule.

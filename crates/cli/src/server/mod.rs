@@ -1,4 +1,4 @@
-//! `server`: runs one node, configured with etcd's flags. Uses `args` and `os`.
+//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help` and `os`.
 
 mod auto_tls;
 mod banner;

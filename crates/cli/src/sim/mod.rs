@@ -1,4 +1,4 @@
-//! `sim`: runs the deterministic simulator. Uses `args`.
+//! `sim`: runs the deterministic simulator. Uses `args` and `help`.
 
 pub(crate) mod args;
 mod progress;

@@ -1,4 +1,5 @@
 //! Executes commands against the state.
+//! It uses `response`, `read`, `store` and `request`.
 
 mod alarm;
 pub(crate) mod budget;

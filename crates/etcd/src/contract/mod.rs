@@ -1,4 +1,5 @@
 //! Implements [`model::contract`]: this is all that a node sees of etcd's data model.
+//! It uses all other folders.
 
 mod requests;
 
@@ -24,6 +25,7 @@ const RAISED: &[u8] = b"trimaran/raised";
 
 impl DataModel for Data {
     const SERVICE: u8 = 1;
+    const SHARDED: bool = true;
     type Command = Command;
     type Query = Query;
     type Response = Response;

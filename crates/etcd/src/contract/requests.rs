@@ -63,7 +63,7 @@ impl contract::Command for Command {
         }
     }
 
-    fn is_free(&self) -> bool {
+    fn needs_no_space(&self) -> bool {
         cost(self) == 0
     }
 

@@ -1,4 +1,5 @@
 //! What a node does for an etcd keyspace by itself: it enforces the quota and compacts old history.
+//! It uses `apply`, `store` and `request`.
 
 mod compactor;
 

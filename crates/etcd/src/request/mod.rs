@@ -1,4 +1,5 @@
 //! Commands and queries, independent of the client API: their types, validation, encoding and cost.
+//! It uses no other folder.
 
 pub(crate) mod check;
 mod encode;

@@ -1,4 +1,5 @@
 //! The response to a command or a query, and its encoding.
+//! It uses `read`, `store` and `request`.
 
 mod encode;
 

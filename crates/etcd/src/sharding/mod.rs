@@ -1,4 +1,5 @@
 //! What a keyspace with several shards needs: merged responses, and leases that are used in other shards.
+//! It uses `apply` and the folders below it.
 
 mod merge;
 mod references;

@@ -1,4 +1,5 @@
 //! Writes the state as chunks, and restores it from them.
+//! It uses `apply`, `store` and `request`.
 //!
 //! ```text
 //! head      revision u64 | compacted revision + 1 u64 | n v, n alarms

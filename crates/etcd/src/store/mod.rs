@@ -1,4 +1,5 @@
 //! The in-memory MVCC store: key versions and change history in persistent ordered trees.
+//! It uses no other folder.
 //!
 //! [`Store::put`] and [`Store::delete`] build a revision one change at a time, and [`Store::seal`] appends it to the
 //! history. Every read names a revision, so unsealed changes are visible to their own transaction, which reads at the

@@ -9,6 +9,7 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
+use model::codec::invalid;
 
 /// The first group id after the built-in groups.
 const FIRST_GROUP: GroupId = GroupId(GroupId::DEFAULT.0 + 1);
@@ -330,15 +331,12 @@ impl Shard {
     }
 }
 
-/// One byte holds the numbers of the protocol and, above these bits, of the service.
-const SERVICE_SHIFT: u32 = 4;
-
 /// Encodes a keyspace without the fields set at creation, such as groups and founders.
 pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
     bytes.put_bytes(keyspace.name.as_bytes());
     bytes.put_u8(keyspace.partition.delimiter);
     bytes.put_u8(keyspace.partition.depth);
-    bytes.put_u8(keyspace.protocol as u8 | (keyspace.service as u8) << SERVICE_SHIFT);
+    bytes.extend([keyspace.protocol as u8, keyspace.service as u8]);
     bytes.put_varint(keyspace.replicas as u64);
     bytes.put_varint(keyspace.shards.len() as u64);
     for shard in &keyspace.shards {
@@ -350,10 +348,10 @@ pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
 pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError> {
     let name = take_string(reader)?;
     let partition = Partition { delimiter: reader.u8()?, depth: reader.u8()? };
-    let got = reader.u8()?;
-    let invalid = CodecError::Invalid { what: "protocol or service", got: got.into() };
-    let protocol = ProtocolKind::from_u8(got % (1 << SERVICE_SHIFT)).ok_or(invalid)?;
-    let service = ServiceKind::from_u8(got >> SERVICE_SHIFT).ok_or(invalid)?;
+    let (protocol, service) = (reader.u8()?, reader.u8()?);
+    let protocol =
+        ProtocolKind::from_u8(protocol).map_or_else(|| invalid("protocol", protocol), Ok)?;
+    let service = ServiceKind::from_u8(service).map_or_else(|| invalid("service", service), Ok)?;
     let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
     let shards = take_list(reader, GROUPS_MAX, |reader| {
         let nodes = take_nodes(reader)?;

@@ -161,10 +161,10 @@ impl<M: DataModel> Machine<M> {
     /// Whether an encoded entry needs no space; `None` if [`Machine::apply`] could not decode it. An undecodable entry
     /// stops every replica, so call this before proposing a body from another node.
     #[must_use]
-    pub fn is_free(&self, body: &Bytes) -> Option<bool> {
+    pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
         self.decode(body).ok().map(|(_, payload)| match payload {
             Payload::Fence(_) => true,
-            Payload::Command(command) => command.is_free(),
+            Payload::Command(command) => command.needs_no_space(),
         })
     }
 

@@ -139,7 +139,9 @@ impl<R: Response> Sequences<R> {
         if sequence > last_sequence || sequence == 0 {
             return Err(BadRequest::SequenceGap);
         }
-        let same = last.filter(|last| (last.sequence, last.user_since) == (sequence, user_since));
+        // 0: there was no such user, so authentication was disabled and the response is no secret.
+        let is_same_user = |since: u64| since == user_since || since.min(user_since) == 0;
+        let same = last.filter(|last| last.sequence == sequence && is_same_user(last.user_since));
         same.and_then(|last| last.response.as_deref()).map(Some).ok_or(BadRequest::SequenceOld)
     }
 

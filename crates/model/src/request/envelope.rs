@@ -29,7 +29,7 @@ pub struct Envelope {
     /// (client, sequence): a retry under the same pair takes effect once.
     pub sequence: Option<(u64, u64)>,
     /// With `sequence`: the auth revision at which the caller was created or last got a password. It tells the caller
-    /// from an earlier user of the same name.
+    /// from an earlier user of the same name. 0 if there is no such user.
     pub user_since: u64,
     /// For a command that ends a session: the fingerprint of the session's keys for which the caller was authorized.
     pub session_keys: Option<u64>,

@@ -54,7 +54,7 @@ errors! {
         SeveralShards = 5,
         /// It chooses the id of a session, which in a sharded keyspace the cluster assigns.
         SessionIdChosen = 6,
-        /// A write with this sequence number was applied before, and its response is no longer cached.
+        /// An earlier request with this sequence number has taken effect, and its response is no longer cached.
         SequenceOld = 7,
         /// An earlier write of this client is missing, or the client was evicted.
         SequenceGap = 8,

@@ -1,7 +1,7 @@
 //! Read-only access to a lane for its driver, the simulator's checkers and tests.
 
 use super::Lane;
-use crate::pipeline::authorizer::knows_rights;
+use crate::pipeline::authorizer::users_are_fresh;
 use base::checksum::hash64;
 use base::{GroupId, Incarnation, Index, NodeId, Revision, Time};
 use consensus::contract::Status;
@@ -117,7 +117,7 @@ impl Lane {
 
     /// Whether this node has recently confirmed its copy of the users.
     #[must_use]
-    pub fn knows_rights(&self, now: Time) -> bool {
-        knows_rights(&self.host, now)
+    pub fn users_are_fresh(&self, now: Time) -> bool {
+        users_are_fresh(&self.host, now)
     }
 }

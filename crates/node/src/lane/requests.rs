@@ -3,7 +3,7 @@
 
 use super::{Lane, diverged};
 use crate::event::{Action, NO_TERM, Response, Served, WatchEvent, WatchOpen};
-use crate::pipeline::authorizer::knows_users;
+use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
 use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::router;
@@ -110,7 +110,7 @@ impl Lane {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) {
-        if router::is_unknown(&self.host, open.keyspace) || !knows_users(&self.host) {
+        if router::is_unknown(&self.host, open.keyspace) || !users_are_trusted(&self.host) {
             self.subrequests.submit(router::list_keyspaces(), Continuation::Watch { key, open });
             self.run_subrequests(now, out);
         } else {
@@ -192,7 +192,7 @@ impl Lane {
                 _ => host.requests.reject(id, BadRequest::NoSuchKeyspace),
             },
             Continuation::Watch { key, open } => match response {
-                Response::Error(why) if knows_users(host) => {
+                Response::Error(why) if users_are_trusted(host) => {
                     out.push(Action::Watch { key, term: NO_TERM, event: WatchEvent::Error(why) })
                 }
                 _ => watches.open(host, authorizer, now, key, open, out),

@@ -5,7 +5,7 @@
 //! confirms its copy with linearizable reads, and rejects both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
 //!
 //! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
-//! requests back until one such read has completed ([`knows_users`]).
+//! requests back until one such read has completed ([`users_are_trusted`]).
 
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
@@ -117,7 +117,7 @@ impl Authorizer {
                 let granted = self.rights.of_request(users, &request)?;
                 if request.is_weak()
                     && request.target_keyspace().is_some()
-                    && !knows_rights(host, now)
+                    && !users_are_fresh(host, now)
                 {
                     return Err(Unavailable::RightsUnconfirmed.into());
                 }
@@ -302,7 +302,7 @@ fn service_of(request: &Request) -> Option<ServiceKind> {
 
 /// Whether this node's copy of the users was current a short time ago. Heartbeats of the leader do not prove
 /// that: they overtake entries on a narrow link, and wait in the socket of a paused process.
-pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
+pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
     let confirmed = replica.reads.pending.confirmed();
@@ -317,7 +317,7 @@ pub(crate) fn knows_rights(host: &ReplicaHost, now: Time) -> bool {
 /// Whether this node may conclude anything from its copy of the users. It may once it has confirmed the copy. Until
 /// then the log must be its own and intact: it registers this disk, and has no unapplied entry that enables
 /// authentication. Such a copy can only be behind, which fences and the metadata group detect.
-pub(crate) fn knows_users(host: &ReplicaHost) -> bool {
+pub(crate) fn users_are_trusted(host: &ReplicaHost) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let is_intact = || {
         let mut registered = replica.machine().incarnation(host.own.me);
@@ -353,7 +353,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         {
             Some(now)
         }
-        _ => (!knows_users(host)).then_some(Time::ZERO),
+        _ => (!users_are_trusted(host)).then_some(Time::ZERO),
     }
 }
 

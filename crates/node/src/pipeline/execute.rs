@@ -48,7 +48,7 @@ pub(crate) fn write(
         if body.len() > ENTRY_BYTES_MAX {
             return Err(BadRequest::TooLarge.into());
         }
-        check_disk_space(turn, replica, &body, command.is_free())?;
+        check_disk_space(turn, replica, &body, command.needs_no_space())?;
         turn.requests.admit(now, (id, request), group, body.len() + command.copied_bytes())?;
         if command.waits_for_sweep() {
             replica.writes.wait_for_sweep(id);
@@ -78,17 +78,21 @@ pub(crate) fn fence(
     started.unwrap_or(Err(BadRequest::NoSuchKeyspace.into()))
 }
 
-/// Rejects an entry for which the disks have no space. One that `is_free` may use the reserve.
+/// Rejects an entry for which the disks have no space. One that `needs_no_space` may use the reserve.
 fn check_disk_space(
     turn: &TurnContext<'_>,
     Replica { log, .. }: &Replica,
     body: &[u8],
-    is_free: bool,
+    needs_no_space: bool,
 ) -> Result<(), Unavailable> {
     // Only the leader knows how much of its log is left.
     let left = if log.leads() { turn.wal.free_bytes() } else { u64::MAX };
-    let fits =
-        turn.space.admits(log.me, log.members(), is_free, left.saturating_sub(body.len() as u64));
+    let fits = turn.space.admits(
+        log.me,
+        log.members(),
+        needs_no_space,
+        left.saturating_sub(body.len() as u64),
+    );
     fits.then_some(()).ok_or(Unavailable::NoSpace)
 }
 

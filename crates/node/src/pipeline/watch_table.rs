@@ -3,7 +3,7 @@
 use crate::event::{Action, NO_TERM, RequestError, WatchEvent, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::pipeline::authorizer::{Authorizer, knows_rights, knows_users};
+use crate::pipeline::authorizer::{Authorizer, users_are_fresh, users_are_trusted};
 use crate::pipeline::router::shard_of_watch;
 use crate::replica::Replica;
 use crate::replica::watch::Watches;
@@ -62,13 +62,13 @@ impl WatchTable {
         open: WatchOpen,
         out: &mut Vec<Action>,
     ) -> Result<(), RequestError> {
-        if !knows_users(host) {
+        if !users_are_trusted(host) {
             return Err(Unavailable::RightsUnconfirmed.into());
         }
         let mut request = None;
         if let Some(users) = host.users().filter(|users| users.enabled()) {
             authorizer.authorize_watch(users, &open)?;
-            if !knows_rights(host, now) {
+            if !users_are_fresh(host, now) {
                 return Err(Unavailable::RightsUnconfirmed.into());
             }
             request = Some(Box::new(open.clone()));
@@ -196,7 +196,7 @@ impl WatchTable {
     ) -> Vec<(WatchKey, RequestError)> {
         let mut unauthorized = Vec::new();
         let Some(users) = host.users().filter(|users| users.enabled()) else { return unauthorized };
-        let confirmed = knows_rights(host, now);
+        let confirmed = users_are_fresh(host, now);
         if self.all.is_empty() || self.checked == users.revision() && confirmed {
             return unauthorized;
         }

@@ -9,7 +9,6 @@
 //! A replica knows no other replica. It may use `peer`, `disk` and the folders below them.
 
 mod checkpoints;
-mod leadership;
 pub(crate) mod log;
 mod messages;
 pub(crate) mod quiescence;
@@ -46,8 +45,8 @@ use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
 use core::time::Duration;
 use journal::checkpoint::Contents;
-use leadership::LeadershipPolicy;
 use log::ReplicatedLog;
+use log::leadership::LeadershipPolicy;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
 use state::{AppliedState, session_table};

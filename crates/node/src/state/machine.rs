@@ -167,7 +167,7 @@ impl GroupMachine {
     pub(crate) fn frees(&self, body: &Bytes) -> Option<bool> {
         match self {
             Self::Metadata(_) => Change::decode(body).ok().map(|_| true),
-            _ => self.service_interface()?.is_free(body),
+            _ => self.service_interface()?.needs_no_space(body),
         }
     }
 

@@ -125,3 +125,13 @@ fn every_service_has_numbered_writes_and_the_revocation_fence() {
     );
     assert_eq!(sum(&cluster.answer(1, authorized_at(9))), 2);
 }
+
+#[test]
+fn a_data_model_that_cannot_route_gets_one_shard() {
+    let (name, service, partition) = (VISITS.into(), ServiceKind::Counter, Partition::default());
+    let new = NewKeyspace { name, service, shards: 2, replicas: None, partition, protocol: None };
+    let response =
+        Cluster::new().answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    let why = metadata::keyspace::KeyspaceError::Shards { wanted: 2, most: 1 };
+    assert_eq!(response, Response::KeyspaceUnchanged(why));
+}

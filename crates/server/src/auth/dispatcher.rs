@@ -1,4 +1,4 @@
-//! Submits requests from the services to the lane. Each request gets an id and one response, and is forgotten if its
+//! Submits requests from the front ends to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
 use super::call::{Authenticated, Call};
@@ -348,7 +348,7 @@ impl Dispatcher {
     }
 
     /// The depth of the lane's inbox.
-    pub(crate) fn waits(&self) -> InboxDepth {
+    pub(crate) fn inbox_depth(&self) -> InboxDepth {
         self.inbox.waits()
     }
 
@@ -379,9 +379,10 @@ impl Dispatcher {
         &self.metrics
     }
 
-    /// Recent events on this node.
-    pub(crate) fn events(&self) -> Vec<RecordedEvent> {
-        self.node_view.events.all()
+    /// Recent events on this node, which any user may see.
+    pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, tonic::Status> {
+        self.permit(call, Need::User, ("Events", "")).await?;
+        Ok(self.node_view.events.all())
     }
 
     /// The header of a response that does not come from the lane.

@@ -69,9 +69,10 @@ impl Planner {
             Ok(_) | Err(KeyspaceError::Exists) => {}
             Err(why) => return Err(why),
         }
-        if !(1..=keyspaces.shards_left()).contains(&new.shards) {
-            let (wanted, most) = (new.shards, keyspaces.shards_left());
-            return Err(KeyspaceError::Shards { wanted, most });
+        let most =
+            keyspaces.shards_left().min(if new.service.is_sharded() { usize::MAX } else { 1 });
+        if !(1..=most).contains(&new.shards) {
+            return Err(KeyspaceError::Shards { wanted: new.shards, most });
         }
         let nodes = self.holders(view, now);
         let there = nodes.iter().filter(|node| node.stays).count();

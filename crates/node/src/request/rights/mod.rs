@@ -97,7 +97,12 @@ impl Rights {
         users: &Users,
         open: &WatchOpen,
     ) -> Result<Granted, RequestError> {
-        self.check(users, &open.caller, open.keyspace, |need| open.filter.each_need(need))
+        let granted = self.check(users, &open.caller, open.keyspace, |need| {
+            need(Need::User);
+            open.filter.each_need(need);
+        })?;
+        // The keys of a session change while a watch is open, so it cannot be checked against them.
+        if granted.sessions.is_empty() { Ok(granted) } else { Err(Forbidden::Denied.into()) }
     }
 
     fn check(

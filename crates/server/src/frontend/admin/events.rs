@@ -3,7 +3,6 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::frontend::grpc::call_of;
 use crate::metrics::events::RecordedEvent;
-use metadata::users::Need;
 use proto::server::events_server::Events;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
@@ -18,10 +17,10 @@ impl Events for EventsService {
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
-        self.dispatcher.permit(&call_of(&request)?, Need::User, ("Events", "")).await?;
         let event =
             |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
-        let events = self.dispatcher.events().into_iter().map(event).collect();
+        let events =
+            self.dispatcher.events(&call_of(&request)?).await?.into_iter().map(event).collect();
         Ok(Response::new(wire::RecentEventsResponse { events }))
     }
 }

@@ -26,7 +26,9 @@ use tower_service::Service;
 
 const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "404 page not found\n");
 
-/// The routes that only client ports have. A new route goes here.
+/// The routes that only client ports have. A new route goes here. While authentication is enabled, it runs only for a
+/// caller with a valid token or certificate. What that user may do is checked by the lane: get data with the route's
+/// [`Call`], and call [`Dispatcher::permit`] before showing anything that does not come from the lane.
 pub(crate) fn client_routes() -> Router<Dispatcher> {
     Router::new()
 }
@@ -50,8 +52,13 @@ impl HttpRoutes {
         Self {
             dispatcher: dispatcher.clone(),
             probes: probes::routes().fallback(NOT_FOUND).with_state(probe),
-            clients: clients
-                .map(|routes| routes.fallback(NOT_FOUND).with_state(dispatcher.clone())),
+            clients: clients.map(|routes| {
+                // The layer runs before every route, whether or not its handler asks for the call.
+                let guard =
+                    axum::middleware::from_extractor_with_state::<Call, _>(dispatcher.clone());
+                let routes = if routes.has_routes() { routes.route_layer(guard) } else { routes };
+                routes.fallback(NOT_FOUND).with_state(dispatcher.clone())
+            }),
         }
     }
 
@@ -68,8 +75,11 @@ impl HttpRoutes {
                 if let Err(why) = &call {
                     self.dispatcher.audit_stranger(parts.uri.path(), origin.from, why);
                 }
+                let call = call.and_then(|it| {
+                    if self.dispatcher.is_stranger(&it) { Err(Status::USER_EMPTY) } else { Ok(it) }
+                });
                 parts.extensions.insert(call.clone());
-                (clients.clone(), call.ok().filter(|call| !self.dispatcher.is_stranger(call)))
+                (clients.clone(), call.ok())
             }
             _ => (self.probes.clone(), None),
         };
@@ -78,7 +88,7 @@ impl HttpRoutes {
     }
 }
 
-/// A route gets its call as an argument. An invalid token is refused before the route runs.
+/// A route gets its call as an argument.
 impl FromRequestParts<Dispatcher> for Call {
     type Rejection = (StatusCode, String);
 

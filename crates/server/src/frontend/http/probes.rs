@@ -63,7 +63,7 @@ async fn metrics(State(probe): State<Probe>) -> Response {
     let Ok(status) = probe.node_status().await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
     };
-    let text = probe.dispatcher.metrics().text(&status, probe.dispatcher.waits()).await;
+    let text = probe.dispatcher.metrics().text(&status, probe.dispatcher.inbox_depth()).await;
     ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()
 }
 

@@ -93,7 +93,12 @@ async fn put(State(dispatcher): State<Dispatcher>, call: Call) -> String {
 /// A route that was written like its neighbours acted as the node, also on the metrics port.
 #[tokio::test]
 async fn a_route_has_the_rights_of_its_caller_and_is_not_on_the_metrics_port() {
-    let node = TestNode::start("rights", true, Router::new().route("/put", get(put))).await;
+    let node = TestNode::start(
+        "rights",
+        true,
+        Router::new().route("/put", get(put)).route("/careless", get(async || "secret")),
+    )
+    .await;
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", node.client));
     let mut auth = AuthClient::new(channel.unwrap().connect_lazy());
     let login = |name: &str| AuthenticateRequest { name: name.into(), password: "pw".into() };
@@ -115,6 +120,10 @@ async fn a_route_has_the_rights_of_its_caller_and_is_not_on_the_metrics_port() {
         for response in [http1, over_http2(address, "/put", token).await] {
             assert!(response.contains(expected), "{expected}: {response}");
         }
+    }
+    for (token, expected) in [(None, "401"), (Some("forged"), "401"), (Some(&*ann), "secret")] {
+        let response = receive(&mut begin(node.client, "/careless", token).await).await;
+        assert!(response.contains(expected), "a handler that takes no `Call`: {response}");
     }
 }
 

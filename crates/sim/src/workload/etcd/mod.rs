@@ -296,7 +296,7 @@ impl EtcdWorkload {
 /// Whether all nodes have confirmed their copy of the users, for the time up to `until`.
 fn knows_permissions(world: &World, until: Time) -> bool {
     let knows =
-        |host: &Host| host.lane.as_ref().is_some_and(|it| it.knows_rights(local(until, host)));
+        |host: &Host| host.lane.as_ref().is_some_and(|it| it.users_are_fresh(local(until, host)));
     world.hosts.iter().all(knows)
 }
 

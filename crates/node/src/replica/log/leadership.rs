@@ -1,6 +1,6 @@
 //! Decides when a replica campaigns, leaves an election to another one, or gives up its leadership.
 
-use super::log::ReplicatedLog;
+use super::ReplicatedLog;
 use crate::disk::stall::STALL_ELECTIONS;
 use crate::event::{RequestError, Response};
 use crate::replica::turn::TurnContext;
@@ -17,17 +17,17 @@ pub(crate) struct LeadershipPolicy {
     /// The commit index of a leader that has uncommitted entries, and since when it has not moved.
     commit_since: Option<(Index, Time)>,
     /// Requests that wait for a leadership transfer, with their targets.
-    pub(super) transfers: Vec<(RequestId, NodeId)>,
+    pub(in crate::replica) transfers: Vec<(RequestId, NodeId)>,
 }
 
 impl LeadershipPolicy {
-    pub(super) fn new(setup: &Setup) -> Self {
+    pub(in crate::replica) fn new(setup: &Setup) -> Self {
         let coordinator = ElectionCoordinator::new(setup.me, setup.members.clone(), setup.timing);
         Self { coordinator, commit_since: None, transfers: Vec::new() }
     }
 
     /// What the coordinator needs to know about this replica.
-    pub(super) fn own(&self, group_time: Time, log: &ReplicatedLog) -> LocalStatus {
+    pub(in crate::replica) fn own(&self, group_time: Time, log: &ReplicatedLog) -> LocalStatus {
         let protocol = log.protocol();
         let (status, heard, last) = (protocol.status(), protocol.heard(), protocol.last());
         let candidate = protocol.is_candidate(|node| self.coordinator.is_there(group_time, node));
@@ -44,7 +44,7 @@ impl LeadershipPolicy {
     ///
     /// A leader whose disk has stalled commits with the disks of its followers. If it does not reach one, or cannot
     /// read the checkpoint that one needs, they may still be able to commit among themselves.
-    pub(super) fn check_commit_stuck(
+    pub(in crate::replica) fn check_commit_stuck(
         &mut self,
         turn: &TurnContext<'_>,
         log: &ReplicatedLog,
@@ -59,7 +59,7 @@ impl LeadershipPolicy {
     }
 
     /// The input for a replica that begins or ceases to defer to another candidate.
-    pub(super) fn update_deferral(
+    pub(in crate::replica) fn update_deferral(
         &mut self,
         turn: &TurnContext<'_>,
         log: &ReplicatedLog,
@@ -71,7 +71,11 @@ impl LeadershipPolicy {
     }
 
     /// Whether it is this replica's turn to campaign.
-    pub(super) fn should_campaign(&mut self, group_time: Time, log: &ReplicatedLog) -> bool {
+    pub(in crate::replica) fn should_campaign(
+        &mut self,
+        group_time: Time,
+        log: &ReplicatedLog,
+    ) -> bool {
         self.coordinator.deadline().is_some_and(|due| due <= group_time)
             && self.coordinator.claims(group_time, &self.own(group_time, log))
     }
@@ -91,7 +95,11 @@ impl LeadershipPolicy {
         }
     }
 
-    pub(super) fn on_new_leader(&mut self, turn: &mut TurnContext<'_>, log: &ReplicatedLog) {
+    pub(in crate::replica) fn on_new_leader(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+    ) {
         for (id, to) in self.transfers.drain(..) {
             let response = if log.leader() == Some(to) {
                 base::sometimes!(LeadershipMoved);

@@ -14,37 +14,74 @@ const NUMBER_MAX: u64 = 1 << 62;
 /// The minimum encoded size of an entry: five one-byte fields.
 const ENTRY_BYTES_MIN: usize = 5;
 
-pub(crate) fn put_ballot(into: &mut Vec<u8>, ballot: Ballot) {
-    into.put_varint(ballot.round);
-    into.put_varint(ballot.node.0);
+/// A field of a message.
+pub(crate) trait Encode {
+    /// Appends its bytes.
+    fn encode(&self, into: &mut Vec<u8>);
 }
 
-pub(crate) fn put_place(into: &mut Vec<u8>, place: Place) {
-    put_ballot(into, place.ballot);
-    into.put_varint(place.index.0);
+impl Encode for u64 {
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.put_varint(*self);
+    }
 }
 
-/// Omits the indexes, because the entries are contiguous.
-pub(crate) fn put_entries(into: &mut Vec<u8>, entries: &[Entry]) {
-    into.put_varint(entries.len() as u64);
-    entries.iter().for_each(|entry| put_entry(into, entry));
+impl Encode for bool {
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.put_u8(u8::from(*self));
+    }
 }
 
-/// An entry without its index.
-pub(crate) fn put_entry(into: &mut Vec<u8>, entry: &Entry) {
-    put_ballot(into, entry.ballot);
-    into.put_u8(entry.kind as u8);
-    into.put_varint(entry.log_time);
-    into.put_bytes(&entry.body);
+impl Encode for Index {
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.put_varint(self.0);
+    }
+}
+
+impl Encode for Ballot {
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.put_varint(self.round);
+        into.put_varint(self.node.0);
+    }
+}
+
+impl Encode for Place {
+    fn encode(&self, into: &mut Vec<u8>) {
+        self.ballot.encode(into);
+        self.index.encode(into);
+    }
+}
+
+/// Omits the index, which follows from the entry's position in the message.
+impl Encode for Entry {
+    fn encode(&self, into: &mut Vec<u8>) {
+        self.ballot.encode(into);
+        into.put_u8(self.kind as u8);
+        into.put_varint(self.log_time);
+        into.put_bytes(&self.body);
+    }
+}
+
+impl<T: Encode> Encode for Vec<T> {
+    fn encode(&self, into: &mut Vec<u8>) {
+        into.put_varint(self.len() as u64);
+        self.iter().for_each(|item| item.encode(into));
+    }
+}
+
+/// Reads the count of the entries that follow, each of which takes at least `bytes_min`.
+pub(crate) fn read_count(reader: &mut Reader, bytes_min: usize) -> Result<usize, CodecError> {
+    let claimed = reader.varint()?;
+    let count = usize::try_from(claimed).unwrap_or(usize::MAX);
+    if count > MESSAGE_ENTRIES_MAX || count > reader.left() / bytes_min {
+        return Err(invalid("count of entries", claimed));
+    }
+    Ok(count)
 }
 
 /// The entries that follow on `prev`.
 pub(crate) fn read_entries(reader: &mut Reader, prev: Index) -> Result<Vec<Entry>, CodecError> {
-    let claimed = reader.varint()?;
-    let count = usize::try_from(claimed).unwrap_or(usize::MAX);
-    if count > MESSAGE_ENTRIES_MAX || count > reader.left() / ENTRY_BYTES_MIN {
-        return Err(invalid("count of entries", claimed));
-    }
+    let count = read_count(reader, ENTRY_BYTES_MIN)?;
     let mut entries = Vec::with_capacity(count);
     let mut index = prev;
     for _ in 0..count {

@@ -9,25 +9,21 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{LEARNERS_MAX, VOTERS_MAX};
 use bytes::Bytes;
 
-const VERSION: u8 = 1;
-/// Adds the metadata version and the members' incarnations.
-const VERSION_WITH_METADATA: u8 = 2;
+/// The version that this code writes, and the only one it reads.
+const VERSION: u8 = 2;
 
 impl Members {
     /// Encodes the body of a membership entry.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut body = Vec::new();
-        let plain = self.incarnations.is_empty() && self.by == 0;
-        body.put_u8(if plain { VERSION } else { VERSION_WITH_METADATA });
+        body.put_u8(VERSION);
         put_ids(&mut body, self.voters.ids());
         put_ids(&mut body, self.next.iter().flat_map(Voters::ids));
         put_ids(&mut body, self.learners.iter().copied());
-        if !plain {
-            body.put_varint(self.by);
-            put_ids(&mut body, self.incarnations.iter().map(|(id, _)| *id));
-            self.incarnations.iter().for_each(|(_, incarnation)| body.put_varint(*incarnation));
-        }
+        body.put_varint(self.by);
+        put_ids(&mut body, self.incarnations.iter().map(|(id, _)| *id));
+        self.incarnations.iter().for_each(|(_, incarnation)| body.put_varint(*incarnation));
         body.into()
     }
 
@@ -35,7 +31,7 @@ impl Members {
     pub fn decode(body: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;
-        if ![VERSION, VERSION_WITH_METADATA].contains(&version) {
+        if version != VERSION {
             return Err(invalid("version of members", u64::from(version)));
         }
         let [voters, next, learners] = [
@@ -43,20 +39,12 @@ impl Members {
             read_ids(&mut reader, VOTERS_MAX)?,
             read_ids(&mut reader, LEARNERS_MAX)?,
         ];
-        let (by, named) = match version {
-            VERSION => (0, Vec::new()),
-            _ => {
-                let by = read_number(&mut reader, "metadata version")?;
-                (by, read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + LEARNERS_MAX)?)
-            }
-        };
+        let by = read_number(&mut reader, "metadata version")?;
+        let named = read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + LEARNERS_MAX)?;
         let incarnation =
             |id: NodeId| Ok((id, read_number(&mut reader, "incarnation of a member")?));
         let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;
         reader.finish()?;
-        if version != VERSION && incarnations.is_empty() && by == 0 {
-            return Err(invalid("version of members", u64::from(version)));
-        }
         if voters.is_empty() || learners.iter().any(|it| voters.contains(it) || next.contains(it)) {
             return Err(invalid("members", voters.len() as u64));
         }

@@ -1,6 +1,6 @@
 //! Wraps the messages of all protocols in one type and one encoding.
 //!
-//! The first byte names the protocol, the second the version of its messages.
+//! The first byte names the protocol, the second the version of the encoding.
 //!
 //! May use `entry`.
 
@@ -8,25 +8,22 @@ mod display;
 pub mod kind;
 pub mod paxos;
 pub mod raft;
+mod table;
 pub mod zab;
 
+use crate::entry::encode::invalid;
 use crate::message::kind::ProtocolKind;
 use crate::message::paxos::Message as PaxosMessage;
 use crate::message::raft::Message as RaftMessage;
 use crate::message::zab::Message as ZabMessage;
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
+use base::codec::{CodecError, Reader};
+use base::limits::FRAME_BYTES_MAX;
 use base::{NodeId, Time};
 use bytes::Bytes;
 
-/// The version of Raft's messages that this code writes, and the only one it reads.
-const RAFT_VERSION: u8 = 1;
-
-/// The same for those of Multi-Paxos.
-const PAXOS_VERSION: u8 = 1;
-
-/// The same for those of Zab.
-const ZAB_VERSION: u8 = 1;
+/// The version that this code writes, and the only one it reads.
+const VERSION: u8 = 1;
 
 /// A message between two replicas of a group.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -44,18 +41,15 @@ impl ProtocolMessage {
     pub fn encode(&self, into: &mut Vec<u8>) {
         match self {
             Self::Raft(message) => {
-                into.put_u8(ProtocolKind::Raft as u8);
-                into.put_u8(RAFT_VERSION);
+                into.extend([ProtocolKind::Raft as u8, VERSION]);
                 message.encode(into);
             }
             Self::Paxos(message) => {
-                into.put_u8(ProtocolKind::Paxos as u8);
-                into.put_u8(PAXOS_VERSION);
+                into.extend([ProtocolKind::Paxos as u8, VERSION]);
                 message.encode(into);
             }
             Self::Zab(message) => {
-                into.put_u8(ProtocolKind::Zab as u8);
-                into.put_u8(ZAB_VERSION);
+                into.extend([ProtocolKind::Zab as u8, VERSION]);
                 message.encode(into);
             }
         }
@@ -86,33 +80,21 @@ impl ProtocolMessage {
 
     /// Reads a message that fills `frame`. Bodies of entries are slices of it.
     pub fn decode(frame: Bytes) -> Result<Self, CodecError> {
-        let mut reader = Reader::new(frame);
-        let protocol = reader.u8()?;
-        let got = u64::from(protocol);
-        let kind = ProtocolKind::from_u8(protocol)
-            .ok_or(CodecError::Invalid { what: "protocol of a message", got })?;
-        match kind {
-            ProtocolKind::Raft => {
-                check_version(reader.u8()?, RAFT_VERSION)?;
-                RaftMessage::decode(reader).map(Self::Raft)
-            }
-            ProtocolKind::Paxos => {
-                check_version(reader.u8()?, PAXOS_VERSION)?;
-                PaxosMessage::decode(reader).map(Self::Paxos)
-            }
-            ProtocolKind::Zab => {
-                check_version(reader.u8()?, ZAB_VERSION)?;
-                ZabMessage::decode(reader).map(Self::Zab)
-            }
+        if frame.len() > FRAME_BYTES_MAX {
+            return Err(invalid("length of a message", frame.len() as u64));
         }
+        let mut reader = Reader::new(frame);
+        let (protocol, version) = (reader.u8()?, reader.u8()?);
+        let message = match ProtocolKind::from_u8(protocol) {
+            None => return Err(invalid("protocol of a message", protocol.into())),
+            _ if version != VERSION => return Err(invalid("version of a message", version.into())),
+            Some(ProtocolKind::Raft) => Self::Raft(RaftMessage::decode(&mut reader)?),
+            Some(ProtocolKind::Paxos) => Self::Paxos(PaxosMessage::decode(&mut reader)?),
+            Some(ProtocolKind::Zab) => Self::Zab(ZabMessage::decode(&mut reader)?),
+        };
+        reader.finish()?;
+        Ok(message)
     }
-}
-
-fn check_version(version: u8, known: u8) -> Result<(), CodecError> {
-    if version == known {
-        return Ok(());
-    }
-    Err(CodecError::Invalid { what: "version of a message", got: u64::from(version) })
 }
 
 /// The sender of a response, its arrival time, and whether the sender is non-voting.

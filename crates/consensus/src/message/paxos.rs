@@ -3,24 +3,19 @@
 //! `Canvass` is not in the paper: it is a pre-vote and changes no state. `Learn` carries the commit index and is the
 //! leader's heartbeat.
 
+use super::table::message_table;
 use crate::entry::Entry;
 use crate::entry::encode::{
-    invalid, put_ballot, put_entries, put_entry, read_ballot, read_bool, read_entries, read_entry,
-    read_index, read_number,
+    Encode, invalid, read_ballot, read_bool, read_count, read_entries, read_entry, read_index,
+    read_number,
 };
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
-use base::limits::{FRAME_BYTES_MAX, MESSAGE_ENTRIES_MAX, STRETCHES_MAX};
+use base::codec::{CodecError, Reader};
+use base::limits::STRETCHES_MAX;
 use base::{Ballot, Index};
 
 /// The minimum encoded size of an accepted entry: eight one-byte fields.
 const SLOT_BYTES_MIN: usize = 8;
-
-/// Responses of non-voting replicas have their own tags, so a receiver that does not know them drops the message
-/// instead of counting it.
-const NON_VOTING_ACCEPTED: u8 = 13;
-const NON_VOTING_LEARN_ANSWER: u8 = 14;
-const NON_VOTING_READ_ASK: u8 = 15;
 
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -148,75 +143,6 @@ impl Message {
     pub const fn is_bulk(&self) -> bool {
         matches!(self.content, Content::Accept { .. } | Content::Promise { .. })
     }
-
-    /// Appends the bytes.
-    pub fn encode(&self, into: &mut Vec<u8>) {
-        into.put_u8(self.number());
-        put_ballot(into, self.ballot);
-        match &self.content {
-            Content::Canvass { commit } | Content::Commit { commit } => into.put_varint(commit.0),
-            Content::CanvassAnswer { granted } => into.put_u8(u8::from(*granted)),
-            Content::Prepare { from, forced } => {
-                into.put_varint(from.0);
-                into.put_u8(u8::from(*forced));
-            }
-            Content::Promise { from, upto, last, commit, slots } => {
-                [from, upto, last, commit].iter().for_each(|index| into.put_varint(index.0));
-                put_slots(into, slots);
-            }
-            Content::Nack | Content::TakeOver => {}
-            Content::Accept { prev, commit, entries } => {
-                into.put_varint(prev.0);
-                into.put_varint(commit.0);
-                put_entries(into, entries);
-            }
-            Content::Accepted { prev, matched, after_gap } => {
-                into.put_varint(prev.0);
-                into.put_varint(matched.0);
-                put_stretches(into, after_gap);
-            }
-            Content::Learn { commit, round } => {
-                into.put_varint(commit.0);
-                into.put_varint(*round);
-            }
-            Content::LearnAnswer { held, matched, round } => {
-                into.put_varint(held.0);
-                into.put_varint(matched.0);
-                into.put_varint(*round);
-            }
-            Content::ReadAsk { ctx } => into.put_u64(*ctx),
-            Content::ReadAnswer { ctx, index } => {
-                into.put_u64(*ctx);
-                into.put_varint(index.0);
-            }
-        }
-    }
-
-    /// Reads a message that fills the rest of `reader`.
-    pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
-        if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a message", reader.left() as u64));
-        }
-        let (number, non_voting) = match reader.u8()? {
-            NON_VOTING_ACCEPTED => (7, true),
-            NON_VOTING_LEARN_ANSWER => (9, true),
-            NON_VOTING_READ_ASK => (10, true),
-            number => (number, false),
-        };
-        let ballot = read_ballot(&mut reader)?;
-        let content = read_content(&mut reader, number)?;
-        reader.finish()?;
-        Ok(Self { ballot, non_voting, content })
-    }
-
-    const fn number(&self) -> u8 {
-        match self.content {
-            Content::Accepted { .. } if self.non_voting => NON_VOTING_ACCEPTED,
-            Content::LearnAnswer { .. } if self.non_voting => NON_VOTING_LEARN_ANSWER,
-            Content::ReadAsk { .. } if self.non_voting => NON_VOTING_READ_ASK,
-            _ => self.content.number(),
-        }
-    }
 }
 
 impl Content {
@@ -224,77 +150,53 @@ impl Content {
     pub(crate) const fn counts(&self) -> bool {
         matches!(self, Self::Accepted { .. } | Self::LearnAnswer { .. } | Self::ReadAsk { .. })
     }
+}
 
-    const fn number(&self) -> u8 {
-        match self {
-            Self::Canvass { .. } => 1,
-            Self::CanvassAnswer { .. } => 2,
-            Self::Prepare { .. } => 3,
-            Self::Promise { .. } => 4,
-            Self::Nack => 5,
-            Self::Accept { .. } => 6,
-            Self::Accepted { .. } => 7,
-            Self::Learn { .. } => 8,
-            Self::LearnAnswer { .. } => 9,
-            Self::ReadAsk { .. } => 10,
-            Self::ReadAnswer { .. } => 11,
-            Self::TakeOver => 12,
-            Self::Commit { .. } => 16,
-        }
+message_table! {
+    "kind of a paxos message", reader, ballot: read_ballot(reader);
+    1 => Canvass { commit: read_index(reader) }
+    2 => CanvassAnswer { granted: read_bool(reader) }
+    3 => Prepare { from: read_index(reader), forced: read_bool(reader) }
+    4 => Promise {
+        from: read_index(reader),
+        upto: read_index(reader),
+        last: read_index(reader),
+        commit: read_index(reader),
+        slots: read_slots(reader),
     }
+    5 => Nack {}
+    6 => Accept {
+        prev: read_index(reader),
+        commit: read_index(reader),
+        entries: read_entries(reader, prev),
+    }
+    7 => Accepted {
+        prev: read_index(reader),
+        matched: read_index(reader),
+        after_gap: read_stretches(reader),
+    }
+    8 => Learn { commit: read_index(reader), round: read_number(reader, "round") }
+    9 => LearnAnswer {
+        held: read_index(reader),
+        matched: read_index(reader),
+        round: read_number(reader, "round"),
+    }
+    10 => ReadAsk { ctx: reader.varint() }
+    11 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    12 => TakeOver {}
+    13 => Commit { commit: read_index(reader) }
 }
 
-fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> {
-    Ok(match number {
-        1 => Content::Canvass { commit: read_index(reader)? },
-        2 => Content::CanvassAnswer { granted: read_bool(reader)? },
-        3 => Content::Prepare { from: read_index(reader)?, forced: read_bool(reader)? },
-        4 => Content::Promise {
-            from: read_index(reader)?,
-            upto: read_index(reader)?,
-            last: read_index(reader)?,
-            commit: read_index(reader)?,
-            slots: read_slots(reader)?,
-        },
-        5 => Content::Nack,
-        6 => {
-            let (prev, commit) = (read_index(reader)?, read_index(reader)?);
-            Content::Accept { prev, commit, entries: read_entries(reader, prev)? }
-        }
-        7 => Content::Accepted {
-            prev: read_index(reader)?,
-            matched: read_index(reader)?,
-            after_gap: read_stretches(reader)?,
-        },
-        8 => Content::Learn { commit: read_index(reader)?, round: read_number(reader, "round")? },
-        9 => Content::LearnAnswer {
-            held: read_index(reader)?,
-            matched: read_index(reader)?,
-            round: read_number(reader, "round")?,
-        },
-        10 => Content::ReadAsk { ctx: reader.u64()? },
-        11 => Content::ReadAnswer { ctx: reader.u64()?, index: read_index(reader)? },
-        12 => Content::TakeOver,
-        16 => Content::Commit { commit: read_index(reader)? },
-        other => return Err(invalid("kind of a paxos message", u64::from(other))),
-    })
-}
-
-fn put_slots(into: &mut Vec<u8>, slots: &[Accepted]) {
-    into.put_varint(slots.len() as u64);
-    for Accepted { accepted, entry } in slots {
-        into.put_varint(entry.index.0);
-        put_ballot(into, *accepted);
-        put_entry(into, entry);
+impl Encode for Accepted {
+    fn encode(&self, into: &mut Vec<u8>) {
+        self.entry.index.encode(into);
+        self.accepted.encode(into);
+        self.entry.encode(into);
     }
 }
 
 fn read_slots(reader: &mut Reader) -> Result<Vec<Accepted>, CodecError> {
-    let claimed = reader.varint()?;
-    let count = usize::try_from(claimed).unwrap_or(usize::MAX);
-    if count > MESSAGE_ENTRIES_MAX || count > reader.left() / SLOT_BYTES_MIN {
-        return Err(invalid("count of entries", claimed));
-    }
+    let count = read_count(reader, SLOT_BYTES_MIN)?;
     let mut slots = Vec::with_capacity(count);
     for _ in 0..count {
         let (index, accepted) = (read_index(reader)?, read_ballot(reader)?);
@@ -303,11 +205,10 @@ fn read_slots(reader: &mut Reader) -> Result<Vec<Accepted>, CodecError> {
     Ok(slots)
 }
 
-fn put_stretches(into: &mut Vec<u8>, stretches: &[(Index, Index)]) {
-    into.put_varint(stretches.len() as u64);
-    for (first, last) in stretches {
-        into.put_varint(first.0);
-        into.put_varint(last.0);
+impl Encode for (Index, Index) {
+    fn encode(&self, into: &mut Vec<u8>) {
+        self.0.encode(into);
+        self.1.encode(into);
     }
 }
 

@@ -3,21 +3,12 @@
 //! Some names differ from the paper's: `Vote` is RequestVote, `Append` is AppendEntries, and `matched` replaces its
 //! success flag. Numbers are varints; a log position is (round, node, index).
 
-use crate::entry::encode::{
-    invalid, put_entries, put_place, read_bool, read_entries, read_index, read_number, read_place,
-};
+use super::table::message_table;
+use crate::entry::encode::{Encode, read_bool, read_entries, read_index, read_number, read_place};
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
 use base::Index;
-use base::codec::{CodecError, Reader, Writer};
-use base::limits::FRAME_BYTES_MAX;
-
-/// Responses of non-voting replicas have their own tags, so a receiver that does not know them drops the message
-/// instead of counting it.
-const NON_VOTING_APPEND_ANSWER: u8 = 15;
-const NON_VOTING_REJECT: u8 = 16;
-const NON_VOTING_HEARTBEAT_ANSWER: u8 = 17;
-const NON_VOTING_READ_ASK: u8 = 20;
+use base::codec::{CodecError, Reader};
 
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -154,81 +145,6 @@ impl Message {
     pub const fn is_bulk(&self) -> bool {
         matches!(self.content, Content::Append { .. } | Content::Pulled { .. })
     }
-
-    /// Appends the bytes.
-    pub fn encode(&self, into: &mut Vec<u8>) {
-        into.put_u8(self.number());
-        into.put_varint(self.term);
-        match &self.content {
-            Content::PreVote { last } | Content::Vote { last } | Content::VoteForced { last } => {
-                put_place(into, *last);
-            }
-            Content::PreVoteAnswer { granted, last } | Content::VoteAnswer { granted, last } => {
-                into.put_u8(u8::from(*granted));
-                put_place(into, *last);
-            }
-            Content::Append { prev, commit, entries } => put_append(into, *prev, *commit, entries),
-            Content::AppendAnswer { matched } => into.put_varint(matched.0),
-            Content::Reject { tried, near } => {
-                into.put_varint(tried.0);
-                put_place(into, *near);
-            }
-            Content::Heartbeat { commit, round } => {
-                into.put_varint(commit.0);
-                into.put_varint(*round);
-            }
-            Content::HeartbeatAnswer { held, matched, round } => {
-                into.put_varint(held.0);
-                into.put_varint(matched.0);
-                into.put_varint(*round);
-            }
-            Content::ReadAsk { ctx } => into.put_u64(*ctx),
-            Content::ReadAnswer { ctx, index } => {
-                into.put_u64(*ctx);
-                into.put_varint(index.0);
-            }
-            Content::TermOver | Content::TimeoutNow => {}
-            Content::Pull { near: place } | Content::Commit { place } => put_place(into, *place),
-            Content::Pulled { prev, last, entries } => {
-                put_place(into, *last);
-                put_place(into, *prev);
-                put_entries(into, entries);
-            }
-        }
-    }
-
-    /// Reads a message that fills the rest of `reader`.
-    pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
-        if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a message", reader.left() as u64));
-        }
-        let (number, non_voting) = split_tag(reader.u8()?);
-        let term = read_number(&mut reader, "term")?;
-        let content = read_content(&mut reader, number)?;
-        reader.finish()?;
-        Ok(Self { term, non_voting, content })
-    }
-
-    const fn number(&self) -> u8 {
-        match self.content {
-            Content::AppendAnswer { .. } if self.non_voting => NON_VOTING_APPEND_ANSWER,
-            Content::Reject { .. } if self.non_voting => NON_VOTING_REJECT,
-            Content::HeartbeatAnswer { .. } if self.non_voting => NON_VOTING_HEARTBEAT_ANSWER,
-            Content::ReadAsk { .. } if self.non_voting => NON_VOTING_READ_ASK,
-            _ => self.content.number(),
-        }
-    }
-}
-
-/// Splits a tag into the message type and the non-voting flag.
-const fn split_tag(number: u8) -> (u8, bool) {
-    match number {
-        NON_VOTING_APPEND_ANSWER => (6, true),
-        NON_VOTING_REJECT => (7, true),
-        NON_VOTING_HEARTBEAT_ANSWER => (9, true),
-        NON_VOTING_READ_ASK => (10, true),
-        number => (number, false),
-    }
 }
 
 impl Content {
@@ -242,71 +158,37 @@ impl Content {
                 | Self::ReadAsk { .. }
         )
     }
+}
 
-    const fn number(&self) -> u8 {
-        match self {
-            Self::PreVote { .. } => 1,
-            Self::PreVoteAnswer { .. } => 2,
-            Self::Vote { .. } => 3,
-            Self::VoteAnswer { .. } => 4,
-            Self::Append { .. } => 5,
-            Self::AppendAnswer { .. } => 6,
-            Self::Reject { .. } => 7,
-            Self::Heartbeat { .. } => 8,
-            Self::HeartbeatAnswer { .. } => 9,
-            Self::ReadAsk { .. } => 10,
-            Self::ReadAnswer { .. } => 11,
-            Self::TermOver => 12,
-            Self::TimeoutNow => 13,
-            Self::VoteForced { .. } => 14,
-            Self::Pull { .. } => 18,
-            Self::Pulled { .. } => 19,
-            Self::Commit { .. } => 21,
-        }
+message_table! {
+    "kind of a raft message", reader, term: read_number(reader, "term");
+    1 => PreVote { last: read_place(reader) }
+    2 => PreVoteAnswer { granted: read_bool(reader), last: read_place(reader) }
+    3 => Vote { last: read_place(reader) }
+    4 => VoteAnswer { granted: read_bool(reader), last: read_place(reader) }
+    5 => Append {
+        prev: read_place(reader),
+        commit: read_index(reader),
+        entries: read_entries(reader, prev.index),
     }
-}
-
-fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> {
-    Ok(match number {
-        1 => Content::PreVote { last: read_place(reader)? },
-        2 => Content::PreVoteAnswer { granted: read_bool(reader)?, last: read_place(reader)? },
-        3 => Content::Vote { last: read_place(reader)? },
-        4 => Content::VoteAnswer { granted: read_bool(reader)?, last: read_place(reader)? },
-        5 => read_append(reader)?,
-        6 => Content::AppendAnswer { matched: read_index(reader)? },
-        7 => Content::Reject { tried: read_index(reader)?, near: read_place(reader)? },
-        8 => {
-            Content::Heartbeat { commit: read_index(reader)?, round: read_number(reader, "round")? }
-        }
-        9 => Content::HeartbeatAnswer {
-            held: read_index(reader)?,
-            matched: read_index(reader)?,
-            round: read_number(reader, "round")?,
-        },
-        10 => Content::ReadAsk { ctx: reader.u64()? },
-        11 => Content::ReadAnswer { ctx: reader.u64()?, index: read_index(reader)? },
-        12 => Content::TermOver,
-        13 => Content::TimeoutNow,
-        14 => Content::VoteForced { last: read_place(reader)? },
-        18 => Content::Pull { near: read_place(reader)? },
-        19 => {
-            let (last, prev) = (read_place(reader)?, read_place(reader)?);
-            Content::Pulled { prev, last, entries: read_entries(reader, prev.index)? }
-        }
-        21 => Content::Commit { place: read_place(reader)? },
-        other => return Err(invalid("kind of a raft message", u64::from(other))),
-    })
-}
-
-/// Indexes are not sent: the entries are dense.
-fn put_append(into: &mut Vec<u8>, prev: Place, commit: Index, entries: &[Entry]) {
-    put_place(into, prev);
-    into.put_varint(commit.0);
-    put_entries(into, entries);
-}
-
-fn read_append(reader: &mut Reader) -> Result<Content, CodecError> {
-    let prev = read_place(reader)?;
-    let commit = read_index(reader)?;
-    Ok(Content::Append { prev, commit, entries: read_entries(reader, prev.index)? })
+    6 => AppendAnswer { matched: read_index(reader) }
+    7 => Reject { tried: read_index(reader), near: read_place(reader) }
+    8 => Heartbeat { commit: read_index(reader), round: read_number(reader, "round") }
+    9 => HeartbeatAnswer {
+        held: read_index(reader),
+        matched: read_index(reader),
+        round: read_number(reader, "round"),
+    }
+    10 => ReadAsk { ctx: reader.varint() }
+    11 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    12 => TermOver {}
+    13 => TimeoutNow {}
+    14 => VoteForced { last: read_place(reader) }
+    15 => Pull { near: read_place(reader) }
+    16 => Pulled {
+        last: read_place(reader),
+        prev: read_place(reader),
+        entries: read_entries(reader, prev.index),
+    }
+    17 => Commit { place: read_place(reader) }
 }

@@ -5,19 +5,14 @@
 //! one history instead of receiving all in full, and `Reject` reports a log mismatch. `UpToDate` is the COMMIT of the
 //! inherited history. Numbers are varints; a log position is (epoch, owner, index).
 
+use super::table::message_table;
 use crate::entry::encode::{
-    invalid, put_ballot, put_entries, put_place, read_ballot, read_bool, read_entries, read_index,
-    read_number, read_place,
+    Encode, read_ballot, read_bool, read_entries, read_index, read_number, read_place,
 };
 use crate::entry::{Entry, Place};
 use alloc::vec::Vec;
-use base::codec::{CodecError, Reader, Writer};
-use base::limits::FRAME_BYTES_MAX;
+use base::codec::{CodecError, Reader};
 use base::{Ballot, Index};
-
-/// Added to the tag of a non-voting replica's response, so a receiver that does not know the flag drops the message
-/// instead of counting it.
-const NON_VOTING: u8 = 128;
 
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -189,75 +184,6 @@ impl Message {
                 | Content::Inform { .. }
         )
     }
-
-    /// Appends the bytes.
-    pub fn encode(&self, into: &mut Vec<u8>) {
-        into.put_u8(self.content.number() | if self.non_voting { NON_VOTING } else { 0 });
-        put_ballot(into, self.ballot);
-        match &self.content {
-            Content::Claim { history } | Content::AckEpoch { history } => {
-                put_ballot(into, history.accepted);
-                put_place(into, history.last);
-            }
-            Content::NewEpoch { forced } => into.put_u8(u8::from(*forced)),
-            Content::Pull { near: place } | Content::NewLeader { history: place } => {
-                put_place(into, *place);
-            }
-            Content::Pulled { prev, last, entries } => {
-                put_place(into, *last);
-                put_place(into, *prev);
-                put_entries(into, entries);
-            }
-            Content::Diff { prev, entries } => {
-                put_place(into, *prev);
-                put_entries(into, entries);
-            }
-            Content::Proposal { prev, commit, entries }
-            | Content::Inform { prev, commit, entries } => {
-                put_place(into, *prev);
-                into.put_varint(commit.0);
-                put_entries(into, entries);
-            }
-            Content::AckNewLeader { matched: index }
-            | Content::Ack { matched: index }
-            | Content::Commit { commit: index } => into.put_varint(index.0),
-            Content::Reject { tried, near } => {
-                into.put_varint(tried.0);
-                put_place(into, *near);
-            }
-            Content::UpToDate { commit, round } => {
-                into.put_varint(commit.0);
-                into.put_varint(*round);
-            }
-            Content::Pong { held, matched, round } => {
-                into.put_varint(held.0);
-                into.put_varint(matched.0);
-                into.put_varint(*round);
-            }
-            Content::ReadAsk { ctx } => into.put_u64(*ctx),
-            Content::ReadAnswer { ctx, index } => {
-                into.put_u64(*ctx);
-                into.put_varint(index.0);
-            }
-            Content::CEpoch | Content::Ping | Content::HandOver | Content::EpochOver => {}
-        }
-    }
-
-    /// Reads a message that fills the rest of `reader`.
-    pub fn decode(mut reader: Reader) -> Result<Self, CodecError> {
-        if reader.left() > FRAME_BYTES_MAX {
-            return Err(invalid("length of a message", reader.left() as u64));
-        }
-        let number = reader.u8()?;
-        let non_voting = number & NON_VOTING != 0;
-        let ballot = read_ballot(&mut reader)?;
-        let content = read_content(&mut reader, number & !NON_VOTING)?;
-        if non_voting && !content.counts() {
-            return Err(invalid("kind of a zab message", u64::from(number)));
-        }
-        reader.finish()?;
-        Ok(Self { ballot, non_voting, content })
-    }
 }
 
 impl Content {
@@ -289,77 +215,54 @@ impl Content {
                 | Self::HandOver
         )
     }
-
-    const fn number(&self) -> u8 {
-        match self {
-            Self::Claim { .. } => 1,
-            Self::CEpoch => 2,
-            Self::NewEpoch { .. } => 3,
-            Self::AckEpoch { .. } => 4,
-            Self::Pull { .. } => 5,
-            Self::Pulled { .. } => 6,
-            Self::Diff { .. } => 7,
-            Self::NewLeader { .. } => 8,
-            Self::AckNewLeader { .. } => 9,
-            Self::Proposal { .. } => 10,
-            Self::Inform { .. } => 11,
-            Self::Commit { .. } => 12,
-            Self::Ack { .. } => 13,
-            Self::Reject { .. } => 14,
-            Self::Ping => 15,
-            Self::UpToDate { .. } => 16,
-            Self::Pong { .. } => 17,
-            Self::ReadAsk { .. } => 18,
-            Self::ReadAnswer { .. } => 19,
-            Self::HandOver => 20,
-            Self::EpochOver => 21,
-        }
-    }
 }
 
-fn read_content(reader: &mut Reader, number: u8) -> Result<Content, CodecError> {
-    Ok(match number {
-        1 => Content::Claim { history: read_history(reader)? },
-        2 => Content::CEpoch,
-        3 => Content::NewEpoch { forced: read_bool(reader)? },
-        4 => Content::AckEpoch { history: read_history(reader)? },
-        5 => Content::Pull { near: read_place(reader)? },
-        6 => {
-            let (last, prev) = (read_place(reader)?, read_place(reader)?);
-            Content::Pulled { prev, last, entries: read_entries(reader, prev.index)? }
-        }
-        7 => {
-            let prev = read_place(reader)?;
-            Content::Diff { prev, entries: read_entries(reader, prev.index)? }
-        }
-        8 => Content::NewLeader { history: read_place(reader)? },
-        9 => Content::AckNewLeader { matched: read_index(reader)? },
-        10 => {
-            let (prev, commit) = (read_place(reader)?, read_index(reader)?);
-            Content::Proposal { prev, commit, entries: read_entries(reader, prev.index)? }
-        }
-        11 => {
-            let (prev, commit) = (read_place(reader)?, read_index(reader)?);
-            Content::Inform { prev, commit, entries: read_entries(reader, prev.index)? }
-        }
-        12 => Content::Commit { commit: read_index(reader)? },
-        13 => Content::Ack { matched: read_index(reader)? },
-        14 => Content::Reject { tried: read_index(reader)?, near: read_place(reader)? },
-        15 => Content::Ping,
-        16 => {
-            Content::UpToDate { commit: read_index(reader)?, round: read_number(reader, "round")? }
-        }
-        17 => Content::Pong {
-            held: read_index(reader)?,
-            matched: read_index(reader)?,
-            round: read_number(reader, "round")?,
-        },
-        18 => Content::ReadAsk { ctx: reader.u64()? },
-        19 => Content::ReadAnswer { ctx: reader.u64()?, index: read_index(reader)? },
-        20 => Content::HandOver,
-        21 => Content::EpochOver,
-        other => return Err(invalid("kind of a zab message", u64::from(other))),
-    })
+message_table! {
+    "kind of a zab message", reader, ballot: read_ballot(reader);
+    1 => Claim { history: read_history(reader) }
+    2 => CEpoch {}
+    3 => NewEpoch { forced: read_bool(reader) }
+    4 => AckEpoch { history: read_history(reader) }
+    5 => Pull { near: read_place(reader) }
+    6 => Pulled {
+        last: read_place(reader),
+        prev: read_place(reader),
+        entries: read_entries(reader, prev.index),
+    }
+    7 => Diff { prev: read_place(reader), entries: read_entries(reader, prev.index) }
+    8 => NewLeader { history: read_place(reader) }
+    9 => AckNewLeader { matched: read_index(reader) }
+    10 => Proposal {
+        prev: read_place(reader),
+        commit: read_index(reader),
+        entries: read_entries(reader, prev.index),
+    }
+    11 => Inform {
+        prev: read_place(reader),
+        commit: read_index(reader),
+        entries: read_entries(reader, prev.index),
+    }
+    12 => Commit { commit: read_index(reader) }
+    13 => Ack { matched: read_index(reader) }
+    14 => Reject { tried: read_index(reader), near: read_place(reader) }
+    15 => Ping {}
+    16 => UpToDate { commit: read_index(reader), round: read_number(reader, "round") }
+    17 => Pong {
+        held: read_index(reader),
+        matched: read_index(reader),
+        round: read_number(reader, "round"),
+    }
+    18 => ReadAsk { ctx: reader.varint() }
+    19 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    20 => HandOver {}
+    21 => EpochOver {}
+}
+
+impl Encode for History {
+    fn encode(&self, into: &mut Vec<u8>) {
+        self.accepted.encode(into);
+        self.last.encode(into);
+    }
 }
 
 fn read_history(reader: &mut Reader) -> Result<History, CodecError> {

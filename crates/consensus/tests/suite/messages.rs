@@ -46,32 +46,29 @@ fn samples() -> Vec<(Content, &'static [u8])> {
             Content::HeartbeatAnswer { held: Index(9), matched: Index(8), round: 4 },
             &[1, 1, 9, 7, 9, 8, 4],
         ),
-        (Content::ReadAsk { ctx: 3 }, &[1, 1, 10, 7, 3, 0, 0, 0, 0, 0, 0, 0]),
-        (
-            Content::ReadAnswer { ctx: 3, index: Index(9) },
-            &[1, 1, 11, 7, 3, 0, 0, 0, 0, 0, 0, 0, 9],
-        ),
+        (Content::ReadAsk { ctx: 3 }, &[1, 1, 10, 7, 3]),
+        (Content::ReadAnswer { ctx: 3, index: Index(9) }, &[1, 1, 11, 7, 3, 9]),
         (Content::TermOver, &[1, 1, 12, 7]),
         (Content::TimeoutNow, &[1, 1, 13, 7]),
         (Content::VoteForced { last: PLACE }, &[1, 1, 14, 7, 5, 2, 0xac, 2]),
-        (Content::Pull { near: PLACE }, &[1, 1, 18, 7, 5, 2, 0xac, 2]),
-        (Content::Commit { place: PLACE }, &[1, 1, 21, 7, 5, 2, 0xac, 2]),
+        (Content::Pull { near: PLACE }, &[1, 1, 15, 7, 5, 2, 0xac, 2]),
+        (Content::Commit { place: PLACE }, &[1, 1, 17, 7, 5, 2, 0xac, 2]),
         (
             Content::Pulled { prev: PLACE, last: PLACE, entries: pulled },
-            &[1, 1, 19, 7, 5, 2, 0xac, 2, 5, 2, 0xac, 2, 1, 5, 2, 1, 1, 1, b'z'],
+            &[1, 1, 16, 7, 5, 2, 0xac, 2, 5, 2, 0xac, 2, 1, 5, 2, 1, 1, 1, b'z'],
         ),
     ]
 }
 
-/// What a non-voting replica answers has numbers of its own.
+/// A non-voting replica adds 128 to the tags of the messages that a leader counts.
 fn non_voting_samples() -> Vec<(Content, &'static [u8])> {
     let (tried, near) = (Index(9), PLACE);
     let (held, matched, round) = (Index(9), Index(8), 4);
     vec![
-        (Content::AppendAnswer { matched: Index(9) }, &[1, 1, 15, 7, 9]),
-        (Content::Reject { tried, near }, &[1, 1, 16, 7, 9, 5, 2, 0xac, 2]),
-        (Content::HeartbeatAnswer { held, matched, round }, &[1, 1, 17, 7, 9, 8, 4]),
-        (Content::ReadAsk { ctx: 3 }, &[1, 1, 20, 7, 3, 0, 0, 0, 0, 0, 0, 0]),
+        (Content::AppendAnswer { matched: Index(9) }, &[1, 1, 134, 7, 9]),
+        (Content::Reject { tried, near }, &[1, 1, 135, 7, 9, 5, 2, 0xac, 2]),
+        (Content::HeartbeatAnswer { held, matched, round }, &[1, 1, 137, 7, 9, 8, 4]),
+        (Content::ReadAsk { ctx: 3 }, &[1, 1, 138, 7, 3]),
     ]
 }
 
@@ -149,13 +146,14 @@ fn what_exceeds_a_bound_is_refused_before_it_is_built() {
 
 #[test]
 fn what_no_version_means_is_refused() {
-    let refused: [(&[u8], &str); 10] = [
+    let refused: [(&[u8], &str); 11] = [
         (&[4, 1, 12, 7], "protocol of a message"),
         (&[2, 2, 5, 7, 1], "version of a message"),
         (&[2, 1, 17, 7, 1], "kind of a paxos message"),
         (&[2, 1, 7, 7, 1, 0, 0, 33], "count of stretches"),
         (&[2, 1, 4, 7, 1, 0, 0, 0, 0, 9], "count of entries"),
         (&[1, 2, 12, 7], "version of a message"),
+        (&[1, 1, 128 + 12, 7], "kind of a raft message"),
         (&[1, 1, 22, 7], "kind of a raft message"),
         (&[1, 1, 4, 7, 2, 5, 2, 1], "yes or no"),
         (&[1, 1, 5, 7, 5, 2, 1, 0, 1, 5, 2, 9, 1, 0], "kind of an entry"),

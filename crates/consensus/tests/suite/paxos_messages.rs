@@ -36,17 +36,13 @@ fn samples() -> Vec<(bool, Content, &'static [u8])> {
         (false, accepted.clone(), &[2, 1, 7, 7, 1, 10, 8, 1, 11, 12]),
         (false, Content::Learn { commit, round }, &[2, 1, 8, 7, 1, 0xac, 2, 4]),
         (false, answer.clone(), &[2, 1, 9, 7, 1, 9, 8, 4]),
-        (false, Content::ReadAsk { ctx: 1 }, &[2, 1, 10, 7, 1, 1, 0, 0, 0, 0, 0, 0, 0]),
-        (
-            false,
-            Content::ReadAnswer { ctx: 1, index: Index(9) },
-            &[2, 1, 11, 7, 1, 1, 0, 0, 0, 0, 0, 0, 0, 9],
-        ),
+        (false, Content::ReadAsk { ctx: 1 }, &[2, 1, 10, 7, 1, 1]),
+        (false, Content::ReadAnswer { ctx: 1, index: Index(9) }, &[2, 1, 11, 7, 1, 1, 9]),
         (false, Content::TakeOver, &[2, 1, 12, 7, 1]),
-        (true, accepted, &[2, 1, 13, 7, 1, 10, 8, 1, 11, 12]),
-        (true, answer, &[2, 1, 14, 7, 1, 9, 8, 4]),
-        (true, Content::ReadAsk { ctx: 1 }, &[2, 1, 15, 7, 1, 1, 0, 0, 0, 0, 0, 0, 0]),
-        (false, Content::Commit { commit }, &[2, 1, 16, 7, 1, 0xac, 2]),
+        (true, accepted, &[2, 1, 135, 7, 1, 10, 8, 1, 11, 12]),
+        (true, answer, &[2, 1, 137, 7, 1, 9, 8, 4]),
+        (true, Content::ReadAsk { ctx: 1 }, &[2, 1, 138, 7, 1, 1]),
+        (false, Content::Commit { commit }, &[2, 1, 13, 7, 1, 0xac, 2]),
     ]
 }
 

@@ -46,8 +46,8 @@ fn samples() -> Vec<(Content, &'static [u8])> {
         (Content::Ping, &[3, 1, 15, 7, 1]),
         (Content::UpToDate { commit, round }, &[3, 1, 16, 7, 1, 0xac, 2, 4]),
         (Content::Pong { held, matched: Index(8), round }, &[3, 1, 17, 7, 1, 9, 8, 4]),
-        (Content::ReadAsk { ctx: 1 }, &[3, 1, 18, 7, 1, 1, 0, 0, 0, 0, 0, 0, 0]),
-        (Content::ReadAnswer { ctx: 1, index }, &[3, 1, 19, 7, 1, 1, 0, 0, 0, 0, 0, 0, 0, 9]),
+        (Content::ReadAsk { ctx: 1 }, &[3, 1, 18, 7, 1, 1]),
+        (Content::ReadAnswer { ctx: 1, index }, &[3, 1, 19, 7, 1, 1, 9]),
         (Content::HandOver, &[3, 1, 20, 7, 1]),
         (Content::EpochOver, &[3, 1, 21, 7, 1]),
     ]

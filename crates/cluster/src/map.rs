@@ -58,12 +58,6 @@ impl ShardMap {
         self.slots.get(slot(key)).copied().unwrap_or_default().into()
     }
 
-    /// The placement of a key's shard.
-    #[must_use]
-    pub fn locate(&self, key: &[u8]) -> Option<&Placed> {
-        self.shards.get(self.shard(key))
-    }
-
     /// The shards in order of their numbers.
     #[must_use]
     pub fn shards(&self) -> &[Placed] {
@@ -116,7 +110,7 @@ mod tests {
         let there = Placed { replicas: vec![base::NodeId(7)], leader: None };
         let moved = map.moved(vec![there.clone(); 12]);
         assert_eq!((moved.version, &moved.slots), (2, &map.slots));
-        assert_eq!(moved.locate(b"greeting"), Some(&there));
+        assert_eq!(moved.shards()[moved.shard(b"greeting")], there);
         assert_eq!(moved.shard(b"greeting"), map.shard(b"greeting"));
     }
 

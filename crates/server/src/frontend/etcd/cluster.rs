@@ -5,8 +5,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
 use crate::auth::status::{mismatch, refusal};
 use crate::frontend::grpc::call_of;
-use api::etcd::cluster::{self as etcd_api, Member};
-use api::etcd::header::Header;
+use api::etcd::cluster as etcd_api;
 use base::NodeId;
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
@@ -29,7 +28,8 @@ impl Cluster for ClusterService {
         let (node, members, header) =
             self.change(&call, MemberChange::Add { peer_urls, learner }).await?;
         let node = node.ok_or_else(mismatch)?;
-        Ok(Response::new(etcd_api::member_added(node, members, header)))
+        let member = members.iter().find(|member| member.id == node.0).cloned();
+        Ok(Response::new(wire::MemberAddResponse { header, member, members }))
     }
 
     async fn member_remove(
@@ -39,7 +39,7 @@ impl Cluster for ClusterService {
         let call = call_of(&request)?;
         let change = MemberChange::Remove(NodeId(request.get_ref().id));
         let (_, members, header) = self.change(&call, change).await?;
-        Ok(Response::new(etcd_api::member_removed(members, header)))
+        Ok(Response::new(wire::MemberRemoveResponse { header, members }))
     }
 
     async fn member_update(
@@ -51,7 +51,7 @@ impl Cluster for ClusterService {
         let peer_urls = etcd_api::peer_urls(peer_urls).map_err(refusal)?;
         let change = MemberChange::Update { node: NodeId(id), peer_urls };
         let (_, members, header) = self.change(&call, change).await?;
-        Ok(Response::new(etcd_api::member_updated(members, header)))
+        Ok(Response::new(wire::MemberUpdateResponse { header, members }))
     }
 
     async fn member_list(
@@ -65,8 +65,11 @@ impl Cluster for ClusterService {
         let members = call.read(StateQuery::Members).with(level);
         let (response, header) = self.dispatcher.request(members).await?;
         let event::Response::Members(members) = response else { return Err(mismatch()) };
-        let members = members.into_iter().map(to_api).collect();
-        Ok(Response::new(etcd_api::member_list(members, header)))
+        let members = members.into_iter().map(to_wire).collect();
+        Ok(Response::new(wire::MemberListResponse {
+            header: Some(etcd_api::header(header)),
+            members,
+        }))
     }
 
     async fn member_promote(
@@ -76,7 +79,7 @@ impl Cluster for ClusterService {
         let call = call_of(&request)?;
         let change = MemberChange::Promote(NodeId(request.get_ref().id));
         let (_, members, header) = self.change(&call, change).await?;
-        Ok(Response::new(etcd_api::member_promoted(members, header)))
+        Ok(Response::new(wire::MemberPromoteResponse { header, members }))
     }
 }
 
@@ -86,7 +89,7 @@ impl ClusterService {
         &self,
         call: &Call,
         change: MemberChange,
-    ) -> Result<(Option<NodeId>, Vec<Member>, Header), Status> {
+    ) -> Result<(Option<NodeId>, Vec<wire::Member>, Option<wire::ResponseHeader>), Status> {
         let (response, header) =
             self.dispatcher.request(call.request(Body::ChangeMembers(change))).await?;
         let (node, members) = match response {
@@ -95,11 +98,11 @@ impl ClusterService {
             event::Response::Unchanged(why) => return Err(refusal(member_status(why))),
             _ => return Err(mismatch()),
         };
-        Ok((node, members.into_iter().map(to_api).collect(), header))
+        Ok((node, members.into_iter().map(to_wire).collect(), Some(etcd_api::header(header))))
     }
 }
 
-fn to_api(member: event::Member) -> Member {
+fn to_wire(member: event::Member) -> wire::Member {
     let event::Member { id, name, peer_urls, client_urls, learner } = member;
-    Member { id, name, peer_urls, client_urls, learner }
+    wire::Member { id: id.0, name, peer_urls, client_urls, is_learner: learner }
 }

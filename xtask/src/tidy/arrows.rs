@@ -93,7 +93,9 @@ const SIDEWAYS: &[(&str, &[&str], &str)] = &[
 /// any other is unrestricted.
 const OUTSIDE: &[(&str, &[&str])] = &[
     ("base", &["blake3", "bytes", "crc32c", "sha2", "xxhash-rust"]),
+    ("consensus", &["bytes", "thiserror"]),
     ("cluster", &[]),
+    ("journal", &["bytes", "thiserror"]),
     ("proto", &["prost", "tonic", "tonic-prost"]),
     ("api", &["bytes", "prost"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),

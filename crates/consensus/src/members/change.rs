@@ -5,7 +5,6 @@ use crate::members::quorum::{Quorum, Voters};
 use alloc::vec::Vec;
 use base::limits::{LEARNERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
-use core::fmt;
 
 /// A membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,45 +20,36 @@ pub enum Change {
 }
 
 /// The reason a membership change was rejected.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChangeError {
     /// Another change is in progress, or this leader was only just elected.
+    #[error("another change of members is under way")]
     UnderWay,
     /// The membership already follows this metadata version or a newer one.
+    #[error("the members already follow this version of the metadata or a newer one")]
     Old,
     /// It is a member already.
+    #[error("{0} is a member already")]
     Known(NodeId),
     /// The node is not a member, or not a learner.
+    #[error("{0} is no such member")]
     Unknown(NodeId),
     /// The group would exceed its member limit.
+    #[error("{VOTERS_MAX} voters and {LEARNERS_MAX} learners at most")]
     TooMany,
     /// It is the last voter.
+    #[error("it is the last voter")]
     Last,
     /// This learner does not have enough of the log yet.
+    #[error("{0} does not have enough of the log yet")]
     Behind(NodeId),
     /// Too few voters are reachable for the group to stay available.
+    #[error("too few of the remaining voters are heard")]
     Quorum,
     /// Groups with weighted votes or flexible quorums cannot change their membership.
+    #[error("the quorums of this group are not majorities")]
     Fixed,
 }
-
-impl fmt::Display for ChangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnderWay => f.write_str("another change of members is under way"),
-            Self::Old => f.write_str("a newer word is followed already"),
-            Self::Known(node) => write!(f, "{node} is a member already"),
-            Self::Unknown(node) => write!(f, "{node} is no such member"),
-            Self::TooMany => write!(f, "{VOTERS_MAX} voters and {LEARNERS_MAX} learners at most"),
-            Self::Last => f.write_str("it is the last voter"),
-            Self::Behind(node) => write!(f, "{node} does not have enough of the log yet"),
-            Self::Quorum => f.write_str("too few of the remaining voters are heard"),
-            Self::Fixed => f.write_str("the quorums of this group are not majorities"),
-        }
-    }
-}
-
-impl core::error::Error for ChangeError {}
 
 impl Members {
     /// The membership after this change. It is joint if the voters change.

@@ -44,11 +44,13 @@ impl fmt::Display for Voters {
 }
 
 /// The reason weights and thresholds are invalid. Nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QuorumError {
     /// A weight is zero or above [`WEIGHT_MAX`].
+    #[error("each vote weighs 1 to {WEIGHT_MAX}")]
     Weight,
     /// A threshold exceeds the total weight.
+    #[error("{needed} votes are needed and there are {all}")]
     Unreachable {
         /// The threshold.
         needed: u32,
@@ -56,6 +58,10 @@ pub enum QuorumError {
         all: u32,
     },
     /// One of several voters would commit alone: what it acknowledges would be on one disk.
+    #[error(
+        "{commit} votes commit and one node has {weight}: what it acknowledges would be on one \
+         disk; at least two nodes must be needed"
+    )]
     Alone {
         /// The commit threshold.
         commit: u32,
@@ -63,6 +69,8 @@ pub enum QuorumError {
         weight: u32,
     },
     /// An election quorum and a commit quorum could be disjoint.
+    #[error("{claim} votes elect and {commit} commit, of {all}: a leader could be elected by nodes that \
+         know nothing of what others committed; together they must be at least {}", .all + 1)]
     Apart {
         /// The election threshold.
         claim: u32,
@@ -72,31 +80,6 @@ pub enum QuorumError {
         all: u32,
     },
 }
-
-impl fmt::Display for QuorumError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Weight => write!(f, "each vote weighs 1 to {WEIGHT_MAX}"),
-            Self::Unreachable { needed, all } => {
-                write!(f, "{needed} votes are needed and there are {all}")
-            }
-            Self::Alone { commit, weight } => write!(
-                f,
-                "{commit} votes commit and one node has {weight}: what it acknowledges would be on \
-                 one disk; at least two nodes must be needed"
-            ),
-            Self::Apart { claim, commit, all } => write!(
-                f,
-                "{claim} votes elect and {commit} commit, of {all}: a leader could be elected by \
-                 nodes that know nothing of what others committed; together they must be at least \
-                 {}",
-                all + 1
-            ),
-        }
-    }
-}
-
-impl core::error::Error for QuorumError {}
 
 /// The maximum weight of a vote.
 pub const WEIGHT_MAX: u32 = 255;

@@ -7,37 +7,27 @@ use crate::message::kind::ProtocolKind;
 use base::codec::{CodecError, Reader};
 use base::{Index, NodeId};
 use bytes::Bytes;
-use core::fmt;
 
 /// Why a replica cannot start. Nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
     /// The voters are not ascending, or too many.
+    #[error("the voters must be ascending and few")]
     Voters,
     /// Quorums other than majorities, which this protocol does not allow.
+    #[error("only majorities can decide in this protocol")]
     Quorums,
     /// The vote record cannot be read.
+    #[error("the vote record is damaged: {0}")]
     Vote(CodecError),
     /// The entry at this index is inconsistent with the rest of the log.
+    #[error("the log is damaged at {0}")]
     Entry(Index),
     /// A log or checkpoint exists, but the vote record is missing or from an earlier term. Promises were lost, so the
     /// replica could vote twice in a term.
+    #[error("the vote record is older than the log")]
     Amnesia,
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Voters => f.write_str("the voters must be ascending and few"),
-            Self::Quorums => f.write_str("only majorities can decide in this protocol"),
-            Self::Vote(error) => write!(f, "the vote record is damaged: {error}"),
-            Self::Entry(index) => write!(f, "the log is damaged at {index}"),
-            Self::Amnesia => f.write_str("the vote record is older than the log"),
-        }
-    }
-}
-
-impl core::error::Error for OpenError {}
 
 /// Checks the number and order of voters. Requires majority quorums in protocols that rely on their intersection for
 /// one leader per term.

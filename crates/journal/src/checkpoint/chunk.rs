@@ -14,7 +14,6 @@ use base::codec::{CodecError, Reader, Writer};
 use base::limits::{CHUNK_BYTES_MAX, DISK_FILE_BYTES_MAX};
 use base::{ChunkId, GroupId, invariant};
 use bytes::Bytes;
-use core::fmt;
 
 /// The size of a chunk file's header.
 pub const CHUNK_HEAD_BYTES: usize = 64;
@@ -26,14 +25,16 @@ const _: () =
     assert!(CHUNK_BYTES_MAX + CHUNK_HEAD_BYTES <= DISK_FILE_BYTES_MAX, "a chunk is one file");
 
 /// Why a chunk file is invalid.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChunkError {
     /// The file is corrupt.
+    #[error("the chunk is damaged: its {what} does not fit")]
     Damaged {
         /// The part that failed validation.
         what: &'static str,
     },
     /// It belongs to another cluster or group.
+    #[error("the chunk belongs elsewhere: its {what} is {got}, not {expected}")]
     Foreign {
         /// The field that differs.
         what: &'static str,
@@ -43,6 +44,7 @@ pub enum ChunkError {
         got: u64,
     },
     /// A newer build wrote it.
+    #[error("the chunk was written by a newer version ({what} {got})")]
     Newer {
         /// The name of the unsupported field.
         what: &'static str,
@@ -50,22 +52,6 @@ pub enum ChunkError {
         got: u64,
     },
 }
-
-impl fmt::Display for ChunkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged { what } => write!(f, "the chunk is damaged: its {what} does not fit"),
-            Self::Foreign { what, expected, got } => {
-                write!(f, "the chunk belongs elsewhere: its {what} is {got}, not {expected}")
-            }
-            Self::Newer { what, got } => {
-                write!(f, "the chunk was written by a newer version ({what} {got})")
-            }
-        }
-    }
-}
-
-impl core::error::Error for ChunkError {}
 
 impl From<CodecError> for ChunkError {
     fn from(_: CodecError) -> Self {

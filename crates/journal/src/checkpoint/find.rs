@@ -2,11 +2,12 @@
 
 use super::chunk::{chunk_name, file_bytes};
 use super::contents::{Chunk, Contents};
-use super::manifest::{self, DecodedManifest, manifest_name, manifest_of};
+use super::manifest::{self, manifest_name, manifest_of};
 use super::slot::Slot;
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::record::Owner;
+use crate::format::reserved::FileError;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
@@ -15,7 +16,6 @@ use base::codec::CodecError;
 use base::limits::DISK_FILE_BYTES_MAX;
 use base::{ChunkId, GroupId, Index};
 use core::cmp::Reverse;
-use core::fmt;
 
 /// The name prefix of all checkpoint files.
 const PREFIX: &str = "state-";
@@ -46,15 +46,19 @@ pub enum FoundCheckpoint {
 }
 
 /// What is wrong with a file of a checkpoint.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FileDefect {
     /// The manifest is malformed or corrupt.
+    #[error("it is damaged ({0})")]
     Manifest(CodecError),
     /// The group in the manifest differs from the group in its file name.
+    #[error("it is not what its name says")]
     Misnamed,
     /// The chunk file is missing.
+    #[error("it is not there")]
     Missing,
     /// The chunk file has the wrong length.
+    #[error("it has {got} bytes, not {expected}")]
     Length {
         /// The expected length in bytes.
         expected: u64,
@@ -63,23 +67,17 @@ pub enum FileDefect {
     },
 }
 
-impl fmt::Display for FileDefect {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Manifest(why) => write!(f, "it is damaged ({why})"),
-            Self::Misnamed => write!(f, "it is not what its name says"),
-            Self::Missing => write!(f, "it is not there"),
-            Self::Length { expected, got } => write!(f, "it has {got} bytes, not {expected}"),
-        }
-    }
-}
-
 /// Why the checkpoints of a directory cannot be used at all. Nothing was changed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The disk failed.
-    Disk(DiskError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// A manifest has a different owner.
+    #[error(
+        "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; start with \
+         the data directory of this node"
+    )]
     Foreign {
         /// The manifest's file.
         file: String,
@@ -91,6 +89,9 @@ pub enum CheckpointError {
         got: u64,
     },
     /// A newer build wrote a manifest.
+    #[error(
+        "{file} was written by a newer version ({what} {got}); start that version or a later one"
+    )]
     Newer {
         /// The manifest's file.
         file: String,
@@ -100,32 +101,6 @@ pub enum CheckpointError {
         got: u64,
     },
 }
-
-impl From<DiskError> for CheckpointError {
-    fn from(error: DiskError) -> Self {
-        Self::Disk(error)
-    }
-}
-
-impl fmt::Display for CheckpointError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::Foreign { file, what, expected, got } => write!(
-                f,
-                "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; \
-                 start with the data directory of this node"
-            ),
-            Self::Newer { file, what, got } => write!(
-                f,
-                "{file} was written by a newer version ({what} {got}); start that version or a \
-                 later one"
-            ),
-        }
-    }
-}
-
-impl core::error::Error for CheckpointError {}
 
 fn name_prefix(group: GroupId) -> String {
     format!("{PREFIX}{}-", group.0)
@@ -227,11 +202,11 @@ fn check_slot(
     disk.sync(DiskOp::Write { file: file.clone(), offset: 0, parts: Vec::new() })?;
     let content = disk.read(&file, DISK_FILE_BYTES_MAX as u64 + 1)?;
     let (file_owner, contents) = match manifest::decode(&content) {
-        DecodedManifest::Good(file_owner, contents) => (file_owner, contents),
-        DecodedManifest::Newer { what, got } => {
+        Ok(decoded) => decoded,
+        Err(FileError::Newer { what, got }) => {
             return Err(CheckpointError::Newer { file, what, got });
         }
-        DecodedManifest::Bad(why) => {
+        Err(FileError::Bad(why)) => {
             return Ok(FoundCheckpoint::Damaged { slot, file, why: FileDefect::Manifest(why) });
         }
     };

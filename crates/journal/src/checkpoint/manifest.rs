@@ -4,33 +4,17 @@ use super::contents::Contents;
 use super::slot::Slot;
 use crate::disk::DiskOp;
 use crate::format::record::Owner;
-use crate::format::reserved::{CheckedFile, open, put_owner, take_owner};
+use crate::format::reserved::{FileError, open, put_owner};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::crc32c;
-use base::codec::{CodecError, Writer};
+use base::codec::Writer;
 use base::limits::DISK_FILE_BYTES_MAX;
 use base::{GroupId, invariant};
 use bytes::Bytes;
 
 const MAGIC: &[u8; 8] = b"TRIMCKPT";
-
-/// The result of decoding a manifest file.
-pub(super) enum DecodedManifest {
-    /// A valid manifest and its owner.
-    Good(Owner, Contents),
-    /// A manifest that needs a newer version.
-    Newer { what: &'static str, got: u64 },
-    /// Malformed or corrupt.
-    Bad(CodecError),
-}
-
-impl From<CodecError> for DecodedManifest {
-    fn from(why: CodecError) -> Self {
-        Self::Bad(why)
-    }
-}
 
 /// The name of a manifest's file.
 #[must_use]
@@ -60,15 +44,7 @@ pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp 
 }
 
 /// Decodes a manifest file. Never panics.
-pub(super) fn decode(content: &Bytes) -> DecodedManifest {
-    parse(content).unwrap_or_else(DecodedManifest::Bad)
-}
-
-fn parse(content: &Bytes) -> Result<DecodedManifest, CodecError> {
-    let mut reader = match open(MAGIC, content)? {
-        CheckedFile::Fields(reader) => reader,
-        CheckedFile::Newer { what, got } => return Ok(DecodedManifest::Newer { what, got }),
-    };
-    let owner = take_owner(&mut reader)?;
-    Ok(DecodedManifest::Good(owner, Contents::decode(reader.rest())?))
+pub(super) fn decode(content: &Bytes) -> Result<(Owner, Contents), FileError> {
+    let (owner, mut reader) = open(MAGIC, content)?;
+    Ok((owner, Contents::decode(reader.rest())?))
 }

@@ -95,7 +95,8 @@ pub enum DiskDone {
 }
 
 /// A failed disk operation.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{what}: {why}")]
 pub struct DiskError {
     /// The operation and its file, in human-readable form.
     pub what: String,
@@ -105,14 +106,6 @@ pub struct DiskError {
     /// set for a `Write`.
     pub full: bool,
 }
-
-impl core::fmt::Display for DiskError {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "{}: {}", self.what, self.why)
-    }
-}
-
-impl core::error::Error for DiskError {}
 
 /// Synchronous access to a data directory, as used by recovery. A running node writes through the driver instead.
 ///

@@ -4,7 +4,7 @@
 //! It summarises all records before the start, except entries: a vote must outlive the segment it was written in.
 
 use crate::format::record::Owner;
-use crate::format::reserved::{CheckedFile, open, put_owner, take_owner};
+use crate::format::reserved::{FileError, open, put_owner};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -73,13 +73,6 @@ impl Default for LogStart {
     }
 }
 
-/// The result of decoding a floor file.
-pub(crate) enum DecodedLogStart {
-    Good { owner: Owner, lane: u16, log_start: LogStart },
-    Newer { what: &'static str, got: u64 },
-    Bad(CodecError),
-}
-
 /// The name of a lane's floor file.
 #[must_use]
 pub(crate) fn file_name(lane: u16) -> String {
@@ -128,17 +121,9 @@ fn put_ballot(ballot: Ballot, out: &mut Vec<u8>) {
     out.put_u64(ballot.node.0);
 }
 
-/// Decodes a floor file. Never panics.
-pub(crate) fn decode(content: &Bytes) -> DecodedLogStart {
-    parse(content).unwrap_or_else(DecodedLogStart::Bad)
-}
-
-fn parse(content: &Bytes) -> Result<DecodedLogStart, CodecError> {
-    let mut reader = match open(MAGIC, content)? {
-        CheckedFile::Fields(reader) => reader,
-        CheckedFile::Newer { what, got } => return Ok(DecodedLogStart::Newer { what, got }),
-    };
-    let owner = take_owner(&mut reader)?;
+/// Decodes a floor file into its owner, its lane and the start. Never panics.
+pub(crate) fn decode(content: &Bytes) -> Result<(Owner, u16, LogStart), FileError> {
+    let (owner, mut reader) = open(MAGIC, content)?;
     let lane = reader.u16()?;
     let mut log_start = LogStart {
         number: reader.u64()?,
@@ -152,12 +137,12 @@ fn parse(content: &Bytes) -> Result<DecodedLogStart, CodecError> {
         let group = GroupId(reader.u64()?);
         let summary = summary(&mut reader)?;
         if log_start.groups.last_key_value().is_some_and(|(last, _)| *last >= group) {
-            return Err(CodecError::Invalid { what: "group order", got: group.0 });
+            return Err(CodecError::Invalid { what: "group order", got: group.0 }.into());
         }
         log_start.groups.insert(group, summary);
     }
     reader.finish()?;
-    Ok(DecodedLogStart::Good { owner, lane, log_start })
+    Ok((owner, lane, log_start))
 }
 
 fn summary(reader: &mut Reader) -> Result<GroupSummary, CodecError> {
@@ -211,12 +196,7 @@ mod tests {
     #[test]
     fn what_is_encoded_is_decoded() {
         for log_start in [log_start(), LogStart::default()] {
-            let DecodedLogStart::Good { owner: whose, lane, log_start: read } =
-                decode(&encode(&owner(), 7, &log_start))
-            else {
-                panic!("not good")
-            };
-            assert_eq!((whose, lane, read), (owner(), 7, log_start));
+            assert_eq!(decode(&encode(&owner(), 7, &log_start)), Ok((owner(), 7, log_start)));
         }
     }
 
@@ -226,10 +206,10 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            assert!(matches!(decode(&bytes.into()), DecodedLogStart::Bad(_)), "bit {bit}");
+            assert!(matches!(decode(&bytes.into()), Err(FileError::Bad(_))), "bit {bit}");
         }
         for cut in 0..whole.len() {
-            assert!(matches!(decode(&whole.slice(..cut)), DecodedLogStart::Bad(_)), "cut at {cut}");
+            assert!(matches!(decode(&whole.slice(..cut)), Err(FileError::Bad(_))), "cut at {cut}");
         }
     }
 
@@ -247,8 +227,7 @@ mod tests {
             bytes.truncate(prng.below(2 * bytes.len() as u64) as usize);
             let crc = crc32c(&bytes).to_le_bytes();
             bytes.extend_from_slice(&crc);
-            if let DecodedLogStart::Good { owner, lane, log_start } = decode(&bytes.clone().into())
-            {
+            if let Ok((owner, lane, log_start)) = decode(&bytes.clone().into()) {
                 // As in every file, the format and reserved fields are ignored.
                 bytes[8..16].copy_from_slice(&whole[8..16]);
                 let end = bytes.len() - 4;
@@ -265,11 +244,7 @@ mod tests {
             let end = bytes.len() - 4;
             let crc = crc32c(&bytes[..end]).to_le_bytes();
             bytes[end..].copy_from_slice(&crc);
-            let found = decode(&bytes.into());
-            assert!(
-                matches!(found, DecodedLogStart::Newer { what: it, got: 9 } if it == what),
-                "{what}"
-            );
+            assert_eq!(decode(&bytes.into()), Err(FileError::Newer { what, got: 9 }));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The common header of all files except segments. It reserves fields that could not be added later.
+//! The common header of all files. It reserves fields that could not be added later.
 
 use crate::format::record::Owner;
 use alloc::vec::Vec;
@@ -74,30 +74,43 @@ pub(crate) fn take_owner(reader: &mut Reader) -> Result<Owner, CodecError> {
     })
 }
 
-/// A file whose trailing checksum matches.
-pub(crate) enum CheckedFile {
-    /// The bytes between the reserved fields and the checksum.
-    Fields(Reader),
-    /// A field that only a newer build can have written.
-    Newer { what: &'static str, got: u64 },
+/// Why a file cannot be read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FileError {
+    /// The file is intact, and a field has a value that only another build writes.
+    Newer {
+        /// The name of the field.
+        what: &'static str,
+        /// Its value.
+        got: u64,
+    },
+    /// The file is malformed or corrupt.
+    Bad(CodecError),
 }
 
-/// Opens a file that begins with `magic` and ends with a checksum. Never panics.
-pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<CheckedFile, CodecError> {
+impl From<CodecError> for FileError {
+    fn from(why: CodecError) -> Self {
+        Self::Bad(why)
+    }
+}
+
+/// Opens a file that begins with what [`put_owner`] writes and ends with a checksum. Returns the owner and the bytes
+/// between the two. Never panics.
+pub(crate) fn open(magic: &[u8; 8], content: &Bytes) -> Result<(Owner, Reader), FileError> {
     let crc_at = content.len().saturating_sub(4);
     let fields = content.slice(..crc_at);
     let crc = content.get(crc_at..).unwrap_or_default();
     if crc32c(&fields).to_le_bytes() != crc {
-        return Err(CodecError::Invalid { what: "checksum", got: content.len() as u64 });
+        return Err(CodecError::Invalid { what: "checksum", got: content.len() as u64 }.into());
     }
     let mut reader = Reader::new(fields);
     let begins = reader.take(magic.len())?;
     if begins != magic[..] {
         let got = u64::from(begins.first().copied().unwrap_or_default());
-        return Err(CodecError::Invalid { what: "magic", got });
+        return Err(CodecError::Invalid { what: "magic", got }.into());
     }
-    Ok(match take_newer(&mut reader)? {
-        Some((what, got)) => CheckedFile::Newer { what, got },
-        None => CheckedFile::Fields(reader),
-    })
+    match take_newer(&mut reader)? {
+        Some((what, got)) => Err(FileError::Newer { what, got }),
+        None => Ok((take_owner(&mut reader)?, reader)),
+    }
 }

@@ -1,19 +1,19 @@
 //! Segment files: their names and their header block (the "head").
 
-use crate::format::record::{Owner, is_zero};
+use crate::format::record::Owner;
+use crate::format::reserved::{FileError, open, put_owner};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::Lsn;
 use base::checksum::crc32c;
-use base::codec::{CodecError, Reader, Writer};
-use base::{ClusterId, Incarnation, Lsn, NodeId};
+use base::codec::Writer;
 use bytes::Bytes;
 
 /// Bytes of the block that a segment begins with; the first record follows it.
 pub const HEAD_BYTES: usize = 4096;
 
 const MAGIC: &[u8; 8] = b"TRIMWAL\0";
-const FORMAT: u16 = 1;
 const CRC_AT: usize = HEAD_BYTES - 4;
 
 /// The header block of a segment.
@@ -45,24 +45,6 @@ pub(crate) struct RetiredSegment {
     pub(crate) size: u64,
 }
 
-/// The result of decoding a segment head.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FoundHead {
-    /// Zeros: the file was made and never opened.
-    Nothing,
-    /// Malformed or corrupt.
-    Bad,
-    /// An intact head that needs a newer version.
-    Newer {
-        /// The name of the unsupported field.
-        what: &'static str,
-        /// Its value.
-        got: u64,
-    },
-    /// A valid head.
-    Good(SegmentHead),
-}
-
 /// The name of a segment's file.
 #[must_use]
 pub fn file_name(lane: u16, number: u64) -> String {
@@ -81,17 +63,8 @@ pub fn number_of(lane: u16, name: &str) -> Option<u64> {
 #[must_use]
 pub fn encode(head: &SegmentHead) -> Bytes {
     let mut block = Vec::with_capacity(HEAD_BYTES);
-    block.extend_from_slice(MAGIC);
-    block.put_u16(FORMAT);
-    block.put_u16(FORMAT);
+    put_owner(MAGIC, &head.owner, &mut block);
     block.put_u16(head.lane);
-    block.put_u16(0);
-    block.put_u64(0);
-    block.put_u64(0);
-    block.put_u64(0);
-    block.put_u64(head.owner.cluster.0);
-    block.put_u64(head.owner.node.0);
-    block.put_u64(head.owner.incarnation.0);
     block.put_u64(head.number);
     block.put_u64(head.generation);
     block.put_u64(head.size);
@@ -102,48 +75,13 @@ pub fn encode(head: &SegmentHead) -> Bytes {
     block.into()
 }
 
-/// Decodes the first [`HEAD_BYTES`] of a file. Never panics.
-#[must_use]
-pub fn decode(block: &[u8]) -> FoundHead {
-    if is_zero(block) {
-        return FoundHead::Nothing;
-    }
-    let whole = block.get(..CRC_AT).zip(block.get(CRC_AT..HEAD_BYTES));
-    let Some((fields, _)) = whole.filter(|(fields, crc)| crc32c(fields).to_le_bytes() == **crc)
-    else {
-        return FoundHead::Bad;
-    };
-    match parse(fields) {
-        Ok(head) => FoundHead::Good(head),
-        Err(CodecError::Invalid { what, got }) => FoundHead::Newer { what, got },
-        Err(_) => FoundHead::Bad,
-    }
-}
-
-fn parse(fields: &[u8]) -> Result<SegmentHead, CodecError> {
-    let mut reader = Reader::new(Bytes::copy_from_slice(fields));
-    if reader.take(MAGIC.len())? != MAGIC[..] {
-        return Err(CodecError::Trailing { left: fields.len() });
-    }
-    reader.u16()?;
-    let least_reader = reader.u16()?;
-    if least_reader > FORMAT {
-        let got = u64::from(least_reader);
-        return Err(CodecError::Invalid { what: "segment format", got });
-    }
-    let lane = reader.u16()?;
-    reader.u16()?;
-    refuse("feature bits of a segment", reader.u64()?)?;
-    refuse("cipher of a segment", reader.u64()?)?;
-    refuse("key id of a segment", reader.u64()?)?;
-    let owner = Owner {
-        cluster: ClusterId(reader.u64()?),
-        node: NodeId(reader.u64()?),
-        incarnation: Incarnation(reader.u64()?),
-    };
+/// Decodes `block`, the first [`HEAD_BYTES`] of a file. They are zeros, and so invalid, if the segment was never
+/// opened. Never panics.
+pub fn decode(block: &[u8]) -> Result<SegmentHead, FileError> {
+    let (owner, mut reader) = open(MAGIC, &Bytes::copy_from_slice(block))?;
     Ok(SegmentHead {
         owner,
-        lane,
+        lane: reader.u16()?,
         number: reader.u64()?,
         generation: reader.u64()?,
         size: reader.u64()?,
@@ -152,13 +90,10 @@ fn parse(fields: &[u8]) -> Result<SegmentHead, CodecError> {
     })
 }
 
-fn refuse(what: &'static str, got: u64) -> Result<(), CodecError> {
-    if got == 0 { Ok(()) } else { Err(CodecError::Invalid { what, got }) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::{ClusterId, Incarnation, NodeId};
 
     fn head() -> SegmentHead {
         SegmentHead {
@@ -176,20 +111,21 @@ mod tests {
     fn what_is_encoded_is_decoded() {
         let block = encode(&head());
         assert_eq!(block.len(), HEAD_BYTES);
-        assert_eq!(decode(&block), FoundHead::Good(head()));
+        assert_eq!(decode(&block), Ok(head()));
     }
 
     #[test]
     fn every_flipped_byte_and_every_shortening_is_seen() {
         let block = encode(&head());
+        let is_bad = |bytes: &[u8]| matches!(decode(bytes), Err(FileError::Bad(_)));
         for at in 0..HEAD_BYTES {
             let mut bytes = block.to_vec();
             bytes[at] ^= 0x40;
-            assert_eq!(decode(&bytes), FoundHead::Bad, "at {at}");
+            assert!(is_bad(&bytes), "at {at}");
         }
-        assert_eq!(decode(&block[..HEAD_BYTES - 1]), FoundHead::Bad);
-        assert_eq!(decode(&[]), FoundHead::Nothing);
-        assert_eq!(decode(&[0; HEAD_BYTES]), FoundHead::Nothing);
+        assert!(is_bad(&block[..HEAD_BYTES - 1]));
+        assert!(is_bad(&[]));
+        assert!(is_bad(&[0; HEAD_BYTES]));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::format::log_start;
 use crate::format::log_start::{DecodedLogStart, LogStart};
 use crate::format::record::{DecodedRecord, Seal, decode};
 use crate::format::segment;
-use crate::format::segment::{FoundHead, HEAD_BYTES};
+use crate::format::segment::HEAD_BYTES;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -58,7 +58,7 @@ fn all(content: &FileContent) -> Bytes {
 fn pieces_of(file: &str, number: u64, content: &FileContent) -> Vec<LogExtent> {
     let content = all(content);
     let block = content.get(..HEAD_BYTES).unwrap_or_default();
-    let FoundHead::Good(head) = segment::decode(block) else { return Vec::new() };
+    let Ok(head) = segment::decode(block) else { return Vec::new() };
     if head.number != number {
         // Left over from an earlier use of a recycled file.
         return Vec::new();

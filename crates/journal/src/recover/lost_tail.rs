@@ -3,7 +3,7 @@
 use crate::disk::{Disk, DiskError};
 use crate::format::record::{ALIGN, DecodedRecord, RecordLink, Seal, decode, may_begin};
 use crate::format::segment;
-use crate::format::segment::{FoundHead, HEAD_BYTES, SegmentHead};
+use crate::format::segment::{HEAD_BYTES, SegmentHead};
 use crate::recover::files::{LogEnd, SegmentFile};
 use crate::recover::history::Replay;
 use crate::recover::window::WindowReader;
@@ -104,16 +104,14 @@ impl TailScan {
     ) -> Result<(), DiskError> {
         let block = disk.read(&file.name, HEAD_BYTES as u64)?;
         let generation = match segment::decode(&block) {
-            FoundHead::Good(head) if self.is_reused(&head, file.number) => {
-                self.expected(file.number)
-            }
-            FoundHead::Good(head) => {
+            Ok(head) if self.is_reused(&head, file.number) => self.expected(file.number),
+            Ok(head) => {
                 // The head is intact but does not continue the replayed log.
                 let last = history.tail.lsn.next().max(head.first.prev());
                 self.watermark = self.watermark.max(last);
                 head.generation
             }
-            _ => self.expected(file.number),
+            Err(_) => self.expected(file.number),
         };
         let seal = Seal::new(&options.owner, options.lane, generation);
         let records = WindowReader::new(disk, &file.name, file.size);

@@ -15,10 +15,11 @@ mod window;
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::log_start;
-use crate::format::log_start::{DecodedLogStart, LogStart};
+use crate::format::log_start::LogStart;
 use crate::format::record::{DecodedRecord, Owner, decode};
+use crate::format::reserved::FileError;
 use crate::format::segment;
-use crate::format::segment::{FoundHead, HEAD_BYTES, RetiredSegment, SegmentHead};
+use crate::format::segment::{HEAD_BYTES, RetiredSegment, SegmentHead};
 use crate::recover::cut::cut;
 use crate::recover::files::{LogEnd, SegmentFile, list_and_sync};
 use crate::recover::history::{GroupRecovered, Replay};
@@ -35,7 +36,6 @@ use alloc::vec::Vec;
 use base::codec::CodecError;
 use base::{GroupId, Index, Lsn, Time, sometimes};
 use bytes::Bytes;
-use core::fmt;
 
 /// What recovery found.
 #[derive(Debug)]
@@ -66,11 +66,16 @@ pub struct RecoveryReport {
 }
 
 /// Why the log cannot be used. Nothing on disk was changed, unless the disk failed while a torn write was erased.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecoverError {
     /// The disk failed.
-    Disk(DiskError),
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// Records that were durable are gone or changed.
+    #[error(
+        "{file} is damaged at byte {offset}: records {from} to {to} were durable and cannot be read; \
+         restore the file, or {REJOIN}"
+    )]
     Damage {
         /// The segment's file.
         file: String,
@@ -82,6 +87,10 @@ pub enum RecoverError {
         to: Lsn,
     },
     /// The log has a different owner.
+    #[error(
+        "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; start with \
+         the data directory of this node"
+    )]
     Foreign {
         /// The segment's file.
         file: String,
@@ -93,6 +102,10 @@ pub enum RecoverError {
         got: u64,
     },
     /// A newer build wrote this.
+    #[error(
+        "{file} was written by a newer version ({what} {got} at byte {offset}); start that version \
+         or a later one"
+    )]
     Newer {
         /// The segment's file.
         file: String,
@@ -104,6 +117,9 @@ pub enum RecoverError {
         got: u64,
     },
     /// The floor file, which records the log start offset, is corrupt.
+    #[error(
+        "{file}, which says where the log begins, is damaged ({why}); restore the file, or {REJOIN}"
+    )]
     LogStart {
         /// The file.
         file: String,
@@ -111,14 +127,13 @@ pub enum RecoverError {
         why: CodecError,
     },
     /// The directory had a log, and has none now.
+    #[error(
+        "the data directory has an identity but no log: the log was lost; restore it, or {REJOIN}"
+    )]
     Gone,
 }
 
-impl From<DiskError> for RecoverError {
-    fn from(error: DiskError) -> Self {
-        Self::Disk(error)
-    }
-}
+const REJOIN: &str = "let this node join again as a new replica with an empty data directory";
 
 impl From<MissingRecords> for RecoverError {
     fn from(missing: MissingRecords) -> Self {
@@ -126,42 +141,6 @@ impl From<MissingRecords> for RecoverError {
         Self::Damage { file, offset, from, to }
     }
 }
-
-impl fmt::Display for RecoverError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::Damage { file, offset, from, to } => write!(
-                f,
-                "{file} is damaged at byte {offset}: records {from} to {to} were durable and \
-                 cannot be read; restore the file, or let this node join again as a new replica \
-                 with an empty data directory"
-            ),
-            Self::Foreign { file, what, expected, got } => write!(
-                f,
-                "{file} belongs to another owner: its {what} is {got}, this node's is {expected}; \
-                 start with the data directory of this node"
-            ),
-            Self::Newer { file, offset, what, got } => write!(
-                f,
-                "{file} was written by a newer version ({what} {got} at byte {offset}); start \
-                 that version or a later one"
-            ),
-            Self::LogStart { file, why } => write!(
-                f,
-                "{file}, which says where the log begins, is damaged ({why}); restore the file, or \
-                 let this node join again as a new replica with an empty data directory"
-            ),
-            Self::Gone => write!(
-                f,
-                "the data directory has an identity but no log: the log was lost; restore it, or \
-                 let this node join again as a new replica with an empty data directory"
-            ),
-        }
-    }
-}
-
-impl core::error::Error for RecoverError {}
 
 /// Replays a lane's log, erases a torn tail, and returns the log ready for appends. A torn write never causes an
 /// error. `checkpointed` has each group's checkpoint index: entries below it are read but not returned.
@@ -214,14 +193,14 @@ pub fn recover(
 fn read_log_start(content: &Bytes, options: &Options) -> Result<LogStart, RecoverError> {
     let file = log_start::file_name(options.lane);
     match log_start::decode(content) {
-        DecodedLogStart::Good { owner, lane, log_start } => {
+        Ok((owner, lane, log_start)) => {
             check_owner(&file, &owner, lane, options)?;
             Ok(log_start)
         }
-        DecodedLogStart::Newer { what, got } => {
+        Err(FileError::Newer { what, got }) => {
             Err(RecoverError::Newer { file, offset: 0, what, got })
         }
-        DecodedLogStart::Bad(why) => Err(RecoverError::LogStart { file, why }),
+        Err(FileError::Bad(why)) => Err(RecoverError::LogStart { file, why }),
     }
 }
 
@@ -234,11 +213,11 @@ fn next_head(
     history: &Replay,
 ) -> Result<Option<SegmentHead>, RecoverError> {
     let head = match segment::decode(&disk.read(&file.name, HEAD_BYTES as u64)?) {
-        FoundHead::Good(head) => head,
-        FoundHead::Newer { what, got } => {
+        Ok(head) => head,
+        Err(FileError::Newer { what, got }) => {
             return Err(RecoverError::Newer { file: file.name.clone(), offset: 0, what, got });
         }
-        FoundHead::Nothing | FoundHead::Bad => return Ok(None),
+        Err(FileError::Bad(_)) => return Ok(None),
     };
     let log_start = history.segment_index.log_start();
     if head.number >= log_start.number {

@@ -6,7 +6,7 @@
 
 use crate::disk::{Disk, DiskError, DiskOp};
 use crate::format::record::Owner;
-use crate::format::reserved::{CheckedFile, open, put_owner, take_owner};
+use crate::format::reserved::{open, put_owner};
 use crate::wal::options::Options;
 use alloc::format;
 use alloc::string::String;
@@ -92,8 +92,8 @@ fn encode(options: &Options, durable: Lsn) -> Vec<u8> {
 
 fn decode(content: &Bytes, at: usize) -> Option<(Owner, Lsn)> {
     let copy = content.slice_ref(content.get(at..at + COPY_BYTES)?);
-    let CheckedFile::Fields(mut reader) = open(MAGIC, &copy).ok()? else { return None };
-    let (owner, _lane) = (take_owner(&mut reader).ok()?, reader.u16().ok()?);
+    let (owner, mut reader) = open(MAGIC, &copy).ok()?;
+    let _lane = reader.u16().ok()?;
     Some((owner, Lsn(reader.u64().ok()?)))
 }
 

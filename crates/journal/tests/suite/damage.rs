@@ -8,7 +8,7 @@ use journal::disk::Disk;
 use journal::memory::MemoryDisk;
 use journal::record::{DecodedRecord, HEADER_BYTES, Record, Seal, decode};
 use journal::recover::{RecoverError, recover};
-use journal::segment::{self, FoundHead, HEAD_BYTES};
+use journal::segment::{self, HEAD_BYTES};
 use journal::wal::Options;
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
     let files = disk.list().unwrap();
     for (file, size) in files {
         let content = disk.read(&file, size).unwrap();
-        let FoundHead::Good(head) = segment::decode(&content[..HEAD_BYTES]) else { continue };
+        let Ok(head) = segment::decode(&content[..HEAD_BYTES]) else { continue };
         all.push(Stretch { file: file.clone(), start: 0, end: HEAD_BYTES, lsn: head.first });
         let seal = Seal::new(&head.owner, head.lane, head.generation);
         let mut start = HEAD_BYTES;
@@ -178,7 +178,7 @@ fn a_segment_of_another_node_is_refused_by_name() {
 fn a_newer_format_says_what_to_do() {
     let (disk, _) = idle_log();
     let name = segment::file_name(0, 1);
-    for (at, what) in [(10, "segment format"), (16, "feature bits"), (24, "cipher")] {
+    for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher")] {
         let mut content = disk.content(&name).unwrap().to_vec();
         content[at] = 9;
         let crc = base::checksum::crc32c(&content[..HEAD_BYTES - 4]);

@@ -181,10 +181,10 @@ fn a_caller_without_a_user_is_refused_before_a_large_message_takes_memory() {
         let mut client = connect(&world).await;
         prepare(&mut client).await;
         for path in [PUT, LOGIN, WATCH] {
+            let response = send(&mut client, head(path, &[GZIP]), raw_frame(1, &bomb)).await;
+            assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
             let announced = Bytes::from_static(b"\0\0\x10\0\0");
             let (response, _open) = begin(&mut client, head(path, &[]), announced);
-            assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
-            let response = send(&mut client, head(path, &[GZIP]), raw_frame(1, &bomb)).await;
             assert_eq!(outcome(response).await.text, "etcdserver: user name is empty", "{path}");
         }
         let mut stranger = connect(&world).await;

@@ -420,48 +420,51 @@ async fn call_as(
     outcome(send(client, head.body(()).unwrap(), frame(message)).await).await
 }
 
-/// Regression: a change without a password stored the hash of the empty one, with which anybody could log in.
-#[test]
-fn nobody_logs_in_with_an_empty_password() {
-    let world = World::new("empty-password", 1);
+/// Changes a user's password to this hash and no plain text. Returns the code of the change, and those of the
+/// passwords "", "\0", "pw" (the old one) and "hashed" with which the user can log in afterwards.
+fn change_password(name: &str, hash: &str) -> (i32, Vec<&'static str>) {
+    let world = World::new(name, 1);
     world.ready();
     world.run(async {
         let mut client = connect(&world).await;
         prepare(&mut client).await;
         let root = token(&mut client, "root").await;
-        let hashed = BASE64_STANDARD.encode(bcrypt::hash("hashed", 4).unwrap());
-        let slow =
-            BASE64_STANDARD.encode(bcrypt::hash("slow", 4).unwrap().replacen("$04$", "$31$", 1));
-        for (name, hashed_password, valid) in
-            [("few", "", None), ("none", &hashed[..], Some("hashed"))]
-        {
-            let change = |hashed_password: &str| wire::AuthUserChangePasswordRequest {
-                name: name.into(),
-                password: String::new(),
-                hashed_password: hashed_password.into(),
-            };
-            for (hash, code) in [(hashed_password, 0), ("bm8gaGFzaA==", 3), (&slow, 3)] {
-                let changed = call_as(
-                    &mut client,
-                    &[("token", &root)],
-                    "Auth/UserChangePassword",
-                    &change(hash),
-                )
-                .await;
-                assert_eq!(changed.code, code, "{changed:?}");
-            }
-            for password in ["", "\0", "pw", "hashed"] {
-                let login =
-                    wire::AuthenticateRequest { name: name.into(), password: password.into() };
-                let login = call_as(&mut client, &[], "Auth/Authenticate", &login).await;
-                assert_eq!(
-                    login.code == 0,
-                    valid == Some(password),
-                    "{name}, {password:?}: {login:?}"
-                );
+        let change = wire::AuthUserChangePasswordRequest {
+            name: "few".into(),
+            password: String::new(),
+            hashed_password: BASE64_STANDARD.encode(hash),
+        };
+        let changed =
+            call_as(&mut client, &[("token", &root)], "Auth/UserChangePassword", &change).await;
+        let mut valid = Vec::new();
+        for password in ["", "\0", "pw", "hashed"] {
+            let login = wire::AuthenticateRequest { name: "few".into(), password: password.into() };
+            if call_as(&mut client, &[], "Auth/Authenticate", &login).await.code == 0 {
+                valid.push(password);
             }
         }
-    });
+        (changed.code, valid)
+    })
+}
+
+/// Regression: a change without a password stored the hash of the empty one, with which anybody could log in.
+#[test]
+fn nobody_logs_in_with_an_empty_password() {
+    assert_eq!(change_password("empty-password", ""), (0, vec![]));
+}
+
+/// Regression: the hash was ignored, so this too was a change to the empty password.
+#[test]
+fn a_password_can_be_given_as_its_hash() {
+    let hash = bcrypt::hash("hashed", 4).unwrap();
+    assert_eq!(change_password("hashed-password", &hash), (0, vec!["hashed"]));
+}
+
+#[test]
+fn a_hash_that_is_malformed_or_too_slow_changes_nothing() {
+    let slow = bcrypt::hash("hashed", 4).unwrap().replacen("$04$", "$31$", 1);
+    assert_eq!(change_password("malformed-hash", "no hash"), (3, vec!["pw"]));
+    assert_eq!(change_password("slow-hash", &slow), (3, vec!["pw"]));
 }
 
 /// Regression: an empty nested transaction with the number of another client got that client's reply.

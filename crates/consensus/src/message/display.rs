@@ -23,25 +23,25 @@ fn raft(message: &raft::Message) -> String {
     use raft::Content;
     let what = match &message.content {
         Content::PreVote { last } => format!("PreVote last {last}"),
-        Content::PreVoteAnswer { granted, last } => {
-            format!("PreVoteAnswer {}, last {last}", yes(*granted))
+        Content::PreVoteResponse { granted, last } => {
+            format!("PreVoteResponse {}, last {last}", yes(*granted))
         }
         Content::Vote { last } => format!("Vote last {last}"),
-        Content::VoteAnswer { granted, last } => {
-            format!("VoteAnswer {}, last {last}", yes(*granted))
+        Content::VoteResponse { granted, last } => {
+            format!("VoteResponse {}, last {last}", yes(*granted))
         }
         Content::Append { prev, commit, entries } => {
             format!("Append prev {prev} commit {commit} {}", list(entries))
         }
         Content::Commit { place } => format!("Commit {place}"),
-        Content::AppendAnswer { matched } => format!("AppendAnswer matched {matched}"),
+        Content::AppendResponse { matched } => format!("AppendResponse matched {matched}"),
         Content::Reject { tried, near } => format!("Reject tried {tried} near {near}"),
         Content::Heartbeat { commit, round } => format!("Heartbeat commit {commit} round {round}"),
-        Content::HeartbeatAnswer { held, matched, round } => {
-            format!("HeartbeatAnswer held {held} matched {matched} round {round}")
+        Content::HeartbeatResponse { held, matched, round } => {
+            format!("HeartbeatResponse held {held} matched {matched} round {round}")
         }
-        Content::ReadAsk { .. } => "ReadAsk".to_owned(),
-        Content::ReadAnswer { index, .. } => format!("ReadAnswer {index}"),
+        Content::ReadRequest { .. } => "ReadRequest".to_owned(),
+        Content::ReadResponse { index, .. } => format!("ReadResponse {index}"),
         Content::TermOver => "TermOver".to_owned(),
         Content::Pull { near } => format!("Pull near {near}"),
         Content::Pulled { prev, last, entries } => {
@@ -58,7 +58,7 @@ fn paxos(message: &paxos::Message) -> String {
     use paxos::Content;
     let what = match &message.content {
         Content::Canvass { commit } => format!("Canvass commit {commit}"),
-        Content::CanvassAnswer { granted } => format!("CanvassAnswer {}", yes(*granted)),
+        Content::CanvassResponse { granted } => format!("CanvassResponse {}", yes(*granted)),
         Content::Prepare { from, forced } => {
             format!("Prepare from {from}{}", if *forced { ", forced" } else { "" })
         }
@@ -80,11 +80,11 @@ fn paxos(message: &paxos::Message) -> String {
             format!("Accepted prev {prev} matched {matched}{and}{after_gap}")
         }
         Content::Learn { commit, round } => format!("Learn commit {commit} round {round}"),
-        Content::LearnAnswer { held, matched, round } => {
-            format!("LearnAnswer held {held} matched {matched} round {round}")
+        Content::LearnResponse { held, matched, round } => {
+            format!("LearnResponse held {held} matched {matched} round {round}")
         }
-        Content::ReadAsk { .. } => "ReadAsk".to_owned(),
-        Content::ReadAnswer { index, .. } => format!("ReadAnswer {index}"),
+        Content::ReadRequest { .. } => "ReadRequest".to_owned(),
+        Content::ReadResponse { index, .. } => format!("ReadResponse {index}"),
         Content::TakeOver => "TakeOver".to_owned(),
     };
     let non_voting = if message.non_voting { ", non-voting" } else { "" };
@@ -121,8 +121,8 @@ fn zab(message: &zab::Message) -> String {
         Content::Pong { held, matched, round } => {
             format!("Pong held {held} matched {matched} round {round}")
         }
-        Content::ReadAsk { .. } => "ReadAsk".to_owned(),
-        Content::ReadAnswer { index, .. } => format!("ReadAnswer {index}"),
+        Content::ReadRequest { .. } => "ReadRequest".to_owned(),
+        Content::ReadResponse { index, .. } => format!("ReadResponse {index}"),
         Content::HandOver => "HandOver".to_owned(),
         Content::EpochOver => "EpochOver".to_owned(),
     };

@@ -20,7 +20,7 @@ const SLOT_BYTES_MIN: usize = 8;
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The ballot that the message refers to. In `Nack` and a negative `CanvassAnswer`, the sender's promised ballot.
+    /// The ballot that the message refers to. In `Nack` and a negative `CanvassResponse`, the sender's promised ballot.
     pub ballot: Ballot,
     /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
     /// messages to a leader.
@@ -47,7 +47,7 @@ pub enum Content {
         commit: Index,
     },
     /// The response to `Canvass`.
-    CanvassAnswer {
+    CanvassResponse {
         /// Whether the request is granted.
         granted: bool,
     },
@@ -104,7 +104,7 @@ pub enum Content {
         round: u64,
     },
     /// The response to a heartbeat.
-    LearnAnswer {
+    LearnResponse {
         /// Accepted under this ballot or chosen up to here, perhaps in memory only.
         held: Index,
         /// The durable part of `held`.
@@ -113,12 +113,12 @@ pub enum Content {
         round: u64,
     },
     /// Requests the read index for reads that start now.
-    ReadAsk {
+    ReadRequest {
         /// The request id; never reused.
         ctx: u64,
     },
-    /// The response to `ReadAsk`.
-    ReadAnswer {
+    /// The response to `ReadRequest`.
+    ReadResponse {
         /// The request id.
         ctx: u64,
         /// The read index.
@@ -133,7 +133,7 @@ impl Message {
     /// See [`crate::message::ProtocolMessage::of_another`].
     pub(crate) fn of_another(self) -> Option<Self> {
         match self.content {
-            Content::CanvassAnswer { .. } | Content::Promise { .. } => None,
+            Content::CanvassResponse { .. } | Content::Promise { .. } => None,
             _ => Some(Self { non_voting: self.non_voting || self.content.counts(), ..self }),
         }
     }
@@ -148,14 +148,17 @@ impl Message {
 impl Content {
     /// Whether a leader counts this message, so that it must carry the non-voting flag.
     pub(crate) const fn counts(&self) -> bool {
-        matches!(self, Self::Accepted { .. } | Self::LearnAnswer { .. } | Self::ReadAsk { .. })
+        matches!(
+            self,
+            Self::Accepted { .. } | Self::LearnResponse { .. } | Self::ReadRequest { .. }
+        )
     }
 }
 
 message_table! {
     "kind of a paxos message", reader, ballot: read_ballot(reader);
     1 => Canvass { commit: read_index(reader) }
-    2 => CanvassAnswer { granted: read_bool(reader) }
+    2 => CanvassResponse { granted: read_bool(reader) }
     3 => Prepare { from: read_index(reader), forced: read_bool(reader) }
     4 => Promise {
         from: read_index(reader),
@@ -176,13 +179,13 @@ message_table! {
         after_gap: read_stretches(reader),
     }
     8 => Learn { commit: read_index(reader), round: read_number(reader, "round") }
-    9 => LearnAnswer {
+    9 => LearnResponse {
         held: read_index(reader),
         matched: read_index(reader),
         round: read_number(reader, "round"),
     }
-    10 => ReadAsk { ctx: reader.varint() }
-    11 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    10 => ReadRequest { ctx: reader.varint() }
+    11 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
     12 => TakeOver {}
     13 => Commit { commit: read_index(reader) }
 }

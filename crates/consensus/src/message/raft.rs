@@ -13,7 +13,7 @@ use base::codec::{CodecError, Reader};
 /// A message between two replicas.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Message {
-    /// The sender's term. In `PreVote` and a granted `PreVoteAnswer`, the term that the candidate would campaign in.
+    /// The sender's term. In `PreVote` and a granted `PreVoteResponse`, the term that the candidate would campaign in.
     pub term: u64,
     /// Whether the sender has lost its promises, so that the message is used only for flow control. Set only on
     /// messages that a leader counts.
@@ -31,7 +31,7 @@ pub enum Content {
         last: Place,
     },
     /// The response to `PreVote`.
-    PreVoteAnswer {
+    PreVoteResponse {
         /// Whether the request is granted.
         granted: bool,
         /// Where the sender's log ends.
@@ -43,7 +43,7 @@ pub enum Content {
         last: Place,
     },
     /// The response to a vote request. A granted vote is durable.
-    VoteAnswer {
+    VoteResponse {
         /// Whether the request is granted.
         granted: bool,
         /// Where the sender's log ends.
@@ -65,7 +65,7 @@ pub enum Content {
         place: Place,
     },
     /// The log agrees with the leader's up to here, on the sender's disk.
-    AppendAnswer {
+    AppendResponse {
         /// The match index.
         matched: Index,
     },
@@ -84,7 +84,7 @@ pub enum Content {
         round: u64,
     },
     /// The response to a heartbeat.
-    HeartbeatAnswer {
+    HeartbeatResponse {
         /// The log agrees with the leader's up to here, perhaps in memory only.
         held: Index,
         /// The durable part of `held`.
@@ -93,12 +93,12 @@ pub enum Content {
         round: u64,
     },
     /// Requests the read index for reads that start now.
-    ReadAsk {
+    ReadRequest {
         /// The request id; never reused.
         ctx: u64,
     },
-    /// The response to `ReadAsk`.
-    ReadAnswer {
+    /// The response to `ReadRequest`.
+    ReadResponse {
         /// The request id.
         ctx: u64,
         /// The read index.
@@ -135,7 +135,7 @@ impl Message {
     /// See [`crate::message::ProtocolMessage::of_another`].
     pub(crate) fn of_another(self) -> Option<Self> {
         match self.content {
-            Content::PreVoteAnswer { .. } | Content::VoteAnswer { .. } => None,
+            Content::PreVoteResponse { .. } | Content::VoteResponse { .. } => None,
             _ => Some(Self { non_voting: self.non_voting || self.content.counts(), ..self }),
         }
     }
@@ -152,10 +152,10 @@ impl Content {
     pub(crate) const fn counts(&self) -> bool {
         matches!(
             self,
-            Self::AppendAnswer { .. }
+            Self::AppendResponse { .. }
                 | Self::Reject { .. }
-                | Self::HeartbeatAnswer { .. }
-                | Self::ReadAsk { .. }
+                | Self::HeartbeatResponse { .. }
+                | Self::ReadRequest { .. }
         )
     }
 }
@@ -163,24 +163,24 @@ impl Content {
 message_table! {
     "kind of a raft message", reader, term: read_number(reader, "term");
     1 => PreVote { last: read_place(reader) }
-    2 => PreVoteAnswer { granted: read_bool(reader), last: read_place(reader) }
+    2 => PreVoteResponse { granted: read_bool(reader), last: read_place(reader) }
     3 => Vote { last: read_place(reader) }
-    4 => VoteAnswer { granted: read_bool(reader), last: read_place(reader) }
+    4 => VoteResponse { granted: read_bool(reader), last: read_place(reader) }
     5 => Append {
         prev: read_place(reader),
         commit: read_index(reader),
         entries: read_entries(reader, prev.index),
     }
-    6 => AppendAnswer { matched: read_index(reader) }
+    6 => AppendResponse { matched: read_index(reader) }
     7 => Reject { tried: read_index(reader), near: read_place(reader) }
     8 => Heartbeat { commit: read_index(reader), round: read_number(reader, "round") }
-    9 => HeartbeatAnswer {
+    9 => HeartbeatResponse {
         held: read_index(reader),
         matched: read_index(reader),
         round: read_number(reader, "round"),
     }
-    10 => ReadAsk { ctx: reader.varint() }
-    11 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    10 => ReadRequest { ctx: reader.varint() }
+    11 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
     12 => TermOver {}
     13 => TimeoutNow {}
     14 => VoteForced { last: read_place(reader) }

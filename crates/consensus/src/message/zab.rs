@@ -146,12 +146,12 @@ pub enum Content {
         round: u64,
     },
     /// Requests the read index for reads that start now.
-    ReadAsk {
+    ReadRequest {
         /// The request id; never reused.
         ctx: u64,
     },
-    /// The response to `ReadAsk`.
-    ReadAnswer {
+    /// The response to `ReadRequest`.
+    ReadResponse {
         /// The request id.
         ctx: u64,
         /// The read index.
@@ -196,7 +196,7 @@ impl Content {
                 | Self::Ack { .. }
                 | Self::Reject { .. }
                 | Self::Pong { .. }
-                | Self::ReadAsk { .. }
+                | Self::ReadRequest { .. }
         )
     }
 
@@ -211,7 +211,7 @@ impl Content {
                 | Self::Commit { .. }
                 | Self::Ping
                 | Self::UpToDate { .. }
-                | Self::ReadAnswer { .. }
+                | Self::ReadResponse { .. }
                 | Self::HandOver
         )
     }
@@ -252,8 +252,8 @@ message_table! {
         matched: read_index(reader),
         round: read_number(reader, "round"),
     }
-    18 => ReadAsk { ctx: reader.varint() }
-    19 => ReadAnswer { ctx: reader.varint(), index: read_index(reader) }
+    18 => ReadRequest { ctx: reader.varint() }
+    19 => ReadResponse { ctx: reader.varint(), index: read_index(reader) }
     20 => HandOver {}
     21 => EpochOver {}
 }

@@ -135,7 +135,7 @@ impl Paxos {
         let granted = !alive && !busy && !lacks && ballot > self.core.state.promised;
         let granted = granted && !(better && self.core.backoff.refuse_lagging());
         let about = if granted { ballot } else { self.core.state.promised };
-        self.core.send_in(about, from, Content::CanvassAnswer { granted }, Lsn::ZERO, out);
+        self.core.send_in(about, from, Content::CanvassResponse { granted }, Lsn::ZERO, out);
         if granted {
             // Of two canvassers, the one with the lower id goes first.
             let withdraws = from < self.core.me && matches!(self.role, Role::Canvasser(_));
@@ -152,7 +152,7 @@ impl Paxos {
         }
     }
 
-    pub(super) fn on_canvass_answer(
+    pub(super) fn on_canvass_response(
         &mut self,
         now: Time,
         from: NodeId,

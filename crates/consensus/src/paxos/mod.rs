@@ -83,7 +83,8 @@ impl Replica for Paxos {
             return out.drop_message("of another protocol");
         };
         // The ballot of a canvass is hypothetical, and a grant only echoes it.
-        if !matches!(content, Content::Canvass { .. } | Content::CanvassAnswer { granted: true }) {
+        if !matches!(content, Content::Canvass { .. } | Content::CanvassResponse { granted: true })
+        {
             self.core.state.seen = self.core.state.seen.max(ballot.round);
         }
         match content {
@@ -93,8 +94,8 @@ impl Replica for Paxos {
                 out.drop_message("this replica is non-voting");
             }
             Content::Canvass { commit } => self.on_canvass(now, from, ballot, commit, out),
-            Content::CanvassAnswer { granted } => {
-                self.on_canvass_answer(now, from, ballot, granted, out);
+            Content::CanvassResponse { granted } => {
+                self.on_canvass_response(now, from, ballot, granted, out);
             }
             Content::Prepare { forced: false, .. }
                 if self.has_live_leader(now) && ballot > self.core.state.promised =>
@@ -106,7 +107,7 @@ impl Replica for Paxos {
             | Content::Accept { .. }
             | Content::Commit { .. }
             | Content::Learn { .. }
-            | Content::ReadAsk { .. }
+            | Content::ReadRequest { .. }
             | Content::TakeOver
                 if ballot < self.core.state.promised =>
             {
@@ -209,13 +210,13 @@ impl Paxos {
                 self.on_accepted(heard, prev, matched, after_gap, out);
             }
             Content::Learn { commit, round } => self.on_learn(now, from, commit, round, out),
-            Content::LearnAnswer { held, matched, round } => {
-                self.on_heartbeat_answer(heard, held, matched, round, out);
+            Content::LearnResponse { held, matched, round } => {
+                self.on_heartbeat_response(heard, held, matched, round, out);
             }
-            Content::ReadAsk { ctx } => self.on_read_ask(heard, ctx, out),
-            Content::ReadAnswer { ctx, index } => self.on_read_answer(from, ctx, index, out),
+            Content::ReadRequest { ctx } => self.on_read_request(heard, ctx, out),
+            Content::ReadResponse { ctx, index } => self.on_read_response(from, ctx, index, out),
             Content::TakeOver => self.on_take_over(now, from, out),
-            Content::Canvass { .. } | Content::CanvassAnswer { .. } => {}
+            Content::Canvass { .. } | Content::CanvassResponse { .. } => {}
             Content::Prepare { .. } | Content::Nack => {}
         }
     }

@@ -143,7 +143,7 @@ impl Paxos {
         core.learn_commit(commit, out);
         let (held, matched) = (core.state.held, core.durable_held());
         let (matched, after) = confirm(core.promise_lsn, core.durable, matched, out);
-        core.send(from, Content::LearnAnswer { held, matched, round }, after, out);
+        core.send(from, Content::LearnResponse { held, matched, round }, after, out);
     }
 
     pub(super) fn on_accepted(

@@ -184,7 +184,7 @@ impl Raft {
         // While a leader is alive or being elected, the candidate must not pull entries.
         let longer = last > mine;
         let last = if alive || busy { Place::default() } else { mine };
-        let content = Content::PreVoteAnswer { granted, last };
+        let content = Content::PreVoteResponse { granted, last };
         self.core.send_in(term, from, content, Lsn::ZERO, out);
         if granted {
             // Of two candidates, the one with the longer log goes first, then the lower id.
@@ -194,7 +194,7 @@ impl Raft {
         }
     }
 
-    pub(super) fn on_pre_vote_answer(
+    pub(super) fn on_pre_vote_response(
         &mut self,
         now: Time,
         from: NodeId,
@@ -277,10 +277,10 @@ impl Raft {
             self.follow(now, None, out);
         }
         let after = if granted { self.core.after_promise() } else { Lsn::ZERO };
-        self.core.send(from, Content::VoteAnswer { granted, last: mine }, after, out);
+        self.core.send(from, Content::VoteResponse { granted, last: mine }, after, out);
     }
 
-    pub(super) fn on_vote_answer(
+    pub(super) fn on_vote_response(
         &mut self,
         now: Time,
         from: NodeId,
@@ -333,12 +333,12 @@ impl Raft {
         }
         let content = match content {
             Content::Vote { .. } | Content::VoteForced { .. } => {
-                Content::VoteAnswer { granted: false, last: self.core.log.last() }
+                Content::VoteResponse { granted: false, last: self.core.log.last() }
             }
             Content::Append { .. } | Content::Commit { .. } | Content::Heartbeat { .. } => {
                 Content::TermOver
             }
-            Content::ReadAsk { .. } | Content::TimeoutNow => Content::TermOver,
+            Content::ReadRequest { .. } | Content::TimeoutNow => Content::TermOver,
             _ => return out.drop_message("an answer from a term that is over"),
         };
         self.core.send(from, content, Lsn::ZERO, out);

@@ -93,8 +93,10 @@ impl Replica for Raft {
                 return out.drop_message("this replica is non-voting");
             }
             Content::PreVote { last } => return self.on_pre_vote(now, from, term, last, out),
-            Content::PreVoteAnswer { granted, last } if granted || term <= self.core.state.term => {
-                return self.on_pre_vote_answer(now, from, term, granted, last, out);
+            Content::PreVoteResponse { granted, last }
+                if granted || term <= self.core.state.term =>
+            {
+                return self.on_pre_vote_response(now, from, term, granted, last, out);
             }
             Content::Pull { near } => return self.on_pull(now, from, term, near, out),
             Content::Pulled { prev, last, entries } => {
@@ -105,7 +107,7 @@ impl Replica for Raft {
             }
             _ => {}
         }
-        let counts = matches!(content, Content::VoteAnswer { .. });
+        let counts = matches!(content, Content::VoteResponse { .. });
         if term < self.core.state.term && mutant!(StaleVoteCounts, true, !counts) {
             if matches!(content, Content::Heartbeat { .. }) {
                 self.on_old_leader(now);
@@ -128,22 +130,22 @@ impl Replica for Raft {
                 self.on_vote(now, from, term, last, out);
             }
             Content::TimeoutNow => self.on_timeout_now(now, from, out),
-            Content::VoteAnswer { granted, .. } => self.on_vote_answer(now, from, granted, out),
+            Content::VoteResponse { granted, .. } => self.on_vote_response(now, from, granted, out),
             Content::Append { prev, commit, entries } => {
                 self.on_append(now, from, prev, commit, entries, out);
             }
             Content::Commit { place } => self.on_commit(now, from, place, out),
-            Content::AppendAnswer { matched } => self.on_append_answer(heard, matched, out),
+            Content::AppendResponse { matched } => self.on_append_response(heard, matched, out),
             Content::Reject { tried, near } => self.on_reject(heard, tried, near, out),
             Content::Heartbeat { commit, round } => {
                 self.on_heartbeat(now, from, commit, round, out)
             }
-            Content::HeartbeatAnswer { held, matched, round } => {
-                self.on_heartbeat_answer(heard, held, matched, round, out);
+            Content::HeartbeatResponse { held, matched, round } => {
+                self.on_heartbeat_response(heard, held, matched, round, out);
             }
-            Content::ReadAsk { ctx } => self.on_read_ask(heard, ctx, out),
-            Content::ReadAnswer { ctx, index } => self.on_read_answer(from, ctx, index, out),
-            Content::PreVoteAnswer { .. } | Content::TermOver | Content::PreVote { .. } => {}
+            Content::ReadRequest { ctx } => self.on_read_request(heard, ctx, out),
+            Content::ReadResponse { ctx, index } => self.on_read_response(from, ctx, index, out),
+            Content::PreVoteResponse { .. } | Content::TermOver | Content::PreVote { .. } => {}
             Content::Pull { .. } | Content::Pulled { .. } => {}
         }
     }

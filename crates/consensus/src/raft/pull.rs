@@ -117,7 +117,7 @@ impl Raft {
             let matched = mine.index;
             let (term, leader) = (mine.ballot.round, mine.ballot.node);
             let after = self.core.log.written(matched).max(self.core.promise_lsn);
-            self.core.send_in(term, leader, Content::AppendAnswer { matched }, after, out);
+            self.core.send_in(term, leader, Content::AppendResponse { matched }, after, out);
         }
         if mine >= last {
             return self.campaign(now, true, out);

@@ -140,7 +140,7 @@ impl Raft {
         follower.state.apply_pending_commit(&mut core.log, out);
         let written = core.log.written(matched).max(core.promise_lsn);
         let after = mutant!(AppendAckBeforeSync, written, Lsn::ZERO);
-        core.send(from, Content::AppendAnswer { matched }, after, out);
+        core.send(from, Content::AppendResponse { matched }, after, out);
     }
 
     /// A commit index may overtake the entries it covers.
@@ -178,7 +178,7 @@ impl Raft {
         let held = follower.state.held;
         let matched = held.min(core.log.durable());
         let (matched, after) = confirm(core.promise_lsn, core.durable, matched, out);
-        core.send(from, Content::HeartbeatAnswer { held, matched, round }, after, out);
+        core.send(from, Content::HeartbeatResponse { held, matched, round }, after, out);
     }
 }
 

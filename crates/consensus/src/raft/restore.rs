@@ -28,7 +28,7 @@ impl Restore for Raft {
         follower.state.held = follower.state.held.max(place.index);
         if let Some(leader) = follower.leader {
             let matched = place.index;
-            core.send(leader, Content::AppendAnswer { matched }, lsn.max(core.promise_lsn), out);
+            core.send(leader, Content::AppendResponse { matched }, lsn.max(core.promise_lsn), out);
         }
     }
 }

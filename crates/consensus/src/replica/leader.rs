@@ -251,7 +251,7 @@ fn answer(reader: ReadRequester, index: Index, core: &Core<impl ProtocolState>, 
     match reader {
         ReadRequester::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
         ReadRequester::Peer(peer, ctx) => {
-            core.send_common(peer, CommonMessage::ReadAnswer { ctx, index }, out)
+            core.send_common(peer, CommonMessage::ReadResponse { ctx, index }, out)
         }
     }
 }

@@ -144,7 +144,7 @@ pub(crate) trait Replicate: Roles {
     }
 
     /// A follower has the leader's log on disk up to `matched`.
-    fn on_append_answer(&mut self, heard: ResponseOrigin, matched: Index, out: &mut Outbox) {
+    fn on_append_response(&mut self, heard: ResponseOrigin, matched: Index, out: &mut Outbox) {
         let (RoleView::Leader(leader), core) = self.parts() else {
             return out.drop_message("not leading");
         };
@@ -177,7 +177,7 @@ pub(crate) trait Replicate: Roles {
     }
 
     /// A follower confirms a round. It has the leader's log up to `held`, and on disk up to `matched`.
-    fn on_heartbeat_answer(
+    fn on_heartbeat_response(
         &mut self,
         heard: ResponseOrigin,
         held: Index,
@@ -223,7 +223,7 @@ pub(crate) trait Replicate: Roles {
     }
 
     /// Handles a follower's read index request.
-    fn on_read_ask(&mut self, heard: ResponseOrigin, ctx: u64, out: &mut Outbox) {
+    fn on_read_request(&mut self, heard: ResponseOrigin, ctx: u64, out: &mut Outbox) {
         let ResponseOrigin { from, non_voting, .. } = heard;
         let follower = Some(from).filter(|_| mutant!(NonVotingCounts, !non_voting, true));
         let (RoleView::Leader(leader), core) = self.parts() else {
@@ -232,7 +232,7 @@ pub(crate) trait Replicate: Roles {
         leader.read(ReadRequester::Peer(from, ctx), follower, core, out);
     }
 
-    fn on_read_answer(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {
+    fn on_read_response(&mut self, from: NodeId, ctx: u64, index: Index, out: &mut Outbox) {
         match self.parts().0 {
             RoleView::Follower(it) if it.leader == Some(from) => it.reads.answer(ctx, index, out),
             _ => out.drop_message("not following"),
@@ -282,6 +282,6 @@ fn request_read_index(
     out: &mut Outbox,
 ) {
     if let Some(ctx) = ctx {
-        core.send_common(leader, CommonMessage::ReadAsk { ctx }, out);
+        core.send_common(leader, CommonMessage::ReadRequest { ctx }, out);
     }
 }

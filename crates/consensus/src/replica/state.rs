@@ -48,9 +48,9 @@ pub(crate) struct Core<S> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CommonMessage {
     /// A follower requests a read index.
-    ReadAsk { ctx: u64 },
+    ReadRequest { ctx: u64 },
     /// The leader returns the read index.
-    ReadAnswer { ctx: u64, index: Index },
+    ReadResponse { ctx: u64, index: Index },
     /// The leader asks the transfer target to campaign.
     HandOver,
 }

@@ -117,15 +117,15 @@ impl Replica for Zab {
                 self.on_proposal(from, prev, commit, entries, out);
             }
             Content::Commit { commit } => self.on_commit(commit, out),
-            Content::Ack { matched } => self.on_append_answer(heard, matched, out),
+            Content::Ack { matched } => self.on_append_response(heard, matched, out),
             Content::Reject { tried, near } => self.on_reject(heard, tried, near, out),
             Content::Ping => self.on_ping(from, 0, out),
             Content::UpToDate { commit, round } => self.on_up_to_date(from, commit, round, out),
             Content::Pong { held, matched, round } => {
                 self.on_pong(heard, held, matched, round, out)
             }
-            Content::ReadAsk { ctx } => self.on_read_ask(heard, ctx, out),
-            Content::ReadAnswer { ctx, index } => self.on_read_answer(from, ctx, index, out),
+            Content::ReadRequest { ctx } => self.on_read_request(heard, ctx, out),
+            Content::ReadResponse { ctx, index } => self.on_read_response(from, ctx, index, out),
             Content::HandOver => self.on_hand_over(now, out),
             Content::Claim { .. }
             | Content::CEpoch
@@ -194,7 +194,7 @@ impl Zab {
             self.on_other_epoch(from, ballot, content, out);
             return false;
         }
-        if matches!(content, Content::ReadAnswer { .. }) {
+        if matches!(content, Content::ReadResponse { .. }) {
             return ballot == promised;
         }
         if ballot != promised {
@@ -219,9 +219,9 @@ impl Zab {
             return out.drop_message("of an epoch that was not promised");
         }
         match content {
-            Content::ReadAsk { .. } => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
+            Content::ReadRequest { .. } => self.core.send(from, Content::EpochOver, Lsn::ZERO, out),
             content if content.counts() => out.drop_message("an answer from an epoch that is over"),
-            Content::Pulled { .. } | Content::ReadAnswer { .. } => {
+            Content::Pulled { .. } | Content::ReadResponse { .. } => {
                 out.drop_message("an answer from an epoch that is over");
             }
             // Until the promise is on disk, a leader that hands over is needed.

@@ -148,8 +148,8 @@ impl ProtocolState for ZabState {
 
     fn send(core: &Core, to: NodeId, message: CommonMessage, after: Lsn, out: &mut Outbox) {
         let content = match message {
-            CommonMessage::ReadAsk { ctx } => Content::ReadAsk { ctx },
-            CommonMessage::ReadAnswer { ctx, index } => Content::ReadAnswer { ctx, index },
+            CommonMessage::ReadRequest { ctx } => Content::ReadRequest { ctx },
+            CommonMessage::ReadResponse { ctx, index } => Content::ReadResponse { ctx, index },
             CommonMessage::HandOver => Content::HandOver,
         };
         core.send(to, content, after, out);

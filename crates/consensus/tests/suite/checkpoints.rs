@@ -226,7 +226,7 @@ fn the_leader_goes_on_when_the_restore_is_on_disk_and_not_before() {
     world.slow_disk(3, true);
     let checkpoint = world.node(1).checkpoint.clone();
     let seen = world.install(3, checkpoint);
-    assert_eq!(sent(&seen), [Content::AppendAnswer { matched: Index(6) }]);
+    assert_eq!(sent(&seen), [Content::AppendResponse { matched: Index(6) }]);
     assert!(world.net.is_empty());
     world.durable(3, Lsn(u64::MAX));
     world.settle();
@@ -424,7 +424,7 @@ fn an_empty_log_behind_a_checkpoint_stands_votes_and_leads() {
     let last = Content::Vote { last: place(5, 1) };
     let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content: last });
     let seen = world.deliver(Flight { from: NodeId(2), to: NodeId(3), message });
-    let no = Content::VoteAnswer { granted: false, last: place(6, 1) };
+    let no = Content::VoteResponse { granted: false, last: place(6, 1) };
     assert_eq!(sent(&seen), [no], "its log ends at its checkpoint");
     world.net.clear();
     world.elect(1);
@@ -446,10 +446,10 @@ fn a_message_from_below_a_checkpoint_is_answered_with_yes() {
         let message = ProtocolMessage::Raft(Message { term: 2, non_voting: false, content });
         sent(&world.deliver(Flight { from: NodeId(1), to: NodeId(2), message }))
     };
-    assert_eq!(append(3, 4..6), [Content::AppendAnswer { matched: Index(9) }]);
-    assert_eq!(append(3, 4..10), [Content::AppendAnswer { matched: Index(9) }]);
-    assert_eq!(append(3, 4..12), [Content::AppendAnswer { matched: Index(11) }]);
-    assert_eq!(append(3, 4..4), [Content::AppendAnswer { matched: Index(9) }], "a question");
+    assert_eq!(append(3, 4..6), [Content::AppendResponse { matched: Index(9) }]);
+    assert_eq!(append(3, 4..10), [Content::AppendResponse { matched: Index(9) }]);
+    assert_eq!(append(3, 4..12), [Content::AppendResponse { matched: Index(11) }]);
+    assert_eq!(append(3, 4..4), [Content::AppendResponse { matched: Index(9) }], "a question");
     let seen = {
         let entries = (8..=12).map(|index| entry(index, 2)).collect();
         let content = Content::Append { prev: place(7, 2), commit: Index(9), entries };

@@ -28,9 +28,9 @@ fn samples() -> Vec<(Content, &'static [u8])> {
     let pulled = vec![entry(301, b"z")];
     vec![
         (Content::PreVote { last: PLACE }, &[1, 1, 1, 7, 5, 2, 0xac, 2]),
-        (Content::PreVoteAnswer { granted: true, last: PLACE }, &[1, 1, 2, 7, 1, 5, 2, 0xac, 2]),
+        (Content::PreVoteResponse { granted: true, last: PLACE }, &[1, 1, 2, 7, 1, 5, 2, 0xac, 2]),
         (Content::Vote { last: PLACE }, &[1, 1, 3, 7, 5, 2, 0xac, 2]),
-        (Content::VoteAnswer { granted: false, last: PLACE }, &[1, 1, 4, 7, 0, 5, 2, 0xac, 2]),
+        (Content::VoteResponse { granted: false, last: PLACE }, &[1, 1, 4, 7, 0, 5, 2, 0xac, 2]),
         (
             Content::Append { prev: PLACE, commit: Index(9), entries },
             &[
@@ -39,15 +39,15 @@ fn samples() -> Vec<(Content, &'static [u8])> {
                 5, 2, 1, 1, 2, b'x', b'y',
             ],
         ),
-        (Content::AppendAnswer { matched: Index(9) }, &[1, 1, 6, 7, 9]),
+        (Content::AppendResponse { matched: Index(9) }, &[1, 1, 6, 7, 9]),
         (Content::Reject { tried: Index(9), near: PLACE }, &[1, 1, 7, 7, 9, 5, 2, 0xac, 2]),
         (Content::Heartbeat { commit: Index(9), round: 4 }, &[1, 1, 8, 7, 9, 4]),
         (
-            Content::HeartbeatAnswer { held: Index(9), matched: Index(8), round: 4 },
+            Content::HeartbeatResponse { held: Index(9), matched: Index(8), round: 4 },
             &[1, 1, 9, 7, 9, 8, 4],
         ),
-        (Content::ReadAsk { ctx: 3 }, &[1, 1, 10, 7, 3]),
-        (Content::ReadAnswer { ctx: 3, index: Index(9) }, &[1, 1, 11, 7, 3, 9]),
+        (Content::ReadRequest { ctx: 3 }, &[1, 1, 10, 7, 3]),
+        (Content::ReadResponse { ctx: 3, index: Index(9) }, &[1, 1, 11, 7, 3, 9]),
         (Content::TermOver, &[1, 1, 12, 7]),
         (Content::TimeoutNow, &[1, 1, 13, 7]),
         (Content::VoteForced { last: PLACE }, &[1, 1, 14, 7, 5, 2, 0xac, 2]),
@@ -65,10 +65,10 @@ fn non_voting_samples() -> Vec<(Content, &'static [u8])> {
     let (tried, near) = (Index(9), PLACE);
     let (held, matched, round) = (Index(9), Index(8), 4);
     vec![
-        (Content::AppendAnswer { matched: Index(9) }, &[1, 1, 134, 7, 9]),
+        (Content::AppendResponse { matched: Index(9) }, &[1, 1, 134, 7, 9]),
         (Content::Reject { tried, near }, &[1, 1, 135, 7, 9, 5, 2, 0xac, 2]),
-        (Content::HeartbeatAnswer { held, matched, round }, &[1, 1, 137, 7, 9, 8, 4]),
-        (Content::ReadAsk { ctx: 3 }, &[1, 1, 138, 7, 3]),
+        (Content::HeartbeatResponse { held, matched, round }, &[1, 1, 137, 7, 9, 8, 4]),
+        (Content::ReadRequest { ctx: 3 }, &[1, 1, 138, 7, 3]),
     ]
 }
 

@@ -148,7 +148,7 @@ fn votes(world: &World) -> usize {
         let ProtocolMessage::Raft(message) = &flight.message else {
             unreachable!("Raft is spoken")
         };
-        matches!(message.content, Content::VoteAnswer { granted: true, .. })
+        matches!(message.content, Content::VoteResponse { granted: true, .. })
     };
     world.net.iter().filter(yes).count()
 }

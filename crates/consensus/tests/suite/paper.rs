@@ -65,7 +65,7 @@ fn messages(seen: &[Output]) -> Vec<(NodeId, u64, Content)> {
 
 fn votes(seen: &[Output]) -> Vec<bool> {
     let vote = |(_, _, content): (_, _, Content)| match content {
-        Content::VoteAnswer { granted, .. } => Some(granted),
+        Content::VoteResponse { granted, .. } => Some(granted),
         _ => None,
     };
     messages(seen).into_iter().filter_map(vote).collect()
@@ -107,7 +107,7 @@ fn s5_1_a_leader_that_sees_a_newer_term_follows() {
 fn s5_1_a_candidate_that_sees_a_newer_term_follows() {
     let mut world = cluster(3);
     world.turn(1, Input::Campaign);
-    inject(&mut world, 2, 1, 1, Content::PreVoteAnswer { granted: true, last: Place::default() });
+    inject(&mut world, 2, 1, 1, Content::PreVoteResponse { granted: true, last: Place::default() });
     assert_eq!(term(&mut world, 1), 1);
     inject(&mut world, 2, 1, 2, append(&[], &[], 0));
     assert_eq!(world.replica(1).status().leader, Some(NodeId(2)));
@@ -152,7 +152,7 @@ fn s5_2_a_follower_that_hears_nothing_stands_in_the_next_term_and_votes_for_itse
     world.now = world.replica(1).deadline().unwrap();
     world.turn(1, Input::Timeout);
     let seen =
-        inject(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
+        inject(&mut world, 2, 1, 5, Content::PreVoteResponse { granted: true, last: place(&[]) });
     let own = Ballot::new(5, NodeId(1));
     assert!(matches!(&seen[0], Output::Write(_, Write::Vote { ballot, .. }) if *ballot == own));
     let ask = Content::Vote { last: place(&[1]) };
@@ -166,10 +166,10 @@ fn s5_2_a_majority_wins_and_less_does_not() {
     let yes = |world: &mut World, from, content: fn(bool, Place) -> Content| {
         inject(world, from, 1, 1, content(true, Place::default()));
     };
-    let pre = |granted, last| Content::PreVoteAnswer { granted, last };
+    let pre = |granted, last| Content::PreVoteResponse { granted, last };
     yes(&mut world, 2, pre);
     yes(&mut world, 3, pre);
-    let vote = |granted, last| Content::VoteAnswer { granted, last };
+    let vote = |granted, last| Content::VoteResponse { granted, last };
     yes(&mut world, 2, vote);
     yes(&mut world, 2, vote);
     assert!(!world.replica(1).status().leads, "two of five");
@@ -206,7 +206,7 @@ fn s5_2_a_candidate_follows_the_leader_of_its_term_and_not_one_of_an_older_term(
         let mut world = cluster(3);
         wake(&mut world, 1, 4, 0, &[1]);
         world.turn(1, Input::Campaign);
-        inject(&mut world, 2, 1, 5, Content::PreVoteAnswer { granted: true, last: place(&[]) });
+        inject(&mut world, 2, 1, 5, Content::PreVoteResponse { granted: true, last: place(&[]) });
         inject(&mut world, 3, 1, term, append(&[1], &[], 0));
         assert_eq!(world.replica(1).status().leader, expected, "a leader of term {term}");
     }
@@ -215,7 +215,7 @@ fn s5_2_a_candidate_follows_the_leader_of_its_term_and_not_one_of_an_older_term(
 #[test]
 fn s5_2_a_split_vote_ends_by_a_new_election() {
     let mut world = cluster(3);
-    let yes = |term| (term, Content::PreVoteAnswer { granted: true, last: place(&[]) });
+    let yes = |term| (term, Content::PreVoteResponse { granted: true, last: place(&[]) });
     for round in 1..=2 {
         world.now = world.replica(1).deadline().unwrap() + Duration::from_millis(2000);
         world.turn(1, Input::Timeout);
@@ -223,7 +223,7 @@ fn s5_2_a_split_vote_ends_by_a_new_election() {
         let (term_asked, content) = yes(round);
         inject(&mut world, 2, 1, term_asked, content);
         assert_eq!(term(&mut world, 1), round);
-        inject(&mut world, 2, 1, round, Content::VoteAnswer { granted: false, last: place(&[]) });
+        inject(&mut world, 2, 1, round, Content::VoteResponse { granted: false, last: place(&[]) });
         assert!(!world.replica(1).status().leads);
         assert!(world.replica(1).deadline().is_some());
     }
@@ -353,7 +353,7 @@ fn s5_3_leader_append_only_its_own_log_is_never_cut() {
     let near = place(&[1]);
     inject(&mut world, 2, 1, 4, Content::Reject { tried: Index(3), near });
     inject(&mut world, 2, 1, 4, append(&[1], &[4, 4], 3));
-    inject(&mut world, 2, 1, 4, Content::AppendAnswer { matched: Index(99) });
+    inject(&mut world, 2, 1, 4, Content::AppendResponse { matched: Index(99) });
     assert_eq!(world.node(1).log(), before);
 }
 
@@ -364,7 +364,7 @@ fn s5_3_a_late_message_cuts_nothing_that_agrees() {
     inject(&mut world, 2, 1, 2, append(&[1], &[2, 2, 2], 0));
     let seen = inject(&mut world, 2, 1, 2, append(&[1], &[2], 0));
     assert_eq!(terms(&mut world, 1), [1, 2, 2, 2]);
-    assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendAnswer { matched: Index(2) })]);
+    assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendResponse { matched: Index(2) })]);
 }
 
 #[test]
@@ -436,14 +436,14 @@ fn s5_4_2_an_entry_of_an_earlier_term_is_not_committed_by_counting_it() {
     wake(&mut world, 1, 2, 0, &[1, 2]);
     world.turn(1, Input::Campaign);
     for content in [
-        Content::PreVoteAnswer { granted: true, last: place(&[]) },
-        Content::VoteAnswer { granted: true, last: place(&[]) },
+        Content::PreVoteResponse { granted: true, last: place(&[]) },
+        Content::VoteResponse { granted: true, last: place(&[]) },
     ] {
         inject(&mut world, 2, 1, 3, content);
     }
-    inject(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(2) });
+    inject(&mut world, 2, 1, 3, Content::AppendResponse { matched: Index(2) });
     assert_eq!(world.node(1).commit, Index(0), "on two of three, but not of this term");
-    inject(&mut world, 2, 1, 3, Content::AppendAnswer { matched: Index(3) });
+    inject(&mut world, 2, 1, 3, Content::AppendResponse { matched: Index(3) });
     assert_eq!(world.node(1).commit, Index(3), "and all that precedes");
 }
 
@@ -479,7 +479,7 @@ fn s5_5_a_message_that_comes_twice_does_nothing_the_second_time() {
     let before = world.node(1).disk.len();
     let seen = inject(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
     assert_eq!(world.node(1).disk.len(), before);
-    assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendAnswer { matched: Index(2) })]);
+    assert_eq!(messages(&seen), [(NodeId(2), 2, Content::AppendResponse { matched: Index(2) })]);
 }
 
 // 6, last paragraphs: who is not in the cluster, or was away, disturbs nobody.
@@ -504,7 +504,7 @@ fn s6_a_leader_whose_link_is_closed_is_forgotten() {
     world.elect(1);
     let ask = || Content::PreVote { last: place(&[9]) };
     let answer = |seen: &[Output]| match messages(seen)[..] {
-        [(_, _, Content::PreVoteAnswer { granted, .. })] => granted,
+        [(_, _, Content::PreVoteResponse { granted, .. })] => granted,
         _ => panic!("one answer"),
     };
     assert!(!answer(&inject(&mut world, 2, 3, 2, ask())));

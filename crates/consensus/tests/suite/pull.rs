@@ -74,7 +74,7 @@ fn the_term_is_on_disk_before_anything_is_asked_for_and_nothing_is_confirmed() {
             unreachable!("Raft is spoken")
         };
         let own = flight.from == NodeId(5);
-        assert!(!own || !matches!(content, Content::AppendAnswer { .. }), "{flight:?}");
+        assert!(!own || !matches!(content, Content::AppendResponse { .. }), "{flight:?}");
         if [2, 3, 5].contains(&flight.to.0) {
             world.deliver(flight);
         }
@@ -97,7 +97,7 @@ fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing
     let mine = last(&mut world, 2);
     world.turn(2, Input::Claim);
     let far = Place { ballot: Ballot::new(9, NodeId(3)), index: Index(9) };
-    let no = Content::PreVoteAnswer { granted: false, last: far };
+    let no = Content::PreVoteResponse { granted: false, last: far };
     let term = world.replica(2).status().ballot.round;
     let message = Message { term, non_voting: false, content: no };
     world.deliver(Flight {

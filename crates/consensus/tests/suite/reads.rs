@@ -27,7 +27,7 @@ fn read(world: &mut World, id: u64) -> RequestId {
 
 fn is_ask(flight: &Flight) -> bool {
     let ProtocolMessage::Raft(message) = &flight.message else { unreachable!("Raft is spoken") };
-    matches!(message.content, Content::ReadAsk { .. })
+    matches!(message.content, Content::ReadRequest { .. })
 }
 
 fn refused(id: RequestId, leader: Option<u64>) -> Answer {
@@ -99,15 +99,15 @@ fn a_followers_reads_of_one_turn_are_one_question() {
 fn asks(world: &World) -> Vec<u64> {
     let name = |flight: &Flight| match &flight.message {
         ProtocolMessage::Raft(message) => match message.content {
-            Content::ReadAsk { ctx } => Some(ctx),
+            Content::ReadRequest { ctx } => Some(ctx),
             _ => None,
         },
         ProtocolMessage::Paxos(message) => match message.content {
-            paxos::Content::ReadAsk { ctx } => Some(ctx),
+            paxos::Content::ReadRequest { ctx } => Some(ctx),
             _ => None,
         },
         ProtocolMessage::Zab(message) => match message.content {
-            zab::Content::ReadAsk { ctx } => Some(ctx),
+            zab::Content::ReadRequest { ctx } => Some(ctx),
             _ => None,
         },
     };
@@ -225,7 +225,7 @@ fn an_answer_to_an_earlier_life_is_dropped() {
         let ProtocolMessage::Raft(message) = &flight.message else {
             unreachable!("Raft is spoken")
         };
-        if matches!(message.content, Content::ReadAnswer { .. }) {
+        if matches!(message.content, Content::ReadResponse { .. }) {
             late.push(flight);
         } else {
             world.deliver(flight);

@@ -42,7 +42,7 @@ fn votes(seen: &[Output]) -> Vec<bool> {
         _ => None,
     };
     let granted = |content| {
-        if let Content::VoteAnswer { granted, .. } = content { Some(granted) } else { None }
+        if let Content::VoteResponse { granted, .. } = content { Some(granted) } else { None }
     };
     seen.iter().filter_map(vote).filter_map(granted).collect()
 }

@@ -46,8 +46,8 @@ fn samples() -> Vec<(Content, &'static [u8])> {
         (Content::Ping, &[3, 1, 15, 7, 1]),
         (Content::UpToDate { commit, round }, &[3, 1, 16, 7, 1, 0xac, 2, 4]),
         (Content::Pong { held, matched: Index(8), round }, &[3, 1, 17, 7, 1, 9, 8, 4]),
-        (Content::ReadAsk { ctx: 1 }, &[3, 1, 18, 7, 1, 1]),
-        (Content::ReadAnswer { ctx: 1, index }, &[3, 1, 19, 7, 1, 1, 9]),
+        (Content::ReadRequest { ctx: 1 }, &[3, 1, 18, 7, 1, 1]),
+        (Content::ReadResponse { ctx: 1, index }, &[3, 1, 19, 7, 1, 1, 9]),
         (Content::HandOver, &[3, 1, 20, 7, 1]),
         (Content::EpochOver, &[3, 1, 21, 7, 1]),
     ]
@@ -83,7 +83,7 @@ fn the_answers_of_a_non_voting_replica_are_other_bytes() {
                 | Content::Ack { .. }
                 | Content::Reject { .. }
                 | Content::Pong { .. }
-                | Content::ReadAsk { .. }
+                | Content::ReadRequest { .. }
         );
         let mut other = expected.to_vec();
         *other.get_mut(2).unwrap() += 128;

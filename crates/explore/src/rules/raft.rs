@@ -37,7 +37,7 @@ const fn granted(sent: &SentMessage) -> Option<u64> {
     match &sent.message {
         ProtocolMessage::Raft(Message {
             term,
-            content: Content::VoteAnswer { granted: true, .. },
+            content: Content::VoteResponse { granted: true, .. },
             ..
         }) => Some(*term),
         _ => None,

@@ -2,7 +2,7 @@
 
 use super::content::FileContent;
 use crate::format::log_start;
-use crate::format::log_start::{DecodedLogStart, LogStart};
+use crate::format::log_start::LogStart;
 use crate::format::record::{DecodedRecord, Seal, decode};
 use crate::format::segment;
 use crate::format::segment::HEAD_BYTES;
@@ -29,10 +29,8 @@ pub struct LogExtent {
 
 /// Where a lane's log begins, if that can be read.
 fn log_start(files: &BTreeMap<String, FileContent>, lane: u16) -> Option<LogStart> {
-    match log_start::decode(&all(files.get(&log_start::file_name(lane))?)) {
-        DecodedLogStart::Good { log_start, .. } => Some(log_start),
-        _ => None,
-    }
+    let content = all(files.get(&log_start::file_name(lane))?);
+    log_start::decode(&content).ok().map(|(.., log_start)| log_start)
 }
 
 /// The groups listed in the floor file.

@@ -10,10 +10,10 @@ use consensus::message::paxos::{Accepted, Content, Message};
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
         Content::Canvass { .. } => MessageClass::PreVote,
-        Content::CanvassAnswer { .. } => MessageClass::PreVoteResponse,
+        Content::CanvassResponse { .. } => MessageClass::PreVoteResponse,
         Content::Prepare { forced: false, .. } => MessageClass::Claim,
         Content::Promise { .. } => MessageClass::Grant,
-        Content::ReadAsk { .. } => MessageClass::Read(message.ballot.round),
+        Content::ReadRequest { .. } => MessageClass::Read(message.ballot.round),
         Content::Learn { round, .. } => MessageClass::Tick(message.ballot.round, *round),
         _ => MessageClass::Other,
     }
@@ -25,7 +25,7 @@ pub const fn grant_pre_vote(question: &Message) -> Message {
     Message {
         ballot: question.ballot,
         non_voting: false,
-        content: Content::CanvassAnswer { granted: true },
+        content: Content::CanvassResponse { granted: true },
     }
 }
 
@@ -55,15 +55,15 @@ pub fn check_durability(
             incomplete(id, disk, *ballot, (*from, *upto), slots)
         }
         // Only a sign of liveness; it acknowledges nothing.
-        Content::LearnAnswer { matched: Index::ZERO, .. } => None,
-        Content::Accepted { .. } | Content::LearnAnswer { .. } if promised != *ballot => {
+        Content::LearnResponse { matched: Index::ZERO, .. } => None,
+        Content::Accepted { .. } | Content::LearnResponse { .. } if promised != *ballot => {
             Some(format!("{id} confirms something under {ballot}, and its disk has {promised}"))
         }
         Content::Accepted { matched, after_gap, .. } => {
             let all = [(Index(1), *matched)].into_iter().chain(after_gap.iter().copied());
             missing(id, disk, chosen, *ballot, all)
         }
-        Content::LearnAnswer { matched, .. } => {
+        Content::LearnResponse { matched, .. } => {
             missing(id, disk, chosen, *ballot, [(Index(1), *matched)].into_iter())
         }
         _ => None,

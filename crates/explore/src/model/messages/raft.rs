@@ -11,10 +11,10 @@ use consensus::message::raft::{Content, Message};
 pub const fn class(message: &Message) -> MessageClass {
     match &message.content {
         Content::PreVote { .. } => MessageClass::PreVote,
-        Content::PreVoteAnswer { .. } => MessageClass::PreVoteResponse,
+        Content::PreVoteResponse { .. } => MessageClass::PreVoteResponse,
         Content::Vote { .. } | Content::Pull { .. } => MessageClass::Claim,
-        Content::VoteAnswer { .. } => MessageClass::Grant,
-        Content::ReadAsk { .. } => MessageClass::Read(message.term),
+        Content::VoteResponse { .. } => MessageClass::Grant,
+        Content::ReadRequest { .. } => MessageClass::Read(message.term),
         Content::Heartbeat { round, .. } => MessageClass::Tick(message.term, *round),
         _ => MessageClass::Other,
     }
@@ -23,7 +23,7 @@ pub const fn class(message: &Message) -> MessageClass {
 /// A response that grants the pre-vote.
 #[must_use]
 pub fn grant_pre_vote(question: &Message) -> Message {
-    let content = Content::PreVoteAnswer { granted: true, last: Place::default() };
+    let content = Content::PreVoteResponse { granted: true, last: Place::default() };
     Message { term: question.term, non_voting: false, content }
 }
 
@@ -31,7 +31,7 @@ pub fn grant_pre_vote(question: &Message) -> Message {
 #[must_use]
 pub const fn refusal(from: NodeId, term: u64) -> Message {
     let last = Place { ballot: Ballot::new(u64::MAX, from), index: Index(u64::MAX) };
-    Message { term, non_voting: false, content: Content::PreVoteAnswer { granted: false, last } }
+    Message { term, non_voting: false, content: Content::PreVoteResponse { granted: false, last } }
 }
 
 /// Reports a violation if the message asserts state that is not durable.
@@ -49,17 +49,17 @@ pub fn check_durability(
         Content::Vote { .. } | Content::VoteForced { .. } if !promised(id) => {
             Some(format!("{id} asks for votes in term {term}, and its own is not on its disk"))
         }
-        Content::VoteAnswer { granted: true, .. } if !promised(to) => {
+        Content::VoteResponse { granted: true, .. } if !promised(to) => {
             Some(format!("{id} gives {to} its vote in term {term}, not on its disk"))
         }
-        Content::AppendAnswer { matched } | Content::HeartbeatAnswer { matched, .. }
+        Content::AppendResponse { matched } | Content::HeartbeatResponse { matched, .. }
             if *matched > disk.last().index =>
         {
             Some(format!("{id} confirms {matched}, and its disk ends at {}", disk.last().index))
         }
-        Content::AppendAnswer { .. }
-        | Content::HeartbeatAnswer { .. }
-        | Content::ReadAsk { .. }
+        Content::AppendResponse { .. }
+        | Content::HeartbeatResponse { .. }
+        | Content::ReadRequest { .. }
             if vote.round > *term =>
         {
             Some(format!("{id} confirms something in term {term}, and has promised a later one"))

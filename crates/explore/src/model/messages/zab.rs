@@ -15,7 +15,7 @@ pub const fn class(message: &Message) -> MessageClass {
         Content::NewEpoch { forced: false } => MessageClass::Claim,
         Content::AckEpoch { .. } | Content::AckNewLeader { .. } => MessageClass::Grant,
         Content::NewLeader { .. } => MessageClass::History,
-        Content::ReadAsk { .. } => MessageClass::Read(message.ballot.round),
+        Content::ReadRequest { .. } => MessageClass::Read(message.ballot.round),
         Content::UpToDate { round, .. } => MessageClass::Tick(message.ballot.round, *round),
         _ => MessageClass::Other,
     }

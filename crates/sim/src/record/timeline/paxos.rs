@@ -11,10 +11,10 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             EventKind::Vote,
             format!("canvass: would you promise? I know {} to be chosen", commit.0),
         ),
-        Content::CanvassAnswer { granted: true } => {
+        Content::CanvassResponse { granted: true } => {
             (EventKind::Vote, "canvass reply: I would".into())
         }
-        Content::CanvassAnswer { .. } => (EventKind::Vote, "canvass reply: I would not".into()),
+        Content::CanvassResponse { .. } => (EventKind::Vote, "canvass reply: I would not".into()),
         Content::Prepare { from, forced } => {
             let why = if *forced { ", leadership transfer" } else { "" };
             (EventKind::Vote, format!("prepare: from {} on{why}", from.0))
@@ -47,15 +47,15 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         Content::Learn { commit, .. } => {
             (EventKind::Heartbeat, format!("learn: chosen up to {}", commit.0))
         }
-        Content::LearnAnswer { held, matched, .. } => {
+        Content::LearnResponse { held, matched, .. } => {
             let (held, matched) = (held.0, matched.0);
             (
                 EventKind::Heartbeat,
                 format!("learn reply: I hold up to {held}, on disk up to {matched}"),
             )
         }
-        Content::ReadAsk { .. } => (EventKind::Read, "read: from which index on may I?".into()),
-        Content::ReadAnswer { index, .. } => {
+        Content::ReadRequest { .. } => (EventKind::Read, "read: from which index on may I?".into()),
+        Content::ReadResponse { index, .. } => {
             (EventKind::Read, format!("read reply: from index {}", index.0))
         }
         Content::TakeOver => (EventKind::Vote, "take over: prepare at once".into()),

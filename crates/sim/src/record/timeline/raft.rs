@@ -11,14 +11,14 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         Content::PreVote { last } => {
             (EventKind::Vote, format!("PreVote: would you vote for me? My log {}", ends(*last)))
         }
-        Content::PreVoteAnswer { granted, last } => {
+        Content::PreVoteResponse { granted, last } => {
             (EventKind::Vote, format!("PreVote reply: {}; my log {}", yes(*granted), ends(*last)))
         }
         Content::Vote { last } => (EventKind::Vote, format!("RequestVote: my log {}", ends(*last))),
         Content::VoteForced { last } => {
             (EventKind::Vote, format!("RequestVote: leadership transfer, my log {}", ends(*last)))
         }
-        Content::VoteAnswer { granted, last } => (
+        Content::VoteResponse { granted, last } => (
             EventKind::Vote,
             format!("RequestVote reply: {}; my log {}", yes(*granted), ends(*last)),
         ),
@@ -33,7 +33,7 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
         Content::Commit { place } => {
             (EventKind::Append, format!("AppendEntries: only commit {}", place.index.0))
         }
-        Content::AppendAnswer { matched } => (
+        Content::AppendResponse { matched } => (
             EventKind::Append,
             format!("AppendEntries reply: success, on my disk up to {}", matched.0),
         ),
@@ -48,14 +48,14 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             EventKind::Heartbeat,
             format!("heartbeat: AppendEntries without entries, commit {}", commit.0),
         ),
-        Content::HeartbeatAnswer { held, matched, .. } => (
+        Content::HeartbeatResponse { held, matched, .. } => (
             EventKind::Heartbeat,
             format!("heartbeat reply: I hold up to {}, on disk up to {}", held.0, matched.0),
         ),
-        Content::ReadAsk { .. } => {
+        Content::ReadRequest { .. } => {
             (EventKind::Read, "ReadIndex: from which index on may I read?".into())
         }
-        Content::ReadAnswer { index, .. } => {
+        Content::ReadResponse { index, .. } => {
             (EventKind::Read, format!("ReadIndex reply: from index {}", index.0))
         }
         Content::Pull { near } => {

@@ -59,8 +59,8 @@ pub(super) fn message(message: &Message) -> (EventKind, u64, String) {
             EventKind::Heartbeat,
             format!("PING reply: I hold up to {}, on disk up to {}", held.0, matched.0),
         ),
-        Content::ReadAsk { .. } => (EventKind::Read, "read: from which index on may I?".into()),
-        Content::ReadAnswer { index, .. } => {
+        Content::ReadRequest { .. } => (EventKind::Read, "read: from which index on may I?".into()),
+        Content::ReadResponse { index, .. } => {
             (EventKind::Read, format!("read reply: from index {}", index.0))
         }
         Content::HandOver => (EventKind::Vote, "HandOver: claim the next epoch at once".into()),

@@ -340,20 +340,22 @@ fn what_is_left_below_the_log_start_is_ignored_and_cleared() {
 #[test]
 fn an_old_head_is_no_excuse_for_a_lost_new_one() {
     let (mut disk, mut wal) = retired();
+    let number_in = |file: &[u8]| segment::decode(&file[..HEAD_BYTES]).ok().map(|head| head.number);
     let mut index = 11;
     let (name, old) = loop {
+        assert!(index < 10_000, "no file is used again");
         let before: BTreeMap<u64, Vec<u8>> = segments(&mut disk)
             .into_iter()
             .map(|it| (it, disk.content(&segment::file_name(0, it)).unwrap().to_vec()))
             .collect();
         let next = *before.keys().next_back().unwrap();
         let old = before[&next].clone();
-        let used = old[..8] == *b"TRIMWAL\0" && old[64..72] != next.to_le_bytes();
+        let used = number_in(&old).is_some_and(|number| number != next);
         index += 1;
         write(&mut wal, &mut disk, index, index);
         wal.release(ONE, Index(index - 1));
         let name = segment::file_name(0, next);
-        if used && disk.content(&name).unwrap()[64..72] == next.to_le_bytes() {
+        if used && number_in(&disk.content(&name).unwrap()) == Some(next) {
             break (name, old);
         }
     };

@@ -114,7 +114,7 @@ async fn a_write_that_was_cut_off_is_sent_again_under_its_number() {
 #[tokio::test]
 async fn where_nobody_counts_a_write_is_sent_once() {
     let plain = |method: &str, _| match method {
-        "Txn" => Then::Answer(Vec::new(), false),
+        "Txn" => Then::Respond(Vec::new(), false),
         _ => Then::HangUp,
     };
     let first = Member::new(plain).await;

@@ -27,7 +27,7 @@ pub enum Input {
         /// The payload.
         message: ProtocolMessage,
     },
-    /// Appends an entry to the log. Answered immediately with [`Answer::Accepted`] or [`Answer::Error`].
+    /// Appends an entry to the log. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`].
     Propose {
         /// Matches the response to this request.
         id: RequestId,
@@ -37,7 +37,7 @@ pub enum Input {
         body: Bytes,
     },
     /// Requests the read index for a linearizable read that starts now. Answered, now or later, with
-    /// [`Answer::ReadAt`] or [`Answer::Error`]. Ids are never reused.
+    /// [`InputResponse::ReadAt`] or [`InputResponse::Error`]. Ids are never reused.
     Read {
         /// Matches the response to this request.
         id: RequestId,
@@ -98,7 +98,7 @@ pub enum Input {
         /// The membership at that position.
         members: Members,
     },
-    /// Changes the membership. Answered immediately with [`Answer::Accepted`] or [`Answer::Error`]. This leader or
+    /// Changes the membership. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`]. This leader or
     /// the next one completes the remaining steps.
     Change {
         /// Matches the response to this request.
@@ -230,7 +230,7 @@ pub enum Refusal {
 
 /// The response to an [`Input`] that has an id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum InputResponse {
     /// The leader appended the proposal. It is committed if and only if the entry committed at `index` has this
     /// ballot.
     Accepted {
@@ -281,8 +281,8 @@ pub struct Outbox {
     pub parcels: Vec<Parcel>,
     /// The new commit index. The caller applies the entries up to it.
     pub commit: Option<Index>,
-    /// Answers to requests.
-    pub answers: Vec<Answer>,
+    /// Responses to requests.
+    pub responses: Vec<InputResponse>,
     /// Set when the leader changes, and when a leader accepts proposals again after a failed transfer.
     pub lead: Option<Lead>,
     /// Followers that need a checkpoint because this log no longer holds the entries they lack, each with its match

@@ -12,7 +12,7 @@ mod world;
 use base::check::Mark;
 use base::prng::Prng;
 use base::{Ballot, Index, Lsn, NodeId};
-use consensus::contract::{Answer, Input, Retention, Write};
+use consensus::contract::{Input, InputResponse, Retention, Write};
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::{Change, Members};
 use consensus::protocol::ProtocolKind;
@@ -347,7 +347,7 @@ impl Run {
         for output in seen {
             match output {
                 Output::Commit(index) => self.check_commit(id, *index),
-                Output::Answer(Answer::ReadAt { id, index }) => {
+                Output::Response(InputResponse::ReadAt { id, index }) => {
                     let least = self.reads.remove(&id.0).expect("a read is answered once");
                     assert!(index.0 >= least as u64, "{id} read at {index}, {least} were chosen");
                 }

@@ -7,7 +7,7 @@ use crate::model::net::SentMessage;
 use crate::model::node::{TurnEffects, read_id};
 use crate::model::quorums::NODES;
 use crate::search::{Move, Search};
-use consensus::contract::{Answer, Refusal, Write};
+use consensus::contract::{InputResponse, Refusal, Write};
 use consensus::protocol::ProtocolKind;
 use consensus::zab::recover::read_vote;
 
@@ -68,7 +68,7 @@ fn follows(search: &Search<'_>, turn: &TurnEffects) -> Vec<String> {
         format!("sends {to}: {message}")
     }));
     text.extend(turn.committed.iter().map(|entry| format!("reports {entry} as committed")));
-    text.extend(turn.answers.iter().map(answer));
+    text.extend(turn.responses.iter().map(answer));
     text
 }
 
@@ -83,15 +83,17 @@ fn write(kind: ProtocolKind, write: &Write) -> String {
     }
 }
 
-fn answer(answer: &Answer) -> String {
+fn answer(answer: &InputResponse) -> String {
     let name = |id: base::RequestId| match id.0.checked_sub(read_id(0).0) {
         Some(read) => format!("the read {read}"),
         None => format!("the command {}", id.0),
     };
     match answer {
-        Answer::Accepted { id, index, .. } => format!("takes {} at {index}", name(*id)),
-        Answer::Error { id, why: Refusal::Busy } => format!("is too busy for {}", name(*id)),
-        Answer::Error { id, .. } => format!("does not take {}: it does not lead", name(*id)),
-        Answer::ReadAt { id, index } => format!("answers {} with the state at {index}", name(*id)),
+        InputResponse::Accepted { id, index, .. } => format!("takes {} at {index}", name(*id)),
+        InputResponse::Error { id, why: Refusal::Busy } => format!("is too busy for {}", name(*id)),
+        InputResponse::Error { id, .. } => format!("does not take {}: it does not lead", name(*id)),
+        InputResponse::ReadAt { id, index } => {
+            format!("answers {} with the state at {index}", name(*id))
+        }
     }
 }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 /// What becomes of a call.
 pub(crate) enum Then {
     /// An answer; whether it says the number of the call again.
-    Answer(Vec<u8>, bool),
+    Respond(Vec<u8>, bool),
     /// A refusal: its code and its words.
     Refuse(u8, &'static str),
     /// The connection is closed.
@@ -80,7 +80,7 @@ where
                 heard.iter().filter(|(name, _)| *name == method).count() - 1
             };
             match script(&method, nth) {
-                Then::Answer(message, counts) => {
+                Then::Respond(message, counts) => {
                     answer(respond, &message, number.filter(|_| counts))
                 }
                 Then::Refuse(code, words) => refuse(respond, code, words),
@@ -121,5 +121,5 @@ fn refuse(mut respond: SendResponse<Bytes>, code: u8, words: &'static str) {
 
 /// An answer that is a message, and counts.
 pub(crate) fn told(message: &impl Message) -> Then {
-    Then::Answer(message.encode_to_vec(), true)
+    Then::Respond(message.encode_to_vec(), true)
 }

@@ -1,6 +1,6 @@
 //! Holds the leader state and logic that all protocols share.
 
-use crate::contract::{Answer, Outbox, Timing};
+use crate::contract::{InputResponse, Outbox, Timing};
 use crate::election::handover::Transfer;
 use crate::entry::Place;
 use crate::log::Log;
@@ -249,7 +249,7 @@ impl<P: PeerState> Leader<P> {
 
 fn answer(reader: ReadRequester, index: Index, core: &Core<impl ProtocolState>, out: &mut Outbox) {
     match reader {
-        ReadRequester::Local(id) => out.answers.push(Answer::ReadAt { id, index }),
+        ReadRequester::Local(id) => out.responses.push(InputResponse::ReadAt { id, index }),
         ReadRequester::Peer(peer, ctx) => {
             core.send_common(peer, CommonMessage::ReadResponse { ctx, index }, out)
         }

@@ -5,7 +5,7 @@
 //! leader. Rounds and requests are pipelined, and a response completes all earlier ones too. On a slow network no
 //! read waits for an earlier round to end; on a fast one, reads that arrive during a round share the next.
 
-use crate::contract::{Answer, Outbox, Refusal};
+use crate::contract::{InputResponse, Outbox, Refusal};
 use crate::members::Members;
 use crate::members::quorum::Quorum;
 use crate::replica::peer_map::PeerMap;
@@ -236,7 +236,7 @@ impl ReadRequests {
         };
         self.silent = 0;
         let ids = running.drain(..=at).flat_map(|batch| batch.readers);
-        out.answers.extend(ids.map(|id| Answer::ReadAt { id, index }));
+        out.responses.extend(ids.map(|id| InputResponse::ReadAt { id, index }));
     }
 
     /// Rejects all reads because the leader is gone.
@@ -255,6 +255,6 @@ pub(crate) fn needs_no_round(members: &Members, me: NodeId, follower: Option<Nod
 /// A follower gets no error: it retries, or learns of the next leader.
 pub(crate) fn refuse(reader: ReadRequester, why: Refusal, out: &mut Outbox) {
     if let ReadRequester::Local(id) = reader {
-        out.answers.push(Answer::Error { id, why });
+        out.responses.push(InputResponse::Error { id, why });
     }
 }

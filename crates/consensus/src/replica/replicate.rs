@@ -1,7 +1,7 @@
 //! Implements what all protocols share once a leader is elected: proposals, acknowledgements, membership changes,
 //! linearizable reads, leadership transfer and log eviction.
 
-use crate::contract::{Answer, Outbox, Refusal};
+use crate::contract::{InputResponse, Outbox, Refusal};
 use crate::election::handover;
 use crate::entry::{EntryKind, Place};
 use crate::members::{Change, ChangeError, Due};
@@ -47,7 +47,7 @@ pub(crate) trait Replicate: Roles {
             Some(_) => return self.admit(now, id, kind, body, out),
             None => Refusal::NotLeader(self.serving()),
         };
-        out.answers.push(Answer::Error { id, why });
+        out.responses.push(InputResponse::Error { id, why });
     }
 
     /// A change of members, which goes through the log.
@@ -62,13 +62,13 @@ pub(crate) trait Replicate: Roles {
             },
             None => Refusal::NotLeader(self.serving()),
         };
-        out.answers.push(Answer::Error { id, why });
+        out.responses.push(InputResponse::Error { id, why });
     }
 
     fn admit(&mut self, now: Time, id: RequestId, kind: EntryKind, body: Bytes, out: &mut Outbox) {
         self.append(now, kind, body, out);
         let Place { ballot, index } = self.core().newest_place();
-        out.answers.push(Answer::Accepted { id, index, ballot });
+        out.responses.push(InputResponse::Accepted { id, index, ballot });
     }
 
     /// Whether this leader would take that change now.
@@ -218,7 +218,7 @@ pub(crate) trait Replicate: Roles {
                 leader.read(ReadRequester::Local(id), None, core, out)
             }
             (RoleView::Follower(it), _) if it.leader.is_some() => it.reads.wait(id, out),
-            _ => out.answers.push(Answer::Error { id, why: Refusal::NotLeader(None) }),
+            _ => out.responses.push(InputResponse::Error { id, why: Refusal::NotLeader(None) }),
         }
     }
 

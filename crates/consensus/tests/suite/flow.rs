@@ -7,7 +7,7 @@ use base::limits::{
 };
 use base::{Index, NodeId};
 use bytes::Bytes;
-use consensus::contract::{Answer, Input, Refusal};
+use consensus::contract::{Input, InputResponse, Refusal};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::Content;
@@ -97,19 +97,21 @@ fn a_leader_whose_log_is_full_of_unchosen_bytes_is_busy() {
         UNCOMMITTED_BYTES_MAX / PROTOCOL_MESSAGE_BYTES_MAX,
         PROTOCOL_MESSAGE_BYTES_MAX,
     );
-    let busy = |answer: &&Answer| matches!(answer, Answer::Error { why: Refusal::Busy, .. });
-    assert_eq!(world.node(1).answers.iter().filter(busy).count(), 1, "the last one");
+    let busy =
+        |answer: &&InputResponse| matches!(answer, InputResponse::Error { why: Refusal::Busy, .. });
+    assert_eq!(world.node(1).responses.iter().filter(busy).count(), 1, "the last one");
     world.settle();
-    world.node(1).answers.clear();
+    world.node(1).responses.clear();
     propose(&mut world, 1, PROTOCOL_MESSAGE_BYTES_MAX);
-    assert_eq!(world.node(1).answers.iter().filter(busy).count(), 0);
+    assert_eq!(world.node(1).responses.iter().filter(busy).count(), 0);
 }
 
 #[test]
 fn a_body_that_no_message_carries_is_refused() {
     let mut world = led();
     propose(&mut world, 1, ENTRY_BYTES_MAX + 1);
-    let busy = matches!(world.node(1).answers[..], [Answer::Error { why: Refusal::Busy, .. }]);
+    let busy =
+        matches!(world.node(1).responses[..], [InputResponse::Error { why: Refusal::Busy, .. }]);
     assert!(busy && world.replica(1).status().last == Index(1));
 }
 

@@ -2,7 +2,7 @@
 
 use crate::world::{World, choose_mutant};
 use base::{Index, NodeId};
-use consensus::contract::{Answer, Input, Refusal};
+use consensus::contract::{Input, InputResponse, Refusal};
 use consensus::members::{Change, ChangeError};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
@@ -45,9 +45,9 @@ fn voters(world: &mut World, of: u64) -> Vec<u64> {
     world.replica(of).roster().newest().voters().into_iter().map(|id| id.0).collect()
 }
 
-fn refused(answer: Answer) -> Option<Refusal> {
+fn refused(answer: InputResponse) -> Option<Refusal> {
     match answer {
-        Answer::Error { why, .. } => Some(why),
+        InputResponse::Error { why, .. } => Some(why),
         _ => None,
     }
 }

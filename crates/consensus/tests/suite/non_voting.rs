@@ -3,7 +3,7 @@
 
 use crate::world::{Flight, Output, TIMING, World};
 use base::{Index, NodeId};
-use consensus::contract::{Answer, Input};
+use consensus::contract::{Input, InputResponse};
 use consensus::entry::{Entry, Place};
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::{Content, Message};
@@ -114,19 +114,19 @@ fn non_voting_it_chooses_nothing_and_the_others_agree_in_the_end() {
     }
 }
 
-fn stale_read(non_voting: bool) -> Vec<Answer> {
+fn stale_read(non_voting: bool) -> Vec<InputResponse> {
     let mut world = voted_and_forgot(non_voting);
     let id = world.ask();
     world.turn(1, Input::Read { id });
     world.settle_without(&[3]);
-    world.node(1).answers.clone()
+    world.node(1).responses.clone()
 }
 
 /// n3 has committed an entry that the reader of n1 does not see.
 #[test]
 fn bad_if_it_confirms_a_lead_a_read_is_stale() {
     assert_eq!(voted_and_forgot(false).node(3).commit, Index(2));
-    assert!(matches!(stale_read(false)[..], [Answer::ReadAt { index: Index(1), .. }]));
+    assert!(matches!(stale_read(false)[..], [InputResponse::ReadAt { index: Index(1), .. }]));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn it_gets_the_log_and_reads_are_served_at_it() {
     let id = world.ask();
     world.turn(2, Input::Read { id });
     world.settle();
-    assert_eq!(world.node(2).answers, [Answer::ReadAt { id, index: Index(2) }]);
+    assert_eq!(world.node(2).responses, [InputResponse::ReadAt { id, index: Index(2) }]);
     let nobody = world.turn(1, Input::Transfer { to: Some(NodeId(2)) });
     assert_eq!(dropped(&nobody), Some("no target for the leadership transfer"));
 }

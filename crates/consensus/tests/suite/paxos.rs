@@ -3,7 +3,7 @@
 
 use crate::world::{Flight, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
-use consensus::contract::{Answer, Input, Refusal, Write};
+use consensus::contract::{Input, InputResponse, Refusal, Write};
 use consensus::coordinator::{ElectionCoordinator, Heartbeat, LocalStatus};
 use consensus::entry::{Entry, EntryKind};
 use consensus::message::ProtocolMessage;
@@ -277,14 +277,15 @@ fn no_more_places_are_open_than_a_window_has() {
     for _ in 0..base::limits::WINDOW_SLOTS_MAX {
         world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
     }
-    let busy = |answer: &Answer| matches!(answer, Answer::Error { why: Refusal::Busy, .. });
-    assert!(!world.node(1).answers.iter().any(busy));
+    let busy =
+        |answer: &InputResponse| matches!(answer, InputResponse::Error { why: Refusal::Busy, .. });
+    assert!(!world.node(1).responses.iter().any(busy));
     world.step(1, Input::Propose { id, kind, body: body.clone() }, &mut seen);
-    assert!(world.node(1).answers.last().is_some_and(busy));
+    assert!(world.node(1).responses.last().is_some_and(busy));
     world.end_turn(1, &mut seen);
     world.settle();
     world.step(1, Input::Propose { id, kind, body }, &mut seen);
-    assert!(!world.node(1).answers.last().is_some_and(busy), "what is chosen makes room");
+    assert!(!world.node(1).responses.last().is_some_and(busy), "what is chosen makes room");
 }
 
 /// A proposer, n3, that lacks a long log: n2 has it, and n1 had it. n2 `reaches` a quorum or not.

@@ -6,7 +6,7 @@ use crate::world::{Flight, World};
 use base::limits::READS_WAITING_MAX;
 use base::prng::Prng;
 use base::{Index, NodeId, RequestId, Time};
-use consensus::contract::{Answer, Input, Refusal};
+use consensus::contract::{Input, InputResponse, Refusal};
 use consensus::message::raft::Content;
 use consensus::message::{ProtocolMessage, paxos, zab};
 use consensus::protocol::ProtocolKind;
@@ -30,8 +30,8 @@ fn is_ask(flight: &Flight) -> bool {
     matches!(message.content, Content::ReadRequest { .. })
 }
 
-fn refused(id: RequestId, leader: Option<u64>) -> Answer {
-    Answer::Error { id, why: Refusal::NotLeader(leader.map(NodeId)) }
+fn refused(id: RequestId, leader: Option<u64>) -> InputResponse {
+    InputResponse::Error { id, why: Refusal::NotLeader(leader.map(NodeId)) }
 }
 
 #[test]
@@ -47,10 +47,10 @@ fn a_round_that_began_before_a_read_does_not_answer_it() {
     for flight in answers {
         world.deliver(flight);
     }
-    assert_eq!(world.node(1).answers, [Answer::ReadAt { id: first, index: Index(1) }]);
+    assert_eq!(world.node(1).responses, [InputResponse::ReadAt { id: first, index: Index(1) }]);
     world.settle();
-    let last = world.node(1).answers.last().copied();
-    assert_eq!(last, Some(Answer::ReadAt { id: second, index: Index(1) }));
+    let last = world.node(1).responses.last().copied();
+    assert_eq!(last, Some(InputResponse::ReadAt { id: second, index: Index(1) }));
 }
 
 /// An answer to a round that is repeated late says nothing about the next one.
@@ -63,11 +63,11 @@ fn a_late_answer_counts_for_its_own_round_only() {
     let answer = world.net.pop().unwrap();
     world.net.clear();
     world.deliver(answer.clone());
-    assert_eq!(world.node(1).answers.len(), 1);
+    assert_eq!(world.node(1).responses.len(), 1);
     read(&mut world, 1);
     world.net.clear();
     world.deliver(answer);
-    assert_eq!(world.node(1).answers.len(), 1, "nobody has answered the second round");
+    assert_eq!(world.node(1).responses.len(), 1, "nobody has answered the second round");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_leader_that_loses_its_quorum_refuses_who_waits() {
     let ask = read(&mut world, 1);
     world.now += Duration::from_secs(1);
     world.turn(1, Input::Timeout);
-    assert_eq!(world.node(1).answers, [refused(ask, None)]);
+    assert_eq!(world.node(1).responses, [refused(ask, None)]);
 }
 
 #[test]
@@ -90,9 +90,9 @@ fn a_followers_reads_of_one_turn_are_one_question() {
     world.end_turn(2, &mut seen);
     assert_eq!(world.net.iter().filter(|flight| is_ask(flight)).count(), 1);
     world.settle();
-    let expected: Vec<Answer> =
-        ids.iter().map(|id| Answer::ReadAt { id: *id, index: Index(1) }).collect();
-    assert_eq!(world.node(2).answers, expected);
+    let expected: Vec<InputResponse> =
+        ids.iter().map(|id| InputResponse::ReadAt { id: *id, index: Index(1) }).collect();
+    assert_eq!(world.node(2).responses, expected);
 }
 
 /// The names of the questions that are on their way.
@@ -134,9 +134,8 @@ fn questions_that_may_be_lost_are_asked_again_under_the_same_name() {
         world.turn(2, Input::Lost { peer: NodeId(1), bulk: false });
         assert_eq!(asks(&world), sent[1..], "{kind:?}");
         world.settle();
-        let answered =
-            |answer: &Answer| matches!(answer, Answer::ReadAt { id, .. } if ids.contains(id));
-        let answers = &world.node(2).answers;
+        let answered = |answer: &InputResponse| matches!(answer, InputResponse::ReadAt { id, .. } if ids.contains(id));
+        let answers = &world.node(2).responses;
         assert!(answers.len() == 2 && answers.iter().all(answered), "{kind:?}: {answers:?}");
     }
 }
@@ -163,9 +162,9 @@ fn a_question_without_an_answer_is_seldom_asked_again() {
         assert_eq!(again, [16, 32, 64], "{kind:?}");
         world.deliver(question);
         world.settle();
-        let answers = &world.node(2).answers;
+        let answers = &world.node(2).responses;
         assert!(
-            matches!(answers[..], [Answer::ReadAt { id, .. }] if id == ask),
+            matches!(answers[..], [InputResponse::ReadAt { id, .. }] if id == ask),
             "{kind:?}: the answer to the first asking counts: {answers:?}"
         );
     }
@@ -195,8 +194,8 @@ fn reads_that_wait_for_the_first_entry_of_a_leader_wait_for_nothing_else() {
             world.deliver(flight);
         }
         let index = world.replica(1).status().commit;
-        let answers = &world.node(1).answers;
-        assert_eq!(answers[..], [Answer::ReadAt { id: ask, index }], "{kind:?}");
+        let answers = &world.node(1).responses;
+        assert_eq!(answers[..], [InputResponse::ReadAt { id: ask, index }], "{kind:?}");
     }
 }
 
@@ -205,13 +204,13 @@ fn who_waits_for_a_leader_that_is_gone_is_refused() {
     let mut world = led(3);
     let ask = read(&mut world, 2);
     world.turn(2, Input::Link { peer: NodeId(1), up: false });
-    assert_eq!(world.node(2).answers, [refused(ask, None)]);
+    assert_eq!(world.node(2).responses, [refused(ask, None)]);
     let ask = read(&mut world, 3);
     world.net.clear();
     world.crash(1, 0);
     world.now += Duration::from_secs(1);
     world.elect(2);
-    assert_eq!(world.node(3).answers.first(), Some(&refused(ask, None)));
+    assert_eq!(world.node(3).responses.first(), Some(&refused(ask, None)));
 }
 
 /// A follower restarts in the same term, with the same seed: the answer to a
@@ -242,7 +241,7 @@ fn an_answer_to_an_earlier_life_is_dropped() {
     read(&mut world, 2);
     world.net.clear();
     world.deliver(late.remove(0));
-    assert_eq!(world.node(2).answers.len(), 0);
+    assert_eq!(world.node(2).responses.len(), 0);
 }
 
 #[test]
@@ -255,8 +254,8 @@ fn too_many_reads_are_refused_as_busy() {
             world.step(id, Input::Read { id: ask }, &mut seen);
         }
         let ask = RequestId(world.asks);
-        let busy = Answer::Error { id: ask, why: Refusal::Busy };
-        assert_eq!(world.node(id).answers, [busy]);
+        let busy = InputResponse::Error { id: ask, why: Refusal::Busy };
+        assert_eq!(world.node(id).responses, [busy]);
     }
 }
 
@@ -286,8 +285,8 @@ fn clients(world: Delayed, node: u64, clients: usize) -> Seen {
         let more = net.next(next);
         let now = net.world.now;
         let mut free = 0;
-        for answer in std::mem::take(&mut net.world.node(node).answers) {
-            let Answer::ReadAt { id, .. } = answer else { panic!("{answer:?}") };
+        for answer in std::mem::take(&mut net.world.node(node).responses) {
+            let InputResponse::ReadAt { id, .. } = answer else { panic!("{answer:?}") };
             let start: Time = began.remove(&id).expect("it was asked and not answered yet");
             seen.took.push(now.since(start));
             free += 1;
@@ -345,11 +344,11 @@ fn the_question_of_a_non_voting_follower_needs_another_member() {
         world.settle();
         let ask = read(&mut world, 2);
         world.settle_without(&[3]);
-        assert!(world.node(2).answers.is_empty(), "{kind:?}: {:?}", world.node(2).answers);
+        assert!(world.node(2).responses.is_empty(), "{kind:?}: {:?}", world.node(2).responses);
         world.turn(1, Input::Tick);
         world.settle();
-        let answers = &world.node(2).answers;
-        assert!(matches!(answers[..], [Answer::ReadAt { id, .. }] if id == ask), "{kind:?}");
+        let answers = &world.node(2).responses;
+        assert!(matches!(answers[..], [InputResponse::ReadAt { id, .. }] if id == ask), "{kind:?}");
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::{Ballot, Index, NodeId};
-use consensus::contract::{Answer, Input, Refusal};
+use consensus::contract::{Input, InputResponse, Refusal};
 use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::message::raft::{Content, Message};
@@ -131,7 +131,9 @@ fn no_proposals_are_taken_meanwhile() {
     let last = world.replica(1).status().last;
     world.propose(1, "x");
     let why = Refusal::NotLeader(None);
-    assert!(matches!(world.node(1).answers[..], [Answer::Error { why: it, .. }] if it == why));
+    assert!(
+        matches!(world.node(1).responses[..], [InputResponse::Error { why: it, .. }] if it == why)
+    );
     assert_eq!(world.replica(1).status().last, last);
 }
 
@@ -245,7 +247,9 @@ fn a_read_of_the_old_leader_is_not_answered_once_the_new_one_may_write() {
     world.turn(1, Input::Read { id });
     world.settle();
     let why = Refusal::NotLeader(None);
-    assert!(matches!(world.node(1).answers[..], [Answer::Error { why: it, .. }] if it == why));
+    assert!(
+        matches!(world.node(1).responses[..], [InputResponse::Error { why: it, .. }] if it == why)
+    );
 }
 
 /// A read that arrives while the leader hands over is answered: it leads still.
@@ -257,7 +261,7 @@ fn reads_are_answered_while_the_leader_hands_over() {
     let id = world.ask();
     world.turn(1, Input::Read { id });
     world.settle();
-    assert_eq!(world.node(1).answers, [Answer::ReadAt { id, index: Index(1) }]);
+    assert_eq!(world.node(1).responses, [InputResponse::ReadAt { id, index: Index(1) }]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use crate::world::{Flight, Output, TIMING, World, choose_mutant};
 use base::limits::PROTOCOL_MESSAGE_BYTES_MAX;
 use base::{Ballot, Index, Lsn, NodeId};
-use consensus::contract::{Answer, Input, Refusal, Write};
+use consensus::contract::{Input, InputResponse, Refusal, Write};
 use consensus::entry::Entry;
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
@@ -164,8 +164,8 @@ fn inherited_history_commits_as_a_whole_on_acknowledgements_of_newleader() {
     let body = bytes::Bytes::from_static(b"early");
     let kind = consensus::entry::EntryKind::Command;
     world.turn(2, Input::Propose { id: ask, kind, body });
-    let refused = Answer::Error { id: ask, why: Refusal::NotLeader(None) };
-    assert_eq!(world.node(2).answers.last(), Some(&refused));
+    let refused = InputResponse::Error { id: ask, why: Refusal::NotLeader(None) };
+    assert_eq!(world.node(2).responses.last(), Some(&refused));
     world.deliver(held.remove(0));
     assert_eq!(world.node(2).commit, Index(0), "two of five");
     let seen = world.deliver(held.remove(0));

@@ -1,7 +1,7 @@
 //! How a cluster's outputs read as text.
 
 use super::{Flight, Output};
-use consensus::contract::{Answer, Lead, Refusal};
+use consensus::contract::{InputResponse, Lead, Refusal};
 
 pub fn output(from: base::NodeId, output: &Output) -> String {
     match output {
@@ -16,7 +16,7 @@ pub fn output(from: base::NodeId, output: &Output) -> String {
             format!("  {from} releases -> {to} {message}")
         }
         Output::Commit(index) => format!("  {from} commits {index}"),
-        Output::Answer(answer) => format!("  {from} answers {}", self::answer(answer)),
+        Output::Response(answer) => format!("  {from} answers {}", self::answer(answer)),
         Output::Lead(lead) => format!("  {from} {}", self::lead(lead)),
         Output::Behind(peer, has) => format!("  {from} finds {peer} behind at {has}"),
         Output::Dropped(why) => format!("  {from} drops it: {why}"),
@@ -27,16 +27,18 @@ pub fn flight(flight: &Flight) -> String {
     format!("{} => {} {}", flight.from, flight.to, flight.message)
 }
 
-fn answer(answer: &Answer) -> String {
+fn answer(answer: &InputResponse) -> String {
     match answer {
-        Answer::Accepted { id, index, ballot } => format!("{id}: accepted at {index}={ballot}"),
-        Answer::Error { id, why: Refusal::Busy } => format!("{id}: busy"),
-        Answer::Error { id, why: Refusal::Members(why) } => format!("{id}: {why}"),
-        Answer::Error { id, why: Refusal::NotLeader(None) } => format!("{id}: no leader"),
-        Answer::Error { id, why: Refusal::NotLeader(Some(who)) } => {
+        InputResponse::Accepted { id, index, ballot } => {
+            format!("{id}: accepted at {index}={ballot}")
+        }
+        InputResponse::Error { id, why: Refusal::Busy } => format!("{id}: busy"),
+        InputResponse::Error { id, why: Refusal::Members(why) } => format!("{id}: {why}"),
+        InputResponse::Error { id, why: Refusal::NotLeader(None) } => format!("{id}: no leader"),
+        InputResponse::Error { id, why: Refusal::NotLeader(Some(who)) } => {
             format!("{id}: {who} leads")
         }
-        Answer::ReadAt { id, index } => format!("{id}: read at {index}"),
+        InputResponse::ReadAt { id, index } => format!("{id}: read at {index}"),
     }
 }
 

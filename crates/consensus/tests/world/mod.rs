@@ -13,7 +13,9 @@ pub mod timed;
 
 use base::mutant::Mutant;
 use base::{Index, Lsn, NodeId, RequestId, Time};
-use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
+use consensus::contract::{
+    Input, InputResponse, Outbox, Parcel, Retention, Setup, Stable, Timing, Write,
+};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::{Change, Members};
 use consensus::message::ProtocolMessage;
@@ -56,7 +58,7 @@ pub struct Node {
     /// Messages that wait for the disk.
     pub gated: Vec<Parcel>,
     pub commit: Index,
-    pub answers: Vec<Answer>,
+    pub responses: Vec<InputResponse>,
     /// The newest checkpoint on the disk.
     pub checkpoint: Checkpoint,
     /// What was on a disk that was lost.
@@ -121,10 +123,10 @@ impl World {
     }
 
     /// Asks this leader to let somebody come or go, and says whether it began to.
-    pub fn change(&mut self, id: u64, change: Change) -> Answer {
+    pub fn change(&mut self, id: u64, change: Change) -> InputResponse {
         let ask = self.ask();
         self.turn(id, Input::Change { id: ask, change });
-        *self.node(id).answers.last().expect("an answer")
+        *self.node(id).responses.last().expect("an answer")
     }
 
     pub fn node(&mut self, id: u64) -> &mut Node {
@@ -353,7 +355,7 @@ pub enum Output {
     /// A message that waited for the disk and leaves now.
     Leaves(NodeId, ProtocolMessage),
     Commit(Index),
-    Answer(Answer),
+    Response(InputResponse),
     Lead(consensus::contract::Lead),
     /// A follower that needs a checkpoint, and what it has.
     Behind(NodeId, Index),
@@ -374,7 +376,7 @@ impl Node {
             durable: Lsn::ZERO,
             gated: Vec::new(),
             commit: Index::ZERO,
-            answers: Vec::new(),
+            responses: Vec::new(),
             checkpoint: Checkpoint::default(),
             lost: Vec::new(),
             behind: Vec::new(),
@@ -411,8 +413,8 @@ impl Node {
         }
         seen.extend(out.behind.iter().map(|(peer, has)| Output::Behind(*peer, *has)));
         self.behind.extend(out.behind);
-        seen.extend(out.answers.iter().copied().map(Output::Answer));
-        self.answers.extend(out.answers);
+        seen.extend(out.responses.iter().copied().map(Output::Response));
+        self.responses.extend(out.responses);
         for parcel in out.parcels {
             self.route(parcel, seen, net);
         }

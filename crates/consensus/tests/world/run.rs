@@ -5,7 +5,7 @@
 use super::World;
 use base::prng::Prng;
 use base::{Ballot, Index};
-use consensus::contract::{Answer, Input};
+use consensus::contract::{Input, InputResponse};
 use consensus::entry::{Entry, EntryKind};
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
@@ -73,8 +73,8 @@ impl Run {
             let (ask, delivered) = (world.ask(), committed_entries(world, id));
             let bytes = body.clone().into_bytes().into();
             world.turn(id, Input::Propose { id: ask, kind: EntryKind::Command, body: bytes });
-            let accepted = world.node(id).answers.iter().find_map(|answer| match answer {
-                Answer::Accepted { id, ballot, .. } if *id == ask => Some(*ballot),
+            let accepted = world.node(id).responses.iter().find_map(|answer| match answer {
+                InputResponse::Accepted { id, ballot, .. } if *id == ask => Some(*ballot),
                 _ => None,
             });
             if let Some(ballot) = accepted {

@@ -3,7 +3,7 @@
 
 use super::{Flight, Node, World};
 use base::{Lsn, NodeId, Time};
-use consensus::contract::{Answer, Input};
+use consensus::contract::{Input, InputResponse};
 use consensus::entry::EntryKind;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -139,7 +139,9 @@ impl Timed {
         let id = self.world.ask();
         let body = b"after".to_vec().into();
         self.world.turn(leader, Input::Propose { id, kind: EntryKind::Command, body });
-        if let Some(Answer::Accepted { index, .. }) = self.world.node(leader).answers.last() {
+        if let Some(InputResponse::Accepted { index, .. }) =
+            self.world.node(leader).responses.last()
+        {
             *placed = Some((leader, *index));
         }
         self.end_turn();

@@ -9,7 +9,9 @@ use crate::model::net::SentMessage;
 use crate::model::scope::WorldSpec;
 use base::{Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::contract::{Answer, Input, Outbox, Parcel, Retention, Setup, Stable, Timing, Write};
+use consensus::contract::{
+    Input, InputResponse, Outbox, Parcel, Retention, Setup, Stable, Timing, Write,
+};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::Members;
 use consensus::message::ProtocolMessage;
@@ -55,7 +57,7 @@ pub struct TurnEffects {
     /// The position of the checkpoint that it installed.
     pub restored: Option<Place>,
     /// What it answers.
-    pub answers: Vec<Answer>,
+    pub responses: Vec<InputResponse>,
     /// Why it dropped something.
     pub dropped: Option<&'static str>,
     /// Which rule was broken.
@@ -188,7 +190,7 @@ impl ModelNode {
         turn.writes.extend(out.writes.iter().cloned());
         self.pending.append(&mut out.writes);
         turn.dropped = turn.dropped.or(out.dropped);
-        turn.answers.append(&mut out.answers);
+        turn.responses.append(&mut out.responses);
         if let Some(commit) = out.commit {
             self.record_commits(commit, turn);
         }

@@ -13,7 +13,7 @@ use crate::model::messages;
 use crate::model::net::SentMessage;
 use crate::model::node::{ModelNode, TurnEffects};
 use base::{Ballot, Index, NodeId};
-use consensus::contract::{Answer, Write};
+use consensus::contract::{InputResponse, Write};
 use consensus::entry::Entry;
 use consensus::message::ProtocolMessage;
 use consensus::protocol::ProtocolKind;
@@ -190,11 +190,11 @@ fn leads(ghost: &mut Ghost, node: &ModelNode) -> Option<String> {
 }
 
 fn answers(ghost: &mut Ghost, node: &ModelNode, turn: &TurnEffects) -> Option<String> {
-    for answer in &turn.answers {
+    for answer in &turn.responses {
         let (id, index) = match answer {
-            Answer::ReadAt { id, index } => (id.0, Some(*index)),
-            Answer::Error { id, .. } => (id.0, None),
-            Answer::Accepted { .. } => continue,
+            InputResponse::ReadAt { id, index } => (id.0, Some(*index)),
+            InputResponse::Error { id, .. } => (id.0, None),
+            InputResponse::Accepted { .. } => continue,
         };
         let Some(at) = ghost.reads.iter().position(|(read, _)| *read == id) else { continue };
         let (_, least) = ghost.reads.remove(at);

@@ -79,7 +79,7 @@ impl Kernel {
         let leads = after.leads() && (!before.leads() || old.ballot != new.ballot);
         let serves = new.leads && !old.leads;
         let news = !turn.committed.is_empty() || turn.restored.is_some();
-        let news = leads || serves || news || !turn.answers.is_empty();
+        let news = leads || serves || news || !turn.responses.is_empty();
         let disk = before.disk != after.disk || before.lost != after.lost;
         Transition { node: self.nodes.number(after), turn, disk, news, leads }
     }

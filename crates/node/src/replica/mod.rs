@@ -39,7 +39,7 @@ use base::limits::SWEEP_SLICE_MAX;
 use base::{Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use checkpoints::Checkpointer;
-use consensus::contract::{Answer, Input, Lead, Setup};
+use consensus::contract::{Input, InputResponse, Lead, Setup};
 use consensus::entry::{Entry, EntryKind, Place};
 use consensus::members::{self, Members};
 use consensus::repair::LogRepair;
@@ -145,11 +145,11 @@ impl Replica {
             if let Some(lead) = self.log.outbox.lead.take() {
                 self.on_leader_change(turn, lead);
             }
-            for answer in self.log.outbox.answers.drain(..) {
+            for answer in self.log.outbox.responses.drain(..) {
                 match answer {
-                    Answer::ReadAt { id, index } => self.reads.pending.on_read_at(id, index),
-                    Answer::Error { id, .. } => self.reads.pending.on_refused(id),
-                    Answer::Accepted { .. } => {}
+                    InputResponse::ReadAt { id, index } => self.reads.pending.on_read_at(id, index),
+                    InputResponse::Error { id, .. } => self.reads.pending.on_refused(id),
+                    InputResponse::Accepted { .. } => {}
                 }
             }
             if let Some(commit) = self.log.outbox.commit.take() {

@@ -13,7 +13,7 @@ use crate::replica::turn::TurnContext;
 use alloc::vec::Vec;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
-use consensus::contract::{Answer, Input, Lead, Outbox, Refusal, Setup, Write};
+use consensus::contract::{Input, InputResponse, Lead, Outbox, Refusal, Setup, Write};
 use consensus::entry::{Entry, EntryKind};
 use consensus::members::Members;
 use consensus::protocol::Protocol;
@@ -121,10 +121,10 @@ impl ReplicatedLog {
     ) -> Result<(Index, Ballot), Refusal> {
         self.proposals += 1;
         self.step(turn, input(RequestId(self.proposals)));
-        match self.outbox.answers.pop() {
-            Some(Answer::Accepted { index, ballot, .. }) => Ok((index, ballot)),
-            Some(Answer::Error { why, .. }) => Err(why),
-            Some(Answer::ReadAt { .. }) | None => Err(Refusal::NotLeader(None)),
+        match self.outbox.responses.pop() {
+            Some(InputResponse::Accepted { index, ballot, .. }) => Ok((index, ballot)),
+            Some(InputResponse::Error { why, .. }) => Err(why),
+            Some(InputResponse::ReadAt { .. }) | None => Err(Refusal::NotLeader(None)),
         }
     }
 

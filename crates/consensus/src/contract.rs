@@ -98,8 +98,8 @@ pub enum Input {
         /// The membership at that position.
         members: Members,
     },
-    /// Changes the membership. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`]. This leader or
-    /// the next one completes the remaining steps.
+    /// Changes the membership. Answered immediately with [`InputResponse::Accepted`] or [`InputResponse::Error`].
+    /// This leader or the next one completes the remaining steps.
     Change {
         /// Matches the response to this request.
         id: RequestId,

@@ -11,50 +11,50 @@ pub mod metadata;
 pub const CALLS: &[(&str, &str, &str)] = include!("../generated/calls.rs");
 
 /// The requests and responses of etcd's services.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod etcdserverpb {
     include!("../generated/messages/etcdserverpb.rs");
 }
 
 /// Key-value pairs and watch events.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod mvccpb {
     include!("../generated/messages/mvccpb.rs");
 }
 
 /// Permissions of roles.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod authpb {
     include!("../generated/messages/authpb.rs");
 }
 
 /// The messages of the Lock service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod v3lockpb {
     include!("../generated/messages/v3lockpb.rs");
 }
 
 /// The messages of the Election service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod v3electionpb {
     include!("../generated/messages/v3electionpb.rs");
 }
 
 /// The messages of gRPC's health service.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod health {
     include!("../generated/messages/grpc.health.v1.rs");
 }
 
 /// The messages of Trimaran's extensions: keyspaces, shard placement and events.
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod trimaranpb {
     include!("../generated/messages/trimaranpb.rs");
 }
 
 /// The client stubs of all services.
 #[cfg(feature = "client")]
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod client {
     include!("../generated/client/etcdserverpb.rs");
     include!("../generated/client/v3lockpb.rs");
@@ -65,7 +65,7 @@ pub mod client {
 
 /// The server stubs of all services.
 #[cfg(feature = "server")]
-#[allow(missing_docs, clippy::all, reason = "generated")]
+#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod server {
     include!("../generated/server/etcdserverpb.rs");
     include!("../generated/server/v3lockpb.rs");

@@ -96,7 +96,8 @@ impl HistoryBuilder {
     fn write(&mut self, number: SequenceNumber, from: u64, command: Command) {
         let asked = self.ops.len();
         self.line(Some(asked), number, from + 5, &command);
-        let reply = self.model.apply(number, from + 5, &command).unwrap();
+        let reply =
+            self.model.apply(number, from + 5, &command).expect("the number is the next one");
         self.op(
             Operation::Write(command, number),
             from,

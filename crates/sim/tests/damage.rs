@@ -47,6 +47,7 @@ const fn mostly(name: &'static str, unseen: &'static str, damage: Damage) -> Eve
     EventKind { name, damage, unseen: Some(unseen) }
 }
 
+#[expect(clippy::too_many_lines, reason = "one row for each kind of damage")]
 fn kinds() -> Vec<EventKind> {
     vec![
         always("an acknowledged write is lost", |it, prng| lose(it, prng, true)),

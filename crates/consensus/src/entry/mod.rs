@@ -84,20 +84,6 @@ pub struct Place {
     pub index: Index,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use base::NodeId;
-
-    #[test]
-    fn the_later_ballot_wins_then_the_longer_log() {
-        let place =
-            |index, round| Place { ballot: Ballot::new(round, NodeId(1)), index: Index(index) };
-        assert!(place(1, 3) > place(9, 2));
-        assert!(place(4, 3) > place(3, 3));
-    }
-}
-
 /// Index and ballot: `i3=b2.1`.
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -119,5 +105,19 @@ impl fmt::Display for Entry {
             EntryKind::NoOp => write!(f, "{at} no-op"),
             EntryKind::Command => write!(f, "{at} {:?}", String::from_utf8_lossy(start)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::NodeId;
+
+    #[test]
+    fn the_later_ballot_wins_then_the_longer_log() {
+        let place =
+            |index, round| Place { ballot: Ballot::new(round, NodeId(1)), index: Index(index) };
+        assert!(place(1, 3) > place(9, 2));
+        assert!(place(4, 3) > place(3, 3));
     }
 }

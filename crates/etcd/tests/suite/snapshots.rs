@@ -16,7 +16,7 @@ use model::machine::snapshot::{Frozen, Restore};
 use std::collections::BTreeSet;
 
 fn chunks(machine: &Machine) -> Vec<Bytes> {
-    let mut frozen = Frozen::of(&machine);
+    let mut frozen = Frozen::of(machine);
     std::iter::from_fn(|| frozen.next_chunk()).collect()
 }
 

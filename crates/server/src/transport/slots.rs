@@ -50,7 +50,7 @@ pub(crate) struct ConnectionSlot {
 enum Role {
     Silent,
     Probe,
-    Client { _slot: ConnectionSlot },
+    Client { _slot: Box<ConnectionSlot> },
 }
 
 /// The slot of an HTTP/1 connection. Clients, whose requests may wait for minutes, and probes are counted apart, so
@@ -151,7 +151,8 @@ impl Http1Slot {
         }
         let slot = is_client.then(|| self.slots.client(self.from)).flatten();
         let is_admitted = slot.is_some() || !is_client;
-        self.role.send_replace(slot.map_or(Role::Probe, |_slot| Role::Client { _slot }));
+        self.role
+            .send_replace(slot.map_or(Role::Probe, |slot| Role::Client { _slot: Box::new(slot) }));
         is_admitted
     }
 

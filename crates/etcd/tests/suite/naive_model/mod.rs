@@ -137,6 +137,10 @@ fn the_machine_does_what_the_naive_one_does() {
         is_as_at(&kept, &then, then.revision);
         prop_assert_eq!(kept.hash(), hash, "a snapshot does not move");
     });
+    assert_all_met(&met);
+}
+
+fn assert_all_met(met: &Met) {
     for (what, met) in [
         ("changed", &met.changed),
         ("duplicate", &met.duplicate),

@@ -15,7 +15,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 fn chunks(machine: &Machine) -> Vec<Bytes> {
-    let mut frozen = Frozen::of(&machine);
+    let mut frozen = Frozen::of(machine);
     std::iter::from_fn(|| frozen.next_chunk()).collect()
 }
 

@@ -383,6 +383,7 @@ mod tests {
     use consensus::coordinator::Heartbeat;
     use model::session::{SessionQuery, SessionStatus};
 
+    #[expect(clippy::too_many_lines, reason = "one row for each message")]
     fn frame() -> (Vec<u8>, Vec<GroupMessage>) {
         let envelope = |message| GroupMessage {
             group: GroupId(300),

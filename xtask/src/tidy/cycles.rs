@@ -73,7 +73,7 @@ fn first_cycle(imports: &ImportGraph<'_>, level: &str) -> Option<Diagnostic> {
     let message =
         format!("a cycle of {level}: {}; move what they share below both", steps.join(", "));
     let (_, (path, line)) = edges.first()?;
-    Some(Diagnostic::warning(path, *line, "cycles", message))
+    Some(Diagnostic::error(path, *line, "cycles", message))
 }
 
 /// Depth-first search from `here`. A file that is already on the stack closes a cycle.

@@ -46,7 +46,7 @@ fn folders(tree: &RepoTree) -> Vec<Diagnostic> {
     }
     let mut found = Vec::new();
     for (folder, entries) in folders {
-        let mut report = |message| found.push(Diagnostic::warning(folder, 1, "layout", message));
+        let mut report = |message| found.push(Diagnostic::error(folder, 1, "layout", message));
         if entries.len() > ENTRIES_MAX {
             report(format!(
                 "{} entries, at most {ENTRIES_MAX}: group them by concept",
@@ -71,7 +71,7 @@ fn foreign_includes(tree: &RepoTree, file: &RepoFile) -> Vec<Diagnostic> {
         let target = file.resolve(rest.split('"').next()?);
         let message = format!("{target} belongs to another crate: depend on that crate instead");
         (home(&target) != home(&file.path))
-            .then(|| Diagnostic::warning(&file.path, number, "layout", message))
+            .then(|| Diagnostic::error(&file.path, number, "layout", message))
     };
     file.lines().filter(|_| file.path.ends_with(".rs")).filter_map(foreign).collect()
 }

@@ -21,7 +21,7 @@ pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
                 line.split('`').skip(1).step_by(2).filter(|it| module_is_missing(tree, it));
             for target in broken.chain(paths).chain(modules) {
                 let message = format!("`{target}` does not exist");
-                found.push(Diagnostic::warning(&file.path, number, "links", message));
+                found.push(Diagnostic::error(&file.path, number, "links", message));
             }
         }
     }

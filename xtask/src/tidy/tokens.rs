@@ -52,6 +52,7 @@ impl Code {
                     self.add(group.stream());
                     self.tokens.push(Token { line, text: "}".into() });
                 }
+                TokenTree::Group(group) if is_visibility(&group) => {}
                 TokenTree::Group(group) if is_cfg_test(&group) => self.skip_item(line, &mut trees),
                 TokenTree::Group(group) => {
                     push("(");
@@ -98,6 +99,11 @@ impl Code {
         }
         paths
     }
+}
+
+/// The path in `pub(in crate::a)` imports nothing.
+fn is_visibility(group: &proc_macro2::Group) -> bool {
+    matches!(group.stream().into_iter().next(), Some(TokenTree::Ident(first)) if first == "in")
 }
 
 fn is_cfg_test(group: &proc_macro2::Group) -> bool {
@@ -153,7 +159,7 @@ mod tests {
     fn paths_are_found_in_groups_and_macros_but_not_in_text_or_tests() {
         let code = Code::parse(
             "use a::{self, b::{c as x, d}, e::*};\n/// no::doc\nfn f() { m!(g::h(\"no::text\")) }\n\
-             #[cfg(test)]\nmod tests {\n use no::test;\n}\n#[cfg(test)] mod kit;\nuse i;",
+             #[cfg(test)]\nmod tests {\n use no::test;\n}\n#[cfg(test)] mod kit;\npub(in no::path) use i;",
         );
         let show = |path: &PathRef<'_>| format!("{}:{}", path.line, path.parts.join("."));
         let paths: Vec<_> = code.paths().iter().map(show).collect();

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_target_is_named_after_its_file_or_folder() {
         assert_eq!(name("crates/consensus/tests/random.rs"), "random");
-        assert_eq!(name("crates/etcd/tests/suite/main.rs"), "rules");
+        assert_eq!(name("crates/etcd/tests/suite/main.rs"), "suite");
     }
 
     #[test]

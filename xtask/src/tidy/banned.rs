@@ -12,7 +12,8 @@ const TOOLS: &[&str] = &["xtask", "bench", "protoc"];
 pub(super) fn check(tree: &RepoTree) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for source in tree.sources() {
-        let (file, pure) = (source.file, !IMPURE_CRATES.contains(&source.crate_name));
+        let file = source.file;
+        let pure = file.path.starts_with("crates/") && !IMPURE_CRATES.contains(&source.crate_name);
         let mut report =
             |line, message| found.push(Diagnostic::error(&file.path, line, "banned", message));
         if pure && source.module.is_empty() && !file.text.contains(NO_STD) {
@@ -56,6 +57,7 @@ mod tests {
             ("crates/base/src/lib.rs", NO_STD, 0),
             ("crates/server/src/lib.rs", "use std::fs; mod print;", 0),
             ("crates/server/src/a.rs", "fn a() { println!() }", 1),
+            ("interop/rust/src/lib.rs", "use std::fs;", 0),
             ("xtask/src/a.rs", "fn a() { println!() }", 0),
         ] {
             assert_eq!(check(&tree(&[(path, text)])).len(), count, "{path}: {text}");

@@ -105,7 +105,7 @@ mod tests {
 
     fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         let owned: Vec<(String, &str)> =
-            files.iter().map(|(name, text)| (format!("crates/kv/src/{name}"), *text)).collect();
+            files.iter().map(|(name, text)| (format!("crates/demo/src/{name}"), *text)).collect();
         let files: Vec<(&str, &str)> = owned.iter().map(|(p, t)| (p.as_str(), *t)).collect();
         check(&tree(&files)).into_iter().map(|found| found.to_string()).collect()
     }
@@ -119,9 +119,9 @@ mod tests {
             ("d.rs", ""),
         ]);
         assert_eq!(found.len(), 1);
-        let cycle = "crates/etcd/src/a/mod.rs:1 → crates/etcd/src/b/mod.rs, \
-                    crates/etcd/src/b/mod.rs:2 → crates/etcd/src/c/mod/mod.rs, \
-                    crates/etcd/src/c/mod/mod.rs:1 → crates/etcd/src/a/mod.rs";
+        let cycle = "crates/demo/src/a.rs:1 → crates/demo/src/b.rs, \
+                    crates/demo/src/b.rs:2 → crates/demo/src/c/mod.rs, \
+                    crates/demo/src/c/mod.rs:1 → crates/demo/src/a.rs";
         assert!(found[0].contains(cycle), "{found:?}");
     }
 

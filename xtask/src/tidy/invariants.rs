@@ -136,11 +136,12 @@ mod tests {
     use super::{CATALOG, check};
 
     fn messages(code: &str, catalog: &str) -> Vec<String> {
-        let tree = tree(&[("crates/etcd/src/a/mod.rs", code), (CATALOG, catalog)]);
+        let tree = tree(&[("crates/demo/src/a.rs", code), (CATALOG, catalog)]);
         check(&tree).into_iter().map(|found| found.to_string()).collect()
     }
 
-    const ROW: &str = "| I7 | revisions grow | crates/etcd/src/a/mod.rs | crates/etcd/src/a/mod.rs `they_grow` |\n";
+    const ROW: &str =
+        "| I7 | revisions grow | crates/demo/src/a.rs | crates/demo/src/a.rs `they_grow` |\n";
 
     fn code(name: &str) -> String {
         format!("base::invariant!(\n {name},\n a < b); fn they_grow() {{}}")
@@ -149,8 +150,7 @@ mod tests {
     #[test]
     fn a_matching_catalog_passes() {
         assert_eq!(messages(&code("I7"), ROW), Vec::<String>::new());
-        let quoted =
-            ROW.replacen("crates/etcd/src/a/mod.rs", "`crates/etcd/src/a/mod.rs` (`step`)", 1);
+        let quoted = ROW.replacen("crates/demo/src/a.rs", "`crates/demo/src/a.rs` (`step`)", 1);
         assert_eq!(messages(&code("I7"), &quoted), Vec::<String>::new());
     }
 
@@ -158,24 +158,24 @@ mod tests {
     fn an_invariant_without_a_row_is_reported() {
         let found = messages(&format!("\ninvariant!(I8, a);{}", code("I7")), ROW);
         assert_eq!(found.len(), 1);
-        assert!(found[0].starts_with("crates/etcd/src/a/mod.rs:2: invariants: I8 has no row"));
+        assert!(found[0].starts_with("crates/demo/src/a.rs:2: invariants: I8 has no row"));
     }
 
     #[test]
     fn a_stale_row_is_reported() {
         let both = format!("{ROW}{}", ROW.replace("I7", "I70"));
         assert!(messages(&code("I70"), &both)[0].contains("I7 is in none of the files"));
-        let gone = ROW.replace("etcd/src/a/mod.rs |", "etcd/src/gone/mod.rs |");
+        let gone = ROW.replace("demo/src/a.rs |", "demo/src/gone.rs |");
         assert!(messages(&code("I7"), &gone)[0].contains("gone.rs`, which does not exist"));
         let other = ROW.replace("they_grow", "they_shrink");
         assert!(messages(&code("I7"), &other)[0].contains("the test `they_shrink`"));
-        let none = "| I7 | revisions grow | crates/etcd/src/a/mod.rs | |\n";
+        let none = "| I7 | revisions grow | crates/demo/src/a.rs | |\n";
         assert!(messages(&code("I7"), none)[0].contains("has no test"));
     }
 
     #[test]
     fn a_missing_catalog_is_reported_once() {
         let code = "invariant!(I1, a);invariant!(I2, a);";
-        assert_eq!(check(&tree(&[("crates/etcd/src/a/mod.rs", code)])).len(), 1);
+        assert_eq!(check(&tree(&[("crates/demo/src/a.rs", code)])).len(), 1);
     }
 }

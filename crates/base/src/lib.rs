@@ -1,4 +1,4 @@
-//! Provides what all crates share: identifiers, time, randomness, encoding, limits and assertions.
+//! Provides what all crates share: identifiers, time, consistency levels, randomness, encoding, limits and assertions.
 //!
 //! Nothing here depends on a protocol, a key or a disk. Like the other pure crates it is `no_std`, so it cannot use a
 //! clock, a socket, a thread or a randomly seeded map.
@@ -9,6 +9,7 @@ extern crate alloc;
 pub mod check;
 pub mod checksum;
 pub mod codec;
+pub mod consistency;
 pub mod id;
 pub mod limits;
 pub mod mutant;

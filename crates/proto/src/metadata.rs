@@ -9,6 +9,18 @@ pub const KEYSPACE: &str = "trimaran-keyspace";
 /// echoes it to show that the server deduplicates.
 pub const NUMBER: &str = "trimaran-number";
 
+/// The metadata key for the consistency levels that a `Range` or a read-only `Txn` accepts, such as
+/// `linearizable<20ms,eventual` (docs/consistency.md). In the response it names the level that was served.
+pub const CONSISTENCY: &str = "trimaran-consistency";
+
+/// The metadata key, in the response to a read that named its [`CONSISTENCY`], for how old the data may be: whole
+/// milliseconds, or `unknown`.
+pub const AGE: &str = "trimaran-age-ms";
+
+/// The metadata key for a session token; an empty value begins a session. The response to a `Range`, `Put`,
+/// `DeleteRange` or `Txn` that has this key has the token for the next call.
+pub const SESSION: &str = "trimaran-session";
+
 /// The metadata key for the group to snapshot; 0 is the metadata group. If it is absent, the keyspace `default` is
 /// used.
 pub const GROUP: &str = "trimaran-group";

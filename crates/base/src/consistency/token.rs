@@ -1,0 +1,146 @@
+//! The token that carries a session from one call to the next (Terry et al., "Session Guarantees for Weakly Consistent
+//! Replicated Data", 1994, section 5).
+//!
+//! ```text
+//! token  cluster "." keyspace { "." group "-" index } [ ".*" ]      numbers in hexadecimal
+//! ```
+
+use super::ConsistencyError;
+use crate::{ClusterId, GroupId, Index, KeyspaceId};
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+
+/// The most shards that a token names, so that it fits into the metadata of a call. A token of more shards says only
+/// that it has overflowed, and its reads are linearizable.
+pub const POSITIONS_MAX: usize = 256;
+
+/// The highest log index that a session has seen of each shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Positions {
+    /// Sorted by group.
+    seen: Vec<(GroupId, Index)>,
+    /// What the session has seen is not known any more.
+    overflowed: bool,
+}
+
+/// A session's positions in one keyspace of one cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SessionToken {
+    /// The cluster that issued it.
+    pub cluster: ClusterId,
+    /// Its keyspace.
+    pub keyspace: KeyspaceId,
+    /// What the session has seen.
+    pub positions: Positions,
+}
+
+impl Positions {
+    /// The positions of a session that may have seen anything.
+    pub const OVERFLOWED: Self = Self { seen: Vec::new(), overflowed: true };
+
+    /// The index that a replica of `group` must have applied to serve the session; `None` if that is not known.
+    #[must_use]
+    pub fn floor(&self, group: GroupId) -> Option<Index> {
+        let found = self.find(group).ok().and_then(|at| self.seen.get(at));
+        (!self.overflowed).then(|| found.map_or(Index::ZERO, |(_, index)| *index))
+    }
+
+    /// Records that the session has seen `group` at `index`.
+    pub fn advance(&mut self, group: GroupId, index: Index) {
+        match self.find(group) {
+            Ok(at) => self.seen.get_mut(at).into_iter().for_each(|it| it.1 = it.1.max(index)),
+            Err(at) => self.seen.insert(at, (group, index)),
+        }
+    }
+
+    /// Adds what another token of the same session has seen.
+    pub fn merge(&mut self, other: &Self) {
+        self.overflowed |= other.overflowed;
+        other.seen.iter().for_each(|(group, index)| self.advance(*group, *index));
+    }
+
+    /// The part that a read of one shard needs.
+    #[must_use]
+    pub fn of_group(&self, group: GroupId) -> Self {
+        let of = |index| Self { seen: Vec::from([(group, index)]), overflowed: false };
+        self.floor(group).map_or(Self::OVERFLOWED, of)
+    }
+
+    fn find(&self, group: GroupId) -> Result<usize, usize> {
+        self.seen.binary_search_by_key(&group, |(group, _)| *group)
+    }
+}
+
+impl fmt::Display for SessionToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Positions { seen, overflowed } = &self.positions;
+        write!(f, "{:x}.{:x}", self.cluster.0, self.keyspace.0)?;
+        if *overflowed || seen.len() > POSITIONS_MAX {
+            return f.write_str(".*");
+        }
+        seen.iter().try_for_each(|(group, index)| write!(f, ".{:x}-{:x}", group.0, index.0))
+    }
+}
+
+impl FromStr for SessionToken {
+    type Err = ConsistencyError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let hex = |text: &str| u64::from_str_radix(text, 16).or(Err(ConsistencyError::BadToken));
+        let mut parts = text.split('.');
+        let cluster = ClusterId(hex(parts.next().unwrap_or_default())?);
+        let keyspace = KeyspaceId(hex(parts.next().unwrap_or_default())?);
+        let mut positions = Positions::default();
+        for (at, part) in parts.enumerate() {
+            match part.split_once('-') {
+                Some((group, index)) if at < POSITIONS_MAX => {
+                    positions.advance(GroupId(hex(group)?), Index(hex(index)?));
+                }
+                None if part == "*" => positions.overflowed = true,
+                _ => return Err(ConsistencyError::BadToken),
+            }
+        }
+        Ok(Self { cluster, keyspace, positions })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(shards: u64) -> SessionToken {
+        let mut positions = Positions::default();
+        (0..shards).rev().for_each(|it| positions.advance(GroupId(it + 2), Index(it + 100)));
+        SessionToken { cluster: ClusterId(0xab), keyspace: KeyspaceId(1), positions }
+    }
+
+    #[test]
+    fn a_token_is_read_as_it_was_written() {
+        assert_eq!(token(2).to_string(), "ab.1.2-64.3-65");
+        for token in [0, 1, POSITIONS_MAX as u64].map(token) {
+            assert_eq!(token.to_string().parse(), Ok(token));
+        }
+        for bad in ["", "ab", "ab.1.", "ab.1.2", "ab.1.2-", "ab.1.2-3-4", "x.1", "ab.1.2-g"] {
+            assert_eq!(bad.parse::<SessionToken>(), Err(ConsistencyError::BadToken), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_position_never_goes_back() {
+        let mut positions = token(2).positions;
+        positions.advance(GroupId(2), Index(7));
+        positions.merge(&token(3).positions.of_group(GroupId(4)));
+        assert_eq!(positions, token(3).positions);
+        assert_eq!(positions.floor(GroupId(9)), Some(Index::ZERO));
+    }
+
+    #[test]
+    fn a_token_of_too_many_shards_promises_no_position() {
+        let read: SessionToken = token(POSITIONS_MAX as u64 + 1).to_string().parse().unwrap();
+        assert_eq!(read.positions.floor(GroupId(2)), None);
+        let mut merged = token(1).positions;
+        merged.merge(&read.positions);
+        assert_eq!(merged.of_group(GroupId(2)), Positions::OVERFLOWED);
+    }
+}

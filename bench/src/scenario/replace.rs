@@ -55,7 +55,7 @@ fn parse_node(line: &str) -> Option<(&str, u32, &str)> {
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let dev = Dev { trimaran: setup.trimaran()?, dir: work_dir()?.join("replace") };
     let flags = format!("--with replace-after={GRACE:?} --with quota-backend-bytes=8589934592");
-    dev.run(&format!("-d --ports auto -n 4 {flags}"))?;
+    dev.run(&format!("-d --direct --ports auto -n 4 {flags}"))?;
     let listing = dev.run("ps")?;
     let mut nodes: Vec<_> = listing.lines().filter_map(parse_node).collect();
     let (victim, pid, _) = nodes.pop().ok_or("`dev ps` lists no node")?;

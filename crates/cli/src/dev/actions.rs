@@ -3,7 +3,7 @@
 use super::banner;
 use super::cluster::node::{CLIENT, DevNode};
 use super::cluster::plan::QuorumSizes;
-use super::cluster::probe::{Probe, leader};
+use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ready, spawn};
 use super::downtime::{self, Loss, stamp};
@@ -25,7 +25,7 @@ const END: Duration = Duration::from_secs(30);
 /// Shows the nodes.
 pub(super) async fn ps(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
-    let leader = leader(&probes(&running(&state))).await;
+    let leader = current_leader(&state).await;
     let removed = removed(&state).await;
     write(out, banner::table(&state, &removed, leader.as_ref()))
 }
@@ -49,7 +49,7 @@ async fn lose(
 ) -> Result<(), Failure> {
     let state = home.load_existing()?;
     let process = alive(&state, name)?;
-    let before = leader(&probes(&running(&state))).await;
+    let before = current_leader(&state).await;
     let led = before.as_ref().is_some_and(|leader| leader.name == name);
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
@@ -62,11 +62,7 @@ async fn lose(
         process.wait_gone(END);
     }
     let left: Vec<DevNode> = running(&state).into_iter().filter(|node| node.name != name).collect();
-    downtime::report_recovery(
-        Loss { at, before, left: &left, size, quorums: QuorumSizes::of(size, &state.more) },
-        out,
-    )
-    .await
+    downtime::report_recovery(Loss { at, before, left, size, state: &state }, out).await
 }
 
 /// A client of these nodes.
@@ -106,6 +102,9 @@ pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     let QuorumSizes { elect, commit } = state.quorums();
     if running(&state).len() < elect.max(commit) {
         return write(out, format!("{name} started; too few nodes are running for a quorum\n"));
+    }
+    if !state.faults.is_empty() {
+        return write(out, format!("{name} started; it may not serve yet: {}\n", state.faults));
     }
     ready::wait(home, std::slice::from_ref(&member)).await?;
     write(out, format!("{} {name} serves\n", stamp(begun.elapsed())))
@@ -162,6 +161,8 @@ pub(super) fn running(state: &DevState) -> Vec<DevNode> {
     state.nodes.iter().filter(runs).map(|member| member.node.clone()).collect()
 }
 
-fn probes(nodes: &[DevNode]) -> Vec<Probe> {
-    nodes.iter().map(|node| Probe::new(node, TIMEOUT)).collect()
+/// The leader according to the running nodes.
+pub(super) async fn current_leader(state: &DevState) -> Option<LeaderInfo> {
+    let probes: Vec<Probe> = running(state).iter().map(|node| Probe::new(node, TIMEOUT)).collect();
+    leader(&probes).await
 }

@@ -21,6 +21,9 @@ pub(crate) struct DevArgs {
     /// Enable TLS and authentication, with generated certificates
     #[arg(long)]
     pub(crate) secure: bool,
+    /// Run without the relays that `slow` and `partition` need, for measurements
+    #[arg(long)]
+    pub(crate) direct: bool,
     /// Consensus protocol: raft, paxos or zab [default: raft, or that of the existing cluster]
     #[arg(long, value_name = "NAME")]
     pub(crate) protocol: Option<String>,
@@ -68,6 +71,29 @@ pub(crate) enum DevCommand {
     Resume {
         /// Name of the node, such as n1
         node: String,
+    },
+    /// Delay everything that a node receives, from clients and from other nodes
+    Slow {
+        /// Name of the node, such as n1
+        node: String,
+        /// The delay, such as 50ms; 0ms ends it
+        delay: String,
+    },
+    /// Cut the links between groups of nodes; clients still reach every node
+    Partition {
+        /// The sides, such as n1 / n2 n3; a single side is cut off from all other nodes
+        #[arg(required = true, value_name = "NODES")]
+        sides: Vec<String>,
+    },
+    /// End the partition and all delays
+    Heal,
+    /// Send a client command to one node only
+    On {
+        /// Name of the node, such as n1
+        node: String,
+        /// The command and its arguments
+        #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+        command: Vec<String>,
     },
     /// Add a node to the running cluster
     Join,

@@ -100,6 +100,9 @@ pub(super) fn table(state: &DevState, removed: &[DevNode], leader: Option<&Leade
         text.push_str(line.trim_end());
         text.push('\n');
     }
+    if !state.faults.is_empty() {
+        text.push_str(&format!("network: {}\n", state.faults));
+    }
     text
 }
 

@@ -3,41 +3,61 @@
 use super::cluster::node::DevNode;
 use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
+use super::cluster::state::DevState;
 use crate::dev::outage::{LIMIT, TIMEOUT, first_write};
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// A node failure and the remaining nodes.
+/// A fault and the remaining nodes.
 pub(super) struct Loss<'a> {
     /// The time of the failure.
     pub(super) at: Instant,
     /// The previous leader.
     pub(super) before: Option<LeaderInfo>,
     /// The nodes that run.
-    pub(super) left: &'a [DevNode],
+    pub(super) left: Vec<DevNode>,
     /// How many nodes the cluster has.
     pub(super) size: usize,
-    pub(super) quorums: QuorumSizes,
+    pub(super) state: &'a DevState,
+}
+
+impl Loss<'_> {
+    /// The largest group of running nodes that reach each other. Of equal ones, that of the previous leader.
+    fn largest_side(&self) -> Vec<DevNode> {
+        let side = |node: &DevNode| {
+            let reaches = |other: &&DevNode| !self.state.faults.separates(&node.name, &other.name);
+            self.left.iter().filter(reaches).cloned().collect::<Vec<_>>()
+        };
+        let led = |node: &DevNode| self.before.as_ref().is_some_and(|it| it.name == node.name);
+        let sides = self.left.iter().map(side);
+        sides.max_by_key(|side| (side.len(), side.iter().any(led))).unwrap_or_default()
+    }
 }
 
 /// Prints when a new leader is elected and when writes are accepted again.
 pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), Failure> {
-    let lives = |leader: &LeaderInfo| loss.left.iter().any(|node| node.name == leader.name);
-    let QuorumSizes { elect, commit } = loss.quorums;
+    let side = loss.largest_side();
+    let lives = |leader: &LeaderInfo| side.iter().any(|node| node.name == leader.name);
+    let QuorumSizes { elect, commit } = QuorumSizes::of(loss.size, &loss.state.more);
     let needed = if loss.before.as_ref().is_some_and(lives) { commit } else { elect.max(commit) };
-    if loss.left.len() < needed {
-        let (left, size) = (loss.left.len(), loss.size);
+    if side.len() < needed {
+        let (left, size) = (side.len(), loss.size);
+        let (are, remedy) = if left < loss.left.len() {
+            ("connected", "`heal`")
+        } else {
+            ("running", "`start` one")
+        };
         return write(
             out,
             format!(
-                "          writes are unavailable: {left} of {size} nodes are running and {needed} are needed; \
-             `start` one\n"
+                "          writes are unavailable: {left} of {size} nodes are {are} and {needed} are needed; \
+             {remedy}\n"
             ),
         );
     }
-    let probes: Vec<Probe> = loss.left.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
+    let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
     let (own, at) = (probes.clone(), loss.at);
     let writes = tokio::spawn(async move {
         let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();

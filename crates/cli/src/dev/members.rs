@@ -41,6 +41,7 @@ fn start_another(home: &ClusterDir) -> Result<DevMember, Failure> {
             home.command("-d")
         )));
     }
+    check_healed(&state)?;
     let node = plan::another(&state.plan())?;
     home.check_unused(&node)?;
     ports::check_free(std::slice::from_ref(&node))?;
@@ -57,6 +58,7 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
     let begun = Instant::now();
     let state = home.load_existing()?;
     let leaving = state.member(name)?;
+    check_healed(&state)?;
     remove(&state, &leaving.node, out).await?;
     if let Some(process) = leaving.alive() {
         // A paused node must resume to learn of its removal.
@@ -70,6 +72,14 @@ pub(super) async fn leave(home: &ClusterDir, name: &str, out: Out<'_>) -> Result
         count => format!("{count} nodes remain"),
     };
     write(out, format!("{} {name} left; {nodes}\n", stamp(begun.elapsed())))
+}
+
+/// Faults name their nodes, so the set of nodes must not change while there are any.
+fn check_healed(state: &DevState) -> Result<(), Failure> {
+    if state.faults.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::error(format!("the network has faults: {}\n  try: `heal` first", state.faults)))
 }
 
 /// Removes the node from the membership, if it is a member.

@@ -7,6 +7,7 @@ mod banner;
 pub(crate) mod cluster;
 mod downtime;
 mod members;
+pub(crate) mod network;
 mod outage;
 mod prompt;
 mod stop;
@@ -16,6 +17,7 @@ use crate::failure::Failure;
 use crate::help;
 use args::{DevArgs, DevCommand};
 use cluster::state::ClusterDir;
+use network::commands::{heal, partition, slow};
 use std::ffi::OsString;
 use std::io::stdout;
 
@@ -39,6 +41,15 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         DevCommand::Start { node } => runtime.block_on(actions::start(&home, node, &mut out)),
         DevCommand::Pause { node } => runtime.block_on(actions::pause(&home, node, &mut out)),
         DevCommand::Resume { node } => runtime.block_on(actions::resume(&home, node, &mut out)),
+        DevCommand::Slow { node, delay } => runtime.block_on(slow(&home, (node, delay), &mut out)),
+        DevCommand::Partition { sides } => {
+            runtime.block_on(partition(&home, &sides.join(" "), &mut out))
+        }
+        DevCommand::Heal => runtime.block_on(heal(&home, &mut out)),
+        DevCommand::On { node, command } => {
+            let words: Vec<&str> = command.iter().map(String::as_str).collect();
+            runtime.block_on(prompt::client_command(&words, Some(node), &home, &mut out))
+        }
         DevCommand::Join => runtime.block_on(members::join(&home, &mut out)),
         DevCommand::Leave { node } => runtime.block_on(members::leave(&home, node, &mut out)),
     }

@@ -1,6 +1,7 @@
 //! Runs the interactive prompt of a dev cluster: client commands and fault injection.
 
 use super::cluster::state::ClusterDir;
+use super::network::commands::{heal, partition, slow};
 use super::{actions, members, stop};
 use crate::args::Root;
 use crate::args::env;
@@ -17,8 +18,6 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
-const PROMPT: &str = "trimaran> ";
-
 const HELP: &str = "\
 Nodes:
   ps            List the nodes
@@ -30,7 +29,12 @@ Nodes:
   leave NODE    Remove a node and delete its data
   stop          Stop all nodes and exit, like Ctrl-D and Ctrl-C; data is kept
 
-Client commands (see COMMAND --help):
+Network:
+  slow NODE 50ms         Delay everything that a node receives; 0ms ends it
+  partition n1 / n2 n3   Cut the links between the sides; clients still reach every node
+  heal                   End the partition and all delays
+
+Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node only):
   put, get, del, watch, lease, compaction, status, doctor, events, endpoint, alarm,
   member, move-leader, keyspace, shard, node, defrag, check, version
 ";
@@ -38,6 +42,8 @@ Client commands (see COMMAND --help):
 /// The client commands that the prompt accepts. Those that need stdin report an error themselves.
 const CLIENT_COMMANDS: &str = "put get del watch txn lease compaction alarm move-leader status doctor \
     endpoint member events keyspace node shard defrag check version";
+
+const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";
 
 /// Whether a client command is running. Ctrl-C then interrupts it instead of stopping the cluster.
 static WATCHING: AtomicBool = AtomicBool::new(false);
@@ -83,7 +89,7 @@ fn from_terminal(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
     let fault = |error| Failure::error(format!("cannot use the terminal: {error}"));
     let mut editor = rustyline::DefaultEditor::new().map_err(fault)?;
     loop {
-        match editor.readline(PROMPT) {
+        match editor.readline(&prompt(home)) {
             Ok(line) => {
                 let _ = editor.add_history_entry(&line);
                 if !execute_line(&line, home, runtime) {
@@ -93,6 +99,14 @@ fn from_terminal(home: &ClusterDir, runtime: &Runtime) -> Result<(), Failure> {
             Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(()),
             Err(error) => return Err(fault(error)),
         }
+    }
+}
+
+/// The prompt, which shows the network faults.
+fn prompt(home: &ClusterDir) -> String {
+    match home.load() {
+        Ok(Some(state)) if !state.faults.is_empty() => format!("trimaran [{}]> ", state.faults),
+        _ => "trimaran> ".to_owned(),
     }
 }
 
@@ -138,22 +152,48 @@ async fn act_on(words: &[&str], home: &ClusterDir) -> Result<(), Failure> {
         ["kill" | "start" | "pause" | "resume" | "leave", ..] => {
             Err(Failure::arguments("expected one node name, for example: kill n1"))
         }
-        [word, ..] if CLIENT_COMMANDS.split(' ').any(|it| it == *word) => {
-            client_command(words, home, &mut out).await
+        ["slow", node, delay] => slow(home, (node, delay), &mut out).await,
+        ["slow", ..] => {
+            Err(Failure::arguments("expected a node and a delay, for example: slow n1 50ms"))
         }
+        ["partition", sides @ ..] => partition(home, &sides.join(" "), &mut out).await,
+        ["heal"] => heal(home, &mut out).await,
+        ["heal", ..] => Err(Failure::arguments("heal takes no arguments; it ends all faults")),
+        ["on", node, command @ ..] => client_command(command, Some(node), home, &mut out).await,
+        ["on"] => Err(Failure::arguments(ON_USAGE)),
+        _ if is_client_command(words) => client_command(words, None, home, &mut out).await,
         [other, ..] => {
             Err(Failure::arguments(format!("unknown command {other:?}; `help` lists the commands")))
         }
     }
 }
 
-/// Runs a client command against this cluster.
-async fn client_command(words: &[&str], home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
+fn is_client_command(words: &[&str]) -> bool {
+    CLIENT_COMMANDS.split(' ').any(|it| words.first() == Some(&it))
+}
+
+/// Runs a client command against this cluster, or against the node `only`.
+pub(super) async fn client_command(
+    words: &[&str],
+    only: Option<&str>,
+    home: &ClusterDir,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    if !is_client_command(words) {
+        return Err(Failure::arguments(ON_USAGE));
+    }
     let mut args = help::parse::<Root>(words)?;
     let state = home.load_existing()?;
     let running = actions::running(&state);
     // A paused node would take the connection and never answer.
-    let nodes = if running.is_empty() { state.plan() } else { running };
+    let nodes = match only {
+        Some(_) if !args.client.endpoints.is_empty() => {
+            return Err(Failure::arguments("`on NODE` and --endpoints contradict each other"));
+        }
+        Some(name) => vec![state.member(name)?.node.clone()],
+        None if running.is_empty() => state.plan(),
+        None => running,
+    };
     if args.client.endpoints.is_empty() {
         let known = actions::client_args(&nodes);
         (args.client.endpoints, args.client.tls) = (known.endpoints, known.tls);

@@ -1,6 +1,7 @@
 //! Stops all processes of a dev cluster and deletes its files.
 
 use super::cluster::certificates;
+use super::cluster::faults::Faults;
 use super::cluster::node::DevNode;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use crate::failure::Failure;
@@ -40,6 +41,7 @@ pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
 
 fn forget_processes(state: &mut DevState) {
     state.foreground = None;
+    state.faults = Faults::default();
     for member in &mut state.nodes {
         member.process = None;
     }

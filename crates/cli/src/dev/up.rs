@@ -1,6 +1,7 @@
 //! Starts a dev cluster and, in the foreground, runs it until the user stops it.
 
 use super::args::DevArgs;
+use super::cluster::faults::Faults;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ports, ready, spawn};
 use super::prompt;
@@ -85,7 +86,11 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let times = (args.heartbeat_interval, args.election_timeout);
     let protocol = protocol.map(|name| format!("protocol={name}"));
     let more = args.more.iter().cloned().chain(protocol).collect();
-    Ok(DevState { foreground, times, more, changed, secure, nodes })
+    // A relay knows its node by the name and the ports that `dev` chose.
+    let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
+    let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
+    let (relayed, faults) = (!args.direct && !args.more.iter().any(is_own), Faults::default());
+    Ok(DevState { foreground, times, more, changed, secure, relayed, faults, nodes })
 }
 
 /// Nodes whose foreground was killed are about to end by themselves.

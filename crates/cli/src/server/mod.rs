@@ -1,4 +1,4 @@
-//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help` and `os`.
+//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help`, `os`, and the relay of `dev`.
 
 mod auto_tls;
 mod banner;
@@ -10,6 +10,7 @@ mod log;
 mod serve;
 
 use crate::args::env;
+use crate::dev::network::relay;
 use crate::failure::Failure;
 use crate::help;
 pub(crate) use config::restored;
@@ -35,6 +36,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if let Some(guardian) = &args.die_with {
         guard::die_with(guardian)?;
     }
+    let start_relay = |dir| relay::start(dir, &resolved.config.name);
+    let _relay = args.dev_relay.as_deref().map(start_relay).transpose()?;
     let _flush = log::start(&resolved.log_level)?;
     for name in unsupported::unknown_variables(&env::ProcessEnv) {
         tracing::warn!(name, "ignored an environment variable that matches no flag");

@@ -176,8 +176,13 @@ impl Cluster {
         Self::up_with(name, nodes, &[])
     }
 
-    /// The same with more words.
+    /// The same with more words. There are no relays, so that tests see the nodes' own sockets.
     pub(crate) fn up_with(name: &str, nodes: usize, words: &[&str]) -> Self {
+        Self::relayed(name, nodes, &[&["--direct"], words].concat())
+    }
+
+    /// A cluster as a user starts it, whose network can be disturbed.
+    pub(crate) fn relayed(name: &str, nodes: usize, words: &[&str]) -> Self {
         let cluster = Self { dir: directory(name) };
         let count = nodes.to_string();
         let all = [&["-d", "--ports", "auto", "-n", &count], words].concat();
@@ -194,7 +199,7 @@ impl Cluster {
 
     pub(crate) fn ps(&self) -> Vec<Node> {
         let table = self.dev(&["ps"]).ok();
-        table.lines().skip(1).map(parse_line).collect()
+        table.lines().skip(1).filter(|line| !line.starts_with("network:")).map(parse_line).collect()
     }
 
     pub(crate) fn node(&self, name: &str) -> Node {

@@ -4,10 +4,11 @@ use crate::harness::{Cluster, Running, command, directory, lives, run, send, tex
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 #[test]
 fn a_cluster_in_the_background_is_broken_and_mended_from_another_terminal() {
-    let cluster = Cluster::up("dev-background", 3);
+    let cluster = Cluster::relayed("dev-background", 3, &[]);
     let all = cluster.pids();
     assert_eq!(all.len(), 3);
 
@@ -37,6 +38,56 @@ fn a_cluster_in_the_background_is_broken_and_mended_from_another_terminal() {
     assert!(pids.into_iter().chain(all).all(|pid| !lives(pid)), "something was left running");
 }
 
+/// With TLS, because a relay cannot read there which node has opened a connection.
+#[test]
+fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
+    let cluster = Cluster::relayed("dev-partition", 3, &["--secure"]);
+    let on = |node: &str, words: &[&str]| cluster.dev(&[&["on", node], words].concat());
+    let cut = cluster.leader().name;
+    let other = if cut == "n1" { "n2" } else { "n1" };
+    on(&cut, &["put", "k", "old"]).ok();
+    let log = || std::fs::read_to_string(cluster.dir.join(format!("{cut}.log"))).expect("a log");
+    let closed = || log().matches("a connection from a peer closed").count();
+    let closed_before = closed();
+    let output = cluster.dev(&["partition", &cut]).ok();
+    assert!(output.contains("leads (term ") && output.contains("accepted again"), "{output}");
+    on(other, &["put", "k", "new"]).ok();
+    assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
+    assert_eq!(closed(), closed_before, "a partition is silent");
+    assert!(cluster.dev(&["ps"]).ok().contains(&format!("network: partition {cut} / ")));
+    assert!(cluster.dev(&["join"]).err.contains("`heal` first"));
+
+    // The partition outlasts a restart, which opens new connections.
+    let output = cluster.dev(&["kill", other]).ok();
+    assert!(output.contains("1 of 3 nodes are connected and 2 are needed; `heal`"), "{output}");
+    cluster.dev(&["start", other]).ok();
+    wait_until("the majority serves", || on(other, &["get", "k"]).out == "k\nnew\n");
+    assert_ne!(on(&cut, &["get", "k", "--command-timeout", "500ms"]).code, Some(0));
+
+    cluster.dev(&["heal"]).ok();
+    wait_until("it has caught up", || on(&cut, &["get", "k"]).out == "k\nnew\n");
+}
+
+#[test]
+fn a_slow_node_is_late_for_its_clients_and_for_its_peers() {
+    let cluster = Cluster::relayed("dev-slow", 2, &["--election-timeout", "1000"]);
+    let leader = cluster.leader().name;
+    let follower = if leader == "n1" { "n2" } else { "n1" };
+    cluster.dev(&["slow", follower, "300ms"]).ok();
+    // Only lower bounds, which hold on a machine of any speed.
+    for words in [["on", follower, "get", "k", "--consistency=s"], ["on", &leader, "put", "k", "v"]]
+    {
+        let begun = Instant::now();
+        cluster.dev(&words).ok();
+        assert!(begun.elapsed() >= Duration::from_millis(300), "{words:?}");
+    }
+    cluster.dev(&["slow", follower, "60s"]).ok();
+    let read = ["on", follower, "get", "k", "--consistency=s"];
+    assert_ne!(cluster.dev(&[&read[..], &["--command-timeout=200ms"]].concat()).code, Some(0));
+    cluster.dev(&["heal"]).ok();
+    assert_eq!(cluster.dev(&read).ok(), "k\nv\n");
+}
+
 /// Of two nodes both are needed for everything, also for the first vote.
 #[test]
 fn two_nodes_are_a_cluster() {
@@ -55,6 +106,12 @@ fn what_makes_no_sense_is_refused_with_a_way_out() {
         (&["kill", "n9"], "the nodes are n1"),
         (&["start", "n1"], "is already running"),
         (&["resume", "n1"], "is not paused"),
+        (&["slow", "n9", "5ms"], "the nodes are n1"),
+        (&["slow", "n1", "5"], "is not a duration"),
+        (&["slow", "n1", "2m"], "the longest delay is 60s"),
+        (&["slow", "n1", "5ms"], "without --direct"),
+        (&["partition", "n1"], "two or more sides"),
+        (&["on", "n1", "kill", "n1"], "a client command"),
     ] {
         let output = cluster.dev(words);
         assert_ne!(output.code, Some(0), "{words:?}");
@@ -144,6 +201,9 @@ fn the_foreground_takes_commands_and_its_end_is_the_nodes_end() {
         ("ps", "n3"),
         ("kill n1", "writes accepted again"),
         ("start n1", "n1 serves"),
+        ("slow n2 1ms", "1 ms late"),
+        ("on n2 get greeting", "hello world"),
+        ("heal", "healed"),
         ("del greeting", "1"),
         ("help", "defrag, check, version"),
     ] {

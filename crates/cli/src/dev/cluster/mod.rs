@@ -1,6 +1,7 @@
 //! Describes, stores, starts and probes the nodes of a dev cluster. Uses nothing else of `dev`.
 
 pub(crate) mod certificates;
+pub(crate) mod faults;
 pub(crate) mod node;
 pub(crate) mod plan;
 pub(crate) mod ports;

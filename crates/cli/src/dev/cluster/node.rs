@@ -5,11 +5,15 @@ use crate::failure::Failure;
 use client::Transport;
 use client::wire::Member;
 use diagnosis::address::address_of;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use tls::Files;
 
 /// The name of the client certificate, for `dev` and for its user.
 pub(crate) const CLIENT: &str = "root";
+
+/// Where a node listens if a relay has its ports at 127.0.0.1.
+pub(crate) const BEHIND_RELAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// The name, ports and certificates of a node.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]

@@ -1,12 +1,13 @@
 //! Starts the process of one node.
 
 use super::certificates;
-use super::node::DevNode;
+use super::node::{BEHIND_RELAY, DevNode};
 use super::plan;
 use super::state::{ClusterDir, DevState};
 use crate::failure::Failure;
 use crate::os::process::Process;
 use std::fs::File;
+use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -30,6 +31,9 @@ pub(crate) fn node(
     let copy = log.try_clone().map_err(|error| Failure::io("open the log file", &error))?;
     let mut command = Command::new(program);
     command.arg("server").args(words(home, state, node));
+    if state.relayed {
+        command.arg("--dev-relay").arg(&home.dir);
+    }
     command.stdin(Stdio::null()).stdout(copy).stderr(log);
     without_own_variables(&mut command);
     match state.foreground() {
@@ -76,12 +80,14 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         format!("{}://{}", node.scheme(), node.client()),
         format!("{}://{}", node.scheme(), node.peer()),
     );
+    let host = if state.relayed { BEHIND_RELAY } else { Ipv4Addr::LOCALHOST };
+    let listen = |port: u16| format!("{}://{host}:{port}", node.scheme());
     let own = [
         ("name", node.name.clone()),
         ("data-dir", home.data(node).display().to_string()),
-        ("listen-client-urls", client.clone()),
+        ("listen-client-urls", listen(node.client_port)),
         ("advertise-client-urls", client),
-        ("listen-peer-urls", peer.clone()),
+        ("listen-peer-urls", listen(node.peer_port)),
         ("initial-advertise-peer-urls", peer),
         cluster,
         ("initial-cluster-token", "dev".to_owned()),

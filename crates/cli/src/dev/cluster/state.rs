@@ -3,6 +3,7 @@
 //! `DIR/cluster` is replaced as a whole under the lock `DIR/cluster.lock`, so
 //! that a prompt and other terminals can act on the same cluster.
 
+use super::faults::Faults;
 use super::node::DevNode;
 use super::plan::QuorumSizes;
 use crate::failure::Failure;
@@ -36,6 +37,11 @@ pub(crate) struct DevState {
     pub(crate) changed: bool,
     /// Whether the cluster uses TLS.
     pub(crate) secure: bool,
+    /// Whether each node is behind a relay, which applies `faults`.
+    #[serde(default)]
+    pub(crate) relayed: bool,
+    #[serde(default)]
+    pub(crate) faults: Faults,
     pub(crate) nodes: Vec<DevMember>,
 }
 

@@ -115,6 +115,9 @@ pub(crate) struct ServerArgs {
     /// Detaches from the terminal's session; for `dev -d`.
     #[arg(long, hide = true)]
     pub(crate) own_session: bool,
+    /// Runs the relay of this node of the dev cluster in DIR; for `dev`.
+    #[arg(long, hide = true)]
+    pub(crate) dev_relay: Option<std::path::PathBuf>,
     #[command(flatten)]
     pub(crate) tls: ServerTlsArgs,
     #[command(flatten)]

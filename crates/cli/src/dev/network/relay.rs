@@ -1,0 +1,155 @@
+//! Listens at the addresses of a dev node, and passes each connection on to the node's hidden address.
+//!
+//! The relay is a thread of the node's process. It is killed, paused and restarted with the node, so those faults look
+//! the same with and without it.
+
+use super::dialler::Diallers;
+use super::pipe::{CHUNK_BYTES, Route};
+use crate::dev::cluster::node::{BEHIND_RELAY, DevNode};
+use crate::dev::cluster::state::{ClusterDir, DevState};
+use crate::failure::Failure;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
+use tokio::sync::{OnceCell, watch};
+use tokio::time::{sleep, timeout};
+
+/// How long a new connection waits for a partition to end or for the node to listen. Its dialler gives up sooner.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a failure to accept or to connect.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// How long a relay may take to apply other faults.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the process lives on after the node has stopped, so that its last responses are passed on.
+const LINGER: Duration = Duration::from_millis(50);
+/// Connections that wait to be accepted, for example while the node is paused.
+const BACKLOG: u32 = 4096;
+
+/// A running relay. Drop it after the node has stopped.
+pub(crate) struct Relay(());
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        std::thread::sleep(LINGER);
+    }
+}
+
+/// Starts the relay of the node `name` of the dev cluster in `dir`.
+pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
+    let fault = |error| Failure::io(&format!("start the relay of {name}"), &error);
+    let home = ClusterDir::new(Some(dir))?;
+    // `dev` holds the lock until it has stored this node. No fault is stored until the relay can be told of it.
+    let _lock = home.lock()?;
+    let state = home.load_existing()?;
+    let node = state.member(name)?.node.clone();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(fault)?;
+    let (sender, states) = watch::channel(Arc::new(state));
+    {
+        let _inside = runtime.enter();
+        let control = UnixListener::bind(control_address(&node)).map_err(fault)?;
+        tokio::spawn(reload_on_request(control, home, sender));
+        for port in [node.client_port, node.peer_port] {
+            tokio::spawn(accept(listen(port).map_err(fault)?, port, node.clone(), states.clone()));
+        }
+    }
+    let run = move || runtime.block_on(std::future::pending::<()>());
+    std::thread::Builder::new().name("relay".into()).spawn(run).map_err(fault)?;
+    Ok(Relay(()))
+}
+
+/// Tells a node's relay to load the faults again, and waits for that if the node runs. A paused node loads them when
+/// it resumes, and one that is down when it starts.
+pub(super) async fn reload(node: &DevNode, is_running: bool) -> Result<(), Failure> {
+    let Ok(mut control) = UnixStream::connect(control_address(node)).await else { return Ok(()) };
+    if is_running && timeout(RELOAD_TIMEOUT, control.read(&mut [0])).await.is_err() {
+        return Err(Failure::error(format!("the relay of {} does not answer", node.name)));
+    }
+    Ok(())
+}
+
+/// An abstract socket (unix(7)): like a port, it has no file and ends with its process.
+fn control_address(node: &DevNode) -> String {
+    format!("\0trimaran-dev-relay-{}", node.peer_port)
+}
+
+/// A connection is the request, and closing it is the response.
+async fn reload_on_request(
+    control: UnixListener,
+    home: ClusterDir,
+    sender: watch::Sender<Arc<DevState>>,
+) {
+    loop {
+        let Ok(_request) = control.accept().await else {
+            sleep(RETRY_PAUSE).await;
+            continue;
+        };
+        if let Ok(state) = home.load_existing() {
+            sender.send_replace(Arc::new(state));
+        }
+    }
+}
+
+fn listen(port: u16) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    socket.listen(BACKLOG)
+}
+
+async fn accept(
+    listener: TcpListener,
+    port: u16,
+    node: DevNode,
+    states: watch::Receiver<Arc<DevState>>,
+) {
+    let diallers = (port == node.peer_port).then(|| Arc::new(Diallers::new(port)));
+    loop {
+        let Ok((outside, from)) = listener.accept().await else {
+            sleep(RETRY_PAUSE).await;
+            continue;
+        };
+        let route = Route {
+            states: states.clone(),
+            node: node.name.as_str().into(),
+            source: (from.port(), Instant::now()),
+            diallers: diallers.clone(),
+            dialler: OnceCell::new(),
+        };
+        tokio::spawn(serve(outside, port, route));
+    }
+}
+
+/// Relays one connection until the node closes it. Faults apply only to what the node receives.
+async fn serve(mut outside: TcpStream, port: u16, mut route: Route) -> io::Result<()> {
+    let mut inside = timeout(CONNECT_TIMEOUT, connect(port, &mut route)).await?;
+    outside.set_nodelay(true)?;
+    inside.set_nodelay(true)?;
+    let ((from_outside, mut to_outside), (from_node, mut to_node)) =
+        (outside.split(), inside.split());
+    let inbound = async {
+        let _ = route.forward(from_outside, &mut to_node).await;
+        let _ = to_node.shutdown().await;
+        std::future::pending().await
+    };
+    let mut from_node = BufReader::with_capacity(CHUNK_BYTES, from_node);
+    tokio::select! {
+        never = inbound => never,
+        copied = tokio::io::copy_buf(&mut from_node, &mut to_outside) => copied.map(drop),
+    }
+}
+
+/// The node listens a moment later than its relay.
+async fn connect(port: u16, route: &mut Route) -> TcpStream {
+    route.open().await;
+    loop {
+        match TcpStream::connect((BEHIND_RELAY, port)).await {
+            Ok(inside) => return inside,
+            Err(_) => sleep(RETRY_PAUSE).await,
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! Constructs and configures a [`Client`].
 
+use crate::balance::{Policy, SessionState};
 use crate::error::Error;
 use crate::members::connector::Transport;
 use crate::members::login::Login;
@@ -8,6 +9,7 @@ use crate::members::pool::Endpoints;
 use crate::members::shard_map::ShardMapCache;
 use crate::timeouts::Timeouts;
 use crate::writers::Writers;
+use base::consistency::{Consistency, SessionToken};
 use std::sync::Arc;
 
 /// The keyspace that every cluster has.
@@ -21,6 +23,10 @@ pub struct Client {
     pub(crate) context: Arc<KeyspaceContext>,
     /// See [`Client::plain`].
     pub(crate) plain: bool,
+    /// See [`Client::with_policy`].
+    pub(crate) policy: Option<Policy>,
+    /// The levels of reads that name none.
+    pub(crate) consistency: Consistency,
 }
 
 /// The client's state for one keyspace and user.
@@ -31,6 +37,7 @@ pub(crate) struct KeyspaceContext {
     pub(crate) metadata: CallMetadata,
     pub(crate) shard_map: ShardMapCache,
     pub(crate) writers: Writers,
+    pub(crate) session: Arc<SessionState>,
 }
 
 impl Client {
@@ -47,7 +54,33 @@ impl Client {
         transport: Transport,
     ) -> Result<Self, Error> {
         let endpoints = Arc::new(Endpoints::new(endpoints, &timeouts, transport)?);
-        Ok(Self { endpoints, timeouts, context: Arc::default(), plain: false })
+        let (context, consistency) = Default::default();
+        Ok(Self { endpoints, timeouts, context, plain: false, policy: None, consistency })
+    }
+
+    /// Spreads all calls on keys by `policy`. Without one, writes and linearizable reads go to the shard's leader, and
+    /// weaker reads are spread by [`Policy::TwoChoices`].
+    #[must_use]
+    pub fn with_policy(self, policy: Policy) -> Self {
+        Self { policy: Some(policy), ..self }
+    }
+
+    /// Sets the levels of reads that name none. The default is linearizable.
+    #[must_use]
+    pub fn with_consistency(self, consistency: impl Into<Consistency>) -> Self {
+        Self { consistency: consistency.into(), ..self }
+    }
+
+    /// What this client and its clones have written and read in their keyspace; `None` before the first response, and
+    /// from etcd.
+    #[must_use]
+    pub fn session_token(&self) -> Option<SessionToken> {
+        self.context.session.token()
+    }
+
+    /// Continues the session of another client: `session` reads then see everything that it had seen.
+    pub fn resume_session(&self, token: SessionToken) {
+        self.context.session.merge(token);
     }
 
     /// Disables shard routing and write retries, for benchmarks and diagnostics: calls go only to the configured
@@ -64,6 +97,7 @@ impl Client {
         let context = KeyspaceContext {
             name: self.context.name.clone(),
             metadata,
+            session: Arc::clone(&self.context.session),
             ..KeyspaceContext::default()
         };
         Self { context: Arc::new(context), ..self.clone() }

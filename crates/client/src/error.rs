@@ -117,12 +117,17 @@ pub(crate) fn never_sent(status: &Status) -> bool {
 /// from the server are recognized by their prefix.
 pub(crate) fn try_elsewhere(status: &Status) -> bool {
     let begins = |text: &str| status.message().starts_with(text);
-    let from_server = begins("etcdserver:") || begins("auth: ");
+    let from_server = is_from_server(status) || begins("auth: ");
     match status.code() {
         Code::Unavailable => true,
         Code::Unknown | Code::Cancelled | Code::Internal => !from_server,
         _ => false,
     }
+}
+
+/// Whether a server or proxy worded this error, so the connection works.
+pub(crate) fn is_from_server(status: &Status) -> bool {
+    ["etcdserver:", "trimaran"].iter().any(|prefix| status.message().starts_with(prefix))
 }
 
 /// Whether the member rejected the request because it has no leader. Other members may have one.

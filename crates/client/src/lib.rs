@@ -6,6 +6,8 @@
 //! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
 //! which is never folded into "failed".
 
+#[doc(hidden)]
+pub mod balance;
 mod calls;
 mod client;
 mod error;
@@ -15,6 +17,8 @@ mod retry;
 mod timeouts;
 mod writers;
 
+pub use balance::{Policy, UnknownPolicy};
+pub use base::consistency::{Choice, Consistency, ConsistencyError, Level, SessionToken};
 pub use calls::snapshot::{Snapshot, SnapshotPart};
 pub use calls::watch::Watch;
 pub use client::Client;
@@ -25,4 +29,5 @@ pub use proto::trimaranpb as own;
 pub use proto::{authpb, etcdserverpb as wire, mvccpb};
 pub use recipes::claim::{Claim, Leaders};
 pub use recipes::session::Session;
+pub use retry::read::Served;
 pub use timeouts::Timeouts;

@@ -12,7 +12,7 @@ use trimaran_client::wire::{
     self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
     TxnResponse, WatchCreateRequest,
 };
-use trimaran_client::{Client, Error, Timeouts};
+use trimaran_client::{Client, Consistency, Error, Policy, Timeouts};
 
 /// Silence is waited for to its end; a slow machine must have connected before.
 const TIMEOUTS: Timeouts =
@@ -95,7 +95,7 @@ async fn a_write_that_was_cut_off_is_sent_again_under_its_number() {
     };
     let first = Member::new(hangs_up).await;
     let second = Member::new(|_, _| told(&PutResponse::default())).await;
-    let endpoints = [dead().await, first.address.clone(), second.address.clone()];
+    let endpoints = [first.address.clone(), dead().await, second.address.clone()];
     let client = Client::connect(&endpoints, PATIENT).expect("a client");
     client.put(put()).await.expect("the second one answers");
     client.put(put()).await.expect("and again");
@@ -119,7 +119,7 @@ async fn where_nobody_counts_a_write_is_sent_once() {
     };
     let first = Member::new(plain).await;
     let second = Member::new(plain).await;
-    let endpoints = [dead().await, first.address.clone(), second.address.clone()];
+    let endpoints = [first.address.clone(), dead().await, second.address.clone()];
     let client = Client::connect(&endpoints, PATIENT).expect("a client");
     let error = client.put(put()).await.expect_err("it hung up");
     assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
@@ -185,6 +185,20 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
     while leader.heard("Range").is_empty() {
         client.range(RangeRequest::default()).await.expect("it is answered");
     }
+}
+
+/// The first member is paused.
+#[tokio::test]
+async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
+    let paused = Member::new(|_, _| Then::Silence).await;
+    let live = Member::new(|_, _| told(&RangeResponse::default())).await;
+    let client = Client::connect(&[&paused.address, &live.address], PATIENT).expect("a client");
+    let client = client.with_policy(Policy::RoundRobin);
+    for _ in 0..12 {
+        let read = client.range_at(RangeRequest::default(), Consistency::EVENTUAL).await;
+        assert_eq!(read.expect("the live one answers").1.endpoint, live.address);
+    }
+    assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));
 }
 
 #[test]

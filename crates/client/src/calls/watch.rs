@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::error::try_elsewhere;
-use crate::retry::call::CallTarget;
+use crate::retry::routing::CallTarget;
 use proto::client::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};

@@ -1,7 +1,9 @@
-//! Attaches gRPC metadata to calls: keyspace, sequence number and auth token.
+//! Attaches gRPC metadata to calls: keyspace, sequence number, consistency, session and auth token.
 
+use crate::balance::SessionState;
 use crate::members::login::{Login, TOKEN};
-use proto::metadata::{KEYSPACE, NUMBER, Number};
+use base::consistency::{Consistency, Level};
+use proto::metadata::{CONSISTENCY, KEYSPACE, NUMBER, Number, SESSION};
 use std::sync::Arc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -17,6 +19,8 @@ pub(crate) type MemberConnection = InterceptedService<Channel, CallMetadata>;
 pub(crate) struct CallMetadata {
     keyspace: Option<MetadataValue<Ascii>>,
     number: Option<MetadataValue<Ascii>>,
+    consistency: Option<MetadataValue<Ascii>>,
+    session: Option<MetadataValue<Ascii>>,
     /// The credentials for password authentication.
     login: Option<Arc<Login>>,
 }
@@ -25,7 +29,7 @@ impl CallMetadata {
     /// A copy for another keyspace; `None` if `name` is not a valid metadata value.
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
-        Some(Self { keyspace, number: None, login: self.login.clone() })
+        Some(Self { keyspace, login: self.login.clone(), ..Self::default() })
     }
 
     /// A copy with these credentials.
@@ -55,6 +59,24 @@ impl CallMetadata {
         Self { number: number.to_string().parse().ok(), ..self.clone() }
     }
 
+    /// Asks for a session token. It sends none, because only `session` reads need one, and a token that a restore has
+    /// made invalid must not fail other calls.
+    pub(crate) fn in_session(self) -> Self {
+        Self { session: Some(MetadataValue::from_static("")), ..self }
+    }
+
+    /// Adds the levels of a read, and the session's token if one of them needs it.
+    pub(crate) fn reading(mut self, consistency: Consistency, session: &SessionState) -> Self {
+        if consistency != Consistency::LINEARIZABLE {
+            self.consistency = consistency.to_string().parse().ok();
+        }
+        if consistency.choices().iter().any(|choice| choice.level == Level::Session) {
+            self.session =
+                session.token().map_or_else(String::new, |it| it.to_string()).parse().ok();
+        }
+        self
+    }
+
     /// Wraps `channel` so that its calls carry this metadata.
     pub(crate) fn on(&self, channel: Channel) -> MemberConnection {
         InterceptedService::new(channel, self.clone())
@@ -63,7 +85,12 @@ impl CallMetadata {
 
 impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        for (key, value) in [(KEYSPACE, &self.keyspace), (NUMBER, &self.number)] {
+        for (key, value) in [
+            (KEYSPACE, &self.keyspace),
+            (NUMBER, &self.number),
+            (CONSISTENCY, &self.consistency),
+            (SESSION, &self.session),
+        ] {
             if let Some(value) = value {
                 request.metadata_mut().insert(key, value.clone());
             }

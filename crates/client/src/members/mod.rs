@@ -1,4 +1,4 @@
-//! Connections to the members, and which member to try next. Uses no other folder.
+//! Connections to the members, and which member to try next. Uses `balance`.
 
 pub(crate) mod connector;
 pub(crate) mod endpoint;

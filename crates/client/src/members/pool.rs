@@ -1,5 +1,6 @@
 //! Keeps the connections to members and selects the member to try next.
 
+use crate::balance::{Balancer, Load, Policy};
 use crate::error::Error;
 use crate::members::connector::Transport;
 use crate::members::endpoint;
@@ -8,6 +9,7 @@ use crate::timeouts::Timeouts;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 use tonic::transport::Channel;
 
 /// The maximum number of cached members beyond the configured endpoints.
@@ -17,11 +19,14 @@ const OTHERS_MAX: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     slots: Vec<Arc<MemberSlot>>,
+    pub(crate) balancer: Balancer,
+    /// The voting members, as last discovered.
+    members: Mutex<Vec<Arc<MemberSlot>>>,
     /// Members discovered through the cluster, by address.
     others: Mutex<BTreeMap<String, Arc<MemberSlot>>>,
     timeouts: Timeouts,
     transport: Transport,
-    /// The endpoint that calls go to. It advances only on failure, so a dead member costs one attempt instead of one
+    /// The endpoint for calls that no shard or policy places. It changes only on failure, so a dead member costs one attempt instead of one
     /// per call.
     preferred: AtomicUsize,
 }
@@ -30,6 +35,7 @@ pub(crate) struct Endpoints {
 #[derive(Debug)]
 pub(crate) struct MemberSlot {
     pub(crate) name: String,
+    pub(crate) load: Load,
     dialer: Dialer,
     channel: tokio::sync::Mutex<Option<Channel>>,
     /// It did not answer lately, or was never reached yet.
@@ -53,7 +59,8 @@ impl Endpoints {
             return Err(Error::BadEndpoint { endpoint: String::new(), why });
         }
         let (others, timeouts) = (Mutex::default(), *timeouts);
-        Ok(Self { slots, others, timeouts, transport, preferred: AtomicUsize::new(0) })
+        let (balancer, members, preferred) = Default::default();
+        Ok(Self { slots, balancer, members, others, timeouts, transport, preferred })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -89,11 +96,46 @@ impl Endpoints {
         Some(slot)
     }
 
-    /// Moves on from a member that failed, unless another call already did.
+    /// The configured endpoints.
+    pub(crate) fn configured(&self) -> &[Arc<MemberSlot>] {
+        &self.slots
+    }
+
+    /// The configured endpoints, and the discovered members that respond.
+    pub(crate) fn all(&self) -> Vec<Arc<MemberSlot>> {
+        let members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let others = members.iter().filter(|it| !it.is_silent() && self.number_of(it).is_none());
+        self.slots.iter().chain(others).cloned().collect()
+    }
+
+    pub(crate) fn set_members(&self, members: Vec<Arc<MemberSlot>>) {
+        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = members;
+    }
+
+    /// The position of `slot` among the configured endpoints.
+    pub(crate) fn number_of(&self, slot: &Arc<MemberSlot>) -> Option<usize> {
+        self.slots.iter().position(|it| Arc::ptr_eq(it, slot))
+    }
+
+    /// Stays with a configured endpoint that has responded.
+    pub(crate) fn prefer(&self, number: usize) {
+        self.preferred.store(number, Ordering::Relaxed);
+    }
+
+    /// Moves on from an endpoint that failed, unless another call already did. The next one is random, so that clients
+    /// with the same list spread over the survivors.
     pub(crate) fn avoid(&self, number: usize) {
-        let next = number.wrapping_add(1);
+        let others = self.slots.iter().enumerate().filter(|(at, _)| *at != number);
+        let others = self.balancer.order(Policy::Random, others.map(|it| it.1), Instant::now());
+        let Some(next) = others.first().and_then(|slot| self.number_of(slot)) else { return };
         let order = Ordering::Relaxed;
         let _ = self.preferred.compare_exchange(number, next, order, order);
+    }
+}
+
+impl AsRef<Load> for MemberSlot {
+    fn as_ref(&self) -> &Load {
+        &self.load
     }
 }
 
@@ -102,6 +144,7 @@ impl MemberSlot {
         let dialer = endpoint::parse(name, timeouts, transport)?;
         Ok(Self {
             name: name.to_owned(),
+            load: Load::default(),
             dialer,
             channel: tokio::sync::Mutex::new(None),
             silent: AtomicBool::new(false),

@@ -1,9 +1,7 @@
-//! Caches the shard map of a keyspace, so that calls go directly to the shard leader.
-//!
-//! Every member serves every call, so a stale or missing entry costs only an extra hop.
+//! Caches the shard map of a keyspace, so that calls go directly to the members of their shard.
 
+use crate::balance::ShardMap;
 use crate::members::pool::MemberSlot;
-use cluster::partition::{Partition, shard};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,13 +12,7 @@ const CALLS_BEFORE_FETCH: u32 = 16;
 /// The age at which the map is refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Maps keys to shards and shards to leaders.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderMap {
-    pub(crate) partition: Partition,
-    /// `None` where the leader is unknown or has no usable address.
-    pub(crate) leaders: Vec<Option<Arc<MemberSlot>>>,
-}
+pub(crate) type MemberMap = ShardMap<MemberSlot>;
 
 /// The shard and preferred member for a key.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +21,8 @@ pub(crate) struct KeyRoute {
     pub(crate) shard: usize,
     /// The member to try first, if any.
     pub(crate) leader: Option<Arc<MemberSlot>>,
+    /// The members that hold the shard; empty if they are not known.
+    pub(crate) holders: Vec<Arc<MemberSlot>>,
 }
 
 /// The cached shard map of one keyspace.
@@ -37,23 +31,27 @@ pub(crate) struct ShardMapCache(Mutex<CachedMap>);
 
 #[derive(Debug, Default)]
 struct CachedMap {
-    map: Option<Arc<LeaderMap>>,
+    map: Option<Arc<MemberMap>>,
     /// When the map was last requested.
     requested_at: Option<Instant>,
     calls: u32,
 }
 
-impl LeaderMap {
-    pub(crate) fn route(&self, key: &[u8]) -> KeyRoute {
-        let shard = shard(self.partition.part(key), self.leaders.len().max(1));
-        let leader = self.leaders.get(shard).and_then(Option::as_ref);
-        KeyRoute { shard, leader: leader.filter(|slot| !slot.is_silent()).cloned() }
+impl KeyRoute {
+    /// The route of `key`, without the members that do not respond.
+    pub(crate) fn of(map: &MemberMap, key: &[u8]) -> Self {
+        let responds = |slot: &&Arc<MemberSlot>| !slot.is_silent();
+        map.shard(key).map_or_else(Self::default, |shard| Self {
+            shard: shard.number,
+            leader: shard.leader.as_ref().filter(responds).cloned(),
+            holders: shard.holders.iter().filter(responds).cloned().collect(),
+        })
     }
 }
 
 impl ShardMapCache {
     /// Returns the map and whether the caller should refresh it.
-    pub(crate) fn lookup(&self) -> (Option<Arc<LeaderMap>>, bool) {
+    pub(crate) fn lookup(&self) -> (Option<Arc<MemberMap>>, bool) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.calls = known.calls.saturating_add(1);
         let old =
@@ -65,7 +63,7 @@ impl ShardMapCache {
         (known.map.clone(), needs_refresh)
     }
 
-    pub(crate) fn store(&self, map: LeaderMap) -> Arc<LeaderMap> {
+    pub(crate) fn store(&self, map: MemberMap) -> Arc<MemberMap> {
         let map = Arc::new(map);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (known.map, known.requested_at) = (Some(Arc::clone(&map)), Some(Instant::now()));

@@ -1,14 +1,16 @@
 //! Retries calls and fails over between members, without applying a write twice.
 
+use crate::balance::LEADER_PATIENCE;
 use crate::client::Client;
 use crate::error::{self, Error, never_sent, try_elsewhere};
 use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::members::pool::MemberSlot;
 use crate::members::shard_map::KeyRoute;
+use crate::retry::routing::{CallTarget, Role};
+use proto::metadata::SESSION;
 use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::{Response, Status};
 
 /// The initial backoff while a member catches up with a change of users. It doubles with each retry.
@@ -17,17 +19,13 @@ const AUTH_BACKOFF: Duration = Duration::from_millis(10);
 /// The pause after all members have failed, so that clients do not flood a cluster during an election.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long to wait for a shard's leader before trying other members, which know the current leader. The call is safe
-/// to send to both.
-const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// A connection without any response for this long may be dead, so the next call opens a new one. It exceeds any
 /// round trip. Pings detect this too, but only after most callers have timed out.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// The result of one attempt.
-enum AttemptResult<T> {
-    Done(T),
+pub(super) enum AttemptResult<T> {
+    Done(Response<T>),
     /// No connection: certainly not sent.
     NotSent(String),
     /// Sent, and the response was an error.
@@ -36,82 +34,75 @@ enum AttemptResult<T> {
     Silent,
 }
 
-/// The member that an attempt is sent to.
-#[derive(Clone, Debug)]
-pub(crate) struct CallTarget {
-    pub(crate) slot: Arc<MemberSlot>,
-    /// Its index among the configured endpoints; `None` if it comes from the shard map.
-    number: Option<usize>,
-}
-
 impl Client {
     /// Tries the members in turn until one responds. Only for calls that are safe to repeat.
     pub(crate) async fn read<T, F>(&self, call: impl Fn(MemberConnection) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.read_at(KeyRoute::default(), call).await
-    }
-
-    /// Like `read`, but tries the leader in `route` first.
-    pub(crate) async fn read_at<T, F>(
-        &self,
-        route: KeyRoute,
-        call: impl Fn(MemberConnection) -> F,
-    ) -> Result<T, Error>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
+        self.endpoints.balancer.begin_call();
         let deadline = Instant::now() + self.timeouts.command;
-        let mut first = route.leader;
-        loop {
-            let last_error = match self.round(first.take(), deadline, &call).await? {
-                RoundResult::Done(response) => return Ok(response),
-                RoundResult::Later(last_error) => last_error,
-            };
-            if Instant::now() + ROUND_PAUSE >= deadline {
-                return Err(Error::Unavailable { text: last_error });
-            }
-            sleep(ROUND_PAUSE).await;
-        }
+        let done = self.read_from(self.targets(None), &self.context.metadata, deadline, &call);
+        Ok(done.await?.0.into_inner())
     }
 
-    /// Tries every member once. An error is final: the call was rejected, or no member is reachable.
-    async fn round<T, F>(
+    /// Tries `targets`, and then all members again and again. It ends early if the call is rejected, or no member is
+    /// reachable.
+    pub(super) async fn read_from<T, F>(
         &self,
-        first: Option<Arc<MemberSlot>>,
+        mut targets: Vec<CallTarget>,
+        metadata: &CallMetadata,
         deadline: Instant,
         call: &impl Fn(MemberConnection) -> F,
-    ) -> Result<RoundResult<T>, Error>
+    ) -> Result<(Response<T>, CallTarget), Error>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (mut tried, mut last_error) = (Vec::new(), None);
-        for target in self.targets(first) {
-            let slot = &target.slot;
-            match attempt(
-                (slot, &self.context.metadata),
-                self.attempt_deadline(&target, deadline),
-                call,
-            )
-            .await
-            {
-                AttemptResult::Done(response) => return Ok(RoundResult::Done(response)),
-                AttemptResult::NotSent(why) => tried.push(format!("{}: {why}", slot.name)),
-                AttemptResult::Failed(status) if !try_elsewhere(&status) => {
-                    return Err(status.into());
+        let mut failed = 0;
+        loop {
+            let (mut tried, mut last_error) = (Vec::new(), None);
+            for target in targets {
+                let (name, until) = (&target.slot.name, self.attempt_deadline(&target, deadline));
+                match self.attempt(&target, metadata, until, call).await {
+                    AttemptResult::Done(response) => return Ok((response, target)),
+                    AttemptResult::NotSent(why) => {
+                        tried.push(format!("{name}: {why}"));
+                        continue;
+                    }
+                    AttemptResult::Failed(status) if !try_elsewhere(&status) => {
+                        return Err(status.into());
+                    }
+                    AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
+                    AttemptResult::Silent => {
+                        last_error = Some(format!("{name} did not respond in time"))
+                    }
                 }
-                AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
-                AttemptResult::Silent => {
-                    last_error = Some(format!("{} did not respond in time", slot.name))
+                if !self.await_retry(&mut failed, deadline).await {
+                    break;
                 }
             }
-            self.avoid(&target);
+            let text = last_error.ok_or_else(|| Error::Unreachable { tried: tried.join("; ") })?;
+            if Instant::now() + ROUND_PAUSE >= deadline {
+                return Err(Error::Unavailable { text });
+            }
+            sleep(ROUND_PAUSE).await;
+            targets = self.targets(None);
         }
-        match last_error {
-            Some(last_error) => Ok(RoundResult::Later(last_error)),
-            None => Err(Error::Unreachable { tried: tried.join("; ") }),
+    }
+
+    /// Counts a failed attempt, and waits if the retry budget is used up. Returns whether time is left.
+    async fn await_retry(&self, failed: &mut u32, deadline: Instant) -> bool {
+        *failed += 1;
+        if let Some(pause) = self.endpoints.balancer.backoff(*failed) {
+            sleep_until(deadline.min(Instant::now() + pause)).await;
         }
+        Instant::now() < deadline
+    }
+
+    /// The metadata of calls on keys. A plain client keeps a session only if its reads are weak.
+    pub(super) fn key_metadata(&self) -> CallMetadata {
+        let metadata = self.context.metadata.clone();
+        if self.plain && !self.consistency.is_weak() { metadata } else { metadata.in_session() }
     }
 
     /// Sends a write at most once. It moves on to the next member only if the previous one was unreachable or
@@ -120,30 +111,38 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        self.write_once(self.targets(None), &self.context.metadata, call).await
+    }
+
+    async fn write_once<T, F>(
+        &self,
+        targets: Vec<CallTarget>,
+        metadata: &CallMetadata,
+        call: impl Fn(MemberConnection) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
         let deadline = Instant::now() + self.timeouts.command;
         let (mut tried, mut last_error) = (Vec::new(), None);
-        for target in self.targets(None) {
+        for target in targets {
             let endpoint = target.slot.name.clone();
-            let text = match attempt((&target.slot, &self.context.metadata), deadline, &call).await
-            {
-                AttemptResult::Done(response) => return Ok(response),
+            let text = match self.attempt(&target, metadata, deadline, &call).await {
+                AttemptResult::Done(response) => return Ok(response.into_inner()),
                 AttemptResult::Failed(status) if error::is_rejection(&status) => {
                     return Err(status.into());
                 }
                 AttemptResult::NotSent(why) => {
                     tried.push(format!("{endpoint}: {why}"));
-                    self.avoid(&target);
                     continue;
                 }
                 AttemptResult::Failed(status) if error::is_leaderless(&status) => {
                     last_error = Some(status.into());
-                    self.avoid(&target);
                     continue;
                 }
                 AttemptResult::Failed(status) => status.message().to_owned(),
                 AttemptResult::Silent => "no response in time".to_owned(),
             };
-            self.avoid(&target);
             return Err(Error::UnknownOutcome { endpoint, text });
         }
         Err(last_error.unwrap_or_else(|| Error::Unreachable { tried: tried.join("; ") }))
@@ -159,13 +158,16 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        self.endpoints.balancer.begin_call();
         let deadline = Instant::now() + self.timeouts.command;
         loop {
             let route = self.resolve_route(key).await?;
             let Some(mut writer) = self.writer(&route, key, deadline).await? else {
-                return self.write(call).await;
+                // The leader's connection may be dead, and this write cannot be repeated.
+                let targets = self.key_targets(KeyRoute { leader: None, ..route }, true);
+                return self.write_once(targets, &self.key_metadata(), call).await;
             };
-            let metadata = self.context.metadata.numbered(writer.next());
+            let metadata = self.key_metadata().numbered(writer.next());
             let shard = route.shard;
             match self.repeat(route, deadline, &metadata, &call).await {
                 Ok(response) => {
@@ -191,24 +193,22 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut first = route.leader;
+        let (mut targets, mut failed) = (self.key_targets(route, true), 0);
         // The endpoint and error of the last attempt that may have been applied.
         let mut sent: Option<(String, String)> = None;
         // The last retryable error of an attempt that was certainly not applied.
         let mut last_error: Option<Error> = None;
         loop {
             let mut tried = Vec::new();
-            for target in self.targets(first.take()) {
+            for target in targets {
                 let endpoint = target.slot.name.clone();
-                match attempt(
-                    (&target.slot, metadata),
-                    self.attempt_deadline(&target, deadline),
-                    call,
-                )
-                .await
-                {
-                    AttemptResult::Done(response) => return Ok(response),
-                    AttemptResult::NotSent(why) => tried.push(format!("{endpoint}: {why}")),
+                let until = self.attempt_deadline(&target, deadline);
+                match self.attempt(&target, metadata, until, call).await {
+                    AttemptResult::Done(response) => return Ok(response.into_inner()),
+                    AttemptResult::NotSent(why) => {
+                        tried.push(format!("{endpoint}: {why}"));
+                        continue;
+                    }
                     // The rejection of a retry says nothing about the earlier attempt.
                     AttemptResult::Failed(status) if error::is_rejection(&status) => {
                         return Err(match sent {
@@ -229,7 +229,9 @@ impl Client {
                         sent = Some((endpoint, "no response in time".to_owned()))
                     }
                 }
-                self.avoid(&target);
+                if !self.await_retry(&mut failed, deadline).await {
+                    break;
+                }
             }
             let unreachable = sent.is_none() && last_error.is_none();
             if Instant::now() + ROUND_PAUSE >= deadline || unreachable {
@@ -240,51 +242,64 @@ impl Client {
                 });
             }
             sleep(ROUND_PAUSE).await;
+            targets = self.targets(None);
         }
-    }
-
-    /// The members to try, each once: `first`, then the configured endpoints.
-    pub(crate) fn targets(&self, first: Option<Arc<MemberSlot>>) -> Vec<CallTarget> {
-        let preferred = self.endpoints.preferred();
-        let numbers = preferred..preferred.wrapping_add(self.endpoints.len());
-        let given = numbers.filter_map(|number| {
-            let slot = Arc::clone(self.endpoints.slot(number)?);
-            Some(CallTarget { slot, number: Some(number) })
-        });
-        let rest =
-            given.filter(|target| first.as_ref().is_none_or(|it| !Arc::ptr_eq(it, &target.slot)));
-        let rest: Vec<CallTarget> = rest.collect();
-        first.map(|slot| CallTarget { slot, number: None }).into_iter().chain(rest).collect()
     }
 
     /// The deadline of one attempt. An unresponsive member must not use up the whole timeout.
-    fn attempt_deadline(&self, target: &CallTarget, deadline: Instant) -> Instant {
+    pub(super) fn attempt_deadline(&self, target: &CallTarget, deadline: Instant) -> Instant {
         let share = self.timeouts.command / u32::try_from(self.endpoints.len()).unwrap_or(1);
-        let share = if target.number.is_some() { share } else { share.min(LEADER_TIMEOUT) };
+        let share = match target.role {
+            Role::Leader => share.min(LEADER_PATIENCE),
+            Role::Configured(_) => share,
+            Role::Balanced if self.endpoints.all().len() == 1 => share,
+            Role::Balanced | Role::Other => share.min(self.timeouts.command / 2),
+        };
         deadline.min(Instant::now() + share)
     }
 
-    /// Directs later calls to other members.
-    pub(crate) fn avoid(&self, target: &CallTarget) {
-        match target.number {
-            Some(number) => self.endpoints.avoid(number),
-            None => {
-                target.slot.set_silent(true);
-                self.context.shard_map.invalidate();
+    /// Sends a call to one member, and records the result for the balancer and the session.
+    pub(super) async fn attempt<T, F>(
+        &self,
+        target: &CallTarget,
+        metadata: &CallMetadata,
+        until: Instant,
+        call: &impl Fn(MemberConnection) -> F,
+    ) -> AttemptResult<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let (load, begun) = (&target.slot.load, Instant::now());
+        let _outstanding = load.begin();
+        let result = send((&target.slot, metadata), until, call).await;
+        let now = Instant::now();
+        match &result {
+            AttemptResult::Done(response) => {
+                load.succeed((target.role == Role::Balanced).then(|| now - begun), now.into_std());
+                if let Role::Configured(number) = target.role {
+                    self.endpoints.prefer(number);
+                }
+                let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
+                if let Some(Ok(token)) = token.map(str::parse) {
+                    self.context.session.merge(token);
+                }
+            }
+            AttemptResult::Failed(status)
+                if error::is_rejection(status) || !try_elsewhere(status) =>
+            {
+                load.succeed(None, now.into_std());
+            }
+            _ => {
+                load.fail(now.into_std());
+                self.avoid(target);
             }
         }
+        result
     }
 }
 
-/// The result of trying every member.
-enum RoundResult<T> {
-    Done(T),
-    /// No member succeeded, but at least one is reachable. Holds the last error.
-    Later(String),
-}
-
 /// Sends a call to one member, logging in as needed.
-async fn attempt<T, F>(
+async fn send<T, F>(
     (slot, metadata): (&MemberSlot, &CallMetadata),
     until: Instant,
     call: &impl Fn(MemberConnection) -> F,
@@ -320,7 +335,7 @@ where
         slot.record_response();
     }
     match outcome {
-        Ok(Ok(response)) => AttemptResult::Done(response.into_inner()),
+        Ok(Ok(response)) => AttemptResult::Done(response),
         Ok(Err(status)) if never_sent(&status) => {
             slot.disconnect().await;
             AttemptResult::NotSent(status.message().to_owned())
@@ -330,7 +345,7 @@ where
                 slot.disconnect().await;
                 return AttemptResult::NotSent(why);
             }
-            if try_elsewhere(&status) && !status.message().starts_with("etcdserver:") {
+            if try_elsewhere(&status) && !error::is_from_server(&status) {
                 slot.disconnect().await;
             }
             AttemptResult::Failed(status)

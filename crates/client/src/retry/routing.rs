@@ -1,19 +1,95 @@
-//! Routes calls to shard leaders and refreshes the shard map in the background.
+//! Orders the members for a call, and discovers members and shards in the background.
 
+use crate::balance::{PROXIED, Policy, ShardMap};
 use crate::client::Client;
 use crate::error::Error;
+use crate::members::metadata::CallMetadata;
 use crate::members::pool::MemberSlot;
-use crate::members::shard_map::{KeyRoute, LeaderMap};
-use cluster::partition::Partition;
+use crate::members::shard_map::{KeyRoute, MemberMap};
 use proto::client::cluster_client::ClusterClient;
+use proto::client::keyspaces_client::KeyspacesClient;
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
-use proto::trimaranpb::{Keyspace, Partition as Parts};
+
+use proto::trimaranpb::ListKeyspacesRequest;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
+use tonic::Response;
+
+/// The member that an attempt is sent to.
+#[derive(Clone, Debug)]
+pub(crate) struct CallTarget {
+    pub(crate) slot: Arc<MemberSlot>,
+    pub(crate) role: Role,
+}
+
+/// Why a member is tried.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Role {
+    /// It leads the shard.
+    Leader,
+    /// A policy has placed the call.
+    Balanced,
+    /// It is the configured endpoint at this position.
+    Configured(usize),
+    /// It was discovered.
+    Other,
+}
 
 impl Client {
+    /// The members to try, each once: `leader`, the preferred endpoint, and the others at random.
+    pub(crate) fn targets(&self, leader: Option<Arc<MemberSlot>>) -> Vec<CallTarget> {
+        let leader = leader.map(|slot| CallTarget { slot, role: Role::Leader });
+        self.with_fallbacks(leader.into_iter().collect())
+    }
+
+    /// The members to try for a call on a key.
+    pub(crate) fn key_targets(&self, route: KeyRoute, needs_leader: bool) -> Vec<CallTarget> {
+        let now = Instant::now();
+        let policy = match self.policy {
+            Some(policy) => policy,
+            None if !needs_leader && !self.plain => Policy::default(),
+            None => return self.targets(route.leader.filter(|it| it.load.is_available(now))),
+        };
+        let holders = match route.holders.iter().any(|it| it.load.is_available(now)) {
+            true => &route.holders,
+            false => self.endpoints.configured(),
+        };
+        let order = self.endpoints.balancer.order(policy, holders, now).into_iter();
+        self.with_fallbacks(order.map(|slot| CallTarget { slot, role: Role::Balanced }).collect())
+    }
+
+    /// Appends the members that `targets` lacks.
+    fn with_fallbacks(&self, mut targets: Vec<CallTarget>) -> Vec<CallTarget> {
+        let endpoints = &self.endpoints;
+        let mut rest = if self.plain { endpoints.configured().to_vec() } else { endpoints.all() };
+        rest.retain(|slot| !targets.iter().any(|target| Arc::ptr_eq(&target.slot, slot)));
+        if rest.len() > 1 {
+            rest = endpoints.balancer.order(Policy::Random, &rest, Instant::now());
+            let preferred = Some(endpoints.preferred());
+            rest.sort_by_key(|it| endpoints.number_of(it) != preferred || !it.load.is_healthy());
+        }
+        targets.extend(rest.into_iter().map(|slot| {
+            let role = endpoints.number_of(&slot).map_or(Role::Other, Role::Configured);
+            CallTarget { slot, role }
+        }));
+        targets
+    }
+
+    /// Directs later calls to other members.
+    pub(crate) fn avoid(&self, target: &CallTarget) {
+        match target.role {
+            Role::Configured(number) => self.endpoints.avoid(number),
+            Role::Leader => {
+                target.slot.set_silent(true);
+                self.context.shard_map.invalidate();
+            }
+            Role::Balanced | Role::Other => {}
+        }
+    }
+
     /// The best-effort route for a key, from the cache.
     pub(crate) fn route(&self, key: &[u8]) -> KeyRoute {
         self.cached_route(key).unwrap_or_default()
@@ -26,7 +102,7 @@ impl Client {
             Some(route) => Ok(route),
             // The keyspace `default` has one shard.
             None if self.plain || self.context.name.is_none() => Ok(KeyRoute::default()),
-            None => Ok(self.fetch_map().await?.route(key)),
+            None => Ok(KeyRoute::of(&*self.fetch_map().await?, key)),
         }
     }
 
@@ -39,46 +115,57 @@ impl Client {
             let client = self.clone();
             tokio::spawn(async move { client.fetch_map().await.map(drop) });
         }
-        map.map(|map| map.route(key))
+        map.map(|map| KeyRoute::of(&map, key))
     }
 
-    async fn fetch_map(&self) -> Result<Arc<LeaderMap>, Error> {
-        let request = MemberListRequest { linearizable: false };
-        let list =
-            |connection| async move { ClusterClient::new(connection).member_list(request).await };
-        let members = self.read(list).await?.members;
-        let reach = |id: u64| {
-            let member = members.iter().find(|member| member.id == id)?;
-            let slot = self.endpoints.at(member.client_urls.first()?)?;
-            if slot.is_silent() {
-                // The address may be unreachable from outside the cluster, or the leader may be down, so no call uses
-                // it until a probe succeeds.
-                tokio::spawn(probe(id, Arc::clone(&slot), self.timeouts.command));
-            }
-            Some(slot)
-        };
+    async fn fetch_map(&self) -> Result<Arc<MemberMap>, Error> {
+        let members = self.discover().await?;
+        let member = |id| members.get(&id).cloned();
         let Some(name) = &self.context.name else {
-            let leader = self.status().await?.leader;
-            let map = LeaderMap { partition: Partition::default(), leaders: vec![reach(leader)] };
+            let status = |connection| async {
+                MaintenanceClient::new(connection).status(StatusRequest {}).await
+            };
+            let leader = member(self.read(status).await?.leader);
+            let map = ShardMap::single(leader, members.into_values().collect());
             return Ok(self.context.shard_map.store(map));
         };
-        let all = self.keyspaces().await?.keyspaces;
+        let list = |connection| async {
+            KeyspacesClient::new(connection).list(ListKeyspacesRequest::default()).await
+        };
+        let all = self.read(list).await?.keyspaces;
         // If the keyspace does not exist, the call itself gets that error.
         let found = all.into_iter().find(|keyspace| keyspace.name == *name);
-        let Keyspace { partition, shards, .. } = found.unwrap_or_default();
-        let Parts { delimiter, depth } = partition.unwrap_or_default();
-        let small = |number: u32| u8::try_from(number).unwrap_or_default();
-        let partition = Partition { delimiter: small(delimiter), depth: small(depth) };
-        let leaders = shards.iter().map(|shard| reach(shard.leader)).collect();
-        Ok(self.context.shard_map.store(LeaderMap { partition, leaders }))
+        Ok(self.context.shard_map.store(ShardMap::of(&found.unwrap_or_default(), member)))
+    }
+
+    /// The voting members by id. There are none behind a proxy: a call that went past it would lose its keyspace.
+    async fn discover(&self) -> Result<BTreeMap<u64, Arc<MemberSlot>>, Error> {
+        let list = |connection| async {
+            let request = MemberListRequest { linearizable: false };
+            let response = ClusterClient::new(connection).member_list(request).await?;
+            let is_direct = !response.metadata().contains_key(PROXIED);
+            Ok(Response::new(if is_direct { response.into_inner().members } else { Vec::new() }))
+        };
+        let voters = self.read(list).await?.into_iter().filter(|member| !member.is_learner);
+        let members: BTreeMap<_, _> = voters
+            .filter_map(|it| Some((it.id, self.endpoints.at(it.client_urls.first()?)?)))
+            .collect();
+        // An address may be unreachable from outside the cluster, or its member may be down, so no call uses it until a
+        // probe succeeds.
+        for (id, slot) in members.iter().filter(|(_, slot)| slot.is_silent()) {
+            let (slot, metadata) = (Arc::clone(slot), self.context.metadata.clone());
+            tokio::spawn(probe(*id, slot, metadata, self.timeouts.command));
+        }
+        self.endpoints.set_members(members.values().cloned().collect());
+        Ok(members)
     }
 }
 
 /// Marks the endpoint as responsive if member `id` answers there.
-async fn probe(id: u64, slot: Arc<MemberSlot>, wait_max: Duration) {
+async fn probe(id: u64, slot: Arc<MemberSlot>, metadata: CallMetadata, wait_max: Duration) {
     let status = async {
         let channel = slot.channel().await.ok()?;
-        MaintenanceClient::new(channel).status(StatusRequest {}).await.ok()
+        MaintenanceClient::new(metadata.on(channel)).status(StatusRequest {}).await.ok()
     };
     let response = timeout(wait_max, status).await.ok().flatten();
     let header = response.and_then(|response| response.into_inner().header);

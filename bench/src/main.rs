@@ -6,7 +6,9 @@ mod scenario;
 
 use clap::{Parser, Subcommand};
 use harness::setup::Setup;
-use scenario::{cost, events, failover, links, peers, protocols, replace, restart, shards, watch};
+use scenario::{
+    balance, cost, events, failover, links, peers, protocols, replace, restart, shards, watch,
+};
 use std::process::ExitCode;
 
 /// Benchmark Trimaran and etcd. Use an otherwise idle machine.
@@ -40,6 +42,8 @@ enum Command {
     Replace(replace::Args),
     /// Compare a keyspace of many shards with one of a single shard
     Shards(shards::Args),
+    /// Measure weak reads, the load-balancing policies and the proxy
+    Balance(balance::Args),
     /// Run the load generator against any server with etcd's API
     Load(load::plan::Plan),
     /// Kill one server of a running cluster and measure the write outage
@@ -59,6 +63,7 @@ fn main() -> ExitCode {
         Command::Protocols(args) => protocols::run(&setup, args),
         Command::Replace(args) => replace::run(&setup, args),
         Command::Shards(args) => shards::run(&setup, args),
+        Command::Balance(args) => balance::run(&setup, args),
         Command::Load(plan) => load::run::command(plan),
         Command::Gap(args) => load::gap::command(args),
     })

@@ -1,5 +1,6 @@
 //! One module for each command of `bench`. It may use `harness` and `load`.
 
+pub(crate) mod balance;
 pub(crate) mod cost;
 pub(crate) mod events;
 pub(crate) mod failover;

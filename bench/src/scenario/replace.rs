@@ -1,18 +1,18 @@
 //! Measures how long it takes to restore the replicas of a lost node that held a gibibyte, and the effect on latency.
 
 use crate::harness::cluster::client;
+use crate::harness::dev::{Dev, DevNode};
 use crate::harness::results::Target;
-use crate::harness::setup::{LoadFlags, Setup, work_dir};
+use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::gap::send_signal;
 use crate::load::plan::Plan;
 use crate::load::run::measure;
 use rustix::process::Signal;
 use serde_json::Value;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
-use xtask::{Result, shell};
+use xtask::Result;
 
 /// How long the cluster waits before it replaces a node.
 const GRACE: Duration = Duration::from_secs(10);
@@ -26,40 +26,12 @@ pub(crate) struct Args {
     load: LoadFlags,
 }
 
-/// A `trimaran dev` cluster, which is deleted on drop.
-struct Dev {
-    trimaran: PathBuf,
-    dir: PathBuf,
-}
-
-impl Dev {
-    fn run(&self, args: &str) -> Result<String> {
-        let mut command = Command::new(&self.trimaran);
-        shell::capture(command.args(["dev", "--dir"]).arg(&self.dir).args(args.split(' ')))
-    }
-}
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _ = self.run("stop");
-        let _ = self.run("rm");
-    }
-}
-
-/// The name, process id and endpoint in a line of `dev ps`.
-fn parse_node(line: &str) -> Option<(&str, u32, &str)> {
-    let mut columns = line.split_whitespace();
-    Some((columns.next()?, columns.nth(1)?.parse().ok()?, columns.next()?))
-}
-
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
-    let dev = Dev { trimaran: setup.trimaran()?, dir: work_dir()?.join("replace") };
     let flags = format!("--with replace-after={GRACE:?} --with quota-backend-bytes=8589934592");
-    dev.run(&format!("-d --direct --ports auto -n 4 {flags}"))?;
-    let listing = dev.run("ps")?;
-    let mut nodes: Vec<_> = listing.lines().filter_map(parse_node).collect();
-    let (victim, pid, _) = nodes.pop().ok_or("`dev ps` lists no node")?;
-    let endpoints = nodes.iter().map(|node| node.2).collect::<Vec<_>>().join(",");
+    let dev = Dev::start(setup, "replace", &format!("--direct -n 4 {flags}"))?;
+    let mut nodes = dev.nodes()?;
+    let DevNode { name: victim, pid, .. } = nodes.pop().ok_or("`dev ps` lists no node")?;
+    let endpoints = nodes.iter().map(|node| node.endpoint.as_str()).collect::<Vec<_>>().join(",");
     client(&dev.trimaran, &endpoints, "keyspace create data --shards 12 --replicas 3")?;
     let load = args.load.over("put --keyspace data --keys 1400000 --val-size 1024 --seconds 40");
     let puts =
@@ -73,7 +45,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     thread::sleep(GRACE - Duration::from_secs(1));
     let (restored, during) = thread::scope(|scope| {
         let during = scope.spawn(|| puts(&rate));
-        (wait_until_restored(&dev.trimaran, &endpoints, victim), during.join())
+        (wait_until_restored(&dev.trimaran, &endpoints, &victim), during.join())
     });
     let during = during.map_err(|_| "the load generator panicked")??;
     print!("during the replacement:\n{during}");

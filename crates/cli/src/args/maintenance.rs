@@ -178,8 +178,12 @@ pub(crate) enum BenchCommand {
     Get {
         #[command(flatten)]
         load: BenchArgs,
-        /// Use serializable reads, which may be stale
-        #[arg(long)]
+        /// Consistency of the reads: linearizable, session, bounded=TIME or eventual, or a list such as
+        /// linearizable<20ms,eventual
+        #[arg(long, value_name = "LEVELS", default_value = "linearizable")]
+        consistency: client::Consistency,
+        /// The same as --consistency eventual
+        #[arg(long, conflicts_with = "consistency")]
         serializable: bool,
     },
 }
@@ -193,6 +197,10 @@ pub(crate) struct BenchArgs {
     /// Requests per second; latency counts from the scheduled time [default: as fast as possible]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     pub(crate) rate: Option<u64>,
+    /// Choose a node for each request: random, round-robin, least-outstanding, two-choices or nearest [default: each
+    /// connection stays with one endpoint]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) policy: Option<client::Policy>,
     /// Duration of the measurement
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seconds: u64,

@@ -36,12 +36,12 @@ Network:
 
 Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node only):
   put, get, del, watch, lease, compaction, status, doctor, events, endpoint, alarm,
-  member, move-leader, keyspace, shard, node, defrag, check, version
+  member, move-leader, keyspace, shard, node, defrag, check, bench, version
 ";
 
 /// The client commands that the prompt accepts. Those that need stdin report an error themselves.
 const CLIENT_COMMANDS: &str = "put get del watch txn lease compaction alarm move-leader status doctor \
-    endpoint member events keyspace node shard defrag check version";
+    endpoint member events keyspace node shard defrag check bench version";
 
 const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";
 
@@ -198,7 +198,11 @@ pub(super) async fn client_command(
         let known = actions::client_args(&nodes);
         (args.client.endpoints, args.client.tls) = (known.endpoints, known.tls);
     }
-    let context = ClientContext::resolve(&args.client, &env::ProcessEnv)?;
+    let mut context = ClientContext::resolve(&args.client, &env::ProcessEnv)?;
+    if only.is_some() {
+        // It would otherwise discover the other members.
+        context.client = context.client.plain();
+    }
     WATCHING.store(true, Ordering::Relaxed);
     let ended = tokio::select! {
         ended = command::run(&args.command, &context, out, Stdin::Taken) => ended,

@@ -21,6 +21,18 @@ fn puts_and_gets_are_answered_and_counted() {
     let seen: Value = serde_json::from_str(&output).expect("a line of JSON");
     // What is late is not left out, so the count does not depend on the machine.
     assert_eq!(seen["operations"], 123, "{output}");
+
+    let spread = ["bench", "get", "--rate=90", "--policy=round-robin", "--consistency=bounded=1m"];
+    let output = run(&[&spread, &common[..]].concat()).ok();
+    let seen: Value = serde_json::from_str(&output).expect("a line of JSON");
+    let shares = ["n1", "n2", "n3"].map(|node| seen["nodes"][node].as_u64().unwrap_or_default());
+    // The writes that come first are not counted.
+    assert!(shares.iter().sum::<u64>() == 90 && !shares.contains(&0), "{output}");
+    assert_eq!(
+        seen["levels"].as_object().map(|levels| levels.values().filter_map(Value::as_u64).sum()),
+        Some(90),
+        "{output}"
+    );
 }
 
 #[test]

@@ -1,13 +1,14 @@
 //! `bench`: measures the throughput and latency of puts or gets.
 
+use super::shares::{Counts, Shares, percentages};
 use super::{LoadStats, Workload};
 use crate::args::{BenchArgs, BenchCommand};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{Format, Lines};
-use client::Client;
 use client::wire::{PutRequest, RangeRequest};
+use client::{Client, Consistency};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,37 +30,44 @@ pub(crate) async fn run(
     };
     // Report an unreachable cluster before measuring.
     context.client.status().await?;
-    let clients = clients(args, context)?;
+    let members = context.client.members().await.map(|known| known.members).unwrap_or_default();
+    let (clients, shares) = (clients(args, context)?, Arc::new(Shares::default()));
     let BenchArgs { keys, val_size, .. } = *args;
-    let put = {
+    let put = |shares: Arc<Shares>| {
         let (clients, value) = (Arc::clone(&clients), bytes::Bytes::from(vec![b'x'; val_size]));
         move |number: u64| {
-            let (client, value) = (pick(&clients, number), value.clone());
+            let (client, value, shares) =
+                (pick(&clients, number), value.clone(), Arc::clone(&shares));
             let request = PutRequest { key: key(number % keys), value, ..PutRequest::default() };
-            async move { client.put(request).await.map(drop) }
+            async move { client.put(request).await.map(|put| shares.add(put.header.as_ref(), None)) }
         }
     };
     let time = Duration::from_secs(args.seconds);
     let load = Workload { clients: args.clients, rate: args.rate, time };
-    let stats = match command {
-        BenchCommand::Put(_) => load.run(put).await?,
-        BenchCommand::Get { serializable, .. } => {
+    let stats = match *command {
+        BenchCommand::Put(_) => load.run(put(Arc::clone(&shares))).await?,
+        BenchCommand::Get { serializable, consistency, .. } => {
             note!("writing {keys} keys to read");
-            fill(args, put).await?;
-            let serializable = *serializable;
+            fill(args, put(Arc::default())).await?;
+            let levels = if serializable { Consistency::EVENTUAL } else { consistency };
+            let shares = Arc::clone(&shares);
             let get = move |number: u64| {
-                let client = pick(&clients, number);
-                let key = key(number % keys);
-                let request = RangeRequest { key, serializable, ..RangeRequest::default() };
-                async move { client.range(request).await.map(drop) }
+                let (client, shares) = (pick(&clients, number), Arc::clone(&shares));
+                let request = RangeRequest { key: key(number % keys), ..RangeRequest::default() };
+                async move {
+                    let (response, served) = client.range_at(request, levels).await?;
+                    shares.add(response.header.as_ref(), Some(served.level));
+                    Ok(())
+                }
             };
             load.run(get).await?
         }
     };
+    let shares = [("nodes", shares.nodes(&members)), ("levels", shares.levels())];
     let text = if context.format == Format::Lines(Lines::Json) {
-        json(name, &stats, time)
+        json(name, &stats, time, &shares)
     } else {
-        text(name, &stats, time)
+        text(name, &stats, time, &shares)
     };
     write(out, text)?;
     match stats.failed.keys().next() {
@@ -94,8 +102,12 @@ where
     Ok(())
 }
 
-/// Clients with separate connections, assigned to the endpoints round-robin.
+/// One client that balances by the policy. Without a policy, clients with separate connections, assigned to the
+/// endpoints round-robin.
 fn clients(args: &BenchArgs, context: &ClientContext) -> Result<Arc<[Client]>, Failure> {
+    if let Some(policy) = args.policy {
+        return Ok(Arc::new([context.client.clone().with_policy(policy)]));
+    }
     let endpoints = context.endpoints.iter().cycle();
     let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);
     let client = |endpoint: &String| {
@@ -121,7 +133,7 @@ fn per_second(stats: &LoadStats, time: Duration) -> f64 {
     stats.took.len() as f64 / time.as_secs_f64()
 }
 
-fn text(name: &str, stats: &LoadStats, time: Duration) -> String {
+fn text(name: &str, stats: &LoadStats, time: Duration, shares: &[(&str, Counts)]) -> String {
     let quantile = |(name, at): (&str, f64)| {
         format!("{name} {:.2} ms", stats.took.value_at_quantile(at) as f64 / 1e6)
     };
@@ -135,15 +147,18 @@ fn text(name: &str, stats: &LoadStats, time: Duration) -> String {
     for (why, count) in &stats.failed {
         text.push_str(&format!("    {count} x {why}\n"));
     }
+    for (name, counts) in shares {
+        text.extend(percentages(counts).map(|line| format!("  {name:<10}  {line}\n")));
+    }
     text
 }
 
-fn json(name: &str, stats: &LoadStats, time: Duration) -> String {
+fn json(name: &str, stats: &LoadStats, time: Duration, shares: &[(&str, Counts)]) -> String {
     let quantile = |(name, at): (&str, f64)| {
         (name.to_owned(), json!(stats.took.value_at_quantile(at) as f64 / 1e3))
     };
     let latency: serde_json::Map<_, _> = QUANTILES.map(quantile).into_iter().collect();
-    let object = json!({
+    let mut object = json!({
         "bench": name,
         "seconds": time.as_secs(),
         "operations": stats.took.len(),
@@ -151,5 +166,8 @@ fn json(name: &str, stats: &LoadStats, time: Duration) -> String {
         "latency_us": latency,
         "errors": stats.errors(),
     });
+    if let Some(fields) = object.as_object_mut() {
+        fields.extend(shares.iter().map(|(name, counts)| ((*name).to_owned(), json!(counts))));
+    }
     format!("{object}\n")
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bench;
 pub(crate) mod check;
+mod shares;
 
 use crate::failure::Failure;
 use crate::output::note;
@@ -77,9 +78,9 @@ impl Workload {
             tokio::spawn(async move {
                 let mut stats = LoadStats::default();
                 while let Some((number, due)) = self.next(began, &next) {
-                    tokio::time::sleep_until(due.into()).await;
+                    let start = wait_until(due).await;
                     let outcome = request(number).await;
-                    stats.add(due.elapsed(), outcome);
+                    stats.add(start.elapsed(), outcome);
                 }
                 stats
             })
@@ -115,6 +116,16 @@ impl Workload {
             note!("{} requests, {left} s left", next.load(Ordering::Relaxed));
         }
     }
+}
+
+/// Returns the time from which a request's latency counts. If it is overdue, it has waited for a free client, which
+/// counts. Otherwise only the timer is late, by up to a millisecond, which does not.
+async fn wait_until(due: Instant) -> Instant {
+    if due <= Instant::now() {
+        return due;
+    }
+    tokio::time::sleep_until(due.into()).await;
+    Instant::now()
 }
 
 #[cfg(test)]

@@ -1,0 +1,54 @@
+//! A `trimaran dev` cluster, for scenarios that need its faults or more than three nodes.
+
+use super::setup::{Setup, work_dir};
+use std::path::PathBuf;
+use std::process::Command;
+use xtask::{Result, shell};
+
+/// Dropping it stops the nodes and deletes their data.
+pub(crate) struct Dev {
+    pub(crate) trimaran: PathBuf,
+    dir: PathBuf,
+}
+
+/// A running node in the output of `dev ps`.
+pub(crate) struct DevNode {
+    pub(crate) name: String,
+    pub(crate) pid: u32,
+    pub(crate) endpoint: String,
+    pub(crate) leads: bool,
+}
+
+impl Dev {
+    /// Starts a cluster on free ports, with these further flags of `trimaran dev`.
+    pub(crate) fn start(setup: &Setup, name: &str, flags: &str) -> Result<Self> {
+        let dev = Self { trimaran: setup.trimaran()?, dir: work_dir()?.join(name) };
+        dev.run(&format!("-d --ports auto {flags}"))?;
+        Ok(dev)
+    }
+
+    pub(crate) fn run(&self, args: &str) -> Result<String> {
+        let mut command = Command::new(&self.trimaran);
+        shell::capture(command.args(["dev", "--dir"]).arg(&self.dir).args(args.split(' ')))
+    }
+
+    pub(crate) fn nodes(&self) -> Result<Vec<DevNode>> {
+        let parse = |line: &str| {
+            let mut columns = line.split_whitespace().map(str::to_owned);
+            let (name, pid) = (columns.next()?, columns.nth(1)?.parse().ok()?);
+            Some(DevNode { name, pid, endpoint: columns.next()?, leads: columns.nth(1).is_some() })
+        };
+        Ok(self.run("ps")?.lines().filter_map(parse).collect())
+    }
+
+    pub(crate) fn follower(&self) -> Result<DevNode> {
+        Ok(self.nodes()?.into_iter().rfind(|node| !node.leads).ok_or("no node is a follower")?)
+    }
+}
+
+impl Drop for Dev {
+    fn drop(&mut self) {
+        let _ = self.run("stop");
+        let _ = self.run("rm");
+    }
+}

@@ -1,0 +1,78 @@
+//! Runs `trimaran proxy` and `etcd grpc-proxy` in front of a cluster, and compares their CPU time per call.
+
+use crate::harness::cluster::{Cluster, System, client};
+use crate::harness::results::Target;
+use crate::harness::setup::Setup;
+use crate::load::plan::Plan;
+use crate::load::run::measure;
+use crate::load::stats::report::Report;
+use std::fs::File;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use xtask::Result;
+
+/// The gets are linearizable, because etcd's proxy answers serializable ones from a cache.
+const LOADS: [(&str, &str); 3] =
+    [("get", "get"), ("put", "put"), ("get, 1000/s", "get --rate 1000")];
+
+/// A proxy process, which is killed on drop.
+pub(super) struct Proxy {
+    child: Child,
+    endpoint: String,
+}
+
+impl Proxy {
+    pub(super) fn ours(setup: &Setup, cluster: &Cluster) -> Result<Self> {
+        Self::start(setup, cluster, &setup.trimaran()?, "proxy --listen")
+    }
+
+    fn start(setup: &Setup, cluster: &Cluster, program: &Path, args: &str) -> Result<Self> {
+        let endpoint = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let log = File::create(cluster.dir.join("proxy.log"))?;
+        let mut command = Command::new(program);
+        command.args(args.split(' ')).args([
+            &endpoint,
+            "--endpoints",
+            &cluster.endpoints().join(","),
+        ]);
+        command.current_dir(&cluster.dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let (proxy, trimaran) = (Self { child: command.spawn()?, endpoint }, setup.trimaran()?);
+        cluster.wait("serve through a proxy", || {
+            client(&trimaran, &proxy.endpoint, "get ready").ok()
+        })?;
+        Ok(proxy)
+    }
+
+    /// Runs the load generator, a client that knows nothing of balancing. The CPU time is that of the proxy.
+    pub(super) fn load(&self, args: &str) -> Result<Report> {
+        let (endpoint, pid) = (&self.endpoint, self.child.id());
+        measure(&Plan::from_args(&format!(
+            "{args} --endpoints {endpoint} --pids {pid} --keys 1000 --preload"
+        ))?)
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+pub(super) fn compare(setup: &Setup, seconds: u64) -> Result {
+    let cluster = Cluster::start(setup, System::Trimaran)?;
+    println!("\nCPU of the proxy per call in µs, both in front of the same Trimaran cluster");
+    println!("{:<14}{:>10}{:>10}{:>8}", "", "trimaran", "etcd", "errors");
+    for (name, load) in LOADS {
+        let load = format!("{load} --seconds {seconds}");
+        let ours = Proxy::ours(setup, &cluster)?.load(&load)?;
+        let etcd = Proxy::start(setup, &cluster, &setup.etcd()?, "grpc-proxy start --listen-addr");
+        let etcd = etcd?.load(&load)?;
+        let (errors, ours, etcd) =
+            (ours.errors + etcd.errors, ours.server_cpu_us, etcd.server_cpu_us);
+        let verdict = Target::AtMost(0.5).verdict(ours / etcd);
+        println!("{name:<14}{ours:>10.1}{etcd:>10.1}{errors:>8}  ratio {verdict}");
+    }
+    Ok(())
+}

@@ -1,0 +1,60 @@
+//! Counts which nodes answered the requests of `bench`, and at which consistency levels.
+
+use client::Level;
+use client::wire::{Member, ResponseHeader};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The number of responses for each name.
+pub(super) type Counts = BTreeMap<String, u64>;
+
+/// The counts of one run, shared by its clients.
+#[derive(Default)]
+pub(super) struct Shares(Mutex<Tally>);
+
+#[derive(Default)]
+struct Tally {
+    by_member: BTreeMap<u64, u64>,
+    /// There are as many entries as the levels that were asked for.
+    by_level: Vec<(Level, u64)>,
+}
+
+impl Shares {
+    /// Counts a response. Its header names the node, also behind a proxy. A write has no level.
+    pub(super) fn add(&self, header: Option<&ResponseHeader>, level: Option<Level>) {
+        let mut tally = self.tally();
+        *tally.by_member.entry(header.map_or(0, |it| it.member_id)).or_default() += 1;
+        let Some(level) = level else { return };
+        match tally.by_level.iter_mut().find(|(known, _)| *known == level) {
+            Some((_, count)) => *count += 1,
+            None => tally.by_level.push((level, 1)),
+        }
+    }
+
+    /// The counts of all `members` by name, and of other nodes by id.
+    pub(super) fn nodes(&self, members: &[Member]) -> Counts {
+        let named = || members.iter().filter(|member| !member.name.is_empty());
+        let mut counts: Counts = named().map(|member| (member.name.clone(), 0)).collect();
+        for (id, count) in &self.tally().by_member {
+            let name = named().find(|member| member.id == *id).map(|member| member.name.clone());
+            *counts.entry(name.unwrap_or_else(|| format!("{id:x}"))).or_default() += count;
+        }
+        counts
+    }
+
+    pub(super) fn levels(&self) -> Counts {
+        self.tally().by_level.iter().map(|(level, count)| (level.to_string(), *count)).collect()
+    }
+
+    fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// `n1 75.0 %, n2 25.0 %`; `None` if nothing was counted.
+pub(super) fn percentages(counts: &Counts) -> Option<String> {
+    let all = counts.values().sum::<u64>() as f64;
+    let share =
+        |(name, count): (&String, &u64)| format!("{name} {:.1} %", 100.0 * *count as f64 / all);
+    (all > 0.0).then(|| counts.iter().map(share).collect::<Vec<_>>().join(", "))
+}

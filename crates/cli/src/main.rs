@@ -38,7 +38,7 @@ fn main() -> ExitCode {
 /// not mix with theirs.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
-        Some((first, rest)) if first == "server" => server::run(rest),
+        Some((first, rest)) if first == "server" => server::run(rest, dev::network::relay::start),
         Some((first, rest)) if first == "dev" => dev::run(rest),
         Some((first, rest)) if first == "sim" => sim::run(rest),
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),

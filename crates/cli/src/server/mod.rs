@@ -1,4 +1,4 @@
-//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help`, `os`, and the relay of `dev`.
+//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help` and `os`.
 
 mod auto_tls;
 mod banner;
@@ -10,7 +10,6 @@ mod log;
 mod serve;
 
 use crate::args::env;
-use crate::dev::network::relay;
 use crate::failure::Failure;
 use crate::help;
 pub(crate) use config::restored;
@@ -19,8 +18,13 @@ use flags::{ServerArgs, unsupported};
 use server::config::ServerConfig;
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::Path;
 
-pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
+/// `start_relay` gets the value of `--dev-relay` and the node's name. Its result is dropped when the node has stopped.
+pub(crate) fn run<R>(
+    words: &[OsString],
+    start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
+) -> Result<(), Failure> {
     let words = unsupported::with_two_dashes(words);
     unsupported::refuse_flags(&words)?;
     let args = help::parse::<ServerArgs>(&words)?;
@@ -36,8 +40,8 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     if let Some(guardian) = &args.die_with {
         guard::die_with(guardian)?;
     }
-    let start_relay = |dir| relay::start(dir, &resolved.config.name);
-    let _relay = args.dev_relay.as_deref().map(start_relay).transpose()?;
+    let relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &resolved.config.name));
+    let _relay = relay.transpose()?;
     let _flush = log::start(&resolved.log_level)?;
     for name in unsupported::unknown_variables(&env::ProcessEnv) {
         tracing::warn!(name, "ignored an environment variable that matches no flag");

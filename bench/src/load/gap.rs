@@ -4,8 +4,8 @@
 //! knows a leader. The outage lasts from the signal until a put that started after it is acknowledged.
 
 use super::plan::endpoint;
+use client::Client;
 use client::wire::PutRequest;
-use client::{Client, Timeouts};
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -39,8 +39,8 @@ pub(crate) fn command(args: &Args) -> Result {
 }
 
 pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<Duration> {
-    let timeouts = Timeouts { dial: PUT_TIMEOUT, command: PUT_TIMEOUT };
-    let connect = |endpoint| Ok(Client::connect(&[endpoint], timeouts)?.plain());
+    let builder = |endpoint| Client::builder([endpoint]).timeout(PUT_TIMEOUT);
+    let connect = |endpoint| Ok(builder(endpoint).connect_timeout(PUT_TIMEOUT).build()?.plain());
     let clients = endpoints.iter().map(connect).collect::<Result<Vec<_>>>()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -101,7 +101,7 @@ impl Writer {
             let (key, start) = (format!("gap/{:010}", self.next_key).into(), Instant::now());
             let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
             let put =
-                async move { client.put(request).await.ok().map(|_| (start, Instant::now())) };
+                async move { client.send_put(request).await.ok().map(|_| (start, Instant::now())) };
             self.puts.spawn(put);
         }
     }

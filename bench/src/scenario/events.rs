@@ -8,8 +8,8 @@ use crate::harness::setup::Setup;
 use crate::load::run::block_on;
 use crate::load::stats::cpu;
 use crate::load::watchers::stream::{WatchStream, prefix};
+use client::Client;
 use client::wire::{PutRequest, WatchCreateRequest};
-use client::{Client, Timeouts};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -89,7 +89,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
 fn measure(cluster: &Cluster, workload: Workload, seconds: u64) -> Result<Figures> {
     let endpoint = &cluster.leader()?.endpoint;
     block_on(async {
-        let client = Client::connect(&[endpoint], Timeouts::default())?.plain();
+        let client = Client::new([endpoint])?.plain();
         match workload {
             Workload::Keys => keys(&client, endpoint, &cluster.pids(), seconds).await,
             Workload::Prefixes => prefixes(&client, endpoint).await,
@@ -221,7 +221,7 @@ async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<
 /// Writes 256 bytes and returns the revision.
 async fn put(client: &Client, key: String) -> Result<i64> {
     let put = PutRequest { key: key.into(), value: vec![b'v'; 256].into(), ..Default::default() };
-    Ok(client.put(put).await?.header.unwrap_or_default().revision)
+    Ok(client.send_put(put).await?.header.unwrap_or_default().revision)
 }
 
 fn key(number: usize) -> String {

@@ -114,7 +114,9 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let text = error.to_string();
         match error {
-            client::Error::BadEndpoint { .. } => Self::arguments(text),
+            client::Error::BadEndpoint { .. } | client::Error::BadSetting { .. } => {
+                Self::arguments(text)
+            }
             client::Error::Login { .. } => Self::connection(text),
             client::Error::Unreachable { .. } => {
                 let hint = match text.contains("certificate") {
@@ -127,6 +129,9 @@ impl From<client::Error> for Failure {
             }
             client::Error::UnknownOutcome { .. } => Self::error(format!(
                 "{text}\n  try: read the key to check the outcome before you retry"
+            )),
+            client::Error::ConsistencyNotMet { .. } => Self::error(format!(
+                "{text}\n  try: a longer limit, or a weaker level at the end of --consistency"
             )),
             client::Error::Scattered => Self::error(format!(
                 "{text}\n  try: a keyspace of one shard, or one created with --partition /"

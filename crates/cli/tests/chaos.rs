@@ -13,8 +13,8 @@
 
 mod harness;
 
+use client::Client;
 use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Timeouts};
 use harness::{Cluster, Node, PATIENCE, command, send, wait_until};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -219,9 +219,9 @@ async fn count(number: u64, shared: Arc<Shared>) {
     for turn in 0u64.. {
         let endpoints = shared.endpoints.read().expect("nobody panics here").clone();
         let hurried = shared.hurried.load(Ordering::Relaxed);
-        let calm = Timeouts { dial: PATIENCE, command: PATIENCE };
-        let timeouts = if hurried { Timeouts::default() } else { calm };
-        let client = Client::connect(&endpoints, timeouts).expect("endpoints are fine");
+        let timeout = if hurried { Duration::from_secs(5) } else { PATIENCE };
+        let client =
+            Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine");
         let clients = [client.clone(), client.in_keyspace(NAME).expect("a name")];
         for step in turn * BURST..(turn + 1) * BURST {
             if shared.stop.load(Ordering::Relaxed) {
@@ -249,7 +249,7 @@ async fn add(client: &Client, name: &str, known: &mut Known) -> bool {
         value: value.to_string().into(),
         ..PutRequest::default()
     };
-    let done = client.put(put).await.is_ok();
+    let done = client.send_put(put).await.is_ok();
     let generation = known.generation + u64::from(!done);
     *known = Known { generation, value: if done { value } else { 0 } };
     done
@@ -257,7 +257,7 @@ async fn add(client: &Client, name: &str, known: &mut Known) -> bool {
 
 async fn look(client: &Client, name: &str, known: &Known) -> bool {
     let request = RangeRequest { key: name.to_owned().into(), ..RangeRequest::default() };
-    let Ok(answer) = client.range(request).await else { return false };
+    let Ok(answer) = client.send_range(request).await else { return false };
     let seen = answer.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
     let seen: u64 = seen.map_or(0, |text| text.parse().expect("a number that was written"));
     assert_eq!(seen, known.value, "{name} is not what was written last");

@@ -3,7 +3,7 @@
 
 mod harness;
 
-use client::{Client, Timeouts};
+use client::Client;
 use harness::{PATIENCE, Running, command, directory, text, wait_until};
 use rustix::process::{Resource, getrlimit};
 use std::io::{ErrorKind, Read, Write};
@@ -72,8 +72,10 @@ impl Server {
     }
 
     fn client(&self) -> Client {
-        let patient = Timeouts { dial: PATIENCE, command: PATIENCE };
-        Client::connect(&[format!("127.0.0.1:{}", self.port)], patient).expect("an endpoint")
+        Client::builder([format!("127.0.0.1:{}", self.port)])
+            .timeout(PATIENCE)
+            .build()
+            .expect("an endpoint")
     }
 
     /// A connection that has begun and does nothing more; `None` if it was closed.
@@ -104,7 +106,7 @@ fn put(runtime: &Runtime, client: &Client, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..Default::default()
     };
-    let done = runtime.block_on(client.put(request)).expect("it is served");
+    let done = runtime.block_on(client.send_put(request)).expect("it is served");
     done.header.expect("a header").revision
 }
 
@@ -181,7 +183,7 @@ fn what_is_taken_is_named_and_left_alone() {
     let _again = Running::start(again);
     wait_until("it starts on what it had", || {
         let range = client::wire::RangeRequest { key: "k".into(), ..Default::default() };
-        let found = runtime.block_on(server.client().range(range));
+        let found = runtime.block_on(server.client().send_range(range));
         found.is_ok_and(|found| found.count == 1)
     });
 }

@@ -5,9 +5,9 @@
 
 mod harness;
 
+use client::Client;
 use client::mvccpb::KeyValue;
 use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Timeouts};
 use harness::{Cluster, Node, PATIENCE, send, wait_until};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
@@ -82,13 +82,12 @@ fn one_round(
 
 /// All keys, as one node gives them; serializable asks nobody else.
 async fn everything(node: &Node, serializable: bool) -> Result<Acknowledged, client::Error> {
-    let timeouts = Timeouts { dial: PATIENCE, command: PATIENCE };
-    let client = Client::connect(&[&node.endpoint], timeouts)?.plain();
+    let client = Client::builder([&node.endpoint]).timeout(PATIENCE).build()?.plain();
     let key = b"w".to_vec().into();
     let range_end = b"x".to_vec().into();
     let request = RangeRequest { key, range_end, serializable, ..RangeRequest::default() };
     let pair = |kv: KeyValue| (kv.key.to_vec(), kv.value.to_vec());
-    Ok(client.range(request).await?.kvs.into_iter().map(pair).collect())
+    Ok(client.send_range(request).await?.kvs.into_iter().map(pair).collect())
 }
 
 fn missing(acknowledged: &Acknowledged, found: &Acknowledged) -> Vec<String> {
@@ -148,7 +147,7 @@ impl Writers {
 }
 
 async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Acknowledged {
-    let client = Client::connect(&endpoints, Timeouts::default()).expect("endpoints are fine");
+    let client = Client::new(&endpoints).expect("endpoints are fine");
     let mut acknowledged = Acknowledged::new();
     for number in 0u64.. {
         if shared.stop.load(Ordering::Relaxed) {
@@ -165,7 +164,7 @@ async fn write(name: String, endpoints: Vec<String>, shared: Arc<Shared>) -> Ack
             },
         );
         // Whatever has no answer may be there or not: each key is written once.
-        if client.put(request).await.is_ok() {
+        if client.send_put(request).await.is_ok() {
             shared.note(begun);
             acknowledged.insert(key, value);
         }

@@ -7,8 +7,8 @@
 
 mod harness;
 
+use client::Client;
 use client::wire::PutRequest;
-use client::{Client, Timeouts};
 use cluster::partition::shard;
 use harness::{Cluster, Node, command, send, wait_until};
 use rustix::process::Signal;
@@ -56,11 +56,12 @@ fn keys() -> Vec<String> {
 
 /// How long it takes from `since` on until a write is acknowledged that is sent after that.
 async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duration {
-    let timeouts = Timeouts { dial: Duration::from_secs(1), command: Duration::from_secs(5) };
-    let client = Client::connect(&endpoints, timeouts).expect("endpoints are fine").plain();
+    let timeout = Duration::from_secs(5);
+    let client =
+        Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine").plain();
     let client = client.in_keyspace(NAME).expect("a name");
     let put = PutRequest { key: key.into(), value: b"v".to_vec().into(), ..PutRequest::default() };
-    while client.put(put.clone()).await.is_err() {
+    while client.send_put(put.clone()).await.is_err() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     since.elapsed()

@@ -1,4 +1,4 @@
-//! Constructs and configures a [`Client`].
+//! Holds the state of a [`Client`], and derives clients from it.
 
 use crate::balance::{Policy, SessionState};
 use crate::error::Error;
@@ -15,15 +15,20 @@ use std::sync::Arc;
 /// The keyspace that every cluster has.
 const DEFAULT: &str = "default";
 
-/// A client of one cluster. Cheap to clone; clones share their connections.
+/// A client of one cluster. Cheap to clone; clones share their connections and their session.
+///
+/// Its calls need a Tokio runtime. Start with [`Client::new`] or [`Client::builder`], then [`Client::put`],
+/// [`Client::get`], [`Client::delete`], [`Client::txn`], [`Client::watch`], [`Client::lease`], [`Client::lock`] and
+/// [`Client::campaign`].
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) timeouts: Timeouts,
     pub(crate) context: Arc<KeyspaceContext>,
+    pub(crate) session: Arc<SessionState>,
     /// See [`Client::plain`].
     pub(crate) plain: bool,
-    /// See [`Client::with_policy`].
+    /// See [`Builder::policy`](crate::Builder::policy).
     pub(crate) policy: Option<Policy>,
     /// The levels of reads that name none.
     pub(crate) consistency: Consistency,
@@ -37,50 +42,37 @@ pub(crate) struct KeyspaceContext {
     pub(crate) metadata: CallMetadata,
     pub(crate) shard_map: ShardMapCache,
     pub(crate) writers: Writers,
-    pub(crate) session: Arc<SessionState>,
 }
 
 impl Client {
-    /// A client of the cluster behind `endpoints` (`host:port`, with or without
-    /// `http://` or `https://`). Connections are opened when they are first needed.
-    pub fn connect<S: AsRef<str>>(endpoints: &[S], timeouts: Timeouts) -> Result<Self, Error> {
-        Self::connect_with(endpoints, timeouts, Transport::default())
-    }
-
-    /// Like [`Client::connect`], with explicit TLS settings.
-    pub fn connect_with<S: AsRef<str>>(
-        endpoints: &[S],
+    pub(crate) fn of(
+        endpoints: &[String],
         timeouts: Timeouts,
         transport: Transport,
     ) -> Result<Self, Error> {
         let endpoints = Arc::new(Endpoints::new(endpoints, &timeouts, transport)?);
-        let (context, consistency) = Default::default();
-        Ok(Self { endpoints, timeouts, context, plain: false, policy: None, consistency })
+        let (context, session, consistency) = Default::default();
+        Ok(Self { endpoints, timeouts, context, session, plain: false, policy: None, consistency })
     }
 
-    /// Spreads all calls on keys by `policy`. Without one, writes and linearizable reads go to the shard's leader, and
-    /// weaker reads are spread by [`Policy::TwoChoices`].
-    #[must_use]
-    pub fn with_policy(self, policy: Policy) -> Self {
-        Self { policy: Some(policy), ..self }
-    }
-
-    /// Sets the levels of reads that name none. The default is linearizable.
-    #[must_use]
-    pub fn with_consistency(self, consistency: impl Into<Consistency>) -> Self {
-        Self { consistency: consistency.into(), ..self }
-    }
-
-    /// What this client and its clones have written and read in their keyspace; `None` before the first response, and
-    /// from etcd.
+    /// What this client and its clones have written and read; `None` before the first response, and from etcd. It
+    /// converts to and from text with `to_string` and `parse`.
     #[must_use]
     pub fn session_token(&self) -> Option<SessionToken> {
-        self.context.session.token()
+        self.session.token()
     }
 
-    /// Continues the session of another client: `session` reads then see everything that it had seen.
+    /// Continues the session of another client: `session` reads of this client and its clones then see everything
+    /// that the other one had seen. A token of another cluster or keyspace, or a forged one, makes them fail, so give
+    /// a token that you do not trust to a [new session](Client::new_session).
     pub fn resume_session(&self, token: SessionToken) {
-        self.context.session.merge(token);
+        self.session.merge(token);
+    }
+
+    /// Returns a client with the same connections and a session of its own, such as one for each user of a web server.
+    #[must_use]
+    pub fn new_session(&self) -> Self {
+        Self { session: Arc::default(), ..self.clone() }
     }
 
     /// Disables shard routing and write retries, for benchmarks and diagnostics: calls go only to the configured
@@ -91,27 +83,25 @@ impl Client {
     }
 
     /// Returns a client that authenticates as this user. It logs in on demand.
-    #[must_use]
-    pub fn as_user(&self, name: &str, password: &str) -> Self {
+    pub(crate) fn as_user(&self, name: &str, password: &str) -> Self {
         let metadata = self.context.metadata.user(Login::new(name.to_owned(), password.to_owned()));
         let context = KeyspaceContext {
             name: self.context.name.clone(),
             metadata,
-            session: Arc::clone(&self.context.session),
             ..KeyspaceContext::default()
         };
         Self { context: Arc::new(context), ..self.clone() }
     }
 
-    /// Returns a client for another keyspace. A name that cannot be sent is an error here; the cluster checks that
-    /// the keyspace exists.
+    /// Returns a client for another keyspace, with the same connections and a new session. A name that cannot be sent
+    /// is an error here; the cluster checks that the keyspace exists.
     pub fn in_keyspace(&self, name: &str) -> Result<Self, Error> {
         let metadata = self.context.metadata.keyspace(name).ok_or_else(|| {
             let text = format!("{name:?} is not a valid keyspace name");
-            Error::Rejected { code: tonic::Code::InvalidArgument, text }
+            Error::BadSetting { text }
         })?;
         let other = (name != DEFAULT).then(|| name.to_owned());
         let context = KeyspaceContext { name: other, metadata, ..KeyspaceContext::default() };
-        Ok(Self { context: Arc::new(context), ..self.clone() })
+        Ok(Self { context: Arc::new(context), ..self.new_session() })
     }
 }

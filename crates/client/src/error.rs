@@ -1,9 +1,34 @@
 //! Classifies client errors by their effect on the store.
 
-use tonic::{Code, Status};
+use tonic::{Code as Grpc, Status};
 
-/// Why a call failed.
+/// Why a server rejected a call: the status codes of gRPC that mean that nothing was changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Code {
+    /// The request is malformed or too large.
+    InvalidArgument,
+    /// A lease, member or keyspace does not exist.
+    NotFound,
+    /// It exists already.
+    AlreadyExists,
+    /// The user lacks a permission.
+    PermissionDenied,
+    /// The store is full, or the node is overloaded.
+    ResourceExhausted,
+    /// The state of the cluster does not allow the call.
+    FailedPrecondition,
+    /// A revision is compacted or in the future, or a TTL is too long.
+    OutOfRange,
+    /// The server does not have this call.
+    Unimplemented,
+    /// The caller's token is not valid.
+    Unauthenticated,
+}
+
+/// Why a call failed. After every error but [`Error::UnknownOutcome`], no key was changed.
 #[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// The address of a member cannot be used. Nothing was sent.
     #[error("endpoint {endpoint:?}: {why}")]
@@ -12,6 +37,12 @@ pub enum Error {
         endpoint: String,
         /// What is wrong with it.
         why: String,
+    },
+    /// A TLS file or the name of a keyspace cannot be used. Nothing was sent.
+    #[error("{text}")]
+    BadSetting {
+        /// What is wrong.
+        text: String,
     },
     /// No member could be connected to. Nothing was sent.
     #[error("no endpoint can be reached: {tried}")]
@@ -22,7 +53,7 @@ pub enum Error {
     /// The server rejected the call. Nothing was changed.
     #[error("{text}")]
     Rejected {
-        /// gRPC's code.
+        /// The kind of rejection.
         code: Code,
         /// The server's message.
         text: String,
@@ -39,6 +70,12 @@ pub enum Error {
         /// The last error.
         text: String,
     },
+    /// A read got none of the levels that it accepts within their limits.
+    #[error("{text}")]
+    ConsistencyNotMet {
+        /// The server's message.
+        text: String,
+    },
     /// A write was sent and no answer came: it may have happened or may yet
     /// happen. Read before you write again.
     #[error("unknown outcome: the write was sent to {endpoint} and may have happened ({text})")]
@@ -48,10 +85,10 @@ pub enum Error {
         /// The error that occurred.
         text: String,
     },
-    /// The session's lease expired during the wait, or may have: no renewal succeeded for a whole TTL.
-    #[error("the session has expired: its lease was not renewed in time")]
-    SessionOver,
-    /// The queue's keys span several shards, which have no common order. Nothing was queued.
+    /// A lease has ended, or may have because no renewal succeeded for a whole TTL.
+    #[error("the lease has expired or was revoked")]
+    LeaseLost,
+    /// The keys of a lock or election span several shards, which have no common order. Nothing was queued.
     #[error("a lock or election needs all keys below its name in one shard")]
     Scattered,
     /// A watch asked for history that is no longer kept.
@@ -79,6 +116,22 @@ impl Error {
         match self {
             Self::Rejected { text, .. } if text.contains("in several shards") => Self::Scattered,
             error => error,
+        }
+    }
+
+    /// Maps the rejection of a missing lease to [`Error::LeaseLost`].
+    pub(crate) fn of_lease(self) -> Self {
+        match self {
+            Self::Rejected { text, .. } if text.ends_with("lease not found") => Self::LeaseLost,
+            error => error,
+        }
+    }
+
+    /// The error of a read whose attempts ended with this message.
+    pub(crate) fn unavailable(text: String) -> Self {
+        match text.starts_with("trimaran: consistency not met") {
+            true => Self::ConsistencyNotMet { text },
+            false => Self::Unavailable { text },
         }
     }
 
@@ -119,8 +172,8 @@ pub(crate) fn try_elsewhere(status: &Status) -> bool {
     let begins = |text: &str| status.message().starts_with(text);
     let from_server = is_from_server(status) || begins("auth: ");
     match status.code() {
-        Code::Unavailable => true,
-        Code::Unknown | Code::Cancelled | Code::Internal => !from_server,
+        Grpc::Unavailable => true,
+        Grpc::Unknown | Grpc::Cancelled | Grpc::Internal => !from_server,
         _ => false,
     }
 }
@@ -132,30 +185,34 @@ pub(crate) fn is_from_server(status: &Status) -> bool {
 
 /// Whether the member rejected the request because it has no leader. Other members may have one.
 pub(crate) fn is_leaderless(status: &Status) -> bool {
-    status.code() == Code::Unavailable && status.message() == "etcdserver: no leader"
+    status.code() == Grpc::Unavailable && status.message() == "etcdserver: no leader"
 }
 
 /// Whether the server rejected the request without applying it.
 pub(crate) fn is_rejection(status: &Status) -> bool {
-    // A membership change that would lose the quorum is also a final rejection.
-    status.message() == "etcdserver: unhealthy cluster"
-        || matches!(
-            status.code(),
-            Code::InvalidArgument
-                | Code::NotFound
-                | Code::AlreadyExists
-                | Code::PermissionDenied
-                | Code::ResourceExhausted
-                | Code::FailedPrecondition
-                | Code::OutOfRange
-                | Code::Unimplemented
-                | Code::Unauthenticated
-        )
+    rejection(status).is_some()
 }
 
-impl From<Status> for Error {
+fn rejection(status: &Status) -> Option<Code> {
+    Some(match status.code() {
+        Grpc::InvalidArgument => Code::InvalidArgument,
+        Grpc::NotFound => Code::NotFound,
+        Grpc::AlreadyExists => Code::AlreadyExists,
+        Grpc::PermissionDenied => Code::PermissionDenied,
+        Grpc::ResourceExhausted => Code::ResourceExhausted,
+        Grpc::FailedPrecondition => Code::FailedPrecondition,
+        Grpc::OutOfRange => Code::OutOfRange,
+        Grpc::Unimplemented => Code::Unimplemented,
+        Grpc::Unauthenticated => Code::Unauthenticated,
+        // A membership change that would lose the quorum is also a final rejection.
+        _ if status.message() == "etcdserver: unhealthy cluster" => Code::FailedPrecondition,
+        _ => return None,
+    })
+}
+
+impl Error {
     /// For a call that changes nothing, or whose refusal is certain.
-    fn from(status: Status) -> Self {
+    pub(crate) fn of(status: Status) -> Self {
         let text = status.message().to_owned();
         if text.ends_with("invalid user ID or password") {
             return Self::Login { text };
@@ -166,10 +223,10 @@ impl From<Status> for Error {
                 text: format!("rpc error: code = {:?} desc = {text}", status.code()),
             };
         }
-        if is_rejection(&status) {
-            return Self::Rejected { code: status.code(), text };
+        if let Some(code) = rejection(&status) {
+            return Self::Rejected { code, text };
         }
-        Self::Unavailable { text: if text.is_empty() { status.code().to_string() } else { text } }
+        Self::unavailable(if text.is_empty() { status.code().to_string() } else { text })
     }
 }
 

@@ -1,16 +1,14 @@
-//! The client library: endpoint failover, retries that cannot apply a write twice, and watches that resume after a
-//! lost connection.
+//! An async client for Trimaran and etcd.
 //!
-//! A read that reaches a dead or leaderless member is retried on the next one. So is a key write: it carries a
-//! sequence number and takes effect once. Other changes, and writes to a server without deduplication, are retried
-//! only if they were certainly not applied. A write without a response in time ends with [`Error::UnknownOutcome`],
-//! which is never folded into "failed".
+#![doc = include_str!("../README.md")]
 
 #[doc(hidden)]
 pub mod balance;
+mod builder;
 mod calls;
 mod client;
 mod error;
+mod keys;
 mod members;
 mod recipes;
 mod retry;
@@ -19,15 +17,26 @@ mod writers;
 
 pub use balance::{Policy, UnknownPolicy};
 pub use base::consistency::{Choice, Consistency, ConsistencyError, Level, SessionToken};
+pub use builder::Builder;
+pub use bytes::Bytes;
 pub use calls::snapshot::{Snapshot, SnapshotPart};
-pub use calls::watch::Watch;
+pub use calls::watch::WatchStream;
 pub use client::Client;
-pub use error::Error;
+pub use error::{Code, Error};
+pub use keys::condition::Condition;
+pub use keys::entry::{Entry, prefix_end};
+pub use keys::get::{Get, GetResponse};
+pub use keys::txn::{Operation, Txn, TxnResponse};
+pub use keys::watch::{Event, Watch, WatchRequest};
+pub use keys::write::{Delete, DeleteResponse, Put, PutResponse};
+#[doc(hidden)]
 pub use members::connector::Transport;
+#[doc(hidden)]
 pub use proto::metadata::KEYSPACE;
 pub use proto::trimaranpb as own;
 pub use proto::{authpb, etcdserverpb as wire, mvccpb};
-pub use recipes::claim::{Claim, Leaders};
-pub use recipes::session::Session;
+pub use recipes::lease::Lease;
+pub use recipes::lock::{Leaders, Lock, LockRequest};
 pub use retry::read::Served;
+#[doc(hidden)]
 pub use timeouts::Timeouts;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Longer timeouts are cut to a year, so that a deadline cannot overflow.
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// How long a caller waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {

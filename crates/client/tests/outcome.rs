@@ -12,14 +12,12 @@ use trimaran_client::wire::{
     self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
     TxnResponse, WatchCreateRequest,
 };
-use trimaran_client::{Client, Consistency, Error, Policy, Timeouts};
+use trimaran_client::{Client, Consistency, Error, Policy};
 
 /// Silence is waited for to its end; a slow machine must have connected before.
-const TIMEOUTS: Timeouts =
-    Timeouts { dial: Duration::from_secs(5), command: Duration::from_secs(3) };
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Whoever hangs up is not waited for.
-const PATIENT: Timeouts =
-    Timeouts { dial: Duration::from_secs(60), command: Duration::from_secs(60) };
+const PATIENT: Duration = Duration::from_secs(60);
 
 /// A member that nobody listens for.
 async fn dead() -> String {
@@ -33,12 +31,13 @@ fn put() -> PutRequest {
 
 #[tokio::test]
 async fn a_write_to_nobody_was_never_sent() {
-    let client = Client::connect(&[dead().await, dead().await], TIMEOUTS).expect("a client");
-    let error = client.put(put()).await.expect_err("nobody is there");
+    let client =
+        Client::builder([dead().await, dead().await]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("nobody is there");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = client.range(RangeRequest::default()).await.expect_err("nobody is there");
+    let error = client.send_range(RangeRequest::default()).await.expect_err("nobody is there");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
-    let error = client.watch(WatchCreateRequest::default()).next().await.expect_err("nobody");
+    let error = client.send_watch(WatchCreateRequest::default()).next().await.expect_err("nobody");
     assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
 }
 
@@ -49,12 +48,12 @@ async fn a_write_that_is_not_answered_has_an_unknown_outcome() {
         _ => Then::Silence,
     };
     let member = Member::new(deaf).await;
-    let client = Client::connect(&[&member.address], TIMEOUTS).expect("a client");
-    let error = client.put(put()).await.expect_err("it is silent");
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is silent");
     assert!(
         matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == member.address)
     );
-    let error = client.range(RangeRequest::default()).await.expect_err("it is silent");
+    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
@@ -68,19 +67,19 @@ async fn a_connection_that_is_dead_is_not_used_again() {
         true => told(&RangeResponse::default()),
     };
     let member = Member::new(deaf_at_first).await;
-    let client = Client::connect(&[&member.address], TIMEOUTS).expect("a client");
-    let error = client.range(RangeRequest::default()).await.expect_err("it is silent");
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     heals.store(true, Ordering::SeqCst);
-    client.range(RangeRequest::default()).await.expect("the next connection is heard");
+    client.send_range(RangeRequest::default()).await.expect("the next connection is heard");
 }
 
 /// Nobody has heard of the write itself before somebody counts it.
 #[tokio::test]
 async fn a_write_that_nobody_would_count_was_not_sent() {
     let member = Member::new(|_, _| Then::Silence).await;
-    let client = Client::connect(&[&member.address], TIMEOUTS).expect("a client");
-    let error = client.put(put()).await.expect_err("it is silent");
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is silent");
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(member.heard("Put").is_empty());
 }
@@ -96,9 +95,9 @@ async fn a_write_that_was_cut_off_is_sent_again_under_its_number() {
     let first = Member::new(hangs_up).await;
     let second = Member::new(|_, _| told(&PutResponse::default())).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::connect(&endpoints, PATIENT).expect("a client");
-    client.put(put()).await.expect("the second one answers");
-    client.put(put()).await.expect("and again");
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
+    client.send_put(put()).await.expect("the second one answers");
+    client.send_put(put()).await.expect("and again");
     let (cut, numbers) = (first.heard("Put"), second.heard("Put"));
     let parts = |number: &Option<String>| {
         let number = number.as_ref().expect("it has a number");
@@ -120,8 +119,8 @@ async fn where_nobody_counts_a_write_is_sent_once() {
     let first = Member::new(plain).await;
     let second = Member::new(plain).await;
     let endpoints = [first.address.clone(), dead().await, second.address.clone()];
-    let client = Client::connect(&endpoints, PATIENT).expect("a client");
-    let error = client.put(put()).await.expect_err("it hung up");
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it hung up");
     assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
     assert_eq!((first.heard("Put"), second.heard("Put").len()), (vec![None], 0));
 }
@@ -136,10 +135,10 @@ async fn a_refusal_after_a_silence_leaves_the_outcome_unknown() {
         _ => Then::Refuse(8, full),
     };
     let member = Member::new(script).await;
-    let client = Client::connect(&[&member.address], PATIENT).expect("a client");
-    let error = client.put(put()).await.expect_err("it is refused");
+    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is refused");
     assert!(matches!(&error, Error::UnknownOutcome { text, .. } if text == full), "{error:?}");
-    let error = client.put(put()).await.expect_err("it is refused");
+    let error = client.send_put(put()).await.expect_err("it is refused");
     assert!(matches!(&error, Error::Rejected { text, .. } if text == full), "{error:?}");
 }
 
@@ -152,9 +151,9 @@ async fn who_was_forgotten_begins_anew() {
         _ => told(&PutResponse::default()),
     };
     let member = Member::new(script).await;
-    let client = Client::connect(&[&member.address], PATIENT).expect("a client");
-    client.put(put()).await.expect("it is answered");
-    client.put(put()).await.expect("it is answered");
+    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
+    client.send_put(put()).await.expect("it is answered");
+    client.send_put(put()).await.expect("it is answered");
     let numbers = member.heard("Put");
     assert_eq!((member.heard("Txn").len(), numbers.len()), (2, 3));
     assert_ne!(numbers[0], numbers[2], "another writer");
@@ -181,9 +180,9 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
         "Status" => told(&StatusResponse { leader: 7, ..Default::default() }),
         _ => told(&RangeResponse::default()),
     });
-    let client = Client::connect(&[given.await.address], PATIENT).expect("a client");
+    let client = Client::builder([given.await.address]).timeout(PATIENT).build().expect("a client");
     while leader.heard("Range").is_empty() {
-        client.range(RangeRequest::default()).await.expect("it is answered");
+        client.send_range(RangeRequest::default()).await.expect("it is answered");
     }
 }
 
@@ -192,10 +191,13 @@ async fn calls_go_straight_to_the_leader_once_it_is_known() {
 async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
     let paused = Member::new(|_, _| Then::Silence).await;
     let live = Member::new(|_, _| told(&RangeResponse::default())).await;
-    let client = Client::connect(&[&paused.address, &live.address], PATIENT).expect("a client");
-    let client = client.with_policy(Policy::RoundRobin);
+    let client = Client::builder([&paused.address, &live.address])
+        .timeout(PATIENT)
+        .policy(Policy::RoundRobin)
+        .build()
+        .expect("a client");
     for _ in 0..12 {
-        let read = client.range_at(RangeRequest::default(), Consistency::EVENTUAL).await;
+        let read = client.send_range_at(RangeRequest::default(), Consistency::EVENTUAL).await;
         assert_eq!(read.expect("the live one answers").1.endpoint, live.address);
     }
     assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));
@@ -204,6 +206,6 @@ async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
 #[test]
 fn no_endpoint_is_no_client() {
     let none: [&str; 0] = [];
-    let error = Client::connect(&none, TIMEOUTS).expect_err("nobody was named");
+    let error = Client::builder(&none).timeout(TIMEOUT).build().expect_err("nobody was named");
     assert!(matches!(error, Error::BadEndpoint { .. }), "{error:?}");
 }

@@ -1,4 +1,5 @@
-//! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client.
+//! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client. Also
+//! tests our client library against etcd.
 
 use xtask::{Result, etcd, shell};
 
@@ -10,6 +11,7 @@ pub(crate) fn run() -> Result {
     let (etcd, trimaran) = (etcd::install()?, format!("{target}/debug/trimaran"));
     let programs = [("TRIMARAN_ETCD", &*etcd.to_string_lossy()), ("TRIMARAN", &trimaran)];
     shell::run(&[], "cargo build --locked --bin trimaran")?;
+    shell::run(&[], "cargo build --locked -p trimaran-client --examples")?;
     let [etcd, trimaran] = programs;
     shell::run(&[etcd], "cargo test --locked -p cli --test compare")?;
     // The build script of etcd-client needs a `protoc`, so a stand-in is built first.

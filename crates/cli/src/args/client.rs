@@ -25,6 +25,9 @@ pub(crate) struct ClientArgs {
     /// Timeout for a short-running command [default: 5s]
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) command_timeout: Option<String>,
+    /// File that carries a session from one command to the next, for --consistency session
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) session_file: Option<String>,
     /// Output format: simple, table, json or fields [default: simple]
     #[arg(short, long, global = true, value_name = "FORMAT")]
     pub(crate) write_out: Option<String>,

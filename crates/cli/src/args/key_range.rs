@@ -44,16 +44,9 @@ impl KeyRange {
         }
     }
 
-    /// The keys that begin with `key`. The end is `key` without trailing 0xff bytes, with its last byte incremented.
+    /// The keys that begin with `key`.
     pub(crate) fn prefix(key: Vec<u8>) -> Self {
-        let mut end = key.clone();
-        while let Some(last) = end.pop() {
-            if let Some(next) = last.checked_add(1) {
-                end.push(next);
-                return Self { key, end };
-            }
-        }
-        Self::from_key(key)
+        Self { end: client::prefix_end(&key), ..Self::from_key(key) }
     }
 
     /// A single zero byte means "unbounded", both as the start and as the end.
@@ -88,8 +81,6 @@ mod tests {
     fn a_prefix_ends_where_its_last_byte_is_one_higher() {
         assert_eq!(range(&["ab"], true, false), Some((b"ab".to_vec(), b"ac".to_vec())));
         assert_eq!(range(&[""], true, false), Some((vec![0], vec![0])));
-        assert_eq!(KeyRange::prefix(vec![1, 255]).end, vec![2]);
-        assert_eq!(KeyRange::prefix(vec![255, 255]).end, vec![0]);
     }
 
     #[test]

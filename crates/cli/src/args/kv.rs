@@ -54,8 +54,8 @@ pub(crate) struct GetArgs {
     /// Sort by CREATE, KEY, MODIFY, VALUE or VERSION
     #[arg(long, default_value = "", hide_default_value = true)]
     pub(crate) sort_by: String,
-    /// Linearizable (l), or serializable (s), which may be stale
-    #[arg(long, default_value = "l")]
+    /// linearizable (l), session, bounded=TIME, eventual (s), or a list such as 'linearizable<20ms,eventual'
+    #[arg(long, default_value = "l", value_name = "LEVELS")]
     pub(crate) consistency: String,
 }
 
@@ -105,6 +105,9 @@ pub(crate) struct TxnArgs {
     /// Prompt for each part
     #[arg(short, long)]
     pub(crate) interactive: bool,
+    /// Levels of a transaction that only reads, as for get
+    #[arg(long, default_value = "l", value_name = "LEVELS")]
+    pub(crate) consistency: String,
     #[arg(hide = true)]
     pub(crate) words: Vec<OsString>,
 }

@@ -5,6 +5,7 @@
 //! command counts itself, so that its errors match those of etcdctl.
 
 mod client;
+pub(crate) mod consistency;
 pub(crate) mod duration;
 pub(crate) mod env;
 pub(crate) mod key_range;

@@ -7,7 +7,8 @@ use crate::args::transport;
 use crate::failure::Failure;
 use crate::os::password;
 use crate::print::{Format, Printer};
-use client::{Client, Timeouts, Transport};
+use client::{Builder, Client, Policy, Timeouts, Transport};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::Security;
@@ -23,6 +24,7 @@ pub(crate) struct ClientContext {
     /// The keyspace, if one was named.
     pub(crate) keyspace: Option<String>,
     pub(crate) timeouts: Timeouts,
+    pub(crate) session_file: Option<PathBuf>,
     /// The user name and password.
     user: Option<(String, String)>,
     transport: Transport,
@@ -57,16 +59,24 @@ impl ClientContext {
         let format = Format::parse(format.as_deref())?;
         let endpoints: Vec<String> = endpoints.split(',').map(str::to_owned).collect();
         let transport = transport::resolve(&args.tls, environment)?;
-        let client = Client::connect_with(&endpoints, timeouts, transport.clone())?;
         let user =
             user(resolve_option(&args.user, "user"), resolve_option(&args.password, "password"))?;
-        let client = as_user(client, user.as_ref());
         let keyspace = resolve_option(&args.keyspace, "keyspace");
-        let client = match &keyspace {
-            Some(name) => client.in_keyspace(name)?,
-            None => client,
-        };
-        Ok(Self { client, endpoints, keyspace, timeouts, user, transport, format, hex })
+        let client = builder(&endpoints, timeouts, &transport, user.as_ref());
+        let client = keyspace.iter().fold(client, Builder::keyspace).build()?;
+        let session_file = resolve_option(&args.session_file, "session-file");
+        let session_file = session_file.filter(|path| !path.is_empty()).map(PathBuf::from);
+        Ok(Self {
+            client,
+            endpoints,
+            keyspace,
+            timeouts,
+            session_file,
+            user,
+            transport,
+            format,
+            hex,
+        })
     }
 
     /// The printer for non-tabular responses. Fails if the format is `table`.
@@ -79,18 +89,30 @@ impl ClientContext {
         self.transport.security.clone()
     }
 
+    /// A client like `client`, which spreads its calls by this policy.
+    pub(crate) fn balanced(&self, policy: Policy) -> Result<Client, Failure> {
+        let builder = builder(&self.endpoints, self.timeouts, &self.transport, self.user.as_ref());
+        Ok(self.keyspace.iter().fold(builder, Builder::keyspace).policy(policy).build()?)
+    }
+
     /// A client that connects to this endpoint only.
     pub(crate) fn of(&self, endpoint: &str) -> Result<Client, Failure> {
-        let transport = self.transport.clone();
-        let client = Client::connect_with(&[endpoint], self.timeouts, transport)?;
-        Ok(as_user(client, self.user.as_ref()).plain())
+        let builder = builder(&[endpoint], self.timeouts, &self.transport, self.user.as_ref());
+        Ok(builder.build()?.plain())
     }
 }
 
-fn as_user(client: Client, user: Option<&(String, String)>) -> Client {
+fn builder(
+    endpoints: &[impl AsRef<str>],
+    timeouts: Timeouts,
+    transport: &Transport,
+    user: Option<&(String, String)>,
+) -> Builder {
+    let builder = Client::builder(endpoints).transport(transport.clone());
+    let builder = builder.timeout(timeouts.command).connect_timeout(timeouts.dial);
     match user {
-        Some((name, password)) => client.as_user(name, password),
-        None => client,
+        Some((name, password)) => builder.user(name, password),
+        None => builder,
     }
 }
 

@@ -38,6 +38,22 @@ pub(crate) async fn run(
     out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
+    let merge_session = || match &context.session_file {
+        Some(path) => kv::session_file::merge(path, &context.client),
+        None => Ok(()),
+    };
+    merge_session()?;
+    let outcome = dispatch(command, context, out, stdin).await;
+    // A command that has failed may have written before.
+    outcome.and(merge_session())
+}
+
+async fn dispatch(
+    command: &RootCommand,
+    context: &ClientContext,
+    out: Out<'_>,
+    stdin: Stdin,
+) -> Result<(), Failure> {
     match command {
         RootCommand::Put(args) => kv::put::run(args, context, out, stdin).await,
         RootCommand::Get(args) => kv::get::run(args, context, out).await,

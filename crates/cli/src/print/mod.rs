@@ -7,9 +7,11 @@ mod format;
 mod keyspace;
 mod object;
 mod rows;
+pub(crate) mod served;
 pub(crate) mod status;
 mod table;
 
+use client::Served;
 use client::wire::{
     AlarmResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
@@ -44,11 +46,17 @@ impl Printer {
         }
     }
 
-    pub(crate) fn range(self, response: &RangeResponse, value_only: bool) -> Vec<u8> {
+    /// The simple format leaves `served` out: see [`served::note`].
+    pub(crate) fn range(
+        self,
+        response: &RangeResponse,
+        served: Option<&Served>,
+        value_only: bool,
+    ) -> Vec<u8> {
         match self.format {
             Lines::Simple => simple::range(response, self.hex, value_only),
-            Lines::Json => json::range(response).line(),
-            Lines::Fields => fields::range(response),
+            Lines::Json => served::json(json::range(response), served).line(),
+            Lines::Fields => served::fields(fields::range(response), served),
         }
     }
 
@@ -60,11 +68,11 @@ impl Printer {
         }
     }
 
-    pub(crate) fn txn(self, response: &TxnResponse) -> Vec<u8> {
+    pub(crate) fn txn(self, response: &TxnResponse, served: Option<&Served>) -> Vec<u8> {
         match self.format {
             Lines::Simple => txn::simple(response, self.hex),
-            Lines::Json => txn::json(response).line(),
-            Lines::Fields => txn::fields(response),
+            Lines::Json => served::json(txn::json(response), served).line(),
+            Lines::Fields => served::fields(txn::fields(response), served),
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::args::transport;
 use crate::failure::Failure;
 use client::wire::{Member, MemberAddRequest};
-use client::{Client, Timeouts, Transport};
+use client::{Client, Transport};
 use diagnosis::address::is_loopback;
 use server::config::{self, Joining, ProtocolKind, ServerConfig};
 use std::time::{Duration, Instant};
@@ -27,11 +27,11 @@ pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(
 
 /// Retries until the cluster responds, for at most `TIMEOUT`.
 async fn request_join(endpoints: &str, config: &ServerConfig) -> Result<Joining, Failure> {
-    let all: Vec<&str> = endpoints.split(',').collect();
-    let mut client = Client::connect_with(&all, Timeouts::default(), transport(config)?)?;
+    let mut builder = Client::builder([endpoints]).transport(transport(config)?);
     if let Some(password) = config.root_password().map_err(|why| Failure::error(why.to_string()))? {
-        client = client.as_user("root", &password);
+        builder = builder.user("root", password);
     }
+    let client = builder.build()?;
     let until = Instant::now() + TIMEOUT;
     loop {
         match attempt((&client, endpoints), config).await {

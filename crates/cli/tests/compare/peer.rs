@@ -2,8 +2,8 @@
 
 use crate::harness::{self, Cluster, directory, text, wait_until};
 use crate::known::Pair;
+use client::Client;
 use client::wire::Member;
-use client::{Client, Timeouts};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -143,7 +143,7 @@ fn members(endpoints: &[String]) -> (Vec<Node>, u64) {
 async fn ask(endpoints: &[String]) -> Option<(Vec<Node>, u64)> {
     let (mut nodes, mut cluster_id) = (Vec::new(), 0);
     for endpoint in endpoints {
-        let client = Client::connect(&[endpoint], Timeouts::default()).ok()?;
+        let client = Client::new([endpoint]).ok()?;
         let status = client.status().await.ok()?;
         let header = status.header?;
         cluster_id = header.cluster_id;

@@ -4,8 +4,8 @@ use crate::harness::disk::SlowDisk;
 use crate::harness::network::{Network, Shape};
 use crate::harness::{wait_until, without_our_words};
 use crate::load::{self, Operation};
+use client::Client;
 use client::wire::ResponseHeader;
-use client::{Client, Timeouts};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
@@ -142,9 +142,8 @@ impl Members {
 
     /// A client of one member. Writes are sent once, and nobody else is asked.
     pub(crate) fn client(member: usize, patience: Duration) -> Client {
-        let timeouts = Timeouts { dial: patience, command: patience };
         let endpoint = format!("{}:2379", Network::address(member));
-        Client::connect(&[endpoint], timeouts).expect("an address").plain()
+        Client::builder([endpoint]).timeout(patience).build().expect("an address").plain()
     }
 
     /// Whether a write at a member is acknowledged.

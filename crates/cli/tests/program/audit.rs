@@ -91,9 +91,9 @@ fn the_target_of_a_refused_change_is_logged() {
     // Forty permitted writes come before the one that is refused.
     let keys = (0..40).map(|number| format!("a{number}")).chain(["secret".to_owned()]);
     Runtime::new().expect("a runtime").block_on(async {
-        let client = client::Client::connect(&[&node.at], client::Timeouts::default());
-        let client = client.expect("an address").as_user("ann", "pw");
-        client.txn(puts(keys)).await.expect_err("it is refused");
+        let client = client::Client::builder([&node.at]).user("ann", "pw").build();
+        let client = client.expect("an address");
+        client.send_txn(puts(keys)).await.expect_err("it is refused");
     });
     let log = node.flushed("marker");
     for target in ["AddUser mallory", "Compact 17", "ReadUsers root", "Defragment", "\"secret\""] {

@@ -15,6 +15,8 @@ mod doctor;
 mod flags;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod levels;
+mod library;
 mod locks;
 mod logs;
 mod machines;
@@ -28,6 +30,7 @@ mod readers;
 mod removal;
 mod ring;
 mod rollback;
+mod scenes;
 mod secure;
 mod shards;
 mod sim;

@@ -2,8 +2,8 @@
 //! on, and has everything that was acknowledged.
 
 use crate::harness::{Cluster, PATIENCE, send, wait_until};
+use client::Client;
 use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Timeouts};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,14 +55,14 @@ async fn write(
     stop: Arc<AtomicBool>,
     written: Arc<Mutex<BTreeSet<String>>>,
 ) {
-    let client = Client::connect(&endpoints, Timeouts::default()).expect("endpoints are fine");
+    let client = Client::new(&endpoints).expect("endpoints are fine");
     for number in 0u64.. {
         if stop.load(Ordering::Relaxed) {
             return;
         }
         let key = format!("{name}/{number}");
         let request = PutRequest { key: key.clone().into(), ..PutRequest::default() };
-        match client.put(request).await {
+        match client.send_put(request).await {
             Ok(_) => drop(written.lock().expect("no writer panics").insert(key)),
             // Perhaps all nodes that it knows are gone.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -71,14 +71,13 @@ async fn write(
 }
 
 async fn keys(endpoints: &[String]) -> BTreeSet<String> {
-    let timeouts = Timeouts { dial: PATIENCE, command: PATIENCE };
-    let client = Client::connect(endpoints, timeouts).expect("endpoints are fine");
+    let client = Client::builder(endpoints).timeout(PATIENCE).build().expect("endpoints are fine");
     let all = RangeRequest {
         key: b"n".to_vec().into(),
         range_end: b"o".to_vec().into(),
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client.range(all).await.expect("the cluster answers").kvs;
+    let found = client.send_range(all).await.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

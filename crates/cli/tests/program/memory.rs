@@ -1,11 +1,11 @@
 //! What a server takes in memory.
 
 use crate::harness::{Cluster, Running, command, run, send, wait_until};
+use client::Client;
 use client::wire::request_op::Request as Op;
 use client::wire::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use client::{Client, Timeouts};
 use diagnosis::memory::needed_for;
 use rustix::process::Signal;
 use std::time::Duration;
@@ -53,32 +53,33 @@ fn a_small_transaction_cannot_take_the_memory_of_the_cluster() {
     let many = |op, count| Op::RequestTxn(txn(vec![op; count]));
     let peak = |at: usize| kibibytes(nodes[at].pid.expect("it runs"), "VmHWM") >> 10;
     Runtime::new().expect("a runtime").block_on(async {
-        let connect = |at: usize| Client::connect(&[&nodes[at].endpoint], Timeouts::default());
+        let connect = |at: usize| Client::new([&nodes[at].endpoint]);
         let clients = [0, 1, 2].map(|at| connect(at).expect("the endpoint is valid"));
         for hundred in 0..10 {
             let puts = (0..100).map(|at| put(format!("k{hundred}{at:02}")));
-            clients[0].txn(txn(puts)).await.expect("it is written");
+            clients[0].send_txn(txn(puts)).await.expect("it is written");
         }
         let before = [0, 1, 2].map(peak);
         let ranges = Op::RequestRange(range.clone());
         let cubed = many(many(many(ranges.clone(), 20), 20), 20);
-        let refused = clients[0].txn(txn([put("k-mark".into()), cubed])).await;
+        let refused = clients[0].send_txn(txn([put("k-mark".into()), cubed])).await;
         let refused = refused.expect_err("it reads too much").to_string();
         assert!(refused.contains("reads too much data"), "{refused}");
 
         // One that fits is answered in full, and only the node that was asked builds the response.
         let fits = txn([many(many(ranges, 20), 10), put("other".into())]);
         assert!(
-            prost::Message::encoded_len(&clients[0].txn(fits).await.expect("it fits")) > 2 << 20
+            prost::Message::encoded_len(&clients[0].send_txn(fits).await.expect("it fits"))
+                > 2 << 20
         );
         for (at, client) in clients.iter().enumerate().skip(1) {
-            assert_eq!(client.range(range.clone()).await.expect("it serves").count, 1000);
+            assert_eq!(client.send_range(range.clone()).await.expect("it serves").count, 1000);
             assert!(peak(at) < before[at] + 16, "{} MiB, and {} before", peak(at), before[at]);
         }
 
         let RangeRequest { key, range_end, .. } = range;
         let delete = DeleteRangeRequest { key, range_end, prev_kv: true };
-        assert_eq!(clients[1].delete(delete).await.expect("it deletes").prev_kvs.len(), 1000);
+        assert_eq!(clients[1].send_delete(delete).await.expect("it deletes").prev_kvs.len(), 1000);
     });
 }
 
@@ -150,15 +151,18 @@ fn a_restart_with_a_full_quota_and_a_long_log_needs_no_more_than_the_documented_
     let node = cluster.node("n1");
     let empty = kibibytes(node.pid.expect("it runs"), "VmRSS") << 10;
     Runtime::new().expect("a runtime").block_on(async {
-        let timeouts = Timeouts { command: Duration::from_secs(60), ..Timeouts::default() };
-        let client = Client::connect(&[&node.endpoint], timeouts).expect("the endpoint is valid");
+        let timeout = Duration::from_secs(60);
+        let client = Client::builder([&node.endpoint])
+            .timeout(timeout)
+            .build()
+            .expect("the endpoint is valid");
         let value = bytes::Bytes::from(vec![b'x'; VALUE_BYTES as usize]);
         for batch in (0..KEYS).chain(0..KEYS / 2).collect::<Vec<_>>().chunks(20) {
             let put = |key: &u64| {
                 let (key, value) = (key.to_string().into(), value.clone());
                 Op::RequestPut(PutRequest { key, value, ..Default::default() })
             };
-            let header = client.txn(txn(batch.iter().map(put))).await.expect("it fits").header;
+            let header = client.send_txn(txn(batch.iter().map(put))).await.expect("it fits").header;
             let revision = header.expect("a header").revision;
             client
                 .compact(CompactionRequest { revision, physical: true })

@@ -2,8 +2,8 @@
 //! could begin is known not to have happened.
 
 use crate::harness::{Cluster, PATIENCE, run, send, wait_until};
+use client::Client;
 use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Timeouts};
 use rustix::process::Signal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,15 +66,16 @@ fn a_write_whose_answer_is_lost_takes_effect_once() {
         for endpoint in cluster.endpoints() {
             thieves.push(Thief::before(endpoint).await);
         }
-        let timeouts = Timeouts { dial: PATIENCE, command: PATIENCE };
         let mut last = 0;
         for number in 0..WRITES {
             let way: Vec<&Thief> = thieves.iter().cycle().skip(number).take(3).collect();
             let endpoints: Vec<&String> = way.iter().map(|thief| &thief.address).collect();
-            let client = Client::connect(&endpoints, timeouts).expect("endpoints are fine");
-            client.put(put("before")).await.expect("nothing is wrong yet");
+            let client =
+                Client::builder(&endpoints).timeout(PATIENCE).build().expect("endpoints are fine");
+            client.send_put(put("before")).await.expect("nothing is wrong yet");
             way[0].steals.store(true, Ordering::SeqCst);
-            let answer = client.put(put(&format!("once/{number}"))).await.expect("it is answered");
+            let answer =
+                client.send_put(put(&format!("once/{number}"))).await.expect("it is answered");
             assert!(!way[0].steals.load(Ordering::SeqCst), "an answer was stolen");
             last = answer.header.expect("it has one").revision;
         }
@@ -83,8 +84,11 @@ fn a_write_whose_answer_is_lost_takes_effect_once() {
             range_end: "once0".into(),
             ..RangeRequest::default()
         };
-        let client = Client::connect(&cluster.endpoints(), timeouts).expect("endpoints are fine");
-        let found = client.range(all).await.expect("it is answered");
+        let client = Client::builder(cluster.endpoints())
+            .timeout(PATIENCE)
+            .build()
+            .expect("endpoints are fine");
+        let found = client.send_range(all).await.expect("it is answered");
         let versions: Vec<i64> = found.kvs.iter().map(|kv| kv.version).collect();
         assert_eq!(versions, [1; WRITES], "each was written once");
         // Each round writes twice, and nothing else does.

@@ -1,7 +1,7 @@
 //! Members are removed from a cluster of real processes, and no shard has fewer copies for it.
 
 use crate::harness::{Cluster, Output, Running, command, send, wait_until};
-use client::{Client, Timeouts};
+use client::Client;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,7 +30,7 @@ fn sharded(name: &str, nodes: usize) -> (Cluster, Vec<String>) {
 fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
     let mut copies = BTreeMap::new();
     for endpoint in endpoints {
-        let client = Client::connect(&[endpoint], Timeouts::default()).expect("an endpoint");
+        let client = Client::new([endpoint]).expect("an endpoint");
         // One that was removed has ended.
         let held = runtime.block_on(client.keyspaces()).map(|it| it.held).unwrap_or_default();
         let shards = held.iter().filter(|held| held.group > 1);

@@ -2,8 +2,8 @@
 //! clients write, and everything that was acknowledged is there, at every node.
 
 use crate::harness::{Cluster, Output, PATIENCE, command, send, wait_until};
+use client::Client;
 use client::wire::{PutRequest, RangeRequest};
-use client::{Client, Timeouts};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,8 +67,8 @@ fn shards_outlive_the_nodes_that_held_them() {
     }
 }
 
-fn client(endpoints: &[String], timeouts: Timeouts) -> Client {
-    let client = Client::connect(endpoints, timeouts).expect("endpoints are fine");
+fn client(endpoints: &[String], timeout: Duration) -> Client {
+    let client = Client::builder(endpoints).timeout(timeout).build().expect("endpoints are fine");
     client.in_keyspace(NAME).expect("a name")
 }
 
@@ -78,14 +78,14 @@ async fn write(
     stop: Arc<AtomicBool>,
     written: Arc<Mutex<BTreeSet<String>>>,
 ) {
-    let client = client(&endpoints, Timeouts::default());
+    let client = client(&endpoints, Duration::from_secs(5));
     for number in 0u64.. {
         if stop.load(Ordering::Relaxed) {
             return;
         }
         let key = format!("k{number}");
         let request = PutRequest { key: key.clone().into(), ..PutRequest::default() };
-        match client.put(request).await {
+        match client.send_put(request).await {
             Ok(_) => drop(written.lock().expect("no writer panics").insert(key)),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
@@ -93,14 +93,13 @@ async fn write(
 }
 
 async fn keys(endpoint: &str) -> BTreeSet<String> {
-    let timeouts = Timeouts { dial: PATIENCE, command: PATIENCE };
     let all = RangeRequest {
         key: b"k".to_vec().into(),
         range_end: b"l".to_vec().into(),
         keys_only: true,
         ..RangeRequest::default()
     };
-    let found = client(&[endpoint.to_owned()], timeouts).range(all).await;
+    let found = client(&[endpoint.to_owned()], PATIENCE).send_range(all).await;
     let found = found.expect("the cluster answers").kvs;
     found.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }

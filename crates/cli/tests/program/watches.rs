@@ -2,21 +2,21 @@
 
 use crate::harness::{Cluster, send};
 use client::wire::{CompactionRequest, PutRequest, WatchCreateRequest};
-use client::{Client, Timeouts, Watch};
+use client::{Client, WatchStream};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
 
 fn connect(endpoint: &str) -> Client {
-    Client::connect(&[endpoint], Timeouts::default()).expect("the endpoint is valid")
+    Client::new([endpoint]).expect("the endpoint is valid")
 }
 
 async fn put(client: &Client, key: &str) -> i64 {
     let put = PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
-    client.put(put).await.expect("it is written").header.expect("a header").revision
+    client.send_put(put).await.expect("it is written").header.expect("a header").revision
 }
 
 /// The revisions of the next `count` events.
-async fn events(watch: &mut Watch, count: usize) -> Vec<i64> {
+async fn events(watch: &mut WatchStream, count: usize) -> Vec<i64> {
     let mut revisions = Vec::new();
     while revisions.len() < count {
         for event in watch.next().await.expect("the watch is not cancelled").events {
@@ -43,7 +43,7 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
             start_revision,
             ..Default::default()
         };
-        let mut watch = connect(&follower.endpoint).watch(create);
+        let mut watch = connect(&follower.endpoint).send_watch(create);
         assert!(watch.next().await.expect("it is created").created);
         for _ in 0..5 {
             send(pid, Signal::STOP);

@@ -7,7 +7,7 @@ use client::wire::{
     CompactionRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
     WatchCreateRequest,
 };
-use client::{Client, Error, Timeouts};
+use client::{Client, Error};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -75,7 +75,7 @@ impl Mix {
 }
 
 async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
-    let connect = || Client::connect(&mix.endpoints, Timeouts::default()).expect("plain endpoints");
+    let connect = || Client::new(&mix.endpoints).expect("plain endpoints");
     let mut client = connect();
     for number in 0u64.. {
         if mix.stop.load(Ordering::Relaxed) {
@@ -98,7 +98,7 @@ async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
 
 async fn operate(client: &Client, name: &str, number: u64) -> Result<(), Error> {
     match name {
-        "put" => client.put(put(number, 0)).await.map(drop),
+        "put" => client.send_put(put(number, 0)).await.map(drop),
         "read" => read(client, number).await,
         "watch" => watch(client).await,
         "lease" => lease(client, number).await,
@@ -121,12 +121,12 @@ async fn read(client: &Client, number: u64) -> Result<(), Error> {
     let serializable = number.is_multiple_of(2);
     let request =
         RangeRequest { key, range_end, limit: 20, serializable, ..RangeRequest::default() };
-    client.range(request).await.map(drop)
+    client.send_range(request).await.map(drop)
 }
 
 async fn watch(client: &Client) -> Result<(), Error> {
     let (key, range_end) = ("key/".into(), "key0".into());
-    let mut watch = client.watch(WatchCreateRequest { key, range_end, ..Default::default() });
+    let mut watch = client.send_watch(WatchCreateRequest { key, range_end, ..Default::default() });
     for _ in 0..50 {
         match timeout(Duration::from_secs(2), watch.next()).await {
             Ok(answer) => drop(answer?),
@@ -139,7 +139,7 @@ async fn watch(client: &Client) -> Result<(), Error> {
 /// Half of the leases are given back, and half of them end.
 async fn lease(client: &Client, number: u64) -> Result<(), Error> {
     let id = client.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
-    client.put(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
+    client.send_put(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
     client.lease_keep_alive(id).await?;
     if number.is_multiple_of(2) {
         client.lease_revoke(id).await?;
@@ -148,20 +148,19 @@ async fn lease(client: &Client, number: u64) -> Result<(), Error> {
 }
 
 async fn lock(client: &Client) -> Result<(), Error> {
-    let session = client.session(2).await?;
-    session.claim(b"lock", "somebody".into()).await?;
-    session.end().await.map(drop)
+    client.lock("lock").ttl(Duration::from_secs(2)).await?.release().await
 }
 
 async fn transaction(client: &Client, number: u64) -> Result<(), Error> {
     let put = |number| RequestOp { request: Some(Request::RequestPut(put(number, 0))) };
     let success = vec![put(number), put(number + 1)];
-    client.txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
+    client.send_txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
 }
 
 /// Keeps the history of the last second or so.
 async fn compact(client: &Client) -> Result<(), Error> {
-    let found = client.range(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
+    let found =
+        client.send_range(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
     sleep(Duration::from_secs(1)).await;
     let revision = found.header.map_or(0, |header| header.revision);
     client.compact(CompactionRequest { revision, physical: false }).await.map(drop)
@@ -180,7 +179,7 @@ async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
     let request = CreateKeyspaceRequest { name: name.clone(), shards: 8, ..Default::default() };
     let made = client.create_keyspace(request).await;
     let used = match &made {
-        Ok(_) => client.in_keyspace(&name)?.put(put(number, 0)).await.map(drop),
+        Ok(_) => client.in_keyspace(&name)?.send_put(put(number, 0)).await.map(drop),
         Err(_) => Ok(()),
     };
     for keyspace in client.keyspaces().await?.keyspaces {

@@ -9,7 +9,7 @@ use client::wire::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
     RequestOp, TxnRequest, WatchCreateRequest, WatchResponse,
 };
-use client::{Client, Error, Timeouts};
+use client::{Client, Error};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,8 +19,7 @@ pub(crate) const PREFIX: &str = "t/";
 const SHARED_KEYS: u64 = 8;
 const BALLAST_BYTES: usize = 64 << 10;
 /// For what must come to be, however busy the machine is.
-pub(crate) const PATIENT: Timeouts =
-    Timeouts { dial: Duration::from_secs(60), command: Duration::from_secs(60) };
+pub(crate) const PATIENT: Duration = Duration::from_secs(60);
 /// A writer that never rests would only measure the disk.
 const PAUSE: Duration = Duration::from_millis(4);
 
@@ -70,15 +69,15 @@ impl World {
     fn client(&self, first: usize) -> Client {
         let mut endpoints = self.endpoints.clone();
         endpoints.rotate_left(first % self.endpoints.len());
-        let brief = Timeouts { dial: Duration::from_millis(500), command: Duration::from_secs(2) };
-        Client::connect(&endpoints, brief).expect("endpoints are fine")
+        let brief = Duration::from_secs(2);
+        Client::builder(&endpoints).timeout(brief).build().expect("endpoints are fine")
     }
 
     /// A client that knows only one node.
     fn client_of(&self, at: usize) -> Client {
         let endpoint = self.endpoints.get(at % self.endpoints.len()).expect("a node");
-        let brief = Timeouts { dial: Duration::from_millis(500), command: Duration::from_secs(2) };
-        Client::connect(&[endpoint], brief).expect("the endpoint is fine").plain()
+        let brief = Duration::from_secs(2);
+        Client::builder([endpoint]).timeout(brief).build().expect("the endpoint is fine").plain()
     }
 
     fn wrote(&self, key: &str, value: Option<String>, begun: u64, outcome: Outcome) {
@@ -119,7 +118,7 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
         let begun = world.notes.now();
         if prng.chance(1, 10) {
             let request = DeleteRangeRequest { key: key.clone().into(), ..Default::default() };
-            match client.delete(request).await {
+            match client.send_delete(request).await {
                 Ok(answer) if answer.deleted == 0 => {
                     let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
                     let read = Read { key, begun, ended, linearizable: true, revision, held: None };
@@ -133,7 +132,7 @@ pub(crate) async fn write(world: Shared, number: usize, mut prng: Prng) {
             }
         } else {
             let value = format!("{number}.{count}");
-            let outcome = match client.put(put(&key, &value)).await {
+            let outcome = match client.send_put(put(&key, &value)).await {
                 Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
                 Err(error) => without_answer(&error),
             };
@@ -154,7 +153,7 @@ pub(crate) async fn load(world: Shared) {
             value: vec![b'x'; BALLAST_BYTES].into(),
             ..PutRequest::default()
         };
-        let done = client.put(request).await.is_ok();
+        let done = client.send_put(request).await.is_ok();
         world.ballast.fetch_add(u64::from(done), Ordering::Relaxed);
         if !(done && world.flood.load(Ordering::Relaxed)) {
             sleep(5 * PAUSE).await;
@@ -173,7 +172,7 @@ pub(crate) async fn count(world: Shared, number: usize) {
         }
         let value = format!("{}.{attempt}", counted + 1);
         let begun = world.notes.now();
-        let outcome = match client.txn(step(&key, at, &value)).await {
+        let outcome = match client.send_txn(step(&key, at, &value)).await {
             Ok(answer) if answer.succeeded => Outcome::Done(revision(answer.header.as_ref())),
             // Somebody wrote: an earlier step of ours whose fate was unknown.
             Ok(_) => Outcome::Nothing,
@@ -211,7 +210,7 @@ async fn look(world: &World, client: &Client, key: &str, linearizable: bool) -> 
         serializable: !linearizable,
         ..RangeRequest::default()
     };
-    let answer = client.range(request).await.ok()?;
+    let answer = client.send_range(request).await.ok()?;
     let kv = answer.kvs.first();
     let held = kv.map(|kv| (String::from_utf8_lossy(&kv.value).into_owned(), kv.mod_revision));
     let (ended, revision) = (world.notes.now(), revision(answer.header.as_ref()));
@@ -238,7 +237,8 @@ pub(crate) async fn read(world: Shared, at: usize, mut prng: Prng) {
 /// Every key that writers share or own, in both ways at one node, when all is quiet.
 pub(crate) async fn look_at_the_end(world: Shared, at: usize, own: usize) {
     let endpoint = world.endpoints.get(at).expect("a node");
-    let client = Client::connect(&[endpoint], PATIENT).expect("the endpoint is fine").plain();
+    let client =
+        Client::builder([endpoint]).timeout(PATIENT).build().expect("the endpoint is fine").plain();
     let shared = (0..SHARED_KEYS).map(|key| format!("{PREFIX}shared/{key}"));
     for key in shared.chain((0..own).map(|key| format!("{COUNTERS}{key}"))) {
         for linearizable in [true, false] {
@@ -279,8 +279,9 @@ pub(crate) async fn watch(world: Shared, number: usize, prefix: String, lag: boo
             progress_notify: true,
             ..WatchCreateRequest::default()
         };
-        let mut watch =
-            world.client(number + usize::try_from(prng.below(3)).expect("small")).watch(request);
+        let mut watch = world
+            .client(number + usize::try_from(prng.below(3)).expect("small"))
+            .send_watch(request);
         let life = 20 + prng.below(400);
         for _ in 0..life {
             let stopped = world.stopped();
@@ -355,7 +356,7 @@ pub(crate) async fn hold(world: Shared, number: usize, kept: bool) {
         let begun = world.notes.now();
         let value = format!("{number}.{count}");
         let request = PutRequest { lease: granted.id, ..put(&key, &value) };
-        let put = client.put(request).await;
+        let put = client.send_put(request).await;
         let outcome = match &put {
             Ok(answer) => Outcome::Done(revision(answer.header.as_ref())),
             Err(error) => without_answer(error),

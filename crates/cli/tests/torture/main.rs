@@ -220,30 +220,30 @@ fn one_round(
 }
 
 async fn no_leased_key(world: &Shared) -> bool {
-    let client = client::Client::connect(&world.endpoints, client::Timeouts::default());
+    let client = client::Client::new(&world.endpoints);
     let request = client::wire::RangeRequest {
         key: format!("{PREFIX}lease/").into(),
         range_end: format!("{PREFIX}lease0").into(),
         count_only: true,
         ..Default::default()
     };
-    let answer = client.expect("endpoints are fine").range(request).await;
+    let answer = client.expect("endpoints are fine").send_range(request).await;
     answer.is_ok_and(|answer| answer.count == 0)
 }
 
 /// The sum over each node's history, once all have applied the same.
 async fn hashes(nodes: &Nodes) -> Vec<(u32, i64, i64)> {
-    let client = client::Client::connect(&nodes.endpoints(), clients::PATIENT);
+    let client = client::Client::builder(nodes.endpoints()).timeout(clients::PATIENT).build();
     let request = client::wire::RangeRequest { key: "x".into(), ..Default::default() };
     let client = client.expect("endpoints are fine");
-    let newest = client.range(request.clone()).await.expect("all is well again");
+    let newest = client.send_range(request.clone()).await.expect("all is well again");
     let revision = newest.header.map_or(0, |header| header.revision);
     let mut hashes = Vec::new();
     for endpoint in nodes.endpoints() {
-        let one = client::Client::connect(&[endpoint], clients::PATIENT);
+        let one = client::Client::builder([endpoint]).timeout(clients::PATIENT).build();
         let one = one.expect("the endpoint is fine").plain();
         // A read that all agree on: then this node has applied what they have.
-        one.range(request.clone()).await.expect("each node serves again");
+        one.send_range(request.clone()).await.expect("each node serves again");
         let hash = one.hash_kv(revision).await.expect("each node has a hash");
         hashes.push((hash.hash, hash.compact_revision, revision));
     }

@@ -2,7 +2,7 @@
 //! pids, and none is left when the value is gone.
 
 use crate::harness::{self, directory, send, text, wait_until};
-use client::{Client, Timeouts};
+use client::Client;
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -127,8 +127,8 @@ impl Nodes {
     pub(crate) async fn leader(&self) -> Option<usize> {
         for at in 0..NODES {
             let brief = Duration::from_millis(500);
-            let timeouts = Timeouts { dial: brief, command: brief };
-            let client = Client::connect(&[self.endpoint(at)], timeouts).expect("an endpoint");
+            let client =
+                Client::builder([self.endpoint(at)]).timeout(brief).build().expect("an endpoint");
             let Ok(status) = client.status().await else { continue };
             if status.leader != 0 && status.leader == status.header.map_or(0, |it| it.member_id) {
                 return Some(at);

@@ -18,8 +18,8 @@ use tonic::metadata::MetadataValue;
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 impl Client {
-    /// Writes one key.
-    pub async fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {
+    /// Like [`Client::put`], with the protocol's messages.
+    pub async fn send_put(&self, request: PutRequest) -> Result<PutResponse, Error> {
         self.write_key(&request.key, |channel| {
             let request = require_leader(request.clone());
             async move { stub(channel).put(request).await }
@@ -27,14 +27,14 @@ impl Client {
         .await
     }
 
-    /// Reads a range of keys at the client's consistency level, or eventually if `serializable` is set.
-    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+    /// Like [`Client::get`], with the protocol's messages. `serializable` asks for the level `eventual`.
+    pub async fn send_range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let levels = if request.serializable { Consistency::EVENTUAL } else { self.consistency };
-        Ok(self.range_at(request, levels).await?.0)
+        Ok(self.send_range_at(request, levels).await?.0)
     }
 
-    /// Reads a range of keys at one of these levels, and says how it was served.
-    pub async fn range_at(
+    /// Like [`Client::send_range`], at one of these levels. Also returns how it was served.
+    pub async fn send_range_at(
         &self,
         mut request: RangeRequest,
         consistency: Consistency,
@@ -47,8 +47,11 @@ impl Client {
         .await
     }
 
-    /// Deletes a range of keys.
-    pub async fn delete(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Error> {
+    /// Like [`Client::delete`], with the protocol's messages.
+    pub async fn send_delete(
+        &self,
+        request: DeleteRangeRequest,
+    ) -> Result<DeleteRangeResponse, Error> {
         self.write_key(&request.key, |channel| {
             let request = require_leader(request.clone());
             async move { stub(channel).delete_range(request).await }
@@ -56,26 +59,54 @@ impl Client {
         .await
     }
 
-    /// Compares, then does one of two branches, at one revision.
-    pub async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+    /// Like [`Client::txn`], with the protocol's messages.
+    pub async fn send_txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        Ok(self.send_txn_at(request, Consistency::LINEARIZABLE).await?.0)
+    }
+
+    /// Like [`Client::send_txn`]. If it only reads, it gets one of these levels and returns how it was served.
+    pub async fn send_txn_at(
+        &self,
+        mut request: TxnRequest,
+        mut consistency: Consistency,
+    ) -> Result<(TxnResponse, Option<Served>), Error> {
         if let Some(key) = written(&request) {
             let call = |channel| {
                 let request = require_leader(request.clone());
                 async move { stub(channel).txn(request).await }
             };
-            return self.write_key(key, call).await;
+            return Ok((self.write_key(key, call).await?, None));
+        }
+        // etcd knows no levels, and reads from its own state if all ranges say so.
+        if !consistency.is_weak() && is_serializable(&request) {
+            consistency = Consistency::EVENTUAL;
+        }
+        for op in request.success.iter_mut().chain(&mut request.failure) {
+            if let (Some(Op::RequestRange(range)), true) = (&mut op.request, consistency.is_weak())
+            {
+                range.serializable = consistency.first().level == Level::Eventual;
+            }
         }
         let call = |channel| {
-            let request = read_request(request.clone(), self.consistency);
+            let request = read_request(request.clone(), consistency);
             async move { stub(channel).txn(request).await }
         };
-        Ok(self.read_key(first_read(&request).unwrap_or_default(), self.consistency, call).await?.0)
+        let key = first_read(&request).unwrap_or_default();
+        let (response, served) = self.read_key(key, consistency, call).await?;
+        Ok((response, Some(served)))
     }
 }
 
 /// A read needs a leader unless it accepts a weaker level.
 fn read_request<T>(message: T, consistency: Consistency) -> Request<T> {
     if consistency.is_weak() { Request::new(message) } else { require_leader(message) }
+}
+
+/// Whether a transaction has operations, and all are serializable ranges.
+fn is_serializable(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure).peekable();
+    ops.peek().is_some()
+        && ops.all(|op| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable))
 }
 
 /// A key that a read-only transaction reads.

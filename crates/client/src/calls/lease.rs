@@ -11,12 +11,30 @@ use proto::etcdserverpb::{
 use tonic::{Response, Status};
 
 impl Client {
-    /// Grants a lease. The server picks the id if none is given.
+    /// Grants a lease. The server picks the id if none is given. Unlike [`Client::lease`], it is not renewed.
     pub async fn lease_grant(
         &self,
         request: LeaseGrantRequest,
     ) -> Result<LeaseGrantResponse, Error> {
         self.write(rpc!(LeaseClient::lease_grant(request))).await
+    }
+
+    /// Grants a lease, and retries even if that may leave an unused one to expire.
+    pub(crate) async fn lease_grant_retried(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
+        self.read(rpc!(LeaseClient::lease_grant(LeaseGrantRequest { ttl, id: 0 }))).await
+    }
+
+    /// Revokes a lease. If the outcome is unknown, it retries until the lease is gone.
+    pub(crate) async fn lease_revoke_retried(&self, id: i64) -> Result<(), Error> {
+        let unknown = match self.lease_revoke(id).await {
+            Err(unknown @ Error::UnknownOutcome { .. }) => unknown,
+            outcome => return outcome.map(drop).map_err(Error::of_lease),
+        };
+        let again = self.read(rpc!(LeaseClient::lease_revoke(LeaseRevokeRequest { id }))).await;
+        match again.map_err(Error::of_lease) {
+            Ok(_) | Err(Error::LeaseLost) => Ok(()),
+            Err(_) => Err(unknown),
+        }
     }
 
     /// Revokes a lease and deletes its keys.

@@ -5,7 +5,7 @@
 
 use crate::calls::kv::{require_leader, stub};
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::members::shard_map::KeyRoute;
 use crate::writers::Writer;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -15,7 +15,7 @@ use proto::metadata::{NUMBER, Number};
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use tokio::time::Instant;
-use tonic::{Code, Response};
+use tonic::Response;
 
 impl Client {
     /// Returns a writer for the shard of `key`; `None` if deduplication is unavailable.

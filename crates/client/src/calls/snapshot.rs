@@ -50,9 +50,11 @@ impl Client {
         if partial {
             request.metadata_mut().insert(PARTIAL, MetadataValue::from_static("yes"));
         }
-        self.context.metadata.log_in(&channel).await?;
-        let responses =
-            MaintenanceClient::new(self.context.metadata.on(channel)).snapshot(request).await?;
+        self.context.metadata.log_in(&channel).await.map_err(Error::of)?;
+        let responses = MaintenanceClient::new(self.context.metadata.on(channel))
+            .snapshot(request)
+            .await
+            .map_err(Error::of)?;
         Ok(Snapshot { responses: responses.into_inner(), verifier: ChecksumVerifier::default() })
     }
 }
@@ -60,7 +62,7 @@ impl Client {
 impl Snapshot {
     /// Returns the next part; `None` once the file is complete and verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
-        match self.responses.message().await? {
+        match self.responses.message().await.map_err(Error::of)? {
             Some(response) => {
                 self.verifier.add(&response.blob);
                 let remaining = response.remaining_bytes;

@@ -1,8 +1,7 @@
 //! Watches a range of keys and resumes on another member after a failure.
 
 use crate::client::Client;
-use crate::error::Error;
-use crate::error::try_elsewhere;
+use crate::error::{self, Error, try_elsewhere};
 use crate::retry::routing::CallTarget;
 use proto::client::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -22,11 +21,11 @@ const LOGINS_MAX: u32 = 3;
 /// The capacity of the request queue: the create request and a few progress requests.
 const REQUESTS_MAX: usize = 4;
 
-/// The changes of a range of keys, in order, each exactly once.
+/// A watch that returns the protocol's responses, from [`Client::send_watch`]. Each change comes once, in order.
 ///
 /// If a member fails, the watch resumes on another one after the last delivered revision.
 #[derive(Debug)]
-pub struct Watch {
+pub struct WatchStream {
     client: Client,
     /// The request to resume with. Its start revision advances with each delivery.
     request: WatchCreateRequest,
@@ -47,14 +46,14 @@ struct OpenStream {
 }
 
 impl Client {
-    /// Watches a range. Nothing is sent before the first [`Watch::next`].
+    /// Like [`Client::watch`], with the protocol's messages. Nothing is sent before the first [`WatchStream::next`].
     #[must_use]
-    pub fn watch(&self, request: WatchCreateRequest) -> Watch {
-        Watch { client: self.clone(), request, open: None, created: false, logins: 0 }
+    pub fn send_watch(&self, request: WatchCreateRequest) -> WatchStream {
+        WatchStream { client: self.clone(), request, open: None, created: false, logins: 0 }
     }
 }
 
-impl Watch {
+impl WatchStream {
     /// Returns the next response: first the confirmation of creation, then events. Later responses without events
     /// report progress.
     pub async fn next(&mut self) -> Result<WatchResponse, Error> {
@@ -79,7 +78,7 @@ impl Watch {
                 }
                 Ok(None) => (),
                 Err(status) if can_resume(&status) => (),
-                Err(status) => return Err(status.into()),
+                Err(status) => return Err(Error::of(status)),
             }
             if let Some(open) = self.open.take() {
                 self.leave(&open.at).await;
@@ -118,7 +117,7 @@ impl Watch {
                 "" => "etcdserver: watch canceled".to_owned(),
                 reason => reason.to_owned(),
             };
-            return Err(Error::Rejected { code: Code::FailedPrecondition, text });
+            return Err(Error::Rejected { code: error::Code::FailedPrecondition, text });
         }
         self.created |= response.created;
         self.logins = 0;
@@ -179,7 +178,7 @@ impl Watch {
             return if can_resume(&status) {
                 Ok(Err(status.message().to_owned()))
             } else {
-                Err(status.into())
+                Err(Error::of(status))
             };
         }
         match WatchClient::new(metadata.on(channel)).watch(ReceiverStream::new(receiver)).await {
@@ -190,7 +189,7 @@ impl Watch {
                 let why = rejection.unwrap_or_else(|| status.message().to_owned());
                 Ok(Err(format!("{}: {why}", at.slot.name)))
             }
-            Err(status) => Err(status.into()),
+            Err(status) => Err(Error::of(status)),
         }
     }
 }
@@ -203,13 +202,12 @@ fn can_resume(status: &Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeouts::Timeouts;
     use proto::etcdserverpb::ResponseHeader;
     use proto::mvccpb::{Event, KeyValue};
 
-    async fn watch(start_revision: i64) -> Watch {
-        let client = Client::connect(&["127.0.0.1:1"], Timeouts::default()).expect("a client");
-        client.watch(WatchCreateRequest { start_revision, ..WatchCreateRequest::default() })
+    async fn watch(start_revision: i64) -> WatchStream {
+        let client = Client::new(["127.0.0.1:1"]).expect("a client");
+        client.send_watch(WatchCreateRequest { start_revision, ..WatchCreateRequest::default() })
     }
 
     fn response(revision: i64, created: bool, events: &[i64]) -> WatchResponse {

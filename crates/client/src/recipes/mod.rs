@@ -1,4 +1,4 @@
-//! Sessions, locks and elections, built from ordinary calls. Uses `calls`.
+//! Leases, locks and elections, built from the calls for keys. Uses `keys`.
 
-pub(crate) mod claim;
-pub(crate) mod session;
+pub(crate) mod lease;
+pub(crate) mod lock;

@@ -70,7 +70,7 @@ impl Client {
                         continue;
                     }
                     AttemptResult::Failed(status) if !try_elsewhere(&status) => {
-                        return Err(status.into());
+                        return Err(Error::of(status));
                     }
                     AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
                     AttemptResult::Silent => {
@@ -83,7 +83,7 @@ impl Client {
             }
             let text = last_error.ok_or_else(|| Error::Unreachable { tried: tried.join("; ") })?;
             if Instant::now() + ROUND_PAUSE >= deadline {
-                return Err(Error::Unavailable { text });
+                return Err(Error::unavailable(text));
             }
             sleep(ROUND_PAUSE).await;
             targets = self.targets(None);
@@ -130,14 +130,14 @@ impl Client {
             let text = match self.attempt(&target, metadata, deadline, &call).await {
                 AttemptResult::Done(response) => return Ok(response.into_inner()),
                 AttemptResult::Failed(status) if error::is_rejection(&status) => {
-                    return Err(status.into());
+                    return Err(Error::of(status));
                 }
                 AttemptResult::NotSent(why) => {
                     tried.push(format!("{endpoint}: {why}"));
                     continue;
                 }
                 AttemptResult::Failed(status) if error::is_leaderless(&status) => {
-                    last_error = Some(status.into());
+                    last_error = Some(Error::of(status));
                     continue;
                 }
                 AttemptResult::Failed(status) => status.message().to_owned(),
@@ -212,7 +212,7 @@ impl Client {
                     // The rejection of a retry says nothing about the earlier attempt.
                     AttemptResult::Failed(status) if error::is_rejection(&status) => {
                         return Err(match sent {
-                            None => status.into(),
+                            None => Error::of(status),
                             Some((endpoint, _)) => {
                                 let text = status.message().to_owned();
                                 Error::UnknownOutcome { endpoint, text }
@@ -220,7 +220,7 @@ impl Client {
                         });
                     }
                     AttemptResult::Failed(status) if error::is_leaderless(&status) => {
-                        last_error = Some(status.into())
+                        last_error = Some(Error::of(status))
                     }
                     AttemptResult::Failed(status) => {
                         sent = Some((endpoint, status.message().to_owned()))
@@ -281,7 +281,7 @@ impl Client {
                 }
                 let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
                 if let Some(Ok(token)) = token.map(str::parse) {
-                    self.context.session.merge(token);
+                    self.session.merge(token);
                 }
             }
             AttemptResult::Failed(status)

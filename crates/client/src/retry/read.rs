@@ -41,7 +41,7 @@ impl Client {
     {
         self.endpoints.balancer.begin_call();
         let deadline = Instant::now() + self.timeouts.command;
-        let metadata = self.key_metadata().reading(consistency, &self.context.session);
+        let metadata = self.key_metadata().reading(consistency, &self.session);
         let preferred = consistency.first().level;
         let mut targets = self.key_targets(self.route(key), preferred == Level::Linearizable);
         let hedged = match consistency.is_weak() && (!self.plain || self.policy.is_some()) {
@@ -78,7 +78,7 @@ impl Client {
             let until = self.attempt_deadline(target, deadline);
             match self.attempt(target, metadata, until, call).await {
                 AttemptResult::Done(response) => Ok(Some((response, target.clone()))),
-                AttemptResult::Failed(status) if !try_elsewhere(&status) => Err(status.into()),
+                AttemptResult::Failed(status) if !try_elsewhere(&status) => Err(Error::of(status)),
                 _ => Ok(None),
             }
         };

@@ -6,7 +6,6 @@ use crate::command::fan_out::{join_all, reach};
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
-use client::wire::RangeRequest;
 use client::{Client, Error};
 use std::time::Instant;
 
@@ -144,8 +143,7 @@ async fn health(
 
 /// A member is healthy if it serves a linearizable read and no alarm is raised. "Permission denied" counts as served.
 async fn trouble(client: &Client) -> Option<String> {
-    let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-    match client.range(request).await {
+    match client.get("health").await {
         Ok(_) => alarms(client).await,
         Err(Error::Rejected { text, .. }) if text.ends_with("permission denied") => None,
         Err(error) => Some(error.to_string()),

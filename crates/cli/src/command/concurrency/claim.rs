@@ -5,47 +5,25 @@ use crate::failure::Failure;
 use crate::os::signals::Stop;
 use crate::output::{Out, write};
 use client::wire::RangeRequest;
-use client::{Claim, Session};
-use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
+use client::{Lock, LockRequest};
 
 /// Waits until this client is first in the queue, or until `stopped` completes.
-pub(crate) async fn claim(
-    ttl: i64,
-    (name, value): (&OsStr, &OsStr),
-    context: &ClientContext,
-    stopped: impl Future<Output = ()>,
-) -> Result<(Session, Claim), Failure> {
-    let session = context.client.session(ttl).await?;
-    let value = value.as_bytes().to_vec().into();
-    let claim = tokio::select! {
-        biased;
-        () = stopped => Err(Failure::interrupted("interrupted while waiting")),
-        claim = session.claim(name.as_bytes(), value) => claim.map_err(Failure::from),
-    };
-    match claim {
-        Ok(claim) => Ok((session, claim)),
-        Err(failure) => {
-            // End the session, so that the next waiter need not wait for the lease to expire.
-            drop(session.end().await);
-            Err(failure)
-        }
-    }
+pub(crate) async fn claim(request: LockRequest, stopped: impl Future) -> Result<Lock, Failure> {
+    request.until(stopped).await?.ok_or_else(|| Failure::interrupted("interrupted while waiting"))
 }
 
 /// Prints the owned key and holds it until a signal arrives.
 pub(crate) async fn stay(
-    session: &Session,
-    claim: &Claim,
+    lock: &Lock,
     context: &ClientContext,
     out: Out<'_>,
     stop: &mut Stop,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
-    let own = RangeRequest { key: claim.key.clone(), ..RangeRequest::default() };
-    write(out, printer.range(&context.client.range(own).await?, false))?;
+    let own = RangeRequest { key: lock.key().to_vec().into(), ..RangeRequest::default() };
+    write(out, printer.range(&context.client.send_range(own).await?, None, false))?;
     tokio::select! {
-        () = session.claim_lost(claim) => Err(Failure::error("session expired, or its key was deleted")),
+        () = lock.lost() => Err(Failure::error("session expired, or its key was deleted")),
         () = stop.asked() => Ok(()),
     }
 }

@@ -9,9 +9,10 @@ use crate::output::{Out, write};
 use client::wire::RangeResponse;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
-/// The TTL of the leader's session in seconds, as in etcdctl.
-const TTL: i64 = 60;
+/// The TTL of the leader's lease, as in etcdctl.
+const TTL: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(
     args: &ElectArgs,
@@ -30,16 +31,17 @@ pub(crate) async fn run(
 }
 
 async fn campaign(
-    words: (&OsStr, &OsStr),
+    (name, proposal): (&OsStr, &OsStr),
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let mut stop = Stop::listen_with_terminal()?;
-    let (session, claim) = claim(TTL, words, context, stop.asked()).await?;
-    let outcome = stay(&session, &claim, context, out, &mut stop).await;
-    let freed = session.end().await;
+    let campaign = context.client.campaign(name.as_bytes(), proposal.as_bytes()).ttl(TTL);
+    let leadership = claim(campaign, stop.asked()).await?;
+    let outcome = stay(&leadership, context, out, &mut stop).await;
+    let freed = leadership.release().await;
     outcome?;
-    freed.map(drop).map_err(|error| Failure::from(error).while_doing("resign"))
+    freed.map_err(|error| Failure::from(error).while_doing("resign"))
 }
 
 async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(), Failure> {
@@ -50,7 +52,8 @@ async fn listen(name: &OsStr, context: &ClientContext, out: Out<'_>) -> Result<(
             leader = leaders.next() => leader?,
             () = stop.asked() => return Ok(()),
         };
-        let found = RangeResponse { kvs: vec![leader], count: 1, ..RangeResponse::default() };
-        write(out, printer.range(&found, false))?;
+        let found =
+            RangeResponse { kvs: vec![leader.into()], count: 1, ..RangeResponse::default() };
+        write(out, printer.range(&found, None, false))?;
     }
 }

@@ -13,7 +13,7 @@ pub(crate) async fn run(
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let printer = context.printer()?;
-    let response = context.client.delete(request(args)?).await?;
+    let response = context.client.send_delete(request(args)?).await?;
     write(out, printer.delete(&response))
 }
 

@@ -1,11 +1,12 @@
 //! `get`: read a key or a range of keys.
 
-use crate::args::GetArgs;
 use crate::args::key_range::{KeyRange, RangeFlags};
+use crate::args::{GetArgs, consistency};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
-use crate::output::{Out, write};
-use crate::print::Lines;
+use crate::output::{Out, note, write};
+use crate::print::{Lines, Printer, served};
+use client::Served;
 use client::wire::RangeRequest;
 use client::wire::range_request::{SortOrder, SortTarget};
 
@@ -14,7 +15,8 @@ pub(crate) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let (request, printer) = (request(args)?, context.printer()?);
+    let (request, levels) = (request(args)?, consistency::parse(&args.consistency)?);
+    let printer = context.printer()?;
     if args.keys_only && args.count_only {
         return Err(Failure::arguments(
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
@@ -26,8 +28,10 @@ pub(crate) async fn run(
     if args.print_value_only && printer.format != Lines::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
-    let response = context.client.range(request).await?;
-    write(out, printer.range(&response, args.print_value_only))
+    let (response, served) = context.client.send_range_at(request, levels.consistency).await?;
+    let served = levels.is_reported.then_some(&served);
+    note_served(printer, served);
+    write(out, printer.range(&response, served, args.print_value_only))
 }
 
 /// Builds the request.
@@ -42,18 +46,17 @@ pub(crate) fn request(args: &GetArgs) -> Result<RangeRequest, Failure> {
         revision: args.rev,
         sort_order: sort_order.into(),
         sort_target: sort_target.into(),
-        serializable: serializable(&args.consistency)?,
+        serializable: args.consistency == "s",
         keys_only: args.keys_only,
         count_only: args.count_only,
         ..RangeRequest::default()
     })
 }
 
-fn serializable(consistency: &str) -> Result<bool, Failure> {
-    match consistency {
-        "l" => Ok(false),
-        "s" => Ok(true),
-        other => Err(Failure::feature(format!("unknown consistency flag {other:?}"))),
+/// Tells on stderr how a read was served, if the format has no field for that.
+pub(super) fn note_served(printer: Printer, served: Option<&Served>) {
+    if let (Lines::Simple, Some(served)) = (printer.format, served) {
+        note!("{}", served::note(served));
     }
 }
 

@@ -5,5 +5,6 @@ pub(crate) mod del;
 pub(crate) mod get;
 pub(crate) mod lease;
 pub(crate) mod put;
+pub(crate) mod session_file;
 pub(crate) mod txn;
 pub(crate) mod watch;

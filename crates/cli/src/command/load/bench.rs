@@ -39,7 +39,9 @@ pub(crate) async fn run(
             let (client, value, shares) =
                 (pick(&clients, number), value.clone(), Arc::clone(&shares));
             let request = PutRequest { key: key(number % keys), value, ..PutRequest::default() };
-            async move { client.put(request).await.map(|put| shares.add(put.header.as_ref(), None)) }
+            async move {
+                client.send_put(request).await.map(|put| shares.add(put.header.as_ref(), None))
+            }
         }
     };
     let time = Duration::from_secs(args.seconds);
@@ -55,7 +57,7 @@ pub(crate) async fn run(
                 let (client, shares) = (pick(&clients, number), Arc::clone(&shares));
                 let request = RangeRequest { key: key(number % keys), ..RangeRequest::default() };
                 async move {
-                    let (response, served) = client.range_at(request, levels).await?;
+                    let (response, served) = client.send_range_at(request, levels).await?;
                     shares.add(response.header.as_ref(), Some(served.level));
                     Ok(())
                 }
@@ -106,7 +108,7 @@ where
 /// endpoints round-robin.
 fn clients(args: &BenchArgs, context: &ClientContext) -> Result<Arc<[Client]>, Failure> {
     if let Some(policy) = args.policy {
-        return Ok(Arc::new([context.client.clone().with_policy(policy)]));
+        return Ok(Arc::new([context.balanced(policy)?]));
     }
     let endpoints = context.endpoints.iter().cycle();
     let count = usize::try_from(args.clients.min(CONNECTIONS)).unwrap_or(1);

@@ -1,13 +1,12 @@
 //! `check perf`: checks that the cluster sustains a steady load of puts.
 
 use super::{LoadStats, Workload};
-use crate::args::key_range::KeyRange;
 use crate::args::{CheckCommand, CheckPerfArgs};
 use crate::command::cluster::endpoint::endpoints;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
-use client::wire::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
+use client::wire::CompactionRequest;
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
@@ -23,20 +22,16 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let CheckCommand::Perf(args) = command;
     let (rate, clients) = load(&args.load)?;
-    let range = KeyRange::prefix(args.prefix.clone().into_bytes());
-    refuse_if_taken(&range, args, context).await?;
+    refuse_if_taken(args, context).await?;
     let load = Workload { clients, rate: Some(rate), time: Duration::from_secs(args.seconds) };
     let (client, prefix) = (context.client.clone().plain(), args.prefix.clone());
     let put = move |number| {
-        let (key, value) =
-            (format!("{prefix}{number:016x}").into(), vec![b'x'; VALUE_BYTES].into());
-        let (client, request) =
-            (client.clone(), PutRequest { key, value, ..PutRequest::default() });
-        async move { client.put(request).await.map(drop) }
+        let put = client.put(format!("{prefix}{number:016x}"), [b'x'; VALUE_BYTES]);
+        async move { put.await.map(drop) }
     };
     let stats = load.run(put).await?;
     let (text, passed) = judge(&stats, rate, args.seconds);
-    tidy_up(range, args, context, out).await?;
+    tidy_up(args, context, out).await?;
     write(out, text)?;
     if passed { Ok(()) } else { Err(Failure::reported()) }
 }
@@ -52,18 +47,8 @@ fn load(name: &str) -> Result<(u64, u64), Failure> {
     })
 }
 
-async fn refuse_if_taken(
-    range: &KeyRange,
-    args: &CheckPerfArgs,
-    context: &ClientContext,
-) -> Result<(), Failure> {
-    let request = RangeRequest {
-        key: range.key.clone().into(),
-        range_end: range.end.clone().into(),
-        limit: 1,
-        ..RangeRequest::default()
-    };
-    if context.client.range(request).await?.kvs.is_empty() {
+async fn refuse_if_taken(args: &CheckPerfArgs, context: &ClientContext) -> Result<(), Failure> {
+    if context.client.get(&args.prefix).prefix().limit(1).await?.entries.is_empty() {
         return Ok(());
     }
     let prefix = &args.prefix;
@@ -108,16 +93,12 @@ fn judge(stats: &LoadStats, rate: u64, seconds: u64) -> (String, bool) {
 }
 
 async fn tidy_up(
-    range: KeyRange,
     args: &CheckPerfArgs,
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let request =
-        DeleteRangeRequest { key: range.key.into(), range_end: range.end.into(), prev_kv: false };
-    let response = context.client.delete(request).await?;
+    let revision = context.client.delete(&args.prefix).prefix().await?.revision;
     if args.auto_compact {
-        let revision = response.header.map_or(0, |header| header.revision);
         context.client.compact(CompactionRequest { revision, physical: true }).await?;
         write(out, format!("Compacted with revision {revision}\n"))?;
     }

@@ -1,9 +1,8 @@
 //! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
-use client::wire::{DeleteRangeRequest, StatusResponse};
-use client::wire::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
-use client::{Client, Timeouts};
+use client::Client;
+use client::wire::StatusResponse;
 use std::time::Duration;
 
 /// A key that is never in use: it is not valid text and no tool creates it.
@@ -19,9 +18,9 @@ pub(crate) struct Probe {
 impl Probe {
     /// `timeout` applies to each request.
     pub(crate) fn new(node: &DevNode, timeout: Duration) -> Self {
-        let timeouts = Timeouts { dial: timeout, command: timeout };
         let client = node.transport().ok().and_then(|transport| {
-            Client::connect_with(&[node.client()], timeouts, transport).ok().map(Client::plain)
+            let builder = Client::builder([node.client()]).transport(transport);
+            builder.timeout(timeout).connect_timeout(timeout).build().ok().map(Client::plain)
         });
         Self { node: node.clone(), client }
     }
@@ -33,13 +32,8 @@ impl Probe {
 
     /// Whether it answers a read that needs the leader.
     pub(crate) async fn reads(&self) -> bool {
-        let request = RangeRequest {
-            key: PROBE_KEY.to_vec().into(),
-            count_only: true,
-            ..RangeRequest::default()
-        };
         match &self.client {
-            Some(client) => client.range(request).await.is_ok(),
+            Some(client) => client.get(PROBE_KEY).count_only().await.is_ok(),
             None => false,
         }
     }
@@ -54,12 +48,8 @@ impl Probe {
     /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates
     /// no revision and no watch event.
     pub(crate) async fn writes(&self) -> bool {
-        let delete =
-            DeleteRangeRequest { key: PROBE_KEY.to_vec().into(), ..DeleteRangeRequest::default() };
-        let op = RequestOp { request: Some(Request::RequestDeleteRange(delete)) };
-        let request = TxnRequest { success: vec![op], ..TxnRequest::default() };
         match &self.client {
-            Some(client) => client.txn(request).await.is_ok(),
+            Some(client) => client.txn().then(client.delete(PROBE_KEY)).await.is_ok(),
             None => false,
         }
     }

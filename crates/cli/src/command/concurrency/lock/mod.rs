@@ -9,7 +9,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::signals::Stop;
 use crate::output::{Out, note};
-use client::{Claim, Session};
+use client::Lock;
 use job::Job;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -40,45 +40,42 @@ pub(crate) async fn run(
             () = guard::died() => {}
         }
     };
-    let (session, claim) = claim(args.ttl, (name, OsStr::new("")), context, stopped).await?;
+    let ttl = Duration::from_secs(u64::try_from(args.ttl).unwrap_or_default());
+    let lock = claim(context.client.lock(name.as_bytes()).ttl(ttl), stopped).await?;
     let outcome = match args.command.split_first() {
         Some((program, rest)) => {
             let mut command = Command::new(program);
-            command.args(rest).envs(variables(&claim)).env_remove(guard::VARIABLE);
-            under((&session, &claim), command, &mut stop).await
+            command.args(rest).envs(variables(&lock)).env_remove(guard::VARIABLE);
+            under(&lock, command, &mut stop).await
         }
-        None => stay(&session, &claim, context, out, &mut stop).await,
+        None => stay(&lock, context, out, &mut stop).await,
     };
-    let freed = session.end().await;
+    let freed = lock.release().await;
     outcome?;
-    freed.map(drop).map_err(|error| Failure::from(error).while_doing("release the lock"))
+    freed.map_err(|error| Failure::from(error).while_doing("release the lock"))
 }
 
 /// The environment variables for the command.
-fn variables(claim: &Claim) -> [(&'static str, OsString); 3] {
-    let fence = OsString::from(claim.fence.to_string());
+fn variables(lock: &Lock) -> [(&'static str, OsString); 3] {
+    let fence = OsString::from(lock.fence().to_string());
     [
-        ("ETCD_LOCK_KEY", OsStr::from_bytes(&claim.key).to_owned()),
+        ("ETCD_LOCK_KEY", OsStr::from_bytes(lock.key()).to_owned()),
         ("ETCD_LOCK_REV", fence.clone()),
         ("TRIMARAN_FENCE", fence),
     ]
 }
 
 /// Runs a command while the lock is held. Returns when all its processes have ended.
-async fn under(
-    (session, claim): (&Session, &Claim),
-    mut command: Command,
-    stop: &mut Stop,
-) -> Result<(), Failure> {
+async fn under(lock: &Lock, mut command: Command, stop: &mut Stop) -> Result<(), Failure> {
     let program = command.get_program().to_string_lossy().into_owned();
     let job = Job::start(&mut command)?;
     let first = job.first();
     let mut ended = tokio::task::spawn_blocking(move || job::reap_all(first));
-    let mut aborted = None;
+    let (lease, mut aborted) = (lock.lease(), None);
     let abort = async {
         let why = tokio::select! {
-            () = session.claim_lost(claim) => "the lock was lost",
-            () = session.expiring(session.ttl() / TERMINATE_AT) => "the lock could not be renewed",
+            () = lock.lost() => "the lock was lost",
+            () = lease.expiring(lease.ttl() / TERMINATE_AT) => "the lock could not be renewed",
             () = guard::died() => "trimaran lock was killed",
         };
         aborted = Some(why);
@@ -88,7 +85,7 @@ async fn under(
         drop(std::thread::Builder::new().spawn(move || note!("{message}")));
         tokio::select! {
             () = sleep(GRACE) => {}
-            () = session.expiring(session.ttl() / KILL_AT) => {}
+            () = lease.expiring(lease.ttl() / KILL_AT) => {}
         }
         job.kill().await;
         std::future::pending().await

@@ -1,7 +1,7 @@
 //! Parses a request line of a transaction: `put`, `get` or `del` with their options.
 
 use super::quoted;
-use crate::args::{DelArgs, GetArgs, PutArgs};
+use crate::args::{DelArgs, GetArgs, PutArgs, consistency};
 use crate::command::Stdin;
 use crate::command::kv::{del, get, put};
 use crate::failure::Failure;
@@ -40,6 +40,10 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
     let request = match parsed.map_err(invalid)?.command {
         // The transaction itself is read from stdin.
         LineCommand::Put(args) => Request::RequestPut(put::request(&args, Stdin::Taken)?),
+        LineCommand::Get(args) if consistency::parse(&args.consistency)?.is_reported => {
+            let text = "a transaction is read at one level\n  try: txn --consistency LEVELS";
+            return Err(Failure::arguments(text));
+        }
         LineCommand::Get(args) => Request::RequestRange(get::request(&args)?),
         LineCommand::Del(args) => Request::RequestDeleteRange(del::request(&args)?),
     };

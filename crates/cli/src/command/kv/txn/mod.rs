@@ -6,9 +6,10 @@ mod quoted;
 
 pub(crate) use line::split;
 
-use crate::args::TxnArgs;
+use crate::args::{TxnArgs, consistency};
 use crate::command::Stdin;
 use crate::command::context::ClientContext;
+use crate::command::kv::get::note_served;
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use client::wire::TxnRequest;
@@ -26,10 +27,12 @@ pub(crate) async fn run(
     if matches!(stdin, Stdin::Taken) {
         return Err(Failure::arguments("txn reads stdin, so it cannot run at this prompt"));
     }
-    let printer = context.printer()?;
+    let (printer, levels) = (context.printer()?, consistency::parse(&args.consistency)?);
     let request = read(&mut std::io::stdin().lock(), out, args.interactive)?;
-    let response = context.client.txn(request).await?;
-    write(out, printer.txn(&response))
+    let (response, served) = context.client.send_txn_at(request, levels.consistency).await?;
+    let served = served.as_ref().filter(|_| levels.is_reported);
+    note_served(printer, served);
+    write(out, printer.txn(&response, served))
 }
 
 /// Each part ends with an empty line.

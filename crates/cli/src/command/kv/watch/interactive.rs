@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::Printer;
 use clap::Parser;
-use client::Watch;
+use client::WatchStream;
 use client::wire::WatchResponse;
 use std::ffi::OsString;
 use std::io::BufRead;
@@ -90,7 +90,7 @@ async fn start(
     progress: &broadcast::Sender<()>,
     updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
-    let mut watch = context.client.watch(request(args, &ProcessEnv)?);
+    let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
     tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
     Ok(())
@@ -98,7 +98,7 @@ async fn start(
 
 /// Forwards the responses of a watch, and requests its progress on demand.
 async fn follow(
-    mut watch: Watch,
+    mut watch: WatchStream,
     command: Vec<OsString>,
     mut progress: broadcast::Receiver<()>,
     updates: mpsc::Sender<WatchUpdate>,

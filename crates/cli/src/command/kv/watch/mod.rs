@@ -31,7 +31,7 @@ pub(crate) async fn run(
         }
         (false, _) => (),
     }
-    let mut watch = context.client.watch(request(args, &ProcessEnv)?);
+    let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     loop {
         let response = watch.next().await.map_err(ended)?;
         write(out, text(&response, printer))?;

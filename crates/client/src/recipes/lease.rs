@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeResponse};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -14,45 +14,52 @@ const RENEWALS: u32 = 3;
 /// The pause after a failed renewal.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A lease that is renewed until this is dropped or ended.
+/// A lease that is renewed in the background, from [`Client::lease`].
+///
+/// The cluster deletes the keys that are [attached](crate::Put::lease) to it when it is revoked, or when no renewal
+/// has arrived for its TTL. Dropping it revokes it in the background. If the program ends before that is done, the
+/// lease expires.
 #[derive(Debug)]
-pub struct Session {
+#[must_use = "dropping a lease revokes it"]
+pub struct Lease {
     pub(crate) client: Client,
-    lease: i64,
+    id: i64,
     /// Changes with each renewal. Closes when the lease has expired, or may have.
     validity: watch::Receiver<LeaseValidity>,
     keeper: JoinHandle<()>,
+    revoke_on_drop: bool,
 }
 
 impl Client {
-    /// Starts a session with a lease of `ttl` seconds, or of the cluster's minimum if that is longer.
-    pub async fn session(&self, ttl: i64) -> Result<Session, Error> {
+    /// Grants a lease and keeps it alive. The TTL is rounded up to whole seconds and to the cluster's minimum.
+    pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
+        let ttl = i64::try_from(ttl.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i64::MAX);
         let requested_at = Instant::now();
-        let granted = self.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await?;
+        let granted = self.lease_grant_retried(ttl).await?;
         let (renewed, validity) = watch::channel(LeaseValidity::since(requested_at, granted.ttl));
         let keeper = tokio::spawn(keep_alive(self.clone(), granted.id, renewed));
-        Ok(Session { client: self.clone(), lease: granted.id, validity, keeper })
+        Ok(Lease { client: self.clone(), id: granted.id, validity, keeper, revoke_on_drop: true })
     }
 }
 
-impl Session {
-    /// The lease.
+impl Lease {
+    /// Its id, for [`Put::lease`](crate::Put::lease).
     #[must_use]
-    pub const fn lease(&self) -> i64 {
-        self.lease
-    }
-
-    /// Returns when the lease has expired, or may have because no renewal succeeded for a whole TTL. From then on
-    /// another client may hold its locks. A shorter outage has no effect.
-    pub async fn lost(&self) {
-        let mut validity = self.validity.clone();
-        while validity.changed().await.is_ok() {}
+    pub const fn id(&self) -> i64 {
+        self.id
     }
 
     /// The TTL that the cluster has granted.
     #[must_use]
     pub fn ttl(&self) -> Duration {
         self.validity.borrow().length
+    }
+
+    /// Returns when a renewal finds the lease gone, or when it may have expired because no renewal succeeded for a
+    /// whole TTL. A shorter outage has no effect. Cancel safe.
+    pub async fn lost(&self) {
+        let mut validity = self.validity.clone();
+        while validity.changed().await.is_ok() {}
     }
 
     /// Returns when the lease may expire within `margin`, because renewals have failed. Work that must not outlast
@@ -67,15 +74,27 @@ impl Session {
         }
     }
 
-    /// Revokes the lease, which deletes its keys at once.
-    pub async fn end(self) -> Result<LeaseRevokeResponse, Error> {
-        self.client.lease_revoke(self.lease).await
+    /// Revokes the lease, which deletes its keys at once. A lease that is already gone is [`Error::LeaseLost`].
+    pub async fn revoke(mut self) -> Result<(), Error> {
+        let revoked = self.client.lease_revoke_retried(self.id).await;
+        self.revoke_on_drop = false;
+        revoked
+    }
+
+    /// Stops the renewals without revoking the lease, so that its keys expire after the TTL. Returns its id.
+    pub fn detach(mut self) -> i64 {
+        self.revoke_on_drop = false;
+        self.id
     }
 }
 
-impl Drop for Session {
+impl Drop for Lease {
     fn drop(&mut self) {
         self.keeper.abort();
+        if let (true, Ok(runtime)) = (self.revoke_on_drop, Handle::try_current()) {
+            let (client, id) = (self.client.clone(), self.id);
+            runtime.spawn(async move { drop(client.lease_revoke_retried(id).await) });
+        }
     }
 }
 
@@ -119,21 +138,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_holder_is_warned_before_its_lease_may_expire_and_renewals_postpone_that() {
-        let client = Client::connect(&["127.0.0.1:1"], crate::Timeouts::default()).unwrap();
+        let client = Client::new(["127.0.0.1:1"]).unwrap();
         let (begun, seconds) = (Instant::now(), Duration::from_secs);
         let (renewed, validity) = watch::channel(LeaseValidity::since(begun, 10));
         let keeper = tokio::spawn(async move {
             sleep(seconds(3)).await;
             renewed.send_replace(LeaseValidity::since(Instant::now(), 10));
         });
-        Session { client, lease: 1, validity, keeper }.expiring(seconds(2)).await;
+        let lease = Lease { client, id: 1, validity, keeper, revoke_on_drop: false };
+        lease.expiring(seconds(2)).await;
         assert_eq!(begun.elapsed().as_secs(), 11);
     }
 
     /// A slow grant leaves less of the TTL than the pause before the first renewal. The clock is simulated.
     #[tokio::test(start_paused = true)]
     async fn the_loss_of_a_lease_is_reported_when_it_may_have_expired() {
-        let client = Client::connect(&["127.0.0.1:1"], crate::Timeouts::default()).unwrap();
+        let client = Client::new(["127.0.0.1:1"]).unwrap();
         let until = Instant::now() + Duration::from_secs(1);
         let validity = LeaseValidity { length: Duration::from_secs(30), until };
         keep_alive(client, 1, watch::Sender::new(validity)).await;

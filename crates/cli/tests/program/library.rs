@@ -1,0 +1,66 @@
+//! The client library against real clusters.
+
+use crate::harness::{Cluster, PATIENCE};
+use crate::scenes::{self, block_on, connect};
+use client::own::CreateKeyspaceRequest;
+use client::wire::AuthUserAddRequest;
+use client::{Client, Error, Level, Policy};
+
+#[test]
+fn the_examples_and_the_short_calls_work_also_across_a_failover() {
+    let cluster = Cluster::up("library", 3);
+    let endpoints = cluster.endpoints().join(",");
+    scenes::examples(&endpoints);
+    scenes::calls(&endpoints);
+    let leader = cluster.leader();
+    block_on(async {
+        // The leader comes first, so the watch is open there.
+        let client = connect(&format!("{},{endpoints}", leader.endpoint));
+        let lock = client.lock("failover").ttl(PATIENCE).await?;
+        let mut watch = client.watch("f").await?;
+        client.put("f", "before").await?;
+        cluster.dev(&["kill", &leader.name]).ok();
+        assert!(client.put("f", "after").when(lock.held()).await?.succeeded);
+        assert_eq!(watch.next().await?.entry().value, "before");
+        assert_eq!(watch.next().await?.entry().value, "after");
+        lock.release().await
+    });
+}
+
+#[test]
+fn the_builder_sets_tls_user_keyspace_and_consistency() {
+    let cluster = Cluster::up_with("library-secure", 1, &["--secure"]);
+    let file = |name| cluster.dir.join("certs").join(name);
+    let builder = Client::builder(cluster.endpoints()).timeout(PATIENCE).ca_file(file("ca.crt"));
+    let builder = builder.certificate(file("root.crt"), file("root.key"));
+    let missing = builder.clone().ca_file("nowhere.crt").build().expect_err("there is no file");
+    assert!(matches!(&missing, Error::BadSetting { text } if text.contains("nowhere.crt")));
+    block_on(async {
+        let root = builder.clone().build()?;
+        let (name, password) = ("ann".to_owned(), "secret".to_owned());
+        root.user_add(AuthUserAddRequest { name, password, ..Default::default() }).await?;
+        let ann = builder.clone().user("ann", "secret");
+        assert!(!format!("{ann:?}").contains("secret"));
+        assert!(ann.build()?.get("k").await.expect_err("she has no role").is_denied());
+        let wrong = builder.clone().user("ann", "guess").build()?.get("k").await;
+        assert!(matches!(wrong, Err(Error::Login { .. })), "{wrong:?}");
+
+        let shop = CreateKeyspaceRequest { name: "shop".into(), shards: 1, ..Default::default() };
+        root.create_keyspace(shop).await?;
+        let shop = builder.keyspace("shop").consistency(Level::Session).policy(Policy::Random);
+        let shop = shop.build()?;
+        shop.put("k", "v").await?;
+        assert_eq!(root.get("k").await?.value(), None);
+        let found = shop.get("k").await?;
+        assert_eq!((found.value_text(), found.served.level), (Some("v".into()), Level::Session));
+        let served = shop.txn().then(shop.get("k")).await?.served;
+        assert_eq!(served.map(|it| it.level), Some(Level::Linearizable));
+
+        // A bad token fails only the session that it is given to.
+        let guest = root.new_session();
+        guest.resume_session(shop.session_token().expect("it has written"));
+        let foreign = guest.get("k").consistency(Level::Session).await;
+        assert!(matches!(foreign, Err(Error::Rejected { .. })), "{foreign:?}");
+        root.get("k").consistency(Level::Session).await.map(drop)
+    });
+}

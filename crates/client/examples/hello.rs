@@ -1,0 +1,15 @@
+//! The first program of the README. A test checks that both are the same.
+
+use trimaran_client::{Client, Error};
+
+#[tokio::main]
+async fn main() -> Result<(), Error> {
+    // Any nodes of the cluster, as a list or separated by commas.
+    let endpoints = std::env::var("TRIMARAN_ENDPOINTS").unwrap_or("127.0.0.1:2379".into());
+    let client = Client::new([endpoints])?;
+
+    client.put("greeting", "hello").await?;
+    let greeting: Option<String> = client.get("greeting").await?.value_text();
+    assert_eq!(greeting.as_deref(), Some("hello"));
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! Defines a stored key with its value, and converts keys and headers.
+
+use bytes::Bytes;
+use proto::etcdserverpb::ResponseHeader;
+use proto::mvccpb::KeyValue;
+
+/// A key, its value and its history.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Entry {
+    /// The key.
+    pub key: Bytes,
+    /// The value.
+    pub value: Bytes,
+    /// The revision that created the key.
+    pub create_revision: i64,
+    /// The revision of the last write of the key.
+    pub mod_revision: i64,
+    /// The number of writes since the key was created, starting at 1.
+    pub version: i64,
+    /// The id of the lease that the key is attached to.
+    pub lease: Option<i64>,
+}
+
+impl Entry {
+    /// The key as text. Invalid UTF-8 becomes U+FFFD.
+    #[must_use]
+    pub fn key_text(&self) -> String {
+        String::from_utf8_lossy(&self.key).into_owned()
+    }
+
+    /// The value as text. Invalid UTF-8 becomes U+FFFD.
+    #[must_use]
+    pub fn value_text(&self) -> String {
+        String::from_utf8_lossy(&self.value).into_owned()
+    }
+}
+
+impl From<KeyValue> for Entry {
+    fn from(pair: KeyValue) -> Self {
+        let KeyValue { key, value, create_revision, mod_revision, version, lease } = pair;
+        let lease = (lease != 0).then_some(lease);
+        Self { key, value, create_revision, mod_revision, version, lease }
+    }
+}
+
+impl From<Entry> for KeyValue {
+    fn from(entry: Entry) -> Self {
+        let Entry { key, value, create_revision, mod_revision, version, lease } = entry;
+        Self { key, value, create_revision, mod_revision, version, lease: lease.unwrap_or(0) }
+    }
+}
+
+/// The `range_end` of the keys that begin with `prefix`, for a [`wire`](crate::wire) request: the prefix without
+/// trailing 0xff bytes, with its last byte incremented. If nothing is left, it is a zero byte, which means no end.
+#[must_use]
+pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+    let mut end = prefix.to_vec();
+    while let Some(last) = end.pop() {
+        if let Some(next) = last.checked_add(1) {
+            end.push(next);
+            return end;
+        }
+    }
+    vec![0]
+}
+
+pub(crate) fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}
+
+pub(crate) fn revision(header: Option<ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prefix_end;
+
+    #[test]
+    fn a_prefix_ends_where_its_last_byte_is_one_higher() {
+        assert_eq!(prefix_end(b"ab"), b"ac");
+        assert_eq!(prefix_end(&[1, 255]), [2]);
+        assert_eq!((prefix_end(&[255, 255]), prefix_end(b"")), (vec![0], vec![0]));
+    }
+}

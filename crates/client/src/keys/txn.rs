@@ -1,0 +1,132 @@
+//! Runs transactions and conditional writes.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::keys::condition::Condition;
+use crate::keys::entry::{Entry, revision};
+use crate::keys::get::Get;
+use crate::keys::write::{Delete, Put};
+use crate::retry::read::Served;
+use base::consistency::Consistency;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{RequestOp, TxnRequest};
+
+/// A transaction, from [`Client::txn`]. `.await` sends it and gives a [`TxnResponse`].
+///
+/// It checks its conditions and runs one of two branches, atomically. In a keyspace with several shards, all its keys
+/// must be in one shard.
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+pub struct Txn {
+    client: Client,
+    request: TxnRequest,
+    consistency: Consistency,
+}
+
+/// An operation of a [`Txn`]: a [`Put`], [`Get`] or [`Delete`] that has not been awaited. The transaction's client,
+/// timeout and consistency apply to it.
+#[derive(Clone, Debug)]
+pub struct Operation(Request);
+
+/// What a [`Txn`] did.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TxnResponse {
+    /// Whether all conditions held. A condition that does not hold is not an error.
+    pub succeeded: bool,
+    /// The entries that each get of the branch that ran has found.
+    pub gets: Vec<Vec<Entry>>,
+    /// The revision of the store after the transaction.
+    pub revision: i64,
+    /// How a transaction of only gets was served; `None` if it has a put or a delete.
+    pub served: Option<Served>,
+}
+
+impl Client {
+    /// Begins a transaction. It is linearizable, whatever the client's default for reads is.
+    pub fn txn(&self) -> Txn {
+        let consistency = Consistency::LINEARIZABLE;
+        Txn { client: self.clone(), request: TxnRequest::default(), consistency }
+    }
+}
+
+awaitable!(Txn -> TxnResponse);
+
+impl Txn {
+    /// Adds a condition.
+    pub fn when(mut self, condition: Condition) -> Self {
+        self.request.compare.push(condition.0);
+        self
+    }
+
+    /// Adds an operation that runs if all conditions hold.
+    pub fn then(mut self, operation: impl Into<Operation>) -> Self {
+        self.request.success.push(RequestOp { request: Some(operation.into().0) });
+        self
+    }
+
+    /// Adds an operation that runs if a condition does not hold.
+    pub fn otherwise(mut self, operation: impl Into<Operation>) -> Self {
+        self.request.failure.push(RequestOp { request: Some(operation.into().0) });
+        self
+    }
+
+    /// Sets the levels that a transaction of only gets accepts. One that may write is always linearizable.
+    pub fn consistency(mut self, consistency: impl Into<Consistency>) -> Self {
+        self.consistency = consistency.into();
+        self
+    }
+
+    async fn send(mut self) -> Result<TxnResponse, Error> {
+        // etcd checks the conditions of a transaction without operations on state that may be stale.
+        let is_empty = self.request.success.is_empty() && self.request.failure.is_empty();
+        if let (true, Some(condition)) = (is_empty, self.request.compare.first()) {
+            let read = self.client.get(&condition.key).count_only();
+            self = self.then(read);
+        }
+        let (response, served) = self.client.send_txn_at(self.request, self.consistency).await?;
+        let revision = revision(response.header);
+        let responses = if is_empty { Vec::new() } else { response.responses };
+        let gets = responses.into_iter().filter_map(|op| match op.response? {
+            Response::ResponseRange(range) => {
+                Some(range.kvs.into_iter().map(Entry::from).collect())
+            }
+            _ => None,
+        });
+        Ok(TxnResponse { succeeded: response.succeeded, gets: gets.collect(), revision, served })
+    }
+}
+
+impl Put {
+    /// Writes only if the condition holds, which [`TxnResponse::succeeded`] tells. With [`Condition::value`] or
+    /// [`Condition::unchanged`] this is a compare-and-swap.
+    pub fn when(self, condition: Condition) -> Txn {
+        self.client.txn().when(condition).then(self)
+    }
+}
+
+impl Delete {
+    /// Deletes only if the condition holds, which [`TxnResponse::succeeded`] tells.
+    pub fn when(self, condition: Condition) -> Txn {
+        self.client.txn().when(condition).then(self)
+    }
+}
+
+impl From<Put> for Operation {
+    fn from(put: Put) -> Self {
+        Self(Request::RequestPut(put.request))
+    }
+}
+
+impl From<Get> for Operation {
+    fn from(get: Get) -> Self {
+        Self(Request::RequestRange(get.request))
+    }
+}
+
+impl From<Delete> for Operation {
+    fn from(delete: Delete) -> Self {
+        Self(Request::RequestDeleteRange(delete.request))
+    }
+}

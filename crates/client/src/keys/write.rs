@@ -1,0 +1,101 @@
+//! Writes and deletes keys.
+
+use crate::client::Client;
+use crate::error::Error;
+use crate::keys::entry::{Entry, copy, revision};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+
+/// A write, from [`Client::put`]. `.await` sends it and gives a [`PutResponse`].
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+pub struct Put {
+    pub(crate) client: Client,
+    pub(crate) request: PutRequest,
+}
+
+/// What a [`Put`] did.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PutResponse {
+    /// The revision of this write.
+    pub revision: i64,
+    /// The entry that it replaced, if there was one and [`Put::return_previous`] was set.
+    pub previous: Option<Entry>,
+}
+
+/// A deletion, from [`Client::delete`]. `.await` sends it and gives a [`DeleteResponse`].
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+pub struct Delete {
+    pub(crate) client: Client,
+    pub(crate) request: DeleteRangeRequest,
+}
+
+/// What a [`Delete`] did.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DeleteResponse {
+    /// The revision of the store after the deletion.
+    pub revision: i64,
+    /// The number of deleted keys.
+    pub deleted: u64,
+    /// The deleted entries, if [`Delete::return_previous`] was set.
+    pub previous: Vec<Entry>,
+}
+
+impl Client {
+    /// Writes a key. Keys and values are bytes: `&str`, `String`, `&[u8]` and `Vec<u8>` all work. The key must not be
+    /// empty.
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put {
+        let request = PutRequest { key: copy(key), value: copy(value), ..PutRequest::default() };
+        Put { client: self.clone(), request }
+    }
+
+    /// Deletes a key, or with [`Delete::prefix`] all keys that begin with it. A missing key is not an error.
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
+        let request = DeleteRangeRequest { key: copy(key), ..DeleteRangeRequest::default() };
+        Delete { client: self.clone(), request }
+    }
+}
+
+awaitable!(Put -> PutResponse);
+
+impl Put {
+    /// Attaches the key to the lease with this [id](crate::Lease::id). The key is deleted when the lease ends.
+    pub fn lease(mut self, id: i64) -> Self {
+        self.request.lease = id;
+        self
+    }
+
+    /// Returns the replaced entry in [`PutResponse::previous`].
+    pub fn return_previous(mut self) -> Self {
+        self.request.prev_kv = true;
+        self
+    }
+
+    async fn send(self) -> Result<PutResponse, Error> {
+        let response = self.client.send_put(self.request).await?;
+        let previous = response.prev_kv.map(Entry::from);
+        Ok(PutResponse { revision: revision(response.header), previous })
+    }
+}
+
+ranged!(Delete);
+awaitable!(Delete -> DeleteResponse);
+
+impl Delete {
+    /// Returns the deleted entries in [`DeleteResponse::previous`].
+    pub fn return_previous(mut self) -> Self {
+        self.request.prev_kv = true;
+        self
+    }
+
+    async fn send(self) -> Result<DeleteResponse, Error> {
+        let response = self.client.send_delete(self.request).await?;
+        Ok(DeleteResponse {
+            revision: revision(response.header),
+            deleted: u64::try_from(response.deleted).unwrap_or_default(),
+            previous: response.prev_kvs.into_iter().map(Entry::from).collect(),
+        })
+    }
+}

@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"bufio"
 	"context"
 	"os"
 	"os/exec"
@@ -25,7 +26,8 @@ type cluster struct {
 	endpoints []string
 }
 
-// up starts a cluster on free ports; `cargo xtask interop` names the program by TRIMARAN.
+// up starts a cluster on free ports; `cargo xtask interop` names the program by TRIMARAN. If INTEROP_PROXY is
+// set, the clients get one proxy in place of the nodes.
 func up(t *testing.T, nodes string) *cluster {
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "dev")}
 	c.dev("-d", "--ports", "auto", "-n", nodes)
@@ -33,7 +35,27 @@ func up(t *testing.T, nodes string) *cluster {
 	for _, line := range strings.Split(strings.TrimSpace(c.dev("ps")), "\n")[1:] {
 		c.endpoints = append(c.endpoints, strings.Fields(line)[3])
 	}
+	if os.Getenv("INTEROP_PROXY") != "" {
+		c.endpoints = []string{c.proxy()}
+	}
 	return c
+}
+
+// proxy starts a proxy for the nodes, and returns its address.
+func (c *cluster) proxy() string {
+	nodes := strings.Join(c.endpoints, ",")
+	proxy := exec.Command(os.Getenv("TRIMARAN"), "proxy", "--listen=127.0.0.1:0", "--endpoints", nodes)
+	out, err := proxy.StdoutPipe()
+	must(c.t, err)
+	must(c.t, proxy.Start())
+	c.t.Cleanup(func() {
+		proxy.Process.Kill()
+		proxy.Wait()
+	})
+	line, err := bufio.NewReader(out).ReadString('\n')
+	must(c.t, err)
+	_, address, _ := strings.Cut(strings.TrimSpace(line), "://")
+	return address
 }
 
 func (c *cluster) dev(words ...string) string {

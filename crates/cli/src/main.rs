@@ -34,11 +34,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// `server`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` have their own parsers, so that the client options do
+/// `server`, `proxy`, `dev`, `sim`, `certs`, `ring` and `unsafe-recover` have their own parsers, so that the client options do
 /// not mix with theirs.
 fn run(words: &[OsString]) -> Result<(), Failure> {
     match words.split_first() {
         Some((first, rest)) if first == "server" => server::run(rest, dev::network::relay::start),
+        Some((first, rest)) if first == "proxy" => server::proxy::run(rest),
         Some((first, rest)) if first == "dev" => dev::run(rest),
         Some((first, rest)) if first == "sim" => sim::run(rest),
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),

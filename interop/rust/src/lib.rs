@@ -1,11 +1,13 @@
 //! A `trimaran dev` cluster for strangers' clients, gone when the value is.
 //!
-//! `cargo xtask interop` builds the program and names it by `TRIMARAN`.
+//! `cargo xtask interop` builds the program and names it by `TRIMARAN`. If `INTEROP_PROXY` is set, the clients
+//! get a proxy in place of each node.
 
 pub mod etcd;
 
+use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// How long a condition may take on a very slow machine.
@@ -15,6 +17,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Cluster {
     program: PathBuf,
     dir: PathBuf,
+    /// Each with its address.
+    proxies: Vec<(Child, String)>,
 }
 
 impl Cluster {
@@ -22,14 +26,31 @@ impl Cluster {
     pub fn up(name: &str, nodes: usize) -> Self {
         let program = std::env::var_os("TRIMARAN").expect("`cargo xtask interop` sets TRIMARAN");
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target-data").join(name);
-        let cluster = Self { program: program.into(), dir };
+        let mut cluster = Self { program: program.into(), dir, proxies: Vec::new() };
         // Left by a test that was stopped in the middle.
         if cluster.dir.exists() {
             cluster.try_dev(&["stop"]);
             std::fs::remove_dir_all(&cluster.dir).expect("the old directory goes");
         }
         cluster.dev(&["-d", "--ports", "auto", "-n", &nodes.to_string()]);
+        if std::env::var_os("INTEROP_PROXY").is_some() {
+            cluster.proxies = (0..nodes).map(|_| cluster.proxy()).collect();
+        }
         cluster
+    }
+
+    fn proxy(&self) -> (Child, String) {
+        let mut command = Command::new(&self.program);
+        command.args(["proxy", "--listen=127.0.0.1:0", "--endpoints", &self.nodes().join(",")]);
+        let mut proxy = command.stdout(Stdio::piped()).spawn().expect("trimaran runs");
+        let mut lines = BufReader::new(proxy.stdout.take().expect("a pipe")).lines();
+        let line = lines.next().expect("it listens").expect("text");
+        (proxy, line.rsplit("://").next().expect("its address").to_owned())
+    }
+
+    /// Whether [`Self::endpoints`] are proxies.
+    pub fn is_proxied(&self) -> bool {
+        !self.proxies.is_empty()
     }
 
     /// Runs `trimaran dev WORDS` and demands that it goes well.
@@ -54,8 +75,13 @@ impl Cluster {
         command
     }
 
-    /// Where the nodes can be called, in the order of their names.
+    /// Where clients call: the nodes in the order of their names, or as many proxies.
     pub fn endpoints(&self) -> Vec<String> {
+        let proxies = self.proxies.iter().map(|(_, address)| address.clone());
+        if self.is_proxied() { proxies.collect() } else { self.nodes() }
+    }
+
+    fn nodes(&self) -> Vec<String> {
         let table = self.dev(&["ps"]);
         let lines = table.lines().skip(1);
         lines.filter_map(|line| line.split_whitespace().nth(3)).map(str::to_owned).collect()
@@ -64,6 +90,9 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        for (proxy, _) in &mut self.proxies {
+            let _ = (proxy.kill(), proxy.wait());
+        }
         self.try_dev(&["stop"]);
         if !std::thread::panicking() {
             self.try_dev(&["rm"]);

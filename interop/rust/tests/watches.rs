@@ -88,6 +88,11 @@ async fn a_watch_goes_on_at_another_node_where_it_was() {
     others.put("k1", "a", None).await.expect("put");
     assert_eq!(events(&mut stream, 1).await, ["+k1@2"]);
     cluster.dev(&["kill", "n1"]);
+    if cluster.is_proxied() {
+        // The proxy resumes the watch and retries the put.
+        others.put("k2", "b", None).await.expect("put");
+        return assert_eq!(events(&mut stream, 1).await, ["+k2@3"]);
+    }
     let end = soon("its end", stream.message()).await;
     assert!(!matches!(end, Ok(Some(_))), "a stream does not outlive its node: {end:?}");
 

@@ -1,10 +1,12 @@
-//! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client. Also
-//! tests our client library against etcd.
+//! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client, the last two
+//! also through `trimaran proxy`. Also tests our client library against etcd.
 
 use xtask::{Result, etcd, shell};
 
 /// The Rust client's tests are a workspace of their own.
 const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
+
+const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
 pub(crate) fn run() -> Result {
     let target = shell::target()?.display().to_string();
@@ -18,11 +20,15 @@ pub(crate) fn run() -> Result {
     let dir = ("CARGO_TARGET_DIR", &*format!("{target}/interop"));
     let protoc = ("PROTOC", &*format!("{target}/interop/debug/protoc"));
     shell::run(&[dir], &format!("cargo build {RUST} -p protoc"))?;
-    shell::run(&[dir, protoc, etcd, trimaran], &format!("cargo test {RUST} -p interop"))?;
+    let test = format!("cargo test {RUST} -p interop");
+    shell::run(&[dir, protoc, etcd, trimaran], &test)?;
+    shell::run(&[dir, protoc, etcd, trimaran, PROXY], &test)?;
     if shell::output("go version").is_err() {
         println!("SKIPPED: etcd's Go client, because Go is not installed");
         return Ok(());
     }
     // Go would otherwise cache the results, although the server may have changed.
-    shell::run(&[trimaran], "go test -C interop/go -count=1 ./...")
+    let test = "go test -C interop/go -count=1 ./...";
+    shell::run(&[trimaran], test)?;
+    shell::run(&[trimaran, PROXY], test)
 }

@@ -19,6 +19,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("node", &["base", "consensus", "cluster", "journal", "model", "service", "metadata"]),
     ("recovery", &["base", "consensus", "journal", "model", "service", "metadata", "node"]),
     ("tls", &[]),
+    ("ingress", &[]),
     ("diagnosis", &["proto"]),
     (
         "server",
@@ -33,6 +34,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "api",
             "proto",
             "tls",
+            "ingress",
             "diagnosis",
         ],
     ),
@@ -55,7 +57,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("sim-view", &["base", "consensus", "sim"]),
     ("explore", &["base", "consensus"]),
     ("client", &["base", "proto", "cluster", "tls"]),
-    ("cli", &["cluster", "diagnosis", "server", "sim", "sim-view", "client", "tls"]),
+    ("proxy", &["client", "ingress", "proto", "tls"]),
+    ("cli", &["cluster", "diagnosis", "server", "proxy", "sim", "sim-view", "client", "tls"]),
     ("xtask", &[]),
 ];
 
@@ -64,6 +67,7 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "etcd", "its tests send commands of etcd's data model"),
     ("recovery", "etcd", "its tests save states of etcd's data model"),
     ("node", "recovery", "its tests restore clusters"),
+    ("server", "proxy", "its tests of rights and failures run through a proxy too"),
     ("cli", "base", "its torture test draws faults from a seed"),
 ];
 

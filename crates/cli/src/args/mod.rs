@@ -130,6 +130,8 @@ pub(crate) enum RootCommand {
     Version(Ignored),
     /// Run a node
     Server(DelegatedArgs),
+    /// Run a proxy that balances the calls of unmodified clients
+    Proxy(DelegatedArgs),
     /// Run a local cluster for development, and inject faults
     Dev(DelegatedArgs),
     /// Run the server code in a deterministic simulation

@@ -85,6 +85,7 @@ async fn dispatch(
         RootCommand::Bench(command) => load::bench::run(command, context, out).await,
         RootCommand::Version(_) => write(out, VERSION),
         RootCommand::Server(_)
+        | RootCommand::Proxy(_)
         | RootCommand::Dev(_)
         | RootCommand::Sim(_)
         | RootCommand::Certs(_)

@@ -19,7 +19,7 @@ const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "sta
 
 /// The top-level commands, by heading.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Run", &["dev", "server"]),
+    ("Run", &["dev", "server", "proxy"]),
     ("Keys", &["put", "get", "del", "watch", "txn", "lease", "lock", "elect"]),
     ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
     ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),

@@ -5,6 +5,7 @@ use crate::args::Root;
 use crate::dev::args::DevArgs;
 use crate::offline::{certs::args::CertsArgs, recover::args::RecoverArgs, ring::args::RingArgs};
 use crate::server::flags::ServerArgs;
+use crate::server::proxy::ProxyArgs;
 use crate::sim::args::SimArgs;
 use clap::{Command, Parser};
 
@@ -26,6 +27,7 @@ fn parser(name: &str) -> Command {
     }
     match name {
         "server" => built::<ServerArgs>(),
+        "proxy" => built::<ProxyArgs>(),
         "dev" => built::<DevArgs>(),
         "sim" => built::<SimArgs>(),
         "certs" => built::<CertsArgs>(),

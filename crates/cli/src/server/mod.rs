@@ -1,4 +1,4 @@
-//! `server`: runs one node, configured with etcd's flags. Uses `args`, `help` and `os`.
+//! `server`: runs one node, configured with etcd's flags. `proxy`: runs a proxy. Uses `args`, `help` and `os`.
 
 mod auto_tls;
 mod banner;
@@ -7,6 +7,7 @@ pub(crate) mod flags;
 mod guard;
 mod join;
 mod log;
+pub(crate) mod proxy;
 mod serve;
 
 use crate::args::env;

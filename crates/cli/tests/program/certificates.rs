@@ -20,7 +20,7 @@ fn request(dir: &Path, name: &str, more: &str) {
 }
 
 /// A CA with a certificate for the node n1 and for these clients.
-fn authority(name: &str, clients: &[&str]) -> PathBuf {
+pub(crate) fn authority(name: &str, clients: &[&str]) -> PathBuf {
     let dir = directory(name);
     certs(&dir, &["init"]).ok();
     certs(&dir, &["node", "n1", "127.0.0.1"]).ok();
@@ -28,22 +28,22 @@ fn authority(name: &str, clients: &[&str]) -> PathBuf {
     dir
 }
 
-fn files(dir: &Path, flags: &[(&str, &str)]) -> Vec<String> {
+pub(crate) fn files(dir: &Path, flags: &[(&str, &str)]) -> Vec<String> {
     flags.iter().map(|(flag, name)| format!("--{flag}={}", text(&dir.join(name)))).collect()
 }
 
-const N1: [(&str, &str); 3] =
+pub(crate) const N1: [(&str, &str); 3] =
     [("cert-file", "n1.crt"), ("key-file", "n1.key"), ("trusted-ca-file", "ca.crt")];
 
 /// A node that serves, and its URL.
-fn serving(name: &str, flags: &[String]) -> (Running, String, PathBuf) {
+pub(crate) fn serving(name: &str, flags: &[String]) -> (Running, String, PathBuf) {
     let [address, _] = free();
     let (running, log) = server(name, &address, flags);
     logged(&log, "ready to serve client requests");
     (running, format!("https://{address}"), log)
 }
 
-fn call(dir: &Path, name: &str, at: &str, words: &[&str]) -> Output {
+pub(crate) fn call(dir: &Path, name: &str, at: &str, words: &[&str]) -> Output {
     let patient = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
     output(showing(command(), dir, name), &[&patient, words].concat())
 }

@@ -26,6 +26,7 @@ mod names;
 mod once;
 mod parity;
 mod protocol;
+mod proxy;
 mod readers;
 mod removal;
 mod ring;

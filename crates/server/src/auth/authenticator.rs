@@ -145,7 +145,8 @@ impl Authenticator {
         origin: &Origin,
         headers: &HeaderMap,
     ) -> Result<Call, Status> {
-        let caller = self.caller_at(Moment::now, headers, origin.common_name())?;
+        let caller =
+            self.caller_at(Moment::now, headers, origin.caller_name(headers).as_deref())?;
         Ok(Call::new(caller, origin, headers))
     }
 

@@ -36,7 +36,7 @@ impl Call {
     pub(super) fn new(caller: Caller, origin: &Origin, headers: &HeaderMap) -> Self {
         let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let keyspace = name.map_or(origin.keyspace, |name| KeyspaceId::named(&name));
-        let origin = Some((origin.from, origin.keyspace));
+        let origin = Some((origin.caller_address(headers), origin.keyspace));
         Self { caller, keyspace, deadline: None, origin, number: None }
     }
 

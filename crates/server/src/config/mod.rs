@@ -31,6 +31,9 @@ pub struct ServerConfig {
     pub client_tls: Option<tls::Options>,
     /// Whether the common name of a verified client certificate is a user.
     pub client_cert_auth: bool,
+    /// The proxies that may name their callers, each by the common name of its certificate or by its IP address. One
+    /// that is listed by its address may name only its callers' addresses.
+    pub trusted_proxies: Vec<String>,
     /// TLS settings for peer connections.
     pub peer_tls: Option<tls::Options>,
     /// The names allowed in peer certificates.
@@ -242,6 +245,7 @@ impl ServerConfig {
             listen_metrics: Vec::new(),
             client_tls: None,
             client_cert_auth: false,
+            trusted_proxies: Vec::new(),
             peer_tls: None,
             peer_names: PeerNames::default(),
             advertise_client_urls: Vec::new(),

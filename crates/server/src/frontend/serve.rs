@@ -12,14 +12,14 @@ use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
 use crate::transport::client_socket::ClientSocket;
-use crate::transport::http2::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use crate::transport::http2::pings::Pings;
 use crate::transport::identity::Origin;
 use crate::transport::listen;
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
-use crate::transport::sniff::{SniffedPrefix, WireProtocol};
 use base::KeyspaceId;
 use bytes::Bytes;
+use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
+use ingress::sniff::{SniffedPrefix, WireProtocol};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -71,6 +71,8 @@ pub(crate) struct ServeOptions {
     pub(crate) keepalive: Keepalive,
     /// The password of `root` for a cluster without users. No client is served until that user exists.
     pub(crate) root_password: Option<String>,
+    /// The common names and addresses of the proxies that may name their callers.
+    pub(crate) trusted_proxies: Arc<[String]>,
     /// The HTTP routes of client ports.
     pub(crate) routes: axum::Router<Dispatcher>,
 }
@@ -86,7 +88,13 @@ pub(crate) async fn serve(
         warn!("the peer port has no TLS: anyone who reaches it can act as a node");
     }
     let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
-    let ServeOptions { watch_runtime, keepalive, root_password, routes: http_routes } = options;
+    let ServeOptions {
+        watch_runtime,
+        keepalive,
+        root_password,
+        trusted_proxies,
+        routes: http_routes,
+    } = options;
     if let Some(password) = root_password {
         tokio::select! {
             () = users::create_root(&dispatcher, password) => {}
@@ -105,6 +113,7 @@ pub(crate) async fn serve(
             budgets: Arc::clone(&budgets),
             watch_runtime: watch_runtime.clone(),
             keepalive,
+            trusted_proxies: Arc::clone(&trusted_proxies),
         };
         let slots = slots.clone();
         listen::accept(listener, move |socket, from| {
@@ -152,8 +161,9 @@ async fn serve_connection(
         return warn!(%from, "rejected a TLS client on an http:// listener");
     }
     let client = Origin::plain(from.ip(), endpoint.keyspace).with_certificate(&socket);
+    let client = client.among(&shared.trusted_proxies);
     let metrics = Arc::clone(shared.dispatcher.metrics());
-    let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::new);
+    let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
     let pings = Pings::new(shared.keepalive.min_time);
     let (traffic, is_secure) = (Arc::default(), socket.is_secure());
     let mut stream = ClientSocket {

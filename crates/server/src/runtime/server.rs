@@ -133,8 +133,14 @@ impl Server {
             .build()
             .map_err(ServerError::Threads)?;
         let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
-        let options =
-            ServeOptions { watch_runtime: watch_handle, keepalive, root_password, routes };
+        let trusted_proxies = config.trusted_proxies.as_slice().into();
+        let options = ServeOptions {
+            watch_runtime: watch_handle,
+            keepalive,
+            root_password,
+            trusted_proxies,
+            routes,
+        };
         let inside = runtime.enter();
         transport.keep_fresh();
         let services =

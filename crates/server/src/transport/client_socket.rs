@@ -1,12 +1,12 @@
 //! Wraps a client's socket to count traffic, rewrite `:authority`, and limit pings and unanswered calls.
 
-use super::http2::authority::{AuthorityRewriter, Seen};
 use super::http2::pings::{GOAWAY_FRAME, Pings};
 use super::slots::ConnectionSlot;
-use super::sniff::SniffedPrefix;
 use super::traffic::Traffic;
 use crate::metrics::Metrics;
 use crate::os::watch_runtime;
+use ingress::authority::{AuthorityRewriter, Seen};
+use ingress::sniff::SniffedPrefix;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,6 +1,10 @@
 //! What a connection knows about its client before the first call.
 
 use base::KeyspaceId;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http::HeaderMap;
+use ingress::forwarded::{CALLER_ADDRESS, CALLER_NAME, VIA};
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tls::{Peer, Stream};
@@ -14,12 +18,22 @@ pub(crate) struct Origin {
     peer: Option<Peer>,
     /// Private, so that only a verified certificate can name a user.
     common_name: Option<Arc<str>>,
+    trust: Trust,
+}
+
+/// What a client may say about the callers whose calls it forwards.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Trust {
+    Nothing,
+    /// An address is not proof enough for more.
+    Address,
+    AddressAndName,
 }
 
 impl Origin {
     /// A client without a certificate.
     pub(crate) const fn plain(from: IpAddr, keyspace: KeyspaceId) -> Self {
-        Self { from, keyspace, peer: None, common_name: None }
+        Self { from, keyspace, peer: None, common_name: None, trust: Trust::Nothing }
     }
 
     /// Adds the certificate that the client of `stream` presented, if any.
@@ -33,9 +47,30 @@ impl Origin {
         Self { peer, common_name: common_name.map(Into::into), ..self }
     }
 
-    /// The common name in its certificate.
-    pub(crate) fn common_name(&self) -> Option<&str> {
-        self.common_name.as_deref()
+    /// Trusts the client if `proxies` has its common name or its address.
+    pub(crate) fn among(self, proxies: &[String]) -> Self {
+        let trust = |proxy: &String| match proxy.parse::<IpAddr>() {
+            Ok(address) if address.to_canonical() == self.from => Trust::Address,
+            Err(_) if self.common_name.as_deref() == Some(proxy) => Trust::AddressAndName,
+            _ => Trust::Nothing,
+        };
+        Self { trust: proxies.iter().map(trust).max().unwrap_or(Trust::Nothing), ..self }
+    }
+
+    /// The address of the caller of a call with these headers.
+    pub(crate) fn caller_address(&self, headers: &HeaderMap) -> IpAddr {
+        let named = || headers.get(CALLER_ADDRESS)?.to_str().ok()?.parse().ok();
+        if self.trust == Trust::Nothing { self.from } else { named().unwrap_or(self.from) }
+    }
+
+    /// The common name in the certificate of that caller. A proxy's own certificate never names the caller.
+    pub(crate) fn caller_name(&self, headers: &HeaderMap) -> Option<Cow<'_, str>> {
+        let own = self.common_name.as_deref()?;
+        if self.trust == Trust::AddressAndName {
+            let name = BASE64_STANDARD.decode(headers.get(CALLER_NAME)?).ok()?;
+            return String::from_utf8(name).ok().map(Cow::Owned);
+        }
+        (!headers.contains_key(VIA)).then_some(Cow::Borrowed(own))
     }
 
     /// Waits until its certificate is revoked.
@@ -51,5 +86,30 @@ impl Origin {
                 "a client's certificate is revoked or cannot be checked: its connection is closed"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proxy_is_believed_as_far_as_it_is_listed_and_is_never_the_caller() {
+        let (own, named) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
+        let claims = [(CALLER_NAME, "YW5u"), (CALLER_ADDRESS, "10.0.0.2"), (VIA, "7")];
+        let caller = |listed: &str, claims: &[(&str, &str)]| {
+            let plain = Origin::plain(own, KeyspaceId::DEFAULT);
+            let origin =
+                Origin { common_name: Some("edge".into()), ..plain }.among(&[listed.into()]);
+            let header =
+                |(key, value): &(&str, &str)| (key.parse().unwrap(), value.parse().unwrap());
+            let headers: HeaderMap = claims.iter().map(header).collect();
+            (origin.caller_name(&headers).map(String::from), origin.caller_address(&headers))
+        };
+        assert_eq!(caller("edge", &claims), (Some("ann".into()), named));
+        assert_eq!(caller("edge", &[]), (None, own));
+        assert_eq!(caller("10.0.0.1", &claims), (None, named));
+        assert_eq!(caller("other", &claims), (None, own));
+        assert_eq!(caller("other", &claims[..2]), (Some("edge".into()), own));
     }
 }

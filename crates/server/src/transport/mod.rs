@@ -10,5 +10,4 @@ pub(crate) mod identity;
 pub(crate) mod listen;
 pub(crate) mod network;
 pub(crate) mod slots;
-pub(crate) mod sniff;
 pub(crate) mod traffic;

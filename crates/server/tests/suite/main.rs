@@ -20,6 +20,7 @@ mod links;
 mod listeners;
 mod locks;
 mod one;
+mod proxied;
 mod rights;
 mod service;
 mod three;

@@ -1,7 +1,7 @@
 //! Every call of every service, asked by everybody: who may have it, and who is refused.
 
 use crate::callers::{create, next};
-use crate::world::http2::{Outcome, connect, frame, header, outcome, request, send};
+use crate::world::http2::{Outcome, connect, connect_to, frame, header, outcome, request, send};
 use crate::world::{World, put, range};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::{Bytes, BytesMut};
@@ -14,6 +14,7 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::trimaranpb as own;
 use proto::{CALLS, v3electionpb, v3lockpb};
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 /// Who may have a call as it is asked for in the table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -311,14 +312,23 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
 
 #[test]
 fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
-    let table = table();
-    let known: BTreeSet<String> = table.iter().map(|(path, ..)| (*path).to_owned()).collect();
+    let known: BTreeSet<String> = table().iter().map(|(path, ..)| (*path).to_owned()).collect();
     let all = CALLS.iter().map(|(service, method, _)| format!("{service}/{method}")).collect();
     assert_eq!(known, all, "each call needs a line in the table");
     let world = World::new("matrix", 1);
+    check_matrix(&world, world.nodes[0].config.listen_client[0].address);
+}
+
+#[test]
+fn a_proxy_adds_no_right_and_takes_none() {
+    let world = World::new("matrix-proxy", 1);
+    check_matrix(&world, world.proxy(&world.proxy_config()).0);
+}
+
+fn check_matrix(world: &World, address: SocketAddr) {
     world.ready();
     world.run(async {
-        let mut client = connect(&world).await;
+        let mut client = connect_to(address).await;
         prepare(&mut client).await;
         let mut tokens = Vec::new();
         for name in CALLERS {
@@ -327,7 +337,7 @@ fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
                 None => None,
             });
         }
-        for (path, who, body) in table {
+        for (path, who, body) in table() {
             for (caller, token) in CALLERS.iter().zip(&tokens) {
                 let wanted = match (who, caller) {
                     (For::Everybody, _) | (_, Some("root")) | (For::Users, Some(_)) => None,

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use h2::client::{ResponseFuture, SendRequest};
 use http::{HeaderMap, Method, Request, StatusCode};
 use prost::Message;
+use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 /// What came back: HTTP's status, gRPC's code and text, and the message.
@@ -19,7 +20,11 @@ pub(crate) struct Outcome {
 }
 
 pub(crate) async fn connect(world: &World) -> SendRequest<Bytes> {
-    let socket = TcpStream::connect(world.nodes[0].config.listen_client[0].address).await.unwrap();
+    connect_to(world.nodes[0].config.listen_client[0].address).await
+}
+
+pub(crate) async fn connect_to(address: SocketAddr) -> SendRequest<Bytes> {
+    let socket = TcpStream::connect(address).await.unwrap();
     socket.set_nodelay(true).unwrap();
     let mut builder = h2::client::Builder::new();
     // The library counts small unread frames against this.

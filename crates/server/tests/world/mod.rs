@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
 pub(crate) mod http2;
+pub(crate) mod proxy;
 pub(crate) mod relay;
 
 /// Longer than any machine needs: it ends a test that hangs, and decides nothing else.

@@ -3,6 +3,7 @@
 use super::settings::Settings;
 use crate::server::flags::tls::ServerTlsArgs;
 use server::config::{Listen, PeerNames, ServerConfig};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use tls::{Files, KeyPair, Options, Role, Rules};
 
@@ -31,10 +32,18 @@ pub(crate) fn resolve(
     config.client_tls = client(config, args, settings, &rules)?;
     config.client_cert_auth = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
     config.peer_tls = peer(config, args, settings, rules)?;
-    let names = |flag, name| {
+    let names = |flag, name| -> Vec<String> {
         let all = settings.of(flag, name).unwrap_or_default();
         all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
     };
+    config.trusted_proxies = names(&args.trusted_proxy, "trusted-proxy");
+    let is_verified = config.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
+    let mut named = config.trusted_proxies.iter().filter(|it| it.parse::<IpAddr>().is_err());
+    if let Some(name) = named.next().filter(|_| !is_verified) {
+        return Err(format!(
+            "--trusted-proxy {name} is no IP address, and a certificate's name needs --trusted-ca-file"
+        ));
+    }
     config.peer_names = PeerNames {
         common_names: names(&args.peer_cert_allowed_cn, "peer-cert-allowed-cn"),
         hosts: names(&args.peer_cert_allowed_hostname, "peer-cert-allowed-hostname"),
@@ -136,7 +145,7 @@ fn missing(flag: &str, needed: &str) -> String {
 }
 
 /// A certificate and its key, or neither.
-fn pair(
+pub(in crate::server) fn pair(
     (certificate_flag, certificate): (&str, Option<String>),
     (key_flag, key): (&str, Option<String>),
 ) -> Result<Option<KeyPair>, String> {

@@ -18,6 +18,10 @@ pub(crate) struct ServerTlsArgs {
     /// Authenticate clients by the common name of their certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) client_cert_auth: Option<String>,
+    /// Proxies that may name their callers: by the common name of the proxy's certificate, or by its IP address if it
+    /// may name only their addresses
+    #[arg(long, value_name = "NAME,…")]
+    pub(crate) trusted_proxy: Option<String>,
     /// Revocation list for client certificates; connections with a revoked one are closed
     #[arg(long, value_name = "FILE")]
     pub(crate) client_crl_file: Option<String>,

@@ -73,7 +73,8 @@ impl HttpRoutes {
             Some(clients) if !probes::has_path(parts.uri.path()) => {
                 let call = self.dispatcher.authenticate(origin, &parts.headers);
                 if let Err(why) = &call {
-                    self.dispatcher.audit_stranger(parts.uri.path(), origin.from, why);
+                    let from = origin.caller_address(&parts.headers);
+                    self.dispatcher.audit_stranger(parts.uri.path(), from, why);
                 }
                 let call = call.and_then(|it| {
                     if self.dispatcher.is_stranger(&it) { Err(Status::USER_EMPTY) } else { Ok(it) }

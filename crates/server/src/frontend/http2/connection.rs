@@ -76,6 +76,7 @@ pub(crate) struct ServiceContext {
     /// The runtime for connections with watches.
     pub(crate) watch_runtime: Handle,
     pub(crate) keepalive: Keepalive,
+    pub(crate) trusted_proxies: Arc<[String]>,
 }
 
 /// The result of work that spans several turns of the connection.
@@ -154,7 +155,7 @@ impl Connection {
         }
         Self {
             keepalives: Keepalives::new(http2.ping_pong(), shared.keepalive),
-            shares: Shares::new(Arc::clone(&shared.budgets), client.from, Arc::clone(&traffic)),
+            shares: Shares::new(Arc::clone(&shared.budgets), Arc::clone(&traffic)),
             traffic,
             watchdog: Watchdog::new(),
             probes_only,
@@ -277,7 +278,8 @@ impl Connection {
         let call = match call {
             Ok(call) => call,
             Err(why) => {
-                self.shared.dispatcher.audit_stranger(path, self.client.from, &why);
+                let from = self.client.caller_address(headers);
+                self.shared.dispatcher.audit_stranger(path, from, &why);
                 return self.refuse_unread(path, respond, &why);
             }
         };
@@ -316,20 +318,21 @@ impl Connection {
                 return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
             }
             Some(call) => self.share_of(call),
-            None => self.shares.of_stranger(),
+            None => self.shares.of_stranger(self.client.from),
         };
         let served = self.relay_for(share, respond).http(request, call.is_some(), response);
         self.slow.push(Box::pin(served.map(|()| Slow::Relayed)));
     }
 
     fn share_of(&mut self, call: &Call) -> Arc<Share> {
+        let from = call.address().unwrap_or(self.client.from);
         let user = match call.caller() {
             Caller::User { name, .. } => Some(name.clone()),
-            _ if self.shared.dispatcher.requires_users() => return self.shares.of_stranger(),
+            _ if self.shared.dispatcher.requires_users() => return self.shares.of_stranger(from),
             _ => None,
         };
         self.traffic.identify();
-        self.shares.of_user(user)
+        self.shares.of_user(user, from)
     }
 
     /// Refuses a call by its headers.
@@ -384,7 +387,8 @@ impl Connection {
         match request {
             Err(why) => {
                 let path = format!("{KV}{}", unary.method.name());
-                self.shared.dispatcher.audit_stranger(&path, self.client.from, &why);
+                let from = unary.call.address().unwrap_or(self.client.from);
+                self.shared.dispatcher.audit_stranger(&path, from, &why);
                 self.refuse(unary, &why);
             }
             Ok((request, bytes)) => self.admit(unary, request, bytes),

@@ -68,11 +68,10 @@ pub(crate) struct Share {
 #[derive(Debug)]
 pub(crate) struct Shares {
     budgets: Arc<Budgets>,
-    from: IpAddr,
     traffic: Arc<Traffic>,
-    stranger: Option<Arc<Share>>,
+    strangers: BTreeMap<IpAddr, Arc<Share>>,
     /// `None` is the caller while authentication is disabled.
-    users: BTreeMap<Option<Bytes>, Arc<Share>>,
+    users: BTreeMap<(Option<Bytes>, IpAddr), Arc<Share>>,
 }
 
 impl Budgets {
@@ -120,32 +119,41 @@ impl BudgetSet {
 }
 
 impl Shares {
-    pub(crate) const fn new(budgets: Arc<Budgets>, from: IpAddr, traffic: Arc<Traffic>) -> Self {
-        Self { budgets, from, traffic, stranger: None, users: BTreeMap::new() }
+    pub(crate) const fn new(budgets: Arc<Budgets>, traffic: Arc<Traffic>) -> Self {
+        Self { budgets, traffic, strangers: BTreeMap::new(), users: BTreeMap::new() }
     }
 
-    /// The share of the connection's callers that are not known.
-    pub(crate) fn of_stranger(&mut self) -> Arc<Share> {
-        let new = || self.budgets.strangers.share(None, self.from, &self.traffic);
-        Arc::clone(self.stranger.get_or_insert_with(new))
+    /// The share of the callers at an address that are not known.
+    pub(crate) fn of_stranger(&mut self, from: IpAddr) -> Arc<Share> {
+        share_in(&mut self.strangers, from, |_| {
+            self.budgets.strangers.share(None, from, &self.traffic)
+        })
     }
 
-    /// The share of a user, or of everybody while authentication is disabled.
-    pub(crate) fn of_user(&mut self, user: Option<Bytes>) -> Arc<Share> {
-        if let Some(share) = self.users.get(&user) {
-            return Arc::clone(share);
-        }
-        self.users.retain(|_, share| share.is_in_use());
-        let share = self.budgets.users.share(user.as_ref(), self.from, &self.traffic);
-        self.users.insert(user, Arc::clone(&share));
-        share
+    /// The share of a user at an address, or of everybody there while authentication is disabled.
+    pub(crate) fn of_user(&mut self, user: Option<Bytes>, from: IpAddr) -> Arc<Share> {
+        share_in(&mut self.users, (user, from), |(user, _)| {
+            self.budgets.users.share(user.as_ref(), from, &self.traffic)
+        })
     }
 
     /// Whether the connection holds memory for responses that others may be waiting for.
     pub(crate) fn hold_scarce_memory(&self) -> bool {
-        let mut all = self.stranger.iter().chain(self.users.values());
+        let mut all = self.strangers.values().chain(self.users.values());
         all.any(|share| share.calls.account.is_scarce() || share.holds_scarce_output())
     }
+}
+
+/// Finds or makes a share. A new one replaces those that are not in use.
+fn share_in<K: Ord>(
+    shares: &mut BTreeMap<K, Arc<Share>>,
+    key: K,
+    new: impl FnOnce(&K) -> Arc<Share>,
+) -> Arc<Share> {
+    if !shares.contains_key(&key) {
+        shares.retain(|_, share| share.is_in_use());
+    }
+    Arc::clone(shares.entry(key).or_insert_with_key(new))
 }
 
 impl Share {

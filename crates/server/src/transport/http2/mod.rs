@@ -1,6 +1,5 @@
 //! What this server adds to the HTTP/2 library: pings, keepalives, flow control and limits on slow clients.
 
-pub(crate) mod authority;
 pub(crate) mod keepalives;
 pub(crate) mod pings;
 pub(crate) mod send;

@@ -79,7 +79,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_small_response_that_is_never_taken_ends_its_connection() {
         let (budgets, traffic) = (Budgets::new(&LiveMetrics::default()), Arc::default());
-        let shares = Shares::new(budgets.into(), [10, 0, 0, 1].into(), Arc::clone(&traffic));
+        let shares = Shares::new(budgets.into(), Arc::clone(&traffic));
         let mut watchdog = Watchdog::new();
         let [taken, unread] = [(); 2].map(|()| watchdog.token());
         let mut stalled = async |time| {

@@ -1,7 +1,7 @@
 //! Overwrites the `:authority` of every request before the HTTP/2 library reads it.
 //!
 //! The library resets a call whose `:authority` is not a valid host. etcd ignores the value, so its clients send
-//! anything: a URL, an endpoint with a trailing slash, a list of addresses. This server ignores it too. It is
+//! anything: a URL, an endpoint with a trailing slash, a list of addresses. Trimaran ignores it too. It is
 //! overwritten in place with filler bytes, so that no length changes and nothing is copied. An empty value must
 //! grow by a byte, and with it its frame, so a frame with headers is held back until it is whole.
 //!
@@ -26,7 +26,7 @@ const PRIORITY_BYTES: usize = 5;
 
 /// The largest frame that a client may send: the smallest limit that HTTP/2 allows, so that one large message does not
 /// hold up the others.
-pub(crate) const FRAME_BYTES_MAX: u32 = 16 << 10;
+pub const FRAME_BYTES_MAX: u32 = 16 << 10;
 
 /// The header name as a static table index, as text and Huffman-coded (RFC 7541 appendices A and B).
 const NUMBER: u8 = 1;
@@ -50,7 +50,7 @@ const FILLED_VALUE: &[u8] = &[1, FILLER];
 
 /// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
 #[derive(Debug)]
-pub(crate) struct AuthorityRewriter {
+pub struct AuthorityRewriter {
     /// Bytes of the preface or a frame still to skip.
     unread: usize,
     /// The start of a frame that cannot be scanned yet.
@@ -63,29 +63,32 @@ pub(crate) struct AuthorityRewriter {
 
 /// Counts of received frames.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Seen {
-    pub(crate) calls: usize,
+pub struct Seen {
+    /// Frames that begin a call.
+    pub calls: usize,
     /// Without acknowledgements.
-    pub(crate) pings: usize,
+    pub pings: usize,
 }
 
 /// An empty value: the offsets of its frame and of the byte to replace, and the replacement.
 type Empty = (usize, usize, &'static [u8]);
 
-impl AuthorityRewriter {
-    pub(crate) fn new() -> Self {
+impl Default for AuthorityRewriter {
+    fn default() -> Self {
         let (held, ready, seen) = Default::default();
         Self { unread: PREFACE_BYTES, held, ready, next: HpackState::Field, seen }
     }
+}
 
+impl AuthorityRewriter {
     /// The frames since the last call.
-    pub(crate) fn take_seen(&mut self) -> Seen {
+    pub fn take_seen(&mut self) -> Seen {
         std::mem::take(&mut self.seen)
     }
 
     /// Moves bytes that [`Self::rewrite`] kept into `buffer`. Returns false if none are ready; only then may more be
     /// rewritten.
-    pub(crate) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+    pub fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         if self.ready.is_empty() {
             return false;
         }
@@ -95,7 +98,7 @@ impl AuthorityRewriter {
     }
 
     /// Rewrites the next bytes received. Returns how many of them are ready in place, and keeps the others.
-    pub(crate) fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
+    pub fn rewrite(&mut self, bytes: &mut [u8]) -> usize {
         let mut empty = Vec::new();
         let (mut kept, scanned) = if self.held.is_empty() {
             let scanned = self.scan(bytes, &mut empty);
@@ -331,7 +334,7 @@ mod tests {
                 connection(&[&others[..], it, b"\x42\x00\x86"].concat())
             };
             for piece in [1, 7, 1000] {
-                let (mut authority, mut bytes) = (AuthorityRewriter::new(), all(before));
+                let (mut authority, mut bytes) = (AuthorityRewriter::default(), all(before));
                 let mut space = [0; 2000];
                 let mut rewritten = ReadBuf::new(&mut space);
                 for read in bytes.chunks_mut(piece) {

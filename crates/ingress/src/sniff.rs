@@ -11,7 +11,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The protocols detected on the client port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WireProtocol {
+pub enum WireProtocol {
     /// HTTP/1, or an unknown protocol, which the HTTP/1 server rejects.
     Http1,
     /// HTTP/2.
@@ -22,7 +22,7 @@ pub(crate) enum WireProtocol {
 
 /// The bytes read to detect the protocol, to be replayed to its server.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct SniffedPrefix {
+pub struct SniffedPrefix {
     bytes: [u8; PREFACE.len()],
     filled: usize,
     given: usize,
@@ -30,7 +30,7 @@ pub(crate) struct SniffedPrefix {
 
 impl SniffedPrefix {
     /// Reads until the protocol is known.
-    pub(crate) async fn read(
+    pub async fn read(
         &mut self,
         socket: &mut (impl AsyncRead + Unpin),
     ) -> io::Result<WireProtocol> {
@@ -47,7 +47,7 @@ impl SniffedPrefix {
     }
 
     /// Replays remaining bytes into `buffer`. Returns false if there are none.
-    pub(crate) fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+    pub fn give(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         let left = self.bytes.get(self.given..self.filled).unwrap_or_default();
         let some = left.get(..buffer.remaining()).unwrap_or(left);
         buffer.put_slice(some);

@@ -1,0 +1,76 @@
+//! `trimaran proxy` as a process: TLS on both sides, and a member that is paused.
+
+use crate::certificates::{N1, authority, call, files, serving};
+use crate::harness::{Cluster, Running, command, run, send, text, wait_until};
+use rustix::process::Signal;
+use std::fs;
+
+/// A proxy on a free port, and its URL.
+fn proxy(flags: &[String]) -> (Running, String) {
+    let mut program = command();
+    program.args(["proxy", "--listen=127.0.0.1:0"]).args(flags);
+    let mut running = Running::start(program);
+    let url = running.line().strip_prefix("proxy listens on ").expect("it listens").to_owned();
+    (running, url)
+}
+
+/// Both proxies have the name of a user who may do everything.
+#[test]
+fn a_name_is_believed_only_from_a_trusted_proxy_and_is_never_the_proxys_own() {
+    let dir = authority("proxy-names", &["root", "edge", "ann"]);
+    fs::write(dir.join("password"), "secret").expect("room for a file");
+    let more = [("root-password-file", "password"), ("audit-log", "audit")];
+    let mut flags = files(&dir, &[&N1[..], &more].concat());
+    flags.extend(
+        ["--client-cert-auth", "--bcrypt-cost=4", "--trusted-proxy=edge"].map(String::from),
+    );
+    let (_server, at, _) = serving("proxy-names-data", &flags);
+    call(&dir, "root", &at, &["user", "add", "edge", "--no-password"]).ok();
+    call(&dir, "root", &at, &["user", "grant-role", "edge", "root"]).ok();
+    let start = |name: &str, for_clients: &[(&str, &str)]| {
+        let (certificate, key) = (format!("{name}.crt"), format!("{name}.key"));
+        let own = [("cacert", "ca.crt"), ("cert", &*certificate), ("key", &*key)];
+        proxy(
+            &[files(&dir, &own), files(&dir, for_clients), vec![format!("--endpoints={at}")]]
+                .concat(),
+        )
+    };
+    let (trusted, untrusted, open) =
+        (start("edge", &N1), start("root", &N1), start("edge", &N1[..2]));
+    let (nobody, denied) = ("user name is empty", "permission denied");
+    for (url, name, error) in [
+        (&trusted.1, "root", ""),
+        (&trusted.1, "ann", denied),
+        (&untrusted.1, "root", nobody),
+        (&open.1, "root", nobody),
+        (&at, "edge", nobody),
+    ] {
+        let got = call(&dir, name, url, &["put", "k", "v"]);
+        assert!(
+            got.err.contains(error) && error.is_empty() == (got.code == Some(0)),
+            "{name}: {got:?}"
+        );
+        call(&dir, name, url, &["--user", "root:secret", "put", "k", "v"]).ok();
+    }
+    let audit = || fs::read_to_string(dir.join("audit")).unwrap_or_default();
+    wait_until("the audit log names the caller", || audit().contains("\"ann\""));
+
+    let exposed = run(&["proxy", "--listen=0.0.0.0:0", "--cacert", text(&dir.join("ca.crt"))]);
+    assert!(exposed.code == Some(128) && exposed.err.contains("--insecure"), "{exposed:?}");
+}
+
+#[test]
+fn a_paused_leader_fails_no_read_and_no_write() {
+    let cluster = Cluster::up("proxy-paused", 3);
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
+    let through =
+        |words: &[&str]| run(&[&["--endpoints", &url, "--command-timeout=60s"], words].concat());
+    through(&["put", "k", "v"]).ok();
+    let leader = cluster.leader().pid.expect("it runs");
+    send(leader, Signal::STOP);
+    let mut results = vec![through(&["put", "k", "w"])];
+    results.extend((0..6).map(|_| through(&["get", "k", "--consistency=s"])));
+    send(leader, Signal::CONT);
+    results.into_iter().for_each(|result| drop(result.ok()));
+    assert!(through(&["get", "k", "-w", "json"]).ok().contains(r#""version":2"#));
+}

@@ -1,0 +1,56 @@
+//! The proxy's limits on memory and time (docs/reference/bounds.md).
+
+use std::time::Duration;
+
+/// The default for all messages in the proxy together.
+pub(crate) const BUFFER_BYTES: usize = 1 << 30;
+
+/// The default for client connections.
+pub(crate) const CONNECTIONS_MAX: usize = 16_384;
+
+/// What a call and a watch are charged besides their messages.
+pub(crate) const CALL_BYTES: usize = 8 << 10;
+pub(crate) const WATCH_BYTES: usize = 8 << 10;
+
+/// What a connection may hold even when its address has used up its share.
+pub(crate) const ALLOWANCE_BYTES: usize = 64 << 10;
+
+/// The largest request message, as in the server.
+pub(crate) const REQUEST_BYTES_MAX: usize = 2 << 20;
+
+/// Below the server's limit, because the proxy adds headers.
+pub(crate) const HEADER_LIST_BYTES_MAX: u32 = 14 << 10;
+
+/// Calls at once on a client's connection.
+pub(crate) const CLIENT_STREAMS_MAX: u32 = 16_384;
+
+/// Calls at once on a connection to a member. Further calls open another connection.
+pub(crate) const MEMBER_STREAMS_MAX: usize = 4_096;
+
+/// For the TLS and HTTP handshakes of a client.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For a client to send a request, and to read anything of the responses that wait for it.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// For a connection to a member, until its first response.
+pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// After this time a call begins no further round of the members.
+pub(crate) const RETRY_TIME: Duration = Duration::from_secs(10);
+
+/// Pairs of caller and shard that have idle writers, and the writers of each.
+pub(crate) const WRITER_POOLS_MAX: usize = 4_096;
+pub(crate) const IDLE_WRITERS_MAX: usize = 256;
+
+/// Keyspaces whose shard maps are cached.
+pub(crate) const SHARD_MAPS_MAX: usize = 1_024;
+
+/// Renewals of one keep-alive stream that are under way at once.
+pub(crate) const RENEWALS_MAX: usize = 64;
+
+/// Responses that a shared watch keeps for its slowest subscriber.
+pub(crate) const FEED_UPDATES_MAX: usize = 64;
+
+/// A watch whose client does not read for this long gives up its upstream, and resumes when the client reads again.
+pub(crate) const WATCH_STALL_TIME: Duration = Duration::from_secs(1);

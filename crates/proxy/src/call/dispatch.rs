@@ -1,0 +1,137 @@
+//! Decides by a call's method how it is forwarded and when it may be repeated.
+
+use super::context::Client;
+use super::{kv, streams};
+use crate::bounds::{CALL_BYTES, REQUEST_BYTES_MAX};
+use crate::grpc::message::Messages;
+use crate::grpc::output::Output;
+use crate::grpc::peek::{self, Access};
+use crate::upstream::cluster::Placement;
+use crate::upstream::exchange::Reply;
+use crate::upstream::retry::{Plan, Repeat};
+use crate::watch;
+use client::balance::PROXIED;
+use h2::RecvStream;
+use http::header::CONTENT_TYPE;
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderValue, Request};
+use std::sync::Arc;
+use tonic::Status;
+
+/// The kinds of calls.
+#[derive(Clone, Copy, Debug)]
+enum Method {
+    /// A call on keys, and how to look into its request.
+    Kv(fn(&[u8]) -> Option<Access<'_>>),
+    Unary(Repeat),
+    Watch,
+    KeepAlive,
+    /// A stream of states, of which this field tells whether one is new.
+    Observe(Option<u64>),
+    Snapshot,
+}
+
+/// `None` for a method that no server has.
+fn method(path: &str) -> Option<Method> {
+    let (service, name) = path.strip_prefix('/')?.split_once('/')?;
+    Some(match (service, name) {
+        ("etcdserverpb.KV", "Range") => Method::Kv(peek::range),
+        ("etcdserverpb.KV", "Put" | "DeleteRange") => Method::Kv(peek::write),
+        ("etcdserverpb.KV", "Txn") => Method::Kv(peek::txn),
+        _ if !proto::CALLS.iter().any(|call| (call.0, call.1) == (service, name)) => return None,
+        ("etcdserverpb.Watch", _) => Method::Watch,
+        (_, "LeaseKeepAlive") => Method::KeepAlive,
+        (_, "Observe") => Method::Observe(Some(2)),
+        (_, "Watch") => Method::Observe(None),
+        (_, "Snapshot") => Method::Snapshot,
+        (_, "Lock" | "Campaign") => Method::Unary(Repeat::IfUnsent),
+        (_, "Hash" | "HashKV" | "Authenticate") => Method::Unary(Repeat::SlowRead),
+        (
+            _,
+            "AuthStatus" | "Check" | "Leader" | "LeaseLeases" | "LeaseTimeToLive" | "List"
+            | "MemberList" | "Recent" | "RoleGet" | "RoleList" | "Status" | "UserGet" | "UserList",
+        ) => Method::Unary(Repeat::Read),
+        _ => Method::Unary(Repeat::IfDeclined),
+    })
+}
+
+/// Serves one call to its end.
+pub(crate) async fn serve(client: Arc<Client>, request: Request<RecvStream>, mut output: Output) {
+    let metrics = &client.shared.cluster.metrics;
+    metrics.calls.inc();
+    let result = forward(&client, request, &mut output).await;
+    metrics.errors.inc_by(result.is_err().into());
+    output.end(result);
+}
+
+async fn forward(
+    client: &Client,
+    request: Request<RecvStream>,
+    output: &mut Output,
+) -> Result<(), Status> {
+    let (parts, body) = request.into_parts();
+    let header_bytes: usize = parts.headers.values().map(HeaderValue::len).sum();
+    let _charge = client.account.charge(CALL_BYTES + header_bytes)?;
+    if !is_grpc(&parts.headers) {
+        return Err(Status::invalid_argument("invalid gRPC request content-type"));
+    }
+    let path = parts.uri.into_parts().path_and_query.unwrap_or(PathAndQuery::from_static("/"));
+    let method = method(path.path()).ok_or_else(|| Status::unimplemented("unknown method"))?;
+    let head = client.head(path, parts.headers)?;
+    let requests = Messages::new(body, REQUEST_BYTES_MAX, &client.account);
+    let cluster = &client.shared.cluster;
+    // The rare kinds are boxed, so that the task of a call on keys stays small.
+    let reply = match method {
+        Method::Kv(peek) => output.unless_gone(kv::call(client, head, requests, peek)).await?,
+        Method::Unary(repeat) => {
+            let call = Box::pin(async {
+                let (request, plan) =
+                    (requests.only().await?, Plan::new(Placement::Leader, repeat));
+                cluster.unary(&head, plan, request.bytes.clone()).await
+            });
+            let mut reply = output.unless_gone(call).await?;
+            reply.headers.insert(PROXIED, HeaderValue::from_static("true"));
+            reply
+        }
+        Method::Watch => {
+            let context = watch::watcher::Context {
+                cluster: Arc::clone(cluster),
+                feeds: Arc::clone(&client.shared.feeds),
+                head: head.sibling("/etcdserverpb.Watch/Watch"),
+            };
+            return Box::pin(watch::stream::serve(context, &client.order, requests, output)).await;
+        }
+        Method::KeepAlive => {
+            return Box::pin(streams::keep_alive(cluster, &head, requests, output)).await;
+        }
+        Method::Observe(field) => {
+            return Box::pin(streams::observe(cluster, &head, field, requests, output)).await;
+        }
+        Method::Snapshot => {
+            return Box::pin(streams::snapshot(cluster, &head, requests, output)).await;
+        }
+    };
+    let Reply { headers, frame } = reply;
+    output.begin(headers);
+    output.push(frame);
+    Ok(())
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_stream_of_the_api_is_served_as_a_stream() {
+        for (service, name, kind) in proto::CALLS {
+            let method = method(&format!("/{service}/{name}")).unwrap();
+            let is_unary = matches!(method, Method::Kv(_) | Method::Unary(_));
+            assert_eq!(is_unary, *kind == "unary", "{service}/{name}");
+        }
+        assert!(method("/etcdserverpb.KV/Other").is_none());
+    }
+}

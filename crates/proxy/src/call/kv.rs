@@ -1,0 +1,102 @@
+//! Forwards `Range`, `Put`, `DeleteRange` and `Txn`: reads with the default level, and writes with a number.
+
+use super::context::Client;
+use super::writers;
+use crate::grpc::message::Messages;
+use crate::grpc::peek::Access;
+use crate::upstream::cluster::Placement;
+use crate::upstream::exchange::Reply;
+use crate::upstream::head::{Head, KEYSPACE};
+use crate::upstream::retry::{Plan, Repeat};
+use client::{Consistency, Level};
+use http::{HeaderName, HeaderValue};
+use proto::metadata;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Status;
+
+const CONSISTENCY: HeaderName = HeaderName::from_static(metadata::CONSISTENCY);
+const SESSION: HeaderName = HeaderName::from_static(metadata::SESSION);
+
+/// How long a write waits for the watches that its connection began to create before it.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(super) async fn call(
+    client: &Client,
+    mut head: Head,
+    requests: Messages,
+    peek: fn(&[u8]) -> Option<Access<'_>>,
+) -> Result<Reply, Status> {
+    let mut request = requests.only().await?;
+    let message = request.message()?;
+    request.charge.grow(message.len().saturating_sub(request.bytes.len()))?;
+    let (shared, bytes) = (&client.shared, request.bytes.clone());
+    let default = default_levels(client, &head);
+    let keeps_session = default.is_some_and(has_session);
+    if keeps_session {
+        head.headers.insert(SESSION, HeaderValue::from_static(""));
+    }
+    let mut reply = match peek(&message) {
+        Some(Access::Read { key, serializable }) => {
+            if let Some(levels) = default.filter(|_| !serializable) {
+                let token = client.session.token().filter(|_| keeps_session);
+                head.headers.extend(token.and_then(|it| Some((SESSION, value(&it)?))));
+                head.headers.extend(value(&levels).map(|levels| (CONSISTENCY, levels)));
+            }
+            shared.cluster.unary(&head, read_plan(&head, key, serializable), bytes).await?
+        }
+        Some(Access::Write { key }) => {
+            if client.order.try_write().is_err() {
+                let _ = Box::pin(timeout(ORDER_TIMEOUT, client.order.write())).await;
+            }
+            writers::write(&shared.cluster, &shared.writers, &mut head, key, bytes).await?
+        }
+        // The member says what is wrong with it.
+        None => {
+            let plan = Plan::new(Placement::Strong, Repeat::IfDeclined);
+            Box::pin(shared.cluster.unary(&head, plan, bytes)).await?
+        }
+    };
+    if keeps_session
+        && let Some(token) = reply.headers.remove(SESSION)
+        && let Some(token) = token.to_str().ok().and_then(|it| it.parse().ok())
+    {
+        client.session.merge(token);
+    }
+    shared.cluster.maybe_refresh(&head);
+    Ok(reply)
+}
+
+/// The proxy's levels, unless the client knows about levels itself. A connection has a session only in the proxy's
+/// keyspace, so reads of other keyspaces stay linearizable if they would need one.
+fn default_levels(client: &Client, head: &Head) -> Option<Consistency> {
+    let (shared, headers) = (&client.shared, &head.headers);
+    let applies = shared.consistency != Consistency::LINEARIZABLE
+        && !headers.contains_key(CONSISTENCY)
+        && !headers.contains_key(SESSION)
+        && (headers.get(KEYSPACE) == shared.keyspace.as_ref() || !has_session(shared.consistency));
+    applies.then_some(shared.consistency)
+}
+
+fn has_session(levels: Consistency) -> bool {
+    levels.choices().iter().any(|choice| choice.level == Level::Session)
+}
+
+fn value(text: &impl ToString) -> Option<HeaderValue> {
+    text.to_string().try_into().ok()
+}
+
+/// Levels that cannot be parsed go to the leader, which rejects them.
+fn read_plan<'a>(head: &Head, key: &'a [u8], serializable: bool) -> Plan<'a> {
+    let levels = match head.headers.get(CONSISTENCY) {
+        Some(text) => text.to_str().ok().and_then(|it| it.parse().ok()).unwrap_or_default(),
+        None if serializable => Consistency::EVENTUAL,
+        None => Consistency::LINEARIZABLE,
+    };
+    let is_strong = levels.first().level == Level::Linearizable;
+    Plan {
+        key,
+        placement: if is_strong { Placement::Strong } else { Placement::Spread },
+        repeat: if levels.is_weak() { Repeat::WeakRead } else { Repeat::Read },
+    }
+}

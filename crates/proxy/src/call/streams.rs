@@ -1,0 +1,111 @@
+//! Forwards the streams other than watches: lease renewals, observers and backups.
+
+use crate::bounds::{CALL_BYTES, RENEWALS_MAX};
+use crate::grpc::message::{Frame, Messages};
+use crate::grpc::output::Output;
+use crate::grpc::peek;
+use crate::upstream::cluster::{Cluster, Placement};
+use crate::upstream::exchange::{Exchange, Failure};
+use crate::upstream::head::Head;
+use crate::upstream::member::{Member, Traffic};
+use crate::upstream::retry::{Plan, Repeat};
+use crate::watch::watcher::RESUME_PAUSE;
+use futures_util::stream::{FuturesOrdered, StreamExt};
+use http::HeaderMap;
+use std::sync::Arc;
+use tokio::time::sleep;
+use tonic::Status;
+
+/// Forwards each renewal as a call of its own, so that it is retried and hedged like a read.
+pub(super) async fn keep_alive(
+    cluster: &Cluster,
+    head: &Head,
+    mut requests: Messages,
+    output: &mut Output,
+) -> Result<(), Status> {
+    output.begin(HeaderMap::new());
+    let renew = |mut request: Frame| async move {
+        request.charge.grow(CALL_BYTES)?;
+        cluster
+            .unary(head, Plan::new(Placement::Leader, Repeat::Read), request.bytes.clone())
+            .await
+            .map(|reply| reply.frame)
+    };
+    let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+    while is_open || !renewals.is_empty() {
+        tokio::select! {
+            status = output.gone() => return Err(status),
+            Some(reply) = renewals.next() => output.send(reply?).await?,
+            request = requests.next(), if is_open && renewals.len() < RENEWALS_MAX => match request? {
+                Some(request) => renewals.push_back(renew(request)),
+                None => is_open = false,
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Forwards a stream that begins with the present state, and opens it again when its member fails. The first message is
+/// then left out if it, or its `field`, repeats the last one.
+pub(super) async fn observe(
+    cluster: &Cluster,
+    head: &Head,
+    field: Option<u64>,
+    requests: Messages,
+    output: &mut Output,
+) -> Result<(), Status> {
+    let request = requests.only().await?;
+    let mut last = None;
+    loop {
+        let mut exchange =
+            output.unless_gone(open(cluster, head, Traffic::Streams, &request)).await?;
+        output.begin(exchange.headers.clone());
+        let mut repeated = last.clone();
+        let status = loop {
+            let frame = match output.unless_gone(exchange.next()).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => break Status::unavailable("the member is stopping"),
+                Err(status) => break status,
+            };
+            let message = frame.message()?;
+            let state = field.and_then(|number| peek::field(&message, number));
+            last = Some(state.map_or_else(|| message.clone(), |it| message.slice_ref(it)));
+            if repeated.take() != last {
+                output.send(frame).await?;
+            }
+        };
+        if let Failure::Final(status) = status.into() {
+            return Err(status);
+        }
+        sleep(RESUME_PAUSE).await;
+    }
+}
+
+/// Forwards a backup. Another member would send other bytes, so it is not resumed.
+pub(super) async fn snapshot(
+    cluster: &Cluster,
+    head: &Head,
+    requests: Messages,
+    output: &mut Output,
+) -> Result<(), Status> {
+    let request = requests.only().await?;
+    let mut exchange = output.unless_gone(open(cluster, head, Traffic::Calls, &request)).await?;
+    output.begin(exchange.headers.clone());
+    while let Some(frame) = output.unless_gone(exchange.next()).await? {
+        output.send(frame).await?;
+    }
+    Ok(())
+}
+
+async fn open(
+    cluster: &Cluster,
+    head: &Head,
+    traffic: Traffic,
+    request: &Frame,
+) -> Result<Exchange, Status> {
+    let plan = Plan::new(Placement::Leader, Repeat::SlowRead);
+    let attempt = |member: Arc<Member>| async move {
+        member.open(traffic, head, request.bytes.clone(), true).await
+    };
+    cluster.run(head, plan, attempt).await
+}

@@ -1,0 +1,239 @@
+//! Accepts the connections of clients, and starts a task for each call.
+
+use super::pages::Pages;
+use super::socket::Socket;
+use crate::bounds::{
+    CALL_BYTES, CLIENT_STREAMS_MAX, HANDSHAKE_TIMEOUT, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX,
+    TRANSFER_TIMEOUT,
+};
+use crate::budget::{Account, Budget};
+use crate::call::context::{Client, Shared};
+use crate::call::dispatch;
+use crate::config::{Config, ConfigError};
+use crate::grpc::message::Frame;
+use crate::grpc::output::{Output, Unsent};
+use h2::server::SendResponse;
+use http::{Method, Request, Response};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use ingress::authority::FRAME_BYTES_MAX;
+use ingress::sniff::WireProtocol;
+use socket2::{SockRef, TcpKeepalive};
+use std::convert::Infallible;
+use std::future::pending;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tls::{Security, TlsFailure};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+/// How long calls may go on after the proxy was told to stop.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// The pause after an error of the listener, such as too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// After this time without traffic, TCP checks that the client is still there.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
+
+/// A proxy that is ready to serve.
+#[derive(Debug)]
+pub struct Proxy {
+    listener: TcpListener,
+    frontend: Arc<Frontend>,
+}
+
+#[derive(Debug)]
+struct Frontend {
+    shared: Arc<Shared>,
+    connections: Arc<Budget>,
+    pages: Pages,
+    security: Option<Arc<Security>>,
+}
+
+impl Proxy {
+    /// Checks the settings. No member needs to be reachable yet.
+    pub fn new(config: &Config, listener: TcpListener) -> Result<Self, ConfigError> {
+        let own = listener.local_addr().ok();
+        if let Some(url) = config.endpoints.iter().find(|url| own.is_some_and(|it| is_at(url, it)))
+        {
+            return Err(ConfigError::Loop(url.clone()));
+        }
+        let (shared, connections) = (Shared::new(config)?, Budget::new(config.connections_max, 0));
+        let pages = Pages::new(Arc::clone(&shared), Arc::clone(&connections));
+        let security = config.client_tls.clone();
+        Ok(Self { listener, frontend: Arc::new(Frontend { shared, connections, pages, security }) })
+    }
+
+    /// Serves until `stop` completes, and then gives the calls under way two seconds.
+    pub async fn serve(self, stop: impl Future<Output = ()>) {
+        let Self { listener, frontend } = self;
+        frontend.shared.discover();
+        let (closing, mut stop) = (watch::Sender::new(()), pin!(stop));
+        loop {
+            tokio::select! {
+                () = &mut stop => break,
+                accepted = listener.accept() => match accepted {
+                    Ok((socket, from)) => {
+                        let (frontend, from) = (Arc::clone(&frontend), from.ip().to_canonical());
+                        tokio::spawn(frontend.serve(socket, from, closing.subscribe()));
+                    }
+                    Err(why) => {
+                        warn!(%why, "cannot accept a connection");
+                        sleep(ACCEPT_PAUSE).await;
+                    }
+                },
+            }
+        }
+        drop(listener);
+        closing.send_replace(());
+        let _ = timeout(DRAIN_TIME, closing.closed()).await;
+    }
+}
+
+/// Whether `url` plainly names the listener. Other loops show when a call comes back.
+fn is_at(url: &str, own: SocketAddr) -> bool {
+    let address = url.split_once("://").map_or(url, |it| it.1).trim_end_matches('/');
+    address.parse::<SocketAddr>().is_ok_and(|it| {
+        it == own || it.port() == own.port() && own.ip().is_unspecified() && it.ip().is_loopback()
+    })
+}
+
+impl Frontend {
+    async fn serve(
+        self: Arc<Self>,
+        socket: TcpStream,
+        from: IpAddr,
+        mut closing: watch::Receiver<()>,
+    ) {
+        let Ok(_slot) = self.connections.account(from).charge(1) else {
+            return warn!(%from, "too many connections: refused a client; raise the limit of open files");
+        };
+        let _ = socket.set_nodelay(true);
+        let _ = SockRef::from(&socket)
+            .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME));
+        let socket = match timeout(
+            HANDSHAKE_TIMEOUT,
+            Socket::accept(self.security.as_deref(), socket),
+        )
+        .await
+        {
+            Ok(Ok(socket)) => socket,
+            Ok(Err(why)) if TlsFailure::of(&why).is_some() => {
+                return warn!(%from, %why, "refused a client");
+            }
+            _ => return,
+        };
+        match socket.protocol {
+            WireProtocol::Tls => {
+                warn!(%from, "rejected a TLS client: the proxy has no --cert-file")
+            }
+            WireProtocol::Http1 => tokio::select! {
+                () = self.http1(socket) => {}
+                _ = closing.changed() => {}
+            },
+            WireProtocol::Http2 => {
+                let peer = socket.stream.peer().cloned();
+                let name = peer.as_ref().and_then(|peer| peer.certificate()?.common_name);
+                let client = Arc::new(Client::new(&self.shared, from, name.as_deref()));
+                let revoked = async {
+                    let Some(peer) = peer else { return pending().await };
+                    peer.revoked().await;
+                };
+                tokio::select! {
+                    biased;
+                    result = self.http2(socket, &client, closing) => {
+                        result.unwrap_or_else(|why| debug!(%from, %why, "a connection failed"));
+                    }
+                    () = revoked => warn!(%from, name, "closed a connection: its certificate is revoked"),
+                    () = stalled(&client.account) => {
+                        warn!(%from, "closed the connection of a client that does not read");
+                    }
+                }
+            }
+        }
+    }
+
+    async fn http1(&self, socket: Socket) {
+        let service = service_fn(|request: Request<_>| async move {
+            Ok::<_, Infallible>(self.pages.get(request.uri().path()).await)
+        });
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        builder.timer(TokioTimer::new()).max_buf_size(16 << 10);
+        let _ = builder.serve_connection(TokioIo::new(socket), service).await;
+    }
+
+    async fn http2(
+        self: &Arc<Self>,
+        socket: Socket,
+        client: &Arc<Client>,
+        mut closing: watch::Receiver<()>,
+    ) -> Result<(), h2::Error> {
+        let mut builder = h2::server::Builder::new();
+        builder
+            .initial_window_size(1 << 20)
+            .initial_connection_window_size(8 << 20)
+            .max_frame_size(FRAME_BYTES_MAX)
+            .max_concurrent_streams(CLIENT_STREAMS_MAX)
+            .max_header_list_size(HEADER_LIST_BYTES_MAX)
+            .max_pending_accept_reset_streams(1024)
+            .max_concurrent_reset_streams(1024);
+        let Ok(connection) = timeout(HANDSHAKE_TIMEOUT, builder.handshake(socket)).await else {
+            return Ok(());
+        };
+        let (mut connection, mut is_closing) = (connection?, false);
+        let mut closed = pin!(closing.changed());
+        loop {
+            let (request, respond) = tokio::select! {
+                biased;
+                _ = &mut closed, if !is_closing => {
+                    connection.graceful_shutdown();
+                    is_closing = true;
+                    continue;
+                }
+                call = connection.accept() => match call {
+                    Some(call) => call?,
+                    None => return Ok(()),
+                },
+            };
+            let client = Arc::clone(client);
+            if request.method() == Method::POST {
+                tokio::spawn(dispatch::serve(client, request, Output::new(respond)));
+            } else {
+                tokio::spawn(Arc::clone(self).page(client, request.uri().clone(), respond));
+            }
+        }
+    }
+
+    async fn page(
+        self: Arc<Self>,
+        client: Arc<Client>,
+        uri: http::Uri,
+        mut respond: SendResponse<Unsent>,
+    ) -> Option<()> {
+        let mut charge = client.account.charge(CALL_BYTES).ok()?;
+        let (head, body) = self.pages.get(uri.path()).await.into_parts();
+        charge.grow(body.len()).ok()?;
+        let mut stream = respond.send_response(Response::from_parts(head, ()), false).ok()?;
+        stream.send_data(Unsent::new(Frame { bytes: body.into(), charge }), true).ok()
+    }
+}
+
+/// Completes when much memory has waited for a client for a whole period, and it has read nothing.
+async fn stalled(account: &Account) {
+    let mut before = None;
+    loop {
+        sleep(TRANSFER_TIMEOUT).await;
+        let is_waiting = account.unsent.load(Relaxed) > 0 && account.held() > 4 * REQUEST_BYTES_MAX;
+        let now = is_waiting.then(|| account.written.load(Relaxed));
+        if now.is_some() && now == before {
+            return;
+        }
+        before = now;
+    }
+}

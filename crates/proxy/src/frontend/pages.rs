@@ -1,0 +1,120 @@
+//! Serves `/health` and `/metrics`.
+
+use crate::bounds::DIAL_TIMEOUT;
+use crate::budget::Budget;
+use crate::call::context::Shared;
+use crate::upstream::member::Member;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response, StatusCode};
+use prometheus_client::encoding::text::encode;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::Registry;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// How long the result of a health check is reused, so that probes cannot flood the members.
+const HEALTH_TIME: Duration = Duration::from_millis(500);
+
+const JSON: &str = "application/json";
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// The pages of a proxy.
+#[derive(Debug)]
+pub(super) struct Pages {
+    shared: Arc<Shared>,
+    connections: Arc<Budget>,
+    health: Mutex<Option<(Instant, bool)>>,
+}
+
+type ByMember<M> = Family<[(&'static str, String); 1], M>;
+
+impl Pages {
+    pub(super) fn new(shared: Arc<Shared>, connections: Arc<Budget>) -> Self {
+        Self { shared, connections, health: Mutex::default() }
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Response<String> {
+        let (status, kind, body) = match path {
+            "/metrics" => (StatusCode::OK, OPEN_METRICS, self.metrics()),
+            "/health" if self.is_healthy().await => {
+                (StatusCode::OK, JSON, r#"{"health":"true","reason":""}"#.to_owned())
+            }
+            "/health" => {
+                let body = r#"{"health":"false","reason":"no member is reachable and healthy"}"#;
+                (StatusCode::SERVICE_UNAVAILABLE, JSON, body.to_owned())
+            }
+            _ => (StatusCode::NOT_FOUND, "text/plain", "404 page not found\n".to_owned()),
+        };
+        let mut response = Response::new(body);
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        response
+    }
+
+    /// Whether any member reports that it is healthy.
+    async fn is_healthy(&self) -> bool {
+        let mut cached = self.health.lock().await;
+        if let Some((_, is_healthy)) = cached.filter(|(at, _)| at.elapsed() < HEALTH_TIME) {
+            return is_healthy;
+        }
+        let members = self.shared.cluster.members();
+        let mut checks: FuturesUnordered<_> = members.iter().map(|it| it.check_health()).collect();
+        let any = async {
+            while checks.next().await?.is_none() {}
+            Some(())
+        };
+        let is_healthy = timeout(DIAL_TIMEOUT, any).await == Ok(Some(()));
+        *cached = Some((Instant::now(), is_healthy));
+        is_healthy
+    }
+
+    fn metrics(&self) -> String {
+        let mut registry = Registry::with_prefix("trimaran_proxy");
+        self.shared.cluster.metrics.register(&mut registry);
+        for (name, budget) in
+            [("buffer_bytes", &self.shared.memory), ("connections", &self.connections)]
+        {
+            registry.register(name, "In use", ConstGauge::new(budget.used() as u64));
+            registry.register(
+                format!("{name}_max"),
+                "The limit",
+                ConstGauge::new(budget.total as u64),
+            );
+            registry.register(
+                format!("{name}_refused"),
+                "Refusals at a limit",
+                budget.refused.clone(),
+            );
+        }
+        register_members(&mut registry, &self.shared.cluster.members());
+        let mut text = String::new();
+        // Writing to a string never fails.
+        let _ = encode(&mut text, &registry);
+        text
+    }
+}
+
+fn register_members(registry: &mut Registry, members: &[Arc<Member>]) {
+    let [attempts, ejections] = [(); 2].map(|()| ByMember::<Counter>::default());
+    let [outstanding, healthy] = [(); 2].map(|()| ByMember::<Gauge>::default());
+    let latency = ByMember::<Gauge<f64, AtomicU64>>::default();
+    for member in members {
+        let (label, report) = ([("member", member.url().to_owned())], member.load.report());
+        attempts.get_or_create(&label).inc_by(report.attempts);
+        ejections.get_or_create(&label).inc_by(report.ejections);
+        outstanding.get_or_create(&label).set(report.outstanding.into());
+        healthy.get_or_create(&label).set(member.load.is_healthy().into());
+        latency.get_or_create(&label).set(report.latency.unwrap_or_default().as_secs_f64());
+    }
+    registry.register("member_attempts", "Attempts sent to a member", attempts);
+    registry.register("member_ejections", "How often it was ejected", ejections);
+    registry.register("member_outstanding", "Its attempts in flight", outstanding);
+    registry.register("member_healthy", "0 from an ejection until it serves a call", healthy);
+    registry.register("member_latency_seconds", "Its average latency; 0: not measured", latency);
+}

@@ -1,0 +1,189 @@
+//! Knows the members and the shards of the cluster, and orders the members for a call.
+
+use super::head::Head;
+use super::member::Member;
+use crate::bounds::SHARD_MAPS_MAX;
+use crate::config::{Config, ConfigError};
+use crate::metrics::Metrics;
+use client::Policy;
+use client::balance::{Balancer, ShardMap};
+use http::HeaderValue;
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tls::Security;
+
+/// How often a shard map is fetched while calls succeed, and after one has failed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
+
+/// The cluster behind the proxy.
+#[derive(Debug)]
+pub(crate) struct Cluster {
+    pub(crate) balancer: Balancer,
+    pub(crate) metrics: Metrics,
+    policy: Option<Policy>,
+    security: Option<Arc<Security>>,
+    configured: Vec<Arc<Member>>,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The members that were discovered, and not configured.
+    others: Vec<Arc<Member>>,
+    /// By the keyspace's name.
+    maps: HashMap<Option<HeaderValue>, CachedMap>,
+}
+
+#[derive(Debug)]
+struct CachedMap {
+    map: Option<Arc<ShardMap<Member>>>,
+    requested_at: Instant,
+    is_suspect: bool,
+}
+
+/// Which member a call prefers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Placement {
+    /// The leader of its shard.
+    Leader,
+    /// The leader, unless a policy is configured.
+    Strong,
+    /// The policy's choice among the members that hold its shard.
+    Spread,
+}
+
+impl Cluster {
+    pub(crate) fn new(config: &Config) -> Result<Self, ConfigError> {
+        let member = |url: &String| {
+            let member = Member::new(url, config.upstream_tls.clone());
+            let member = member.ok_or_else(|| ConfigError::BadEndpoint(url.clone()))?;
+            member.is_verified.store(true, Relaxed);
+            Ok(Arc::new(member))
+        };
+        let configured = config.endpoints.iter().map(member).collect::<Result<Vec<_>, _>>()?;
+        if configured.is_empty() {
+            return Err(ConfigError::NoEndpoint);
+        }
+        let (balancer, metrics, known) = Default::default();
+        let (policy, security) = (config.policy, config.upstream_tls.clone());
+        Ok(Self { balancer, metrics, policy, security, configured, known })
+    }
+
+    /// Whether it is reached with TLS.
+    pub(crate) fn is_secure(&self) -> bool {
+        self.configured.iter().any(|it| it.is_secure())
+    }
+
+    /// Every member that may get calls.
+    pub(crate) fn members(&self) -> Vec<Arc<Member>> {
+        let known = self.known();
+        self.configured.iter().chain(&known.others).filter(is_verified).cloned().collect()
+    }
+
+    /// The position of the shard of `key` in its keyspace; 0 while that is not known.
+    pub(crate) fn shard_number(&self, head: &Head, key: &[u8]) -> usize {
+        self.map(head).and_then(|map| Some(map.shard(key)?.number)).unwrap_or_default()
+    }
+
+    /// The leader for a call that prefers it, if it is known and not ejected.
+    pub(crate) fn leader(
+        &self,
+        head: &Head,
+        key: &[u8],
+        placement: Placement,
+    ) -> Option<Arc<Member>> {
+        if placement == Placement::Spread || placement == Placement::Strong && self.policy.is_some()
+        {
+            return None;
+        }
+        let leader = self.map(head)?.shard(key)?.leader.clone();
+        leader.filter(|it| is_verified(&it) && it.load.is_available(Instant::now()))
+    }
+
+    /// All members by the policy, beginning with those that hold the shard of `key`.
+    pub(crate) fn order(&self, head: &Head, key: &[u8]) -> Vec<Arc<Member>> {
+        let (policy, now) = (self.policy.unwrap_or_default(), Instant::now());
+        let map = self.map(head);
+        let holders = map.as_ref().and_then(|map| map.shard(key)).map_or(&[][..], |it| &it.holders);
+        let mut order = self.balancer.order(policy, holders.iter().filter(is_verified), now);
+        let mut rest = self.members();
+        rest.retain(|it| !order.iter().any(|holder| Arc::ptr_eq(holder, it)));
+        if !rest.is_empty() {
+            let policy = if order.is_empty() { policy } else { Policy::Random };
+            order.extend(self.balancer.order(policy, &rest, now));
+            order.sort_by_key(|it| !it.load.is_available(now));
+        }
+        order
+    }
+
+    /// Whether the caller should fetch the shard map of the call's keyspace.
+    pub(super) fn claim_refresh(&self, head: &Head) -> bool {
+        let (name, now) = (head.keyspace().cloned(), Instant::now());
+        let maps = &mut self.known().maps;
+        if let Some(cached) = maps.get_mut(&name) {
+            let is_urgent = cached.is_suspect || cached.map.is_none();
+            let interval = if is_urgent { REFRESH_INTERVAL_MIN } else { REFRESH_INTERVAL };
+            let is_due = now >= cached.requested_at + interval;
+            if is_due {
+                (cached.requested_at, cached.is_suspect) = (now, false);
+            }
+            return is_due;
+        }
+        if maps.len() >= SHARD_MAPS_MAX {
+            maps.clear();
+        }
+        maps.insert(name, CachedMap { map: None, requested_at: now, is_suspect: false });
+        true
+    }
+
+    /// Has the shard map fetched again soon, because a leader may have changed.
+    pub(super) fn suspect_map(&self, head: &Head) {
+        if let Some(cached) = self.known().maps.get_mut(&head.keyspace().cloned()) {
+            cached.is_suspect = true;
+        }
+    }
+
+    pub(super) fn store_map(&self, head: &Head, map: ShardMap<Member>) {
+        if let Some(cached) = self.known().maps.get_mut(&head.keyspace().cloned()) {
+            cached.map = Some(Arc::new(map));
+        }
+    }
+
+    /// Replaces the discovered members by those with these ids and client URLs. A proxy that was configured for TLS
+    /// uses no URL without it.
+    pub(super) fn set_members<'a>(
+        &self,
+        listed: impl Iterator<Item = (u64, &'a [String])>,
+    ) -> HashMap<u64, Arc<Member>> {
+        let scheme = if self.is_secure() { "https://" } else { "http://" };
+        let mut known = self.known();
+        let resolve = |urls: &[String]| {
+            let mut all = self.configured.iter().chain(&known.others);
+            let found = all.find(|it| urls.iter().any(|url| url.trim_end_matches('/') == it.url()));
+            found.cloned().or_else(|| {
+                let url = urls.iter().find(|url| url.starts_with(scheme))?;
+                Member::new(url, self.security.clone()).map(Arc::new)
+            })
+        };
+        let members: HashMap<_, _> =
+            listed.filter_map(|(id, urls)| Some((id, resolve(urls)?))).collect();
+        let is_other = |it: &&Arc<Member>| !self.configured.iter().any(|one| Arc::ptr_eq(one, it));
+        known.others = members.values().filter(is_other).cloned().collect();
+        members
+    }
+
+    fn map(&self, head: &Head) -> Option<Arc<ShardMap<Member>>> {
+        self.known().maps.get(&head.keyspace().cloned())?.map.clone()
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_verified(member: &&Arc<Member>) -> bool {
+    member.is_verified.load(Relaxed)
+}

@@ -1,0 +1,85 @@
+//! Fetches the members and the shard map in the background.
+//!
+//! Any user may list them, but the proxy has no user. It asks in the name of a caller whose call has just succeeded.
+
+use super::cluster::{Cluster, Placement};
+use super::head::{HAS_LEADER, Head};
+use super::member::Member;
+use super::retry::{Plan, Repeat};
+use crate::bounds::{DIAL_TIMEOUT, RETRY_TIME};
+use crate::grpc::message::encode;
+use client::balance::ShardMap;
+use prost::Message;
+use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
+use proto::trimaranpb::{KeyspacesResponse, ListKeyspacesRequest};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::time::timeout;
+use tonic::Status;
+use tracing::{debug, info};
+
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
+impl Cluster {
+    /// Fetches the shard map of the call's keyspace if it is old.
+    pub(crate) fn maybe_refresh(self: &Arc<Self>, head: &Head) {
+        if !self.claim_refresh(head) {
+            return;
+        }
+        let (cluster, mut head) = (Arc::clone(self), head.sibling(STATUS));
+        head.headers.remove(HAS_LEADER);
+        tokio::spawn(async move {
+            if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {
+                debug!(why = why.message(), "cannot discover the members");
+            }
+        });
+    }
+
+    async fn refresh(&self, head: &Head) -> Result<(), Status> {
+        let request = MemberListRequest { linearizable: false };
+        let list: MemberListResponse =
+            self.ask(&head.sibling("/etcdserverpb.Cluster/MemberList"), request).await?;
+        let voters = list.members.iter().filter(|it| !it.is_learner);
+        let members = self.set_members(voters.map(|it| (it.id, &it.client_urls[..])));
+        for (id, member) in members.iter().filter(|(_, it)| !it.is_verified.load(Relaxed)) {
+            tokio::spawn(timeout(2 * DIAL_TIMEOUT, verify(*id, Arc::clone(member), head.clone())));
+        }
+        let member = |id| members.get(&id).cloned();
+        let Some(name) = head.keyspace() else {
+            let status: StatusResponse = self.ask(head, StatusRequest {}).await?;
+            let holders = members.values().cloned().collect();
+            self.store_map(head, ShardMap::single(member(status.leader), holders));
+            if status.leader == 0 {
+                self.suspect_map(head);
+            }
+            return Ok(());
+        };
+        let request = ListKeyspacesRequest { serializable: true };
+        let list: KeyspacesResponse =
+            self.ask(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
+        if let Some(keyspace) = list.keyspaces.iter().find(|it| *name == it.name) {
+            self.store_map(head, ShardMap::of(keyspace, member));
+        }
+        Ok(())
+    }
+
+    async fn ask<R: Message + Default>(
+        &self,
+        head: &Head,
+        request: impl Message,
+    ) -> Result<R, Status> {
+        let plan = Plan::new(Placement::Spread, Repeat::Read);
+        self.unary(head, plan, encode(&request)).await?.frame.decode()
+    }
+}
+
+/// An advertised address may be unreachable from here, or be that of another machine.
+async fn verify(id: u64, member: Arc<Member>, head: Head) -> Option<()> {
+    let reply = member.unary(&head, encode(&StatusRequest {})).await.ok()?;
+    let is_direct = !reply.headers.contains_key(client::balance::PROXIED);
+    let header = reply.frame.decode::<StatusResponse>().ok()?.header?;
+    if is_direct && header.member_id == id && !member.is_verified.swap(true, Relaxed) {
+        info!(url = member.url(), "discovered a member");
+    }
+    Some(())
+}

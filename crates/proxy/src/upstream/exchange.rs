@@ -1,0 +1,163 @@
+//! Makes one attempt of a call at one member, and classifies its failure by the effect that it may have had.
+
+use super::head::Head;
+use super::member::{Connection, Member, Traffic};
+use crate::grpc::message::{Frame, Messages, broken};
+use crate::grpc::output::GRPC_STATUS;
+use bytes::Bytes;
+use h2::{Reason, SendStream};
+use http::{HeaderMap, Method, Request, StatusCode};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tonic::{Code, Status};
+
+/// The start of the error for a call that reached no member. Another proxy may try it elsewhere.
+pub(crate) const UNREACHABLE: &str = "trimaran proxy: no member is reachable";
+
+pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
+
+/// The starts of the errors with which a member declines a call that another member may serve.
+const DECLINED: [&str; 4] = [
+    NO_LEADER,
+    "etcdserver: shard is held by other members",
+    "etcdserver: member cannot confirm permissions",
+    "trimaran: consistency not met",
+];
+
+/// Why an attempt failed.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The member did not get the call.
+    Unsent(String),
+    /// The call had no effect, and another member may serve it.
+    Declined(Status),
+    /// The call may have had its effect.
+    Unknown(Status),
+    /// Every member would respond like this.
+    Final(Status),
+}
+
+/// A call whose response has begun. Dropping it cancels the call.
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    pub(crate) requests: SendStream<Bytes>,
+    pub(crate) headers: HeaderMap,
+    pub(crate) responses: Messages,
+    _connection: Arc<Connection>,
+}
+
+/// The response of a unary call that succeeded.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) headers: HeaderMap,
+    pub(crate) frame: Frame,
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        let text = status.message();
+        if status.code() != Code::Unavailable || text == "etcdserver: unhealthy cluster" {
+            Self::Final(status)
+        } else if text.starts_with(UNREACHABLE) {
+            Self::Unsent(text.trim_start_matches(UNREACHABLE).trim_start_matches(": ").to_owned())
+        } else if DECLINED.iter().any(|start| text.starts_with(start)) {
+            Self::Declined(status)
+        } else {
+            Self::Unknown(status)
+        }
+    }
+}
+
+impl From<h2::Error> for Failure {
+    /// RFC 9113 section 8.7: a stream that was refused, or lies beyond a graceful GOAWAY, was not processed.
+    fn from(why: h2::Error) -> Self {
+        let unprocessed = if why.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
+        match why.is_remote() && why.reason() == Some(unprocessed) {
+            true => Self::Unsent(why.to_string()),
+            false => Self::Unknown(broken(&why)),
+        }
+    }
+}
+
+impl Member {
+    /// Sends the headers and the first message. `is_last` ends the request.
+    pub(crate) async fn open(
+        &self,
+        traffic: Traffic,
+        head: &Head,
+        message: Bytes,
+        is_last: bool,
+    ) -> Result<Exchange, Failure> {
+        let request = || {
+            let mut request = Request::new(());
+            *request.method_mut() = Method::POST;
+            *request.uri_mut() = self.uri(head.path.clone());
+            *request.headers_mut() = head.headers.clone();
+            request
+        };
+        let mut is_retry = false;
+        let (connection, (response, mut requests)) = loop {
+            let connection = self.connection(traffic).await.map_err(Failure::Unsent)?;
+            match connection.sender.clone().send_request(request(), false) {
+                Ok(sent) => break (connection, sent),
+                // The member has asked to close the connection, or its stream ids are used up.
+                Err(why) => {
+                    connection.is_closed.store(true, Relaxed);
+                    if std::mem::replace(&mut is_retry, true) {
+                        return Err(Failure::Unsent(why.to_string()));
+                    }
+                }
+            }
+        };
+        // If this fails, the response says why.
+        let _ = requests.send_data(message, is_last);
+        let (parts, body) = response.await?.into_parts();
+        match Status::from_header_map(&parts.headers) {
+            Some(status) if status.code() != Code::Ok => return Err(status.into()),
+            _ if parts.status != StatusCode::OK => {
+                let text =
+                    format!("trimaran proxy: {} responded with {}", self.url(), parts.status);
+                return Err(Failure::Unknown(Status::unavailable(text)));
+            }
+            _ => {}
+        }
+        let responses = Messages::new(body, u32::MAX as usize, &head.account);
+        Ok(Exchange { requests, headers: parts.headers, responses, _connection: connection })
+    }
+
+    /// Makes a unary call and reads its whole response, so that a failure halfway can be retried, and a slow client
+    /// holds nothing at the member.
+    pub(crate) async fn unary(&self, head: &Head, message: Bytes) -> Result<Reply, Failure> {
+        let mut exchange = self.open(Traffic::Calls, head, message, true).await?;
+        match (exchange.next().await?, exchange.next().await?) {
+            (Some(frame), None) => Ok(Reply { headers: exchange.headers, frame }),
+            _ => Err(Failure::Unknown(Status::unavailable(
+                "trimaran proxy: the member did not send exactly one response",
+            ))),
+        }
+    }
+
+    /// Whether its page `/health` reports success.
+    pub(crate) async fn check_health(&self) -> Option<()> {
+        let connection = self.connection(Traffic::Calls).await.ok()?;
+        let request = Request::get(self.uri("/health".parse().ok()?)).body(()).ok()?;
+        let (response, _) = connection.sender.clone().send_request(request, true).ok()?;
+        response.await.ok()?.status().is_success().then_some(())
+    }
+}
+
+impl Exchange {
+    /// The next response; `None` if the call has ended with success. It is cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<Frame>, Status> {
+        if let Some(frame) = self.responses.next().await? {
+            return Ok(Some(frame));
+        }
+        let trailers = self.responses.trailers().await?;
+        let trailers = trailers.as_ref().unwrap_or(&self.headers);
+        if trailers.get(GRPC_STATUS).is_some_and(|code| code == "0") {
+            return Ok(None);
+        }
+        let missing = || Status::unavailable("trimaran proxy: the member sent no status");
+        Err(Status::from_header_map(trailers).unwrap_or_else(missing))
+    }
+}

@@ -1,0 +1,58 @@
+//! Holds the path and metadata of a call as they go to a member.
+
+use crate::budget::Account;
+use crate::grpc::output::GRPC;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, TE};
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use ingress::forwarded::{CALLER_ADDRESS, CALLER_NAME, VIA};
+use std::sync::Arc;
+
+pub(crate) const KEYSPACE: HeaderName = HeaderName::from_static(proto::metadata::KEYSPACE);
+pub(crate) const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// etcd ignores the certificate of a call that has this key, as a Trimaran server does for [`VIA`].
+pub(crate) const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
+
+/// The keys that decide who calls, and about which keyspace.
+const CALLER_KEYS: [HeaderName; 4] =
+    [TOKEN, AUTHORIZATION, HeaderName::from_static(CALLER_NAME), KEYSPACE];
+
+/// A call without its messages.
+#[derive(Clone, Debug)]
+pub(crate) struct Head {
+    pub(crate) path: PathAndQuery,
+    pub(crate) headers: HeaderMap,
+    /// Pays for the responses.
+    pub(crate) account: Arc<Account>,
+}
+
+/// The credentials and keyspace of a call. Calls with equal ones have the same rights.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Caller([Option<HeaderValue>; 4]);
+
+impl Head {
+    pub(crate) fn caller(&self) -> Caller {
+        Caller(CALLER_KEYS.map(|key| self.headers.get(key).cloned()))
+    }
+
+    /// The keyspace's name; `None` for `default`.
+    pub(crate) fn keyspace(&self) -> Option<&HeaderValue> {
+        self.headers.get(KEYSPACE).filter(|name| *name != "default")
+    }
+
+    /// Another call by the same caller. The proxy has no rights of its own.
+    pub(crate) fn sibling(&self, path: &'static str) -> Self {
+        let mut headers = HeaderMap::new();
+        headers.insert(CONTENT_TYPE, GRPC);
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+        let others = [VIA, CALLER_ADDRESS].map(HeaderName::from_static);
+        for key in CALLER_KEYS.into_iter().chain(others).chain([HAS_LEADER, GATEWAY]) {
+            for value in self.headers.get_all(&key) {
+                headers.append(&key, value.clone());
+            }
+        }
+        Self { path: PathAndQuery::from_static(path), headers, account: Arc::clone(&self.account) }
+    }
+}

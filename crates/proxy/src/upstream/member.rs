@@ -1,0 +1,164 @@
+//! Opens, checks and pools the HTTP/2 connections to one member.
+
+use crate::bounds::{DIAL_TIMEOUT, MEMBER_STREAMS_MAX};
+use bytes::Bytes;
+use client::balance::Load;
+use h2::client::SendRequest;
+use h2::{Ping, PingPong};
+use http::Uri;
+use http::uri::PathAndQuery;
+use std::error::Error;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tls::{Security, Target};
+use tokio::time::{sleep, timeout};
+
+/// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and only while calls are under way.
+const PING_INTERVAL: Duration = Duration::from_secs(6);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// All streams together cannot fill it, so one that is not read holds up no other.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+
+/// The kind of calls on a connection. A server gives connections with watches a lower priority.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Traffic {
+    /// Calls whose responses are read at once, and the few backups.
+    Calls,
+    /// Watches and observers, which are read as fast as their clients read.
+    Streams,
+}
+
+/// One address of the cluster.
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) load: Load,
+    /// Whether it was configured, or the expected member has responded at its address.
+    pub(crate) is_verified: AtomicBool,
+    uri: Uri,
+    target: Target,
+    security: Option<Arc<Security>>,
+    calls: Pool,
+    streams: Pool,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    connections: Mutex<Vec<Arc<Connection>>>,
+    dialing: tokio::sync::Mutex<()>,
+}
+
+/// A connection. Its pool holds one reference, and each call another.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) sender: SendRequest<Bytes>,
+    pub(crate) is_closed: AtomicBool,
+}
+
+impl AsRef<Load> for Member {
+    fn as_ref(&self) -> &Load {
+        &self.load
+    }
+}
+
+impl Member {
+    /// `None` unless `url` has a scheme, a host and a port.
+    pub(crate) fn new(url: &str, security: Option<Arc<Security>>) -> Option<Self> {
+        let url = url.trim_end_matches('/');
+        let uri: Uri = url.parse().ok()?;
+        let is_valid = matches!(uri.scheme_str()?, "http" | "https") && uri.port().is_some();
+        let (load, is_verified, calls, streams) = Default::default();
+        let target = Target::new(url);
+        is_valid.then_some(Self { load, is_verified, uri, target, security, calls, streams })
+    }
+
+    pub(crate) fn url(&self) -> &str {
+        self.target.url()
+    }
+
+    pub(crate) fn is_secure(&self) -> bool {
+        self.uri.scheme_str() == Some("https")
+    }
+
+    /// The URI of a call at this member.
+    pub(crate) fn uri(&self, path: PathAndQuery) -> Uri {
+        let mut parts = self.uri.clone().into_parts();
+        parts.path_and_query = Some(path);
+        Uri::from_parts(parts).unwrap_or_default()
+    }
+
+    /// A connection with room for a call.
+    pub(crate) async fn connection(&self, traffic: Traffic) -> Result<Arc<Connection>, String> {
+        let (pool, window) = match traffic {
+            Traffic::Calls => (&self.calls, 4 << 20),
+            Traffic::Streams => (&self.streams, 128 << 10),
+        };
+        if let Some(open) = pool.find() {
+            return Ok(open);
+        }
+        let dial = async {
+            let _dialing = pool.dialing.lock().await;
+            if let Some(open) = pool.find() {
+                return Ok(open);
+            }
+            let new = self.dial(window).await.map_err(|why| why.to_string())?;
+            pool.connections.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&new));
+            Ok(new)
+        };
+        // Boxed, so that the future of every call stays small.
+        let dialed = Box::pin(timeout(DIAL_TIMEOUT, dial)).await;
+        dialed.unwrap_or_else(|_| Err("no connection in time".to_owned()))
+    }
+
+    /// Waits for the response to a ping, so that no write is sent to a member that is paused or rejects the proxy.
+    async fn dial(&self, window: u32) -> Result<Arc<Connection>, Box<dyn Error + Send + Sync>> {
+        let stream = tls::dial_target(self.security.as_deref(), &self.target).await?;
+        let mut builder = h2::client::Builder::new();
+        builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        // Late responses to cancelled calls must not close a connection that all clients share.
+        builder.max_local_error_reset_streams(None).enable_push(false);
+        let (sender, mut driver) = builder.handshake(stream).await?;
+        let mut pings = driver.ping_pong().ok_or("the connection has no pings")?;
+        tokio::select! {
+            biased;
+            closed = &mut driver => return Err(closed.map_or_else(Into::into, |()| "it hung up".into())),
+            pong = pings.ping(Ping::opaque()) => pong?,
+        };
+        let connection = Arc::new(Connection { sender, is_closed: AtomicBool::new(false) });
+        let weak = Arc::downgrade(&connection);
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = driver => {}
+                () = until_silent(pings, &weak) => {}
+            }
+            if let Some(connection) = weak.upgrade() {
+                connection.is_closed.store(true, Relaxed);
+            }
+        });
+        Ok(connection)
+    }
+}
+
+impl Pool {
+    fn find(&self) -> Option<Arc<Connection>> {
+        let mut all = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|it| !it.is_closed.load(Relaxed));
+        all.iter().find(|it| Arc::strong_count(it) <= MEMBER_STREAMS_MAX).cloned()
+    }
+}
+
+/// Completes when a ping gets no response in time.
+async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
+    loop {
+        sleep(PING_INTERVAL).await;
+        // A connection that has left its pool may still have one call.
+        let is_idle = connection
+            .upgrade()
+            .is_none_or(|it| Arc::strong_count(&it) <= 2 && !it.is_closed.load(Relaxed));
+        if !is_idle && !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_)))
+        {
+            return;
+        }
+    }
+}

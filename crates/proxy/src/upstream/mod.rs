@@ -1,0 +1,8 @@
+//! The side of the cluster: connections to members, their discovery, and retries. Uses `grpc`.
+
+pub(crate) mod cluster;
+pub(crate) mod discovery;
+pub(crate) mod exchange;
+pub(crate) mod head;
+pub(crate) mod member;
+pub(crate) mod retry;

@@ -1,0 +1,137 @@
+//! Holds one watch at a member, on a stream of its own.
+
+use crate::budget::{Account, Charge};
+use crate::grpc::message::encode;
+use crate::metrics::Counted;
+use crate::upstream::cluster::{Cluster, Placement};
+use crate::upstream::exchange::{Exchange, Failure};
+use crate::upstream::head::Head;
+use crate::upstream::member::{Member, Traffic};
+use crate::upstream::retry::{Plan, Repeat};
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+use tonic::Status;
+
+/// How often a watch asks for progress, so that it resumes from a recent revision, which no compaction has removed.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A server ignores progress requests that follow within 10 ms.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(20);
+
+/// One response, with all its fragments. Only a whole one is passed on, so a resumption never splits a revision.
+#[derive(Debug, Default)]
+pub(super) struct Update {
+    pub(super) parts: Vec<WatchResponse>,
+    charges: Vec<Charge>,
+}
+
+/// A watch at a member.
+#[derive(Debug)]
+pub(super) struct Source {
+    exchange: Exchange,
+    /// The member's revision when it created the watch.
+    pub(super) created_at: i64,
+    /// The highest revision that it has reported.
+    reached: i64,
+    partial: Update,
+    ask_at: Instant,
+    asked_at: Option<Instant>,
+    _counted: Counted,
+}
+
+impl Update {
+    pub(super) fn last(&self) -> Option<&WatchResponse> {
+        self.parts.last()
+    }
+
+    pub(super) fn is_canceled(&self) -> bool {
+        self.last().is_some_and(|it| it.canceled)
+    }
+
+    /// The revision up to which the watch is complete with this update. The header of events may be ahead of that.
+    pub(super) fn revision(&self) -> i64 {
+        let of = |response: &WatchResponse| match response.events.last() {
+            Some(event) => event.kv.as_ref().map(|kv| kv.mod_revision),
+            None => response.header.as_ref().map(|header| header.revision),
+        };
+        self.last().and_then(of).unwrap_or_default()
+    }
+}
+
+impl Source {
+    /// Creates the watch, and returns the member's response to that, which may be a refusal.
+    ///
+    /// A watch "from now" goes to the leader: a follower might report writes that were acknowledged before.
+    pub(super) async fn open(
+        cluster: &Cluster,
+        head: &Head,
+        request: &WatchCreateRequest,
+    ) -> Result<(Self, Update), Status> {
+        let placement =
+            if request.start_revision == 0 { Placement::Leader } else { Placement::Spread };
+        let plan = Plan { key: &request.key, placement, repeat: Repeat::Read };
+        let message = &frame(RequestUnion::CreateRequest(request.clone()));
+        let attempt = |member: Arc<Member>| async move {
+            let mut source = Self {
+                exchange: member.open(Traffic::Streams, head, message.clone(), false).await?,
+                created_at: 0,
+                reached: 0,
+                partial: Update::default(),
+                ask_at: Instant::now() + PROGRESS_INTERVAL,
+                asked_at: None,
+                _counted: Counted::new(&cluster.metrics.upstream_watches),
+            };
+            let created = source.next().await?;
+            source.created_at = created.revision();
+            Ok::<_, Failure>((source, created))
+        };
+        cluster.run(head, plan, attempt).await
+    }
+
+    /// The next update. It is cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Update, Status> {
+        loop {
+            if self.ask_at <= Instant::now() {
+                let request = frame(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+                let _ = self.exchange.requests.send_data(request, false);
+                let now = Instant::now();
+                (self.asked_at, self.ask_at) = (Some(now), now + PROGRESS_INTERVAL);
+            }
+            let frame = tokio::select! {
+                biased;
+                frame = self.exchange.next() => frame?,
+                () = sleep_until(self.ask_at) => continue,
+            };
+            let frame = frame.ok_or_else(|| Status::unavailable("the member ended the watch"))?;
+            let response: WatchResponse = frame.decode()?;
+            let is_whole = !response.fragment;
+            self.partial.parts.push(response);
+            self.partial.charges.push(frame.charge);
+            if is_whole {
+                self.reached = self.reached.max(self.partial.revision());
+                return Ok(std::mem::take(&mut self.partial));
+            }
+        }
+    }
+
+    /// Whether `next` follows the member's present revision, as far as that is known.
+    pub(super) const fn is_at(&self, next: i64) -> bool {
+        next == self.reached + 1
+    }
+
+    /// Asks for progress as soon as the member would respond to it.
+    pub(super) fn ask_progress(&mut self) {
+        self.ask_at = self.asked_at.map_or_else(Instant::now, |at| at + PROGRESS_PAUSE);
+    }
+
+    pub(super) fn charge_to(&mut self, account: &Arc<Account>) {
+        self.exchange.responses.charge_to(account);
+    }
+}
+
+fn frame(request: RequestUnion) -> bytes::Bytes {
+    encode(&WatchRequest { request_union: Some(request) })
+}

@@ -1,0 +1,284 @@
+//! Serves a client's Watch stream: assigns ids, keeps the order of creations, and combines the progress of its watches.
+
+use super::watcher::{Context, Notice, Watcher};
+use crate::bounds::WATCH_BYTES;
+use crate::budget::Charge;
+use crate::grpc::message::{Frame, Messages, encode};
+use crate::grpc::output::Output;
+use crate::metrics::Counted;
+use http::HeaderMap;
+use prost::Message;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, RwLock, mpsc};
+use tokio::task::AbortHandle;
+use tonic::Status;
+
+/// The watch id of a refused creation, and of progress for a whole stream.
+const NO_WATCH_ID: i64 = -1;
+
+/// Updates that wait for the stream's task.
+const NOTICES_MAX: usize = 16;
+
+/// A progress request costs time for every watch. As in the server, one that follows sooner is ignored.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
+
+struct Stream<'a> {
+    context: Arc<Context>,
+    output: &'a mut Output,
+    notices: mpsc::Sender<Result<Notice, Status>>,
+    /// By serial number.
+    watches: HashMap<u64, Watch>,
+    /// The serial number of each id that is taken.
+    serials: HashMap<i64, u64>,
+    next_serial: u64,
+    next_id: i64,
+    /// The watch whose creation is under way. Responses must keep their order, so no request is read meanwhile.
+    creating: Option<u64>,
+    /// The newest header from a member, for the responses that the proxy makes itself.
+    header: Option<ResponseHeader>,
+    /// The newest revision of any event that was sent.
+    last_sent: i64,
+    /// The watches that have yet to respond to the client's progress request, and when that came.
+    awaited: usize,
+    asked_at: Option<Instant>,
+}
+
+struct Watch {
+    /// Until it is created, the id that the client asked for.
+    id: i64,
+    /// False after a compaction has cancelled it. Its id stays taken until the client cancels it too.
+    is_live: bool,
+    progress: Progress,
+    progress_wanted: Arc<Notify>,
+    task: AbortHandle,
+    _held: (Charge, Counted),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    NotAsked,
+    Asked,
+    /// All its events up to this revision have been sent.
+    At(i64),
+}
+
+/// Serves the stream until the client cancels it, or no member can serve one of its watches.
+pub(crate) async fn serve(
+    context: Context,
+    order: &Arc<RwLock<()>>,
+    mut requests: Messages,
+    output: &mut Output,
+) -> Result<(), Status> {
+    output.begin(HeaderMap::new());
+    let (sender, mut notices) = mpsc::channel(NOTICES_MAX);
+    let mut stream = Stream {
+        context: Arc::new(context),
+        output,
+        notices: sender,
+        watches: HashMap::new(),
+        serials: HashMap::new(),
+        next_serial: 0,
+        next_id: 0,
+        creating: None,
+        header: None,
+        last_sent: 0,
+        awaited: 0,
+        asked_at: None,
+    };
+    // A client that has closed its side still gets events.
+    let mut is_open = true;
+    loop {
+        tokio::select! {
+            biased;
+            status = stream.output.gone() => return Err(status),
+            request = requests.next(), if is_open && stream.creating.is_none() => match request? {
+                Some(frame) => stream.on_request(frame.decode()?, order).await?,
+                None => is_open = false,
+            },
+            Some(notice) = notices.recv() => stream.on_notice(notice?).await?,
+        }
+    }
+}
+
+impl Stream<'_> {
+    async fn on_request(
+        &mut self,
+        request: WatchRequest,
+        order: &Arc<RwLock<()>>,
+    ) -> Result<(), Status> {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(create)) => self.create(create, order).await?,
+            Some(RequestUnion::CancelRequest(cancel)) => {
+                if let Some(serial) = self.serials.remove(&cancel.watch_id) {
+                    self.remove(serial);
+                    let response = self.response(cancel.watch_id);
+                    self.send(&WatchResponse { canceled: true, ..response }).await?;
+                }
+            }
+            Some(RequestUnion::ProgressRequest(_)) => self.ask_progress(),
+            None => {}
+        }
+        Ok(())
+    }
+
+    async fn create(
+        &mut self,
+        request: WatchCreateRequest,
+        order: &Arc<RwLock<()>>,
+    ) -> Result<(), Status> {
+        let (id, serial) = (request.watch_id, self.next_serial);
+        if id != 0 && self.serials.contains_key(&id) {
+            return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
+        }
+        let charge = match self.context.head.account.charge(WATCH_BYTES + 3 * request.encoded_len())
+        {
+            Ok(charge) => charge,
+            Err(status) => return self.refuse(status.message()).await,
+        };
+        let progress_wanted = Arc::new(Notify::new());
+        let watcher = Watcher {
+            context: Arc::clone(&self.context),
+            serial,
+            request: WatchCreateRequest { watch_id: 0, ..request },
+            notices: self.notices.clone(),
+            progress_wanted: Arc::clone(&progress_wanted),
+        };
+        let task = tokio::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
+        let _held = (charge, Counted::new(&self.context.cluster.metrics.watches));
+        let progress = Progress::NotAsked;
+        self.watches
+            .insert(serial, Watch { id, is_live: true, progress, progress_wanted, task, _held });
+        (self.creating, self.next_serial) = (Some(serial), serial + 1);
+        Ok(())
+    }
+
+    async fn refuse(&mut self, reason: &str) -> Result<(), Status> {
+        let (cancel_reason, response) = (reason.to_owned(), self.response(NO_WATCH_ID));
+        self.send(&WatchResponse { created: true, canceled: true, cancel_reason, ..response }).await
+    }
+
+    async fn on_notice(&mut self, Notice { serial, update, from }: Notice) -> Result<(), Status> {
+        // The watch may have been cancelled meanwhile.
+        let (Some(watch), Some(last)) = (self.watches.get_mut(&serial), update.last()) else {
+            return Ok(());
+        };
+        if last.header.is_some_and(|new| self.header.is_none_or(|it| it.revision <= new.revision)) {
+            self.header = last.header;
+        }
+        if self.creating.take_if(|creating| *creating == serial).is_some() {
+            if last.canceled {
+                self.remove(serial);
+                return self.send(last).await;
+            }
+            while watch.id == 0 && self.serials.contains_key(&self.next_id) {
+                self.next_id += 1;
+            }
+            if watch.id == 0 {
+                (watch.id, self.next_id) = (self.next_id, self.next_id + 1);
+            }
+            let watch_id = watch.id;
+            self.serials.insert(watch_id, serial);
+            return self.send(&WatchResponse { watch_id, ..last.clone() }).await;
+        }
+        let watch_id = watch.id;
+        if last.canceled {
+            watch.is_live = false;
+            if last.compact_revision == 0 {
+                self.serials.remove(&watch_id);
+                self.remove(serial);
+            }
+            self.awaited = 0;
+            return self.send(&WatchResponse { watch_id, created: false, ..last.clone() }).await;
+        }
+        if last.watch_id == NO_WATCH_ID {
+            if watch.progress == Progress::Asked && self.awaited > 0 {
+                (watch.progress, self.awaited) =
+                    (Progress::At(update.revision()), self.awaited - 1);
+                return self.maybe_report_progress().await;
+            }
+            return Ok(());
+        }
+        if !last.events.is_empty() {
+            self.last_sent = self.last_sent.max(update.revision());
+            if let Progress::At(revision) = &mut watch.progress {
+                *revision = update.revision();
+            }
+        }
+        for part in &update.parts {
+            let mut part = WatchResponse { watch_id, ..part.clone() };
+            part.events.retain(|event| event.kv.as_ref().is_none_or(|kv| kv.mod_revision >= from));
+            if !part.fragment || !part.events.is_empty() {
+                self.send(&part).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn ask_progress(&mut self) {
+        if self.asked_at.is_some_and(|at| at.elapsed() < PROGRESS_PAUSE) {
+            return;
+        }
+        (self.asked_at, self.awaited) = (Some(Instant::now()), 0);
+        for watch in self.watches.values_mut().filter(|it| it.is_live) {
+            watch.progress = Progress::Asked;
+            watch.progress_wanted.notify_one();
+            self.awaited += 1;
+        }
+    }
+
+    /// Responds to a progress request once all watches have. One response for the stream must cover every watch, and
+    /// must not be older than an event that was sent. Where no revision does both, each watch gets its own.
+    async fn maybe_report_progress(&mut self) -> Result<(), Status> {
+        if self.awaited > 0 {
+            return Ok(());
+        }
+        let live = self.watches.values().filter(|it| it.is_live);
+        let at = |watch: &Watch| match watch.progress {
+            Progress::At(revision) => Some((watch.id, revision)),
+            Progress::Asked | Progress::NotAsked => None,
+        };
+        let mut reports: Vec<_> = live.clone().filter_map(at).collect();
+        let least = reports.iter().map(|(_, revision)| *revision).min().unwrap_or_default();
+        if reports.len() == live.count() && least >= self.last_sent {
+            reports = vec![(NO_WATCH_ID, least)];
+        }
+        for (id, revision) in reports {
+            let header = Some(ResponseHeader { revision, ..self.header.unwrap_or_default() });
+            self.send(&WatchResponse { header, ..self.response(id) }).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes a watch. A progress request that waits for it is dropped, as in the server.
+    fn remove(&mut self, serial: u64) {
+        if self.watches.remove(&serial).is_some_and(|it| it.progress == Progress::Asked) {
+            self.awaited = 0;
+        }
+    }
+
+    fn response(&self, watch_id: i64) -> WatchResponse {
+        WatchResponse {
+            header: Some(self.header.unwrap_or_default()),
+            watch_id,
+            ..Default::default()
+        }
+    }
+
+    async fn send(&mut self, response: &WatchResponse) -> Result<(), Status> {
+        let bytes = encode(response);
+        // With this code the client resumes its watches.
+        let charge = self.context.head.account.charge(bytes.len());
+        let charge = charge.map_err(|status| Status::unavailable(status.message()))?;
+        self.output.send(Frame { bytes, charge }).await
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}

@@ -1,0 +1,303 @@
+//! What clients see through a proxy, while members fail and other clients misbehave.
+
+use crate::world::http2::{connect_to, frame, outcome, request};
+use crate::world::proxy::Front;
+use crate::world::{World, put, range};
+use proto::client::cluster_client::ClusterClient;
+use proto::client::keyspaces_client::KeyspacesClient;
+use proto::client::kv_client::KvClient;
+use proto::client::lease_client::LeaseClient;
+use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb as wire;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::metadata::{CONSISTENCY, KEYSPACE};
+use proto::trimaranpb::CreateKeyspaceRequest;
+use proxy::{Config, ConfigError, Proxy};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Streaming};
+
+/// A watch stream with one watch on the keys that begin with k.
+struct Watch {
+    requests: mpsc::Sender<wire::WatchRequest>,
+    responses: Streaming<wire::WatchResponse>,
+}
+
+impl Watch {
+    async fn open(channel: Channel, start_revision: i64) -> Self {
+        let (requests, receiver) = mpsc::channel(4);
+        let opened = WatchClient::new(channel).watch(ReceiverStream::new(receiver)).await;
+        let mut watch = Self { requests, responses: opened.unwrap().into_inner() };
+        let (key, range_end) = ("k".into(), "l".into());
+        let create =
+            wire::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+        let created = watch.ask(RequestUnion::CreateRequest(create)).await;
+        assert!(created.created && !created.canceled, "{created:?}");
+        watch
+    }
+
+    async fn ask(&mut self, request: RequestUnion) -> wire::WatchResponse {
+        self.requests.send(wire::WatchRequest { request_union: Some(request) }).await.unwrap();
+        self.responses.message().await.unwrap().unwrap()
+    }
+
+    /// The revisions of its events, up to `last`.
+    async fn until(&mut self, last: i64) -> Vec<i64> {
+        let mut revisions = Vec::new();
+        while revisions.last().is_none_or(|it| *it < last) {
+            let response = self.responses.message().await.unwrap().unwrap();
+            assert!(!response.created && !response.canceled, "{response:?}");
+            revisions.extend(response.events.iter().map(|it| it.kv.as_ref().unwrap().mod_revision));
+        }
+        revisions
+    }
+}
+
+fn weak(key: &str) -> wire::RangeRequest {
+    wire::RangeRequest { serializable: true, ..range(key) }
+}
+
+async fn leader(world: &World, channel: Channel) -> usize {
+    let status = MaintenanceClient::new(channel.clone()).status(wire::StatusRequest {}).await;
+    let list = ClusterClient::new(channel).member_list(wire::MemberListRequest::default()).await;
+    let id = status.unwrap().into_inner().leader;
+    let name = list.unwrap().into_inner().members.into_iter().find(|it| it.id == id).unwrap().name;
+    world.nodes.iter().position(|node| node.config.name == name).unwrap()
+}
+
+#[test]
+fn a_dead_leader_costs_calls_watches_and_renewals_nothing() {
+    const WRITES: i64 = 200;
+    let mut world = World::new("proxy-failover", 3);
+    world.ready();
+    let front = world.proxy(&world.proxy_config());
+    let (channel, mut watch, first) = world.run(async {
+        let channel = front.channel().await;
+        // One connection, and one configured endpoint: its reads reach all three members.
+        while front.metric("member_attempts_total").await.iter().filter(|it| **it > 10).count() < 3
+        {
+            KvClient::new(channel.clone()).range(weak("k")).await.unwrap();
+        }
+        let first = leader(&world, channel.clone()).await;
+        (channel.clone(), Watch::open(channel, 0).await, first)
+    });
+    let (renewals, receiver) = mpsc::channel(1);
+    let mut renewed = world.run(async {
+        let mut leases = LeaseClient::new(channel.clone());
+        leases.lease_grant(wire::LeaseGrantRequest { ttl: 600, id: 7 }).await.unwrap();
+        leases.lease_keep_alive(ReceiverStream::new(receiver)).await.unwrap().into_inner()
+    });
+    let writers = ["k1", "k2", "k3", "k4"].map(|key| {
+        let mut kv = KvClient::new(channel.clone());
+        world.runtime.spawn(async move {
+            for version in 1..=WRITES / 4 {
+                kv.put(put(key, "v")).await.unwrap();
+                assert_eq!(
+                    kv.range(range(key)).await.unwrap().into_inner().kvs[0].version,
+                    version
+                );
+                kv.range(weak(key)).await.unwrap();
+            }
+        })
+    });
+    let mut seen = world.run(watch.until(10));
+    world.nodes[first].kill();
+    world.run(async {
+        renewals.send(wire::LeaseKeepAliveRequest { id: 7 }).await.unwrap();
+        assert_eq!(renewed.message().await.unwrap().unwrap().ttl, 600);
+        for writer in writers {
+            writer.await.unwrap();
+        }
+        KvClient::new(channel).put(put("k", "last")).await.unwrap();
+        seen.extend(watch.until(WRITES + 2).await);
+        assert_eq!(seen, (2..=WRITES + 2).collect::<Vec<_>>());
+        assert!(front.page("/health").await.starts_with("HTTP/1.1 200"));
+    });
+}
+
+/// Forwards connections to `target`, and closes one in place of the next response that contains `marker`.
+async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let carry = async move |near: TcpStream, marker: Arc<Mutex<Option<&'static [u8]>>>| {
+        let (mut requests, mut back) = near.into_split();
+        let (mut responses, mut forth) = TcpStream::connect(target).await.ok()?.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut requests, &mut forth).await });
+        let mut buffer = vec![0; 64 << 10];
+        while let count @ 1.. = responses.read(&mut buffer).await.ok()? {
+            let is_in = |it: &mut &[u8]| buffer[..count].windows(it.len()).any(|part| part == *it);
+            if marker.lock().unwrap().take_if(is_in).is_some() {
+                break;
+            }
+            back.write_all(&buffer[..count]).await.ok()?;
+        }
+        Some(())
+    };
+    tokio::spawn(async move {
+        while let Ok((near, _)) = listener.accept().await {
+            tokio::spawn(carry(near, Arc::clone(&marker)));
+        }
+    });
+    url
+}
+
+#[test]
+fn a_put_without_a_response_takes_effect_once_and_a_grant_is_not_repeated() {
+    let (mut world, marker) = (World::new("proxy-once", 1), Arc::default());
+    world.ready();
+    let url =
+        world.run(cutter(world.nodes[0].config.listen_client[0].address, Arc::clone(&marker)));
+    world.nodes[0].stop();
+    world.nodes[0].config.advertise_client_urls = vec![url.clone()];
+    world.nodes[0].start();
+    world.ready();
+    let mut cluster = ClusterClient::new(world.channel(0));
+    world.run(async {
+        let list = wire::MemberListRequest::default();
+        while cluster.member_list(list).await.unwrap().into_inner().members[0].client_urls
+            != [&*url]
+        {}
+    });
+    let front = world.proxy(&world.proxy_config());
+    world.run(async {
+        let mut kv = KvClient::new(front.channel().await);
+        kv.put(put("k", "before")).await.unwrap();
+        *marker.lock().unwrap() = Some(b"before");
+        let done = kv.put(wire::PutRequest { prev_kv: true, ..put("k", "after") }).await.unwrap();
+        assert_eq!(done.into_inner().prev_kv.unwrap().value, "before");
+        assert_eq!(kv.range(range("k")).await.unwrap().into_inner().kvs[0].version, 2);
+        assert_eq!(*marker.lock().unwrap(), None, "a response was lost");
+
+        // The id, as it is encoded.
+        *marker.lock().unwrap() = Some(b"\x10\xff\xff\xff\x7f");
+        let mut leases = LeaseClient::new(front.channel().await);
+        let lost = leases.lease_grant(wire::LeaseGrantRequest { ttl: 600, id: 0x0fff_ffff }).await;
+        assert_eq!(lost.unwrap_err().code(), Code::Unavailable, "not \"lease already exists\"");
+    });
+}
+
+#[test]
+fn equal_watches_share_one_upstream_and_each_gets_its_own_events() {
+    let world = World::new("proxy-shared", 1);
+    world.ready();
+    let front = world.proxy(&world.proxy_config());
+    world.run(async {
+        let mut kv = KvClient::new(front.channel().await);
+        let mut early = Watch::open(front.channel().await, 0).await;
+        kv.put(put("k", "2")).await.unwrap();
+        let mut late = Watch::open(front.channel().await, 0).await;
+        let mut from_start = Watch::open(front.channel().await, 1).await;
+        kv.put(put("k", "3")).await.unwrap();
+        assert_eq!((early.until(3).await, late.until(3).await), (vec![2, 3], vec![3]));
+        assert_eq!(from_start.until(3).await, [2, 3]);
+        front.until("upstream_watches", |it| it == [1]).await;
+        assert_eq!(front.metric("watches").await, [3]);
+
+        let cancel = RequestUnion::CancelRequest(wire::WatchCancelRequest { watch_id: 0 });
+        assert!(early.ask(cancel).await.canceled);
+        kv.put(put("k", "4")).await.unwrap();
+        kv.put(put("other", "5")).await.unwrap();
+        assert_eq!((late.until(4).await, from_start.until(4).await), (vec![4], vec![4]));
+        let progress = late.ask(RequestUnion::ProgressRequest(wire::WatchProgressRequest {})).await;
+        assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, 5));
+        drop((late, from_start));
+        front.until("upstream_watches", |it| it == [0]).await;
+    });
+}
+
+#[test]
+fn clients_get_the_keyspace_and_the_level_of_the_proxy() {
+    let world = World::new("proxy-defaults", 3);
+    world.ready();
+    let create = CreateKeyspaceRequest { name: "orders".into(), shards: 3, ..Default::default() };
+    world.run(KeyspacesClient::new(world.channel(0)).create(create)).unwrap();
+    let (keyspace, consistency) = (Some("orders".into()), "session".parse().unwrap());
+    let front = world.proxy(&Config { keyspace, consistency, ..world.proxy_config() });
+    world.run(async {
+        let mut kv = KvClient::new(front.channel().await);
+        for key in (0..30).map(|number| format!("k{number}")) {
+            kv.put(put(&key, "v")).await.unwrap();
+            let found = kv.range(range(&key)).await.unwrap();
+            assert_eq!(found.metadata().get(CONSISTENCY).unwrap(), "session");
+            assert_eq!(found.into_inner().count, 1, "a connection reads its own writes");
+        }
+        let mut own = Request::new(range("k0"));
+        own.metadata_mut().insert(KEYSPACE, "default".parse().unwrap());
+        own.metadata_mut().insert(CONSISTENCY, "linearizable".parse().unwrap());
+        let found = kv.range(own).await.unwrap();
+        assert_eq!(found.metadata().get(CONSISTENCY).unwrap(), "linearizable");
+        assert_eq!(found.into_inner().count, 0);
+    });
+}
+
+#[test]
+fn upstreams_that_are_gone_or_the_proxy_itself_give_a_clear_error() {
+    World::new("proxy-nobody", 0).run(async {
+        let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = |it: &TcpListener| vec![format!("http://{}", it.local_addr().unwrap())];
+        let own = listen().await;
+        assert!(matches!(Proxy::new(&Config::new(url(&own)), own), Err(ConfigError::Loop(_))));
+
+        let (one, other, lonely) = (listen().await, listen().await, listen().await);
+        let (to_one, to_other, gone) = (url(&one), url(&other), url(&listen().await));
+        Front::start(&Config::new(to_one), other);
+        for (front, why) in [
+            (Front::start(&Config::new(to_other), one), "leads back to this proxy"),
+            (Front::start(&Config::new(gone), lonely), "refused"),
+        ] {
+            let error = KvClient::new(front.channel().await).put(put("k", "v")).await.unwrap_err();
+            let text = error.message();
+            assert!(text.contains("no member is reachable") && text.contains(why), "{text}");
+            assert!(front.page("/health").await.starts_with("HTTP/1.1 503"));
+        }
+    });
+}
+
+#[test]
+fn half_calls_and_unread_responses_take_bounded_memory_from_nobody_else() {
+    const BUFFER_BYTES: usize = 16 << 20;
+    let world = World::new("proxy-hogs", 1);
+    world.ready();
+    let front = world.proxy(&Config { buffer_bytes: BUFFER_BYTES, ..world.proxy_config() });
+    let value = "v".repeat(256 << 10);
+    world.run(async {
+        let mut kv = KvClient::new(front.channel().await);
+        let mut unread_watch = Watch::open(front.channel().await, 0).await;
+        let mut watch = Watch::open(front.channel().await, 0).await;
+        kv.put(put("large", &value)).await.unwrap();
+
+        let head = |method: &str| request(&format!("/etcdserverpb.KV/{method}")).body(()).unwrap();
+        let half = frame(&put("half", &value)).slice(..200 << 10);
+        let mut held = Vec::new();
+        for (method, body) in [("Put", half.clone()), ("Range", frame(&range("large")))] {
+            let refused = front.metric("buffer_bytes_refused_total").await[0];
+            let mut hog = connect_to(front.0).await;
+            for _ in 0..80 {
+                let (response, mut stream) = hog.send_request(head(method), false).unwrap();
+                stream.send_data(body.clone(), method == "Range").unwrap();
+                held.push((response, stream));
+            }
+            front.until("buffer_bytes_refused_total", |it| it[0] > refused).await;
+        }
+        for revision in 3..=40 {
+            kv.put(put("k", &value)).await.unwrap();
+            assert_eq!(watch.until(revision).await, [revision]);
+        }
+        assert!(front.metric("buffer_bytes").await[0] < BUFFER_BYTES as u64 * 3 / 4);
+        assert_eq!(unread_watch.until(40).await, (3..=40).collect::<Vec<_>>());
+
+        let (response, mut stream) =
+            connect_to(front.0).await.send_request(head("Put"), false).unwrap();
+        stream.send_data(half, true).unwrap();
+        assert_eq!(outcome(response).await.code, Code::Internal as i32);
+        assert_eq!(kv.range(range("half")).await.unwrap().into_inner().count, 0);
+        drop((held, watch, unread_watch));
+        front.until("buffer_bytes", |it| it == [0]).await;
+    });
+}

@@ -1,0 +1,61 @@
+//! A proxy in front of a world.
+
+#![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
+
+use super::World;
+use proxy::{Config, Proxy};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tonic::transport::{Channel, Endpoint};
+
+/// The address of a proxy that runs as long as its runtime.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Front(pub(crate) SocketAddr);
+
+impl World {
+    /// The settings of a proxy that knows only the first node.
+    pub(crate) fn proxy_config(&self) -> Config {
+        Config::new(self.nodes[0].config.advertise_client_urls.clone())
+    }
+
+    pub(crate) fn proxy(&self, config: &Config) -> Front {
+        self.run(async { Front::start(config, TcpListener::bind("127.0.0.1:0").await.unwrap()) })
+    }
+}
+
+impl Front {
+    pub(crate) fn start(config: &Config, listener: TcpListener) -> Self {
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(Proxy::new(config, listener).unwrap().serve(std::future::pending()));
+        Self(address)
+    }
+
+    /// A new connection.
+    pub(crate) async fn channel(self) -> Channel {
+        Endpoint::from_shared(format!("http://{}", self.0)).unwrap().connect().await.unwrap()
+    }
+
+    /// The whole HTTP/1 response.
+    pub(crate) async fn page(self, path: &str) -> String {
+        let (mut socket, mut page) = (TcpStream::connect(self.0).await.unwrap(), String::new());
+        let request = format!("GET {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
+        socket.write_all(request.as_bytes()).await.unwrap();
+        socket.read_to_string(&mut page).await.unwrap();
+        page
+    }
+
+    /// The values of a metric, one for each label.
+    pub(crate) async fn metric(self, name: &str) -> Vec<u64> {
+        let (page, name) = (self.page("/metrics").await, format!("trimaran_proxy_{name}"));
+        let lines = page.lines().filter(|line| line.split([' ', '{']).next() == Some(&name));
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
+    }
+
+    pub(crate) async fn until(self, name: &str, holds: impl Fn(&[u64]) -> bool) {
+        while !holds(&self.metric(name).await) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+}

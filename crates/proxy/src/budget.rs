@@ -9,6 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tonic::Status;
 
+/// The error for a charge beyond an account's share.
+pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection has used up its share of \
+    --buffer-bytes: read the responses, or ask for less at once";
+
 /// One resource of the proxy.
 #[derive(Debug)]
 pub(crate) struct Budget {
@@ -96,10 +100,7 @@ impl Charge {
         };
         if !budget.total.checked_sub(used).is_some_and(fits) {
             budget.refused.inc();
-            return Err(Status::resource_exhausted(
-                "trimaran proxy: this connection has used up its share of --buffer-bytes: \
-                 read the responses, or ask for less at once",
-            ));
+            return Err(Status::resource_exhausted(OVER_BUDGET));
         }
         for count in self.account.counts() {
             count.fetch_add(amount, Relaxed);

@@ -10,6 +10,7 @@ mod config;
 mod frontend;
 mod grpc;
 mod metrics;
+mod socket;
 mod upstream;
 mod watch;
 

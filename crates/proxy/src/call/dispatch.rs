@@ -45,11 +45,12 @@ fn method(path: &str) -> Option<Method> {
         (_, "Watch") => Method::Observe(None),
         (_, "Snapshot") => Method::Snapshot,
         (_, "Lock" | "Campaign") => Method::Unary(Repeat::IfUnsent),
-        (_, "Hash" | "HashKV" | "Authenticate") => Method::Unary(Repeat::SlowRead),
+        (_, "Hash" | "HashKV") => Method::Unary(Repeat::SlowRead),
         (
             _,
-            "AuthStatus" | "Check" | "Leader" | "LeaseLeases" | "LeaseTimeToLive" | "List"
-            | "MemberList" | "Recent" | "RoleGet" | "RoleList" | "Status" | "UserGet" | "UserList",
+            "Authenticate" | "AuthStatus" | "Check" | "Leader" | "LeaseLeases" | "LeaseTimeToLive"
+            | "List" | "MemberList" | "Recent" | "RoleGet" | "RoleList" | "Status" | "UserGet"
+            | "UserList",
         ) => Method::Unary(Repeat::Read),
         _ => Method::Unary(Repeat::IfDeclined),
     })

@@ -91,8 +91,8 @@ pub(super) async fn write(
     Ok(reply)
 }
 
-/// Registers a writer with a write that changes nothing. `None` if the member rejects that or does not deduplicate: the
-/// client's own write then gets the response that it would get without a proxy.
+/// Registers a writer with a write that changes nothing. `None` if the caller may not make it, or the member does not
+/// deduplicate. Any other error would be that of the caller's write too.
 async fn register(
     cluster: &Cluster,
     head: &Head,
@@ -116,10 +116,8 @@ async fn register(
     cluster.metrics.writers.inc();
     match cluster.unary(&head, Plan { repeat: Repeat::Read, ..plan }, encode(&no_op)).await {
         Ok(reply) => Ok(reply.headers.contains_key(NUMBER).then_some(number)),
-        Err(status) if matches!(status.code(), Code::Unavailable | Code::ResourceExhausted) => {
-            Err(status)
-        }
-        Err(_) => Ok(None),
+        Err(status) if status.code() == Code::PermissionDenied => Ok(None),
+        Err(status) => Err(status),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Accepts the connections of clients, and starts a task for each call.
 
 use super::pages::Pages;
-use super::socket::Socket;
 use crate::bounds::{
     CALL_BYTES, CLIENT_STREAMS_MAX, HANDSHAKE_TIMEOUT, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX,
     TRANSFER_TIMEOUT,
@@ -12,6 +11,7 @@ use crate::call::dispatch;
 use crate::config::{Config, ConfigError};
 use crate::grpc::message::Frame;
 use crate::grpc::output::{Output, Unsent};
+use crate::socket::Socket;
 use h2::server::SendResponse;
 use http::{Method, Request, Response};
 use hyper::service::service_fn;
@@ -117,7 +117,7 @@ impl Frontend {
         let _ = socket.set_nodelay(true);
         let _ = SockRef::from(&socket)
             .set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_TIME));
-        let socket = match timeout(
+        let (socket, protocol) = match timeout(
             HANDSHAKE_TIMEOUT,
             Socket::accept(self.security.as_deref(), socket),
         )
@@ -129,7 +129,7 @@ impl Frontend {
             }
             _ => return,
         };
-        match socket.protocol {
+        match protocol {
             WireProtocol::Tls => {
                 warn!(%from, "rejected a TLS client: the proxy has no --cert-file")
             }

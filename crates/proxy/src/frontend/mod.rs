@@ -2,4 +2,3 @@
 
 pub(crate) mod listen;
 mod pages;
-mod socket;

@@ -1,6 +1,7 @@
 //! Opens, checks and pools the HTTP/2 connections to one member.
 
 use crate::bounds::{DIAL_TIMEOUT, MEMBER_STREAMS_MAX};
+use crate::socket::Socket;
 use bytes::Bytes;
 use client::balance::Load;
 use h2::client::SendRequest;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use tls::{Security, Target};
 use tokio::time::{sleep, timeout};
 
-/// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and only while calls are under way.
+/// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and none on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -54,6 +55,8 @@ struct Pool {
 pub(crate) struct Connection {
     pub(crate) sender: SendRequest<Bytes>,
     pub(crate) is_closed: AtomicBool,
+    /// Whether a call has begun since the last ping. One that was cancelled may have waited on a dead connection.
+    was_used: AtomicBool,
 }
 
 impl AsRef<Load> for Member {
@@ -118,14 +121,15 @@ impl Member {
         builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         // Late responses to cancelled calls must not close a connection that all clients share.
         builder.max_local_error_reset_streams(None).enable_push(false);
-        let (sender, mut driver) = builder.handshake(stream).await?;
+        let (sender, mut driver) = builder.handshake(Socket::dialed(stream)).await?;
         let mut pings = driver.ping_pong().ok_or("the connection has no pings")?;
         tokio::select! {
             biased;
             closed = &mut driver => return Err(closed.map_or_else(Into::into, |()| "it hung up".into())),
             pong = pings.ping(Ping::opaque()) => pong?,
         };
-        let connection = Arc::new(Connection { sender, is_closed: AtomicBool::new(false) });
+        let (is_closed, was_used) = Default::default();
+        let connection = Arc::new(Connection { sender, is_closed, was_used });
         let weak = Arc::downgrade(&connection);
         tokio::spawn(async move {
             tokio::select! {
@@ -144,7 +148,9 @@ impl Pool {
     fn find(&self) -> Option<Arc<Connection>> {
         let mut all = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|it| !it.is_closed.load(Relaxed));
-        all.iter().find(|it| Arc::strong_count(it) <= MEMBER_STREAMS_MAX).cloned()
+        let found = all.iter().find(|it| Arc::strong_count(it) <= MEMBER_STREAMS_MAX)?;
+        found.was_used.store(true, Relaxed);
+        Some(Arc::clone(found))
     }
 }
 
@@ -153,9 +159,11 @@ async fn until_silent(mut pings: PingPong, connection: &Weak<Connection>) {
     loop {
         sleep(PING_INTERVAL).await;
         // A connection that has left its pool may still have one call.
-        let is_idle = connection
-            .upgrade()
-            .is_none_or(|it| Arc::strong_count(&it) <= 2 && !it.is_closed.load(Relaxed));
+        let is_idle = connection.upgrade().is_none_or(|it| {
+            !it.was_used.swap(false, Relaxed)
+                && Arc::strong_count(&it) <= 2
+                && !it.is_closed.load(Relaxed)
+        });
         if !is_idle && !matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_)))
         {
             return;

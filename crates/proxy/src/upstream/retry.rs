@@ -5,6 +5,7 @@ use super::exchange::{Failure, NO_LEADER, Reply, UNREACHABLE};
 use super::head::Head;
 use super::member::Member;
 use crate::bounds::RETRY_TIME;
+use crate::budget::OVER_BUDGET;
 use bytes::Bytes;
 use client::balance::{Balancer, LEADER_PATIENCE};
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -265,10 +266,15 @@ impl<'a> Attempts<'a> {
         self.conclude(status)
     }
 
-    /// The error of a retry says nothing about an earlier attempt of a write.
+    /// The error of a retry says nothing about an earlier attempt of a write. Nor is a write refused because its
+    /// response has no room here.
     fn conclude(&self, status: Status) -> Status {
-        let may_be_applied =
-            self.plan.repeat == Repeat::Numbered && (self.is_uncertain || !self.pending.is_empty());
+        let is_unread = status.message() == OVER_BUDGET;
+        let may_be_applied = match self.plan.repeat {
+            Repeat::Numbered => is_unread || self.is_uncertain || !self.pending.is_empty(),
+            Repeat::IfUnsent | Repeat::IfDeclined => is_unread,
+            Repeat::SlowRead | Repeat::Read | Repeat::WeakRead => false,
+        };
         match may_be_applied && status.code() != Code::DeadlineExceeded {
             true => Status::unavailable(OUTCOME_LOST),
             false => status,

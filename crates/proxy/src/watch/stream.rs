@@ -2,7 +2,7 @@
 
 use super::watcher::{Context, Notice, Watcher};
 use crate::bounds::WATCH_BYTES;
-use crate::budget::Charge;
+use crate::budget::{Charge, OVER_BUDGET};
 use crate::grpc::message::{Frame, Messages, encode};
 use crate::grpc::output::Output;
 use crate::metrics::Counted;
@@ -21,7 +21,7 @@ use tonic::Status;
 const NO_WATCH_ID: i64 = -1;
 
 /// Updates that wait for the stream's task.
-const NOTICES_MAX: usize = 16;
+const NOTICES_MAX: usize = 2;
 
 /// A progress request costs time for every watch. As in the server, one that follows sooner is ignored.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
@@ -99,7 +99,7 @@ pub(crate) async fn serve(
                 Some(frame) => stream.on_request(frame.decode()?, order).await?,
                 None => is_open = false,
             },
-            Some(notice) = notices.recv() => stream.on_notice(notice?).await?,
+            Some(notice) = notices.recv() => stream.on_notice(notice.map_err(resumable)?).await?,
         }
     }
 }
@@ -270,11 +270,14 @@ impl Stream<'_> {
 
     async fn send(&mut self, response: &WatchResponse) -> Result<(), Status> {
         let bytes = encode(response);
-        // With this code the client resumes its watches.
-        let charge = self.context.head.account.charge(bytes.len());
-        let charge = charge.map_err(|status| Status::unavailable(status.message()))?;
+        let charge = self.context.head.account.charge(bytes.len()).map_err(resumable)?;
         self.output.send(Frame { bytes, charge }).await
     }
+}
+
+/// Clients give up their watches after `ResourceExhausted`, and resume them after `Unavailable`.
+fn resumable(status: Status) -> Status {
+    if status.message() == OVER_BUDGET { Status::unavailable(OVER_BUDGET) } else { status }
 }
 
 impl Drop for Watch {

@@ -125,7 +125,7 @@ fn a_dead_leader_costs_calls_watches_and_renewals_nothing() {
 async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    let carry = async move |near: TcpStream, marker: Arc<Mutex<Option<&'static [u8]>>>| {
+    let carry = move |near: TcpStream, marker: Arc<Mutex<Option<&'static [u8]>>>| async move {
         let (mut requests, mut back) = near.into_split();
         let (mut responses, mut forth) = TcpStream::connect(target).await.ok()?.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut requests, &mut forth).await });
@@ -261,7 +261,7 @@ fn upstreams_that_are_gone_or_the_proxy_itself_give_a_clear_error() {
 
 #[test]
 fn half_calls_and_unread_responses_take_bounded_memory_from_nobody_else() {
-    const BUFFER_BYTES: usize = 16 << 20;
+    const BUFFER_BYTES: usize = 64 << 20;
     let world = World::new("proxy-hogs", 1);
     world.ready();
     let front = world.proxy(&Config { buffer_bytes: BUFFER_BYTES, ..world.proxy_config() });
@@ -289,7 +289,7 @@ fn half_calls_and_unread_responses_take_bounded_memory_from_nobody_else() {
             kv.put(put("k", &value)).await.unwrap();
             assert_eq!(watch.until(revision).await, [revision]);
         }
-        assert!(front.metric("buffer_bytes").await[0] < BUFFER_BYTES as u64 * 3 / 4);
+        assert!(front.metric("buffer_bytes").await[0] < BUFFER_BYTES as u64 / 2);
         assert_eq!(unread_watch.until(40).await, (3..=40).collect::<Vec<_>>());
 
         let (response, mut stream) =

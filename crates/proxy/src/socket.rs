@@ -1,4 +1,5 @@
-//! Wraps a client's socket to replay the bytes that told its protocol, and to rewrite `:authority`.
+//! Wraps a socket for the HTTP libraries. For a client it replays the bytes that told its protocol, and rewrites
+//! `:authority`.
 
 use ingress::authority::AuthorityRewriter;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
@@ -9,21 +10,31 @@ use tls::{Security, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A client's connection after the TLS handshake.
+/// A connection after the TLS handshake.
 #[derive(Debug)]
-pub(super) struct Socket {
-    pub(super) stream: Stream,
-    pub(super) protocol: WireProtocol,
+pub(crate) struct Socket {
+    pub(crate) stream: Stream,
     start: SniffedPrefix,
-    authority: AuthorityRewriter,
+    /// Set for a client that speaks HTTP/2.
+    authority: Option<AuthorityRewriter>,
 }
 
 impl Socket {
-    pub(super) async fn accept(security: Option<&Security>, socket: TcpStream) -> io::Result<Self> {
+    /// A client's connection, and its protocol.
+    pub(crate) async fn accept(
+        security: Option<&Security>,
+        socket: TcpStream,
+    ) -> io::Result<(Self, WireProtocol)> {
         let (mut stream, mut start) =
             (tls::accept(security, socket).await?, SniffedPrefix::default());
         let protocol = start.read(&mut stream).await?;
-        Ok(Self { stream, protocol, start, authority: AuthorityRewriter::default() })
+        let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
+        Ok((Self { stream, start, authority }, protocol))
+    }
+
+    /// A connection to a member.
+    pub(crate) fn dialed(stream: Stream) -> Self {
+        Self { stream, start: SniffedPrefix::default(), authority: None }
     }
 }
 
@@ -35,15 +46,18 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         // The rewriter may hold back all that was read, and an empty read would mean the end.
-        while buffer.filled().len() == before && !self.authority.give(buffer) {
+        while buffer.filled().len() == before {
+            if self.authority.as_mut().is_some_and(|authority| authority.give(buffer)) {
+                break;
+            }
             if !self.start.give(buffer) {
                 ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
             }
             let (_, read) = buffer.filled_mut().split_at_mut(before);
-            if read.is_empty() || self.protocol != WireProtocol::Http2 {
+            let Some(authority) = self.authority.as_mut().filter(|_| !read.is_empty()) else {
                 break;
-            }
-            let ready = self.authority.rewrite(read);
+            };
+            let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);
         }
         Poll::Ready(Ok(()))

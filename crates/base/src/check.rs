@@ -178,8 +178,10 @@ marks! {
     DefaultElsewhere,
     /// A remote request that must not be done twice came twice.
     RemoteRequestTwice,
-    /// A local read waited until the state had caught up with the state before a restart.
+    /// A read of a weak consistency level waited for its replica.
     WeakReadWaited,
+    /// A read gave up one consistency level for the next of its list.
+    LevelGivenUp,
     /// A crash occurred between installing a checkpoint and recording it in the log.
     LogVoidAtBoot,
     /// A slot in which no acceptor of a quorum had accepted a value was filled with a no-op.

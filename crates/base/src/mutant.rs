@@ -209,6 +209,12 @@ mutants! {
     ReadNotApplied,
     /// A restarted node serves serializable reads from a state older than the one that it served before. Breaks P2.
     StaleReadAfterRestart,
+    /// A replica serves a session read although it has not applied what the session has seen.
+    SessionPositionIgnored,
+    /// The age of a state is counted from when its confirmation arrived, not from when it was requested.
+    AgeFromConfirmation,
+    /// A read index that was requested before a read arrived makes that read linearizable.
+    EarlierReadIndexCounts,
     /// A write gets the response of whichever entry is applied at its index (copycat issue 265). Breaks P1.
     WriteMatchedByIndexAlone,
     /// A leader reports a forwarded write as not proposed although it has proposed it.

@@ -21,7 +21,7 @@ pub mod session;
 mod summary;
 pub mod tree;
 
-pub use request::Consistency;
+pub use base::consistency::Consistency;
 pub use request::envelope::{ClientId, Envelope};
 pub use request::error::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
 pub use request::key_range::KeyRange;

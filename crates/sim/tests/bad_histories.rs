@@ -145,7 +145,7 @@ const LOST: usize = 13;
 fn good() -> Evidence {
     let mut scribe = HistoryBuilder::default();
     let (k, all) = (KeyRange::One("k".into()), KeyRange::From("\0".into()));
-    let strict = Consistency::Linearizable;
+    let strict = Consistency::LINEARIZABLE;
     scribe.write(None, 10, Command::Put(put("k", "a")));
     scribe.write(None, 30, Command::Put(put("k", "b")));
     scribe.read(50, range(k.clone(), None), strict);
@@ -160,7 +160,7 @@ fn good() -> Evidence {
     let numbered = Command::Put(put("k", "c"));
     scribe.write(Some((9, 1)), 580, numbered.clone());
     scribe.write(Some((9, 1)), 600, numbered);
-    scribe.read(620, range(all.clone(), None), Consistency::Serializable);
+    scribe.read(620, range(all.clone(), None), Consistency::EVENTUAL);
     scribe.write(None, 640, Command::Put(put("k", "lost")));
     let lost = scribe.ops.last_mut().expect("it was asked");
     (lost.outcome, lost.complete) = (Outcome::Unknown, None);

@@ -342,7 +342,7 @@ fn stale(it: &mut Evidence, prng: &mut Prng) -> bool {
     let replay = Replay::new(&it.log).expect("a log");
     let mut before = Vec::new();
     for (place, op) in it.history.ops.iter().enumerate() {
-        let Operation::Read(query @ Query::Range(range), Consistency::Linearizable) = &op.what
+        let Operation::Read(query @ Query::Range(range), Consistency::LINEARIZABLE) = &op.what
         else {
             continue;
         };

@@ -75,6 +75,16 @@ fn moving_shards_keep_their_guarantees() {
     assert!(report.counts.reassigned > 100, "shards were hardly moved");
 }
 
+/// Sessions move between nodes, shards move under them, and clocks drift.
+#[test]
+fn every_read_gets_the_level_that_it_is_told() {
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        let theme = Some(Theme::Consistency);
+        let report = swarm(&Options { theme, protocol, ..Options::default() });
+        assert!(report.counts.weak_reads > 1_000, "hardly any read was weak");
+    }
+}
+
 /// The file that says where the log begins once named every shard that ever was. When it was too large to be
 /// written all nodes stopped, and did so again at every start.
 #[test]

@@ -1,6 +1,7 @@
 //! Every error of the etcd API: its gRPC code and its exact text.
 
 use alloc::borrow::Cow;
+use base::consistency::ConsistencyError;
 use base::mutant;
 use etcd::KvError;
 use model::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
@@ -234,6 +235,37 @@ impl Status {
         Self::new(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
 }
 
+/// Errors of consistency levels and session tokens, which etcd does not have (docs/consistency.md).
+impl Status {
+    /// No level of the read could be met in time.
+    pub const CONSISTENCY_NOT_MET: Self = Self::new(
+        Code::Unavailable,
+        "trimaran: consistency not met: this member cannot prove in time that its data is recent enough; \
+         try another member, a longer limit or a weaker level",
+    );
+    /// The message and the metadata of a read contradict each other.
+    pub const CONSISTENCY_CONFLICT: Self = Self::new(
+        Code::InvalidArgument,
+        "trimaran: the read is marked serializable, but its consistency metadata accepts only linearizable",
+    );
+    /// A session token is of another cluster or keyspace.
+    pub const SESSION_FOREIGN: Self = Self::new(
+        Code::InvalidArgument,
+        "trimaran: the session token belongs to another keyspace or cluster; begin a new session",
+    );
+    /// A session token names a position that was never committed.
+    pub const SESSION_FROM_FUTURE: Self = Self::new(
+        Code::InvalidArgument,
+        "trimaran: the session token names writes that this cluster does not have; begin a new session",
+    );
+}
+
+impl From<ConsistencyError> for Status {
+    fn from(why: ConsistencyError) -> Self {
+        Self { code: Code::InvalidArgument, text: alloc::format!("trimaran: {why}").into() }
+    }
+}
+
 /// Errors of locks and elections, which lack the usual prefix.
 impl Status {
     /// The caller lost its position in the lock queue.
@@ -283,6 +315,7 @@ impl From<RequestError> for Status {
             RequestError::Bad(why) => match why {
                 BadRequest::SequenceOld => Self::SEQUENCE_OLD,
                 BadRequest::SequenceGap => Self::SEQUENCE_GAP,
+                BadRequest::SessionFromFuture => Self::SESSION_FROM_FUTURE,
                 BadRequest::TooLarge => Self::TOO_LARGE,
                 BadRequest::NoSuchKeyspace => Self::KEYSPACE_NOT_FOUND,
                 BadRequest::SeveralShards => Self::SEVERAL_SHARDS,
@@ -305,6 +338,7 @@ impl From<RequestError> for Status {
                 Unavailable::LearnerBehind => Self::LEARNER_BEHIND,
                 Unavailable::RightsChanged => Self::AUTH_OLD_REVISION,
                 Unavailable::RightsUnconfirmed => Self::RIGHTS_UNCONFIRMED,
+                Unavailable::ConsistencyNotMet => Self::CONSISTENCY_NOT_MET,
             },
             RequestError::Unknown(why) => match why {
                 UnknownOutcome::LeaderChanged => {

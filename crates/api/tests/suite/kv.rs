@@ -69,9 +69,9 @@ fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Consistency) {
 #[test]
 fn a_range_is_linearizable_unless_it_says_otherwise() {
     let ask = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
-    assert_eq!(kv::range(range_of("k")), Ok(ask(Consistency::Linearizable)));
+    assert_eq!(kv::range(range_of("k")), Ok(ask(Consistency::LINEARIZABLE)));
     let serializable = RangeRequest { serializable: true, ..range_of("k") };
-    assert_eq!(kv::range(serializable), Ok(ask(Consistency::Serializable)));
+    assert_eq!(kv::range(serializable), Ok(ask(Consistency::EVENTUAL)));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_range_carries_every_field() {
         create: (3, 4),
         ..RangeQuery::of(KeyRange::Span { start: bytes("k"), end: bytes("z") })
     };
-    let ask = KvRequest::Read { query: Query::Range(query), level: Consistency::Linearizable };
+    let ask = KvRequest::Read { query: Query::Range(query), level: Consistency::LINEARIZABLE };
     assert_eq!(kv::range(request), Ok(ask));
 }
 
@@ -207,7 +207,7 @@ fn a_transaction_of_ranges_is_a_read() {
     let (txn, level) = read_txn(kv::txn(request));
     assert_eq!(txn.success, [TxnOp::Range(query_of("a"))]);
     assert_eq!(txn.failure, [TxnOp::Range(query_of("b"))]);
-    assert_eq!(level, Consistency::Linearizable);
+    assert_eq!(level, Consistency::LINEARIZABLE);
 }
 
 #[test]
@@ -225,13 +225,13 @@ fn old_state_answers_a_transaction_only_of_serializable_ranges_without_compariso
     let old = op(Request::RequestRange(RangeRequest { serializable: true, ..range_of("k") }));
     let compare = Compare { key: bytes("k"), ..Default::default() };
     let level = |request| read_txn(kv::txn(request)).1;
-    assert_eq!(level(txn_of(vec![])), Consistency::Serializable);
-    assert_eq!(level(txn_of(vec![old.clone()])), Consistency::Serializable);
-    assert_eq!(level(txn_of(vec![old.clone(), range_op("k")])), Consistency::Linearizable);
+    assert_eq!(level(txn_of(vec![])), Consistency::EVENTUAL);
+    assert_eq!(level(txn_of(vec![old.clone()])), Consistency::EVENTUAL);
+    assert_eq!(level(txn_of(vec![old.clone(), range_op("k")])), Consistency::LINEARIZABLE);
     let branch = TxnRequest { failure: vec![range_op("k")], ..txn_of(vec![old.clone()]) };
-    assert_eq!(level(branch), Consistency::Linearizable);
+    assert_eq!(level(branch), Consistency::LINEARIZABLE);
     let compared = TxnRequest { compare: vec![compare], ..txn_of(vec![old]) };
-    assert_eq!(level(compared), Consistency::Linearizable);
+    assert_eq!(level(compared), Consistency::LINEARIZABLE);
 }
 
 #[test]

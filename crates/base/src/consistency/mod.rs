@@ -55,6 +55,18 @@ pub struct Consistency {
     len: u8,
 }
 
+/// What a server knows of how current the data of a response is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Freshness {
+    /// It has every write that was acknowledged before the read began.
+    pub linearizable: bool,
+    /// It has everything that the read's session has seen.
+    pub session: bool,
+    /// It has every write that was acknowledged more than this many milliseconds before the read began; `None` if no
+    /// bound is known.
+    pub age_ms: Option<u32>,
+}
+
 const UNUSED: Choice = Choice { level: Level::Eventual, limit_ms: 0 };
 
 /// Why a text is no [`Consistency`] or no [`SessionToken`].
@@ -105,6 +117,34 @@ impl Level {
             Self::Session => "session",
             Self::Bounded { .. } => "bounded",
             Self::Eventual => "eventual",
+        }
+    }
+}
+
+impl Freshness {
+    /// Data that meets every level.
+    pub const LINEARIZABLE: Self = Self { linearizable: true, session: true, age_ms: Some(0) };
+    /// Data that meets only [`Level::Eventual`].
+    pub const UNKNOWN: Self = Self { linearizable: false, session: false, age_ms: None };
+
+    /// Whether the data gives the guarantee of `level`.
+    #[must_use]
+    pub const fn meets(self, level: Level) -> bool {
+        match level {
+            Level::Linearizable => self.linearizable,
+            Level::Session => self.session,
+            Level::Bounded { ms } => matches!(self.age_ms, Some(age_ms) if age_ms <= ms),
+            Level::Eventual => true,
+        }
+    }
+
+    /// The freshness of a response that has the data of both.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            linearizable: self.linearizable && other.linearizable,
+            session: self.session && other.session,
+            age_ms: self.age_ms.zip(other.age_ms).map(|(one, other)| one.max(other)),
         }
     }
 }
@@ -169,12 +209,10 @@ impl Consistency {
         self.choices[0]
     }
 
-    /// The list without its first choice, if any is left.
+    /// The first level of the list that a state of this freshness meets.
     #[must_use]
-    pub const fn rest(&self) -> Option<Self> {
-        let [_, second, third, fourth] = self.choices;
-        let rest = Self { choices: [second, third, fourth, UNUSED], len: self.len - 1 };
-        if rest.len == 0 { None } else { Some(rest) }
+    pub fn best(&self, freshness: Freshness) -> Option<Level> {
+        self.choices().iter().map(|it| it.level).find(|level| freshness.meets(*level))
     }
 
     /// Whether it accepts any level other than linearizable.
@@ -332,8 +370,18 @@ mod tests {
         }
         let spaced: Consistency = "bounded=60000ms < 5ms, eventual".parse().unwrap();
         assert_eq!(spaced.to_string(), "bounded=1m<5ms,eventual");
-        assert_eq!(spaced.rest(), Some(Consistency::EVENTUAL));
-        assert_eq!(Consistency::EVENTUAL.rest(), None);
+    }
+
+    #[test]
+    fn the_first_level_that_all_shards_meet_is_served() {
+        let list: Consistency = "linearizable<1s,session<1s,bounded=2s".parse().unwrap();
+        let aged = |ms| Freshness { age_ms: Some(ms), ..Freshness::UNKNOWN };
+        let session = Freshness { session: true, ..Freshness::UNKNOWN };
+        assert_eq!(list.best(Freshness::LINEARIZABLE), Some(Level::Linearizable));
+        assert_eq!(list.best(Freshness::LINEARIZABLE.and(session)), Some(Level::Session));
+        assert_eq!(list.best(aged(5).and(aged(2000))), Some(Level::Bounded { ms: 2000 }));
+        assert_eq!(list.best(aged(5).and(aged(2001))), None);
+        assert_eq!(list.best(aged(5).and(session)), None);
     }
 
     #[test]

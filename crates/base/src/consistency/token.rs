@@ -60,11 +60,10 @@ impl Positions {
         other.seen.iter().for_each(|(group, index)| self.advance(*group, *index));
     }
 
-    /// The part that a read of one shard needs.
+    /// The memory that the positions occupy.
     #[must_use]
-    pub fn of_group(&self, group: GroupId) -> Self {
-        let of = |index| Self { seen: Vec::from([(group, index)]), overflowed: false };
-        self.floor(group).map_or(Self::OVERFLOWED, of)
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.seen)
     }
 
     fn find(&self, group: GroupId) -> Result<usize, usize> {
@@ -130,7 +129,8 @@ mod tests {
     fn a_position_never_goes_back() {
         let mut positions = token(2).positions;
         positions.advance(GroupId(2), Index(7));
-        positions.merge(&token(3).positions.of_group(GroupId(4)));
+        assert_eq!(positions, token(2).positions);
+        positions.merge(&token(3).positions);
         assert_eq!(positions, token(3).positions);
         assert_eq!(positions.floor(GroupId(9)), Some(Index::ZERO));
     }
@@ -141,6 +141,6 @@ mod tests {
         assert_eq!(read.positions.floor(GroupId(2)), None);
         let mut merged = token(1).positions;
         merged.merge(&read.positions);
-        assert_eq!(merged.of_group(GroupId(2)), Positions::OVERFLOWED);
+        assert_eq!(merged.floor(GroupId(2)), None);
     }
 }

@@ -82,6 +82,10 @@ pub(super) struct RunArgs {
     /// Write a diagram of the first election, or of --window, as SVG
     #[arg(long, value_name = "FILE", conflicts_with = "seeds")]
     pub(super) svg: Option<PathBuf>,
+    /// With --svg, draw how far behind the reads of one level were, in a run of the theme `consistency`
+    #[arg(long, value_name = "LEVEL", requires = "svg", conflicts_with = "window")]
+    #[arg(value_parser = ["linearizable", "session", "bounded", "eventual", "adaptive"])]
+    pub(super) reads: Option<String>,
     /// Time span that the diagram shows, such as 1500ms..1600ms
     #[arg(long, value_name = "FROM..TO", value_parser = window, conflicts_with = "seeds")]
     pub(super) window: Option<Window>,
@@ -153,6 +157,8 @@ pub(super) enum ThemeName {
     Far,
     /// Like `far`, in short runs with many faults and changing permissions
     Wan,
+    /// Sessions that move between nodes and read at every consistency level
+    Consistency,
 }
 
 impl From<ThemeName> for Theme {
@@ -166,6 +172,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Users => Self::Users,
             ThemeName::Far => Self::Far,
             ThemeName::Wan => Self::Wan,
+            ThemeName::Consistency => Self::Consistency,
         }
     }
 }

@@ -90,7 +90,10 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
     let spent = timer.spent(&report.counts);
     let window = args.window.unwrap_or_else(|| Window::first_election(&report));
     draw(html, || picture::html(&report, window))?;
-    draw(svg, || picture::svg(slice::from_ref(&report), window))?;
+    draw(svg, || match &args.reads {
+        Some(level) => picture::reads(&report, level),
+        None => picture::svg(slice::from_ref(&report), window),
+    })?;
     if args.json {
         print(&spent.add_to(sim_view::json::report(&report)).to_string())?;
     } else {
@@ -102,6 +105,9 @@ fn one(args: &RunArgs) -> Result<(), Failure> {
 
 /// One seed under several protocols.
 fn several(args: &RunArgs) -> Result<(), Failure> {
+    if args.reads.is_some() {
+        return Err(Failure::arguments("--reads draws one protocol at a time"));
+    }
     let protocols = &args.world.protocol.0;
     let world =
         WorldArgs { protocol: Protocols(vec![ProtocolKind::default()]), ..args.world.clone() };

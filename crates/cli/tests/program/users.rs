@@ -12,7 +12,8 @@ fn call(endpoint: &str, words: &str) -> Output {
 /// Whether the node holds a request that it has not answered.
 fn has_request(endpoint: &str) -> bool {
     let page = page(endpoint.trim_start_matches("http://"), "/metrics");
-    page.lines().any(|line| line.strip_prefix("trimaran_asks_in_hand ").is_some_and(|it| it != "0"))
+    page.lines()
+        .any(|line| line.strip_prefix("trimaran_requests_in_flight ").is_some_and(|it| it != "0"))
 }
 
 /// Regression: the request waited at the empty node, and the others applied it when they went on.

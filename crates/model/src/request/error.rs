@@ -58,6 +58,8 @@ errors! {
         SequenceOld = 7,
         /// An earlier write of this client is missing, or the client was evicted.
         SequenceGap = 8,
+        /// Its session token names a log position that the shard has never committed.
+        SessionFromFuture = 9,
     }
 }
 
@@ -94,6 +96,8 @@ errors! {
         RightsChanged = 71,
         /// This node cannot confirm that its copy of the users is current.
         RightsUnconfirmed = 72,
+        /// This node could meet none of the read's consistency levels in time.
+        ConsistencyNotMet = 73,
     }
 }
 

@@ -8,7 +8,7 @@ pub(crate) mod groups;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
-use crate::event::{Action, Consistency, Halt, Note, Served};
+use crate::event::{Action, Halt, Note, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::peer::addresses;
@@ -21,6 +21,7 @@ use crate::replica::Replica;
 use crate::replica::turn::TurnContext;
 use crate::request::admission::Requests;
 use alloc::vec::Vec;
+use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{GroupId, Index, KeyspaceId, Lsn, NodeId, Time};
 use consensus::coordinator::lately;
@@ -238,7 +239,7 @@ impl ReplicaHost {
     /// The position of a response that shows this node's state of a group as it is.
     pub(crate) fn served_locally(&self, group: GroupId) -> Option<Served> {
         let replica = self.groups.get(group)?;
-        Some(replica.log.served(replica.machine().applied(), Consistency::Serializable))
+        Some(replica.log.served(replica.machine().applied(), Freshness::UNKNOWN))
     }
 
     /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled

@@ -42,7 +42,7 @@ pub(super) fn serves(request: &Request) -> bool {
     match &request.body {
         Body::Status | Body::Shards => true,
         Body::Read(StateQuery::Service(_) | StateQuery::Snapshot { .. }) => false,
-        Body::Read(_) => request.consistency == Consistency::Serializable,
+        Body::Read(_) => request.consistency == Consistency::EVENTUAL,
         _ => false,
     }
 }

@@ -73,7 +73,14 @@ impl Lane {
                 }
             }
             PeerMessage::RemoteRequest { call_id, process, body } => {
-                router.remote.on_call(host, subrequests, (from, call_id), group, process, &body)?;
+                router.remote.on_call(
+                    host,
+                    subrequests,
+                    now,
+                    (from, call_id),
+                    (group, process),
+                    &body,
+                )?;
                 self.run_subrequests(now, out);
             }
             PeerMessage::RemoteResponse { call_id, body } => {

@@ -69,7 +69,7 @@ impl Lane {
             Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
                 execute::query_leader(host, now, admitted, group, query, out)
             }
-            Body::Read(query) => execute::read(host, now, admitted, group, query),
+            Body::Read(query) => execute::read(host, now, admitted, group, query, out),
             Body::Status => {
                 let group = router::first_local_shard(host, request.keyspace)?;
                 execute::status(

@@ -1,7 +1,7 @@
 //! Authorizes requests and watches with this node's copy of the users.
 //!
 //! An authorized request carries the revision of the users that allowed it. Its shard rejects it if a right has
-//! been revoked since ([`crate::pipeline::revocations`]). Serializable reads and watches consult no other node, so the node
+//! been revoked since ([`crate::pipeline::revocations`]). Weak reads and watches consult no other node, so the node
 //! confirms its copy with linearizable reads, and rejects both once the last confirmation is [`RIGHTS_AGE_MAX`] old.
 //!
 //! A node that is new, has lost its disk or repairs its log may know of no users although there are some. It holds
@@ -12,13 +12,13 @@ use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
-use crate::replica::read::pending::ReadOrigin;
 use crate::request::forwarding::encode_request;
 use crate::request::rights::{Granted, Rights};
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use base::consistency::Level;
 use base::{GroupId, KeyspaceId, RequestId, Time, mutant};
 use core::time::Duration;
 use metadata::state::change::Change;
@@ -88,7 +88,7 @@ impl Authorizer {
         let Some(since) = required_confirmation(host, now, &request) else {
             return self.check(host, subrequests, now, id, request);
         };
-        let bytes = size_of::<Request>() + encode_request(&request).map_or(0, |it| it.len());
+        let bytes = size_of::<Request>() + encode_request(&request, now).map_or(0, |it| it.len());
         host.requests.admit(now, (id, &request), GroupId::METADATA, bytes)?;
         self.waiting.push_back(WaitingRequest { id, request, since });
         request_confirmation(host, now);
@@ -115,11 +115,16 @@ impl Authorizer {
             None if !users.enabled() => users.revision(),
             None => {
                 let granted = self.rights.of_request(users, &request)?;
-                if request.is_weak()
+                if request.consistency.is_weak()
                     && request.target_keyspace().is_some()
                     && !users_are_fresh(host, now)
                 {
-                    return Err(Unavailable::RightsUnconfirmed.into());
+                    // A linearizable read meets the fence of any revocation, so that choice remains.
+                    let first = request.consistency.first();
+                    if first.level != Level::Linearizable {
+                        return Err(Unavailable::RightsUnconfirmed.into());
+                    }
+                    request.consistency = first.into();
                 }
                 if !granted.sessions.is_empty() {
                     let check = SessionCheck { id, request, granted };
@@ -305,7 +310,7 @@ fn service_of(request: &Request) -> Option<ServiceKind> {
 pub(crate) fn users_are_fresh(host: &ReplicaHost, now: Time) -> bool {
     let Some(replica) = host.groups.get(GroupId::METADATA) else { return false };
     let heard = || replica.log.leader().and_then(|leader| host.connectivity.heard(leader));
-    let confirmed = replica.reads.pending.confirmed();
+    let confirmed = confirmed(host);
     let confirmed = mutant!(HeartbeatConfirmsPermissions, confirmed, confirmed.max(heard()));
     mutant!(
         StalePermissionsNeverExpire,
@@ -359,7 +364,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
 
 /// When the last completed confirmation was requested.
 fn confirmed(host: &ReplicaHost) -> Option<Time> {
-    host.groups.get(GroupId::METADATA)?.reads.pending.confirmed()
+    host.groups.get(GroupId::METADATA)?.reads.pending.confirmed().map(|round| round.requested)
 }
 
 /// Starts a confirmation if one is due. Confirmations begin with the first user, so that rights are known at the
@@ -376,7 +381,7 @@ pub(crate) fn confirm_rights(host: &mut ReplicaHost, now: Time) {
 fn request_confirmation(host: &mut ReplicaHost, now: Time) -> bool {
     let is_idle = host.groups.get(GroupId::METADATA).is_some_and(|it| !it.reads.pending.any());
     if is_idle && let Some(Replica { reads, log, .. }) = host.wake(now, GroupId::METADATA) {
-        reads.read(log, ReadOrigin::Replica, StateQuery::Members);
+        reads.refresh(log);
     }
     is_idle
 }

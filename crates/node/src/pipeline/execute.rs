@@ -4,6 +4,7 @@ use crate::event::{Action, Queues, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
+use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
 use crate::request::{Request, StateQuery};
@@ -112,30 +113,23 @@ pub(crate) fn write_metadata(
     Ok(None)
 }
 
-/// Serves a serializable read, or starts a read that must wait.
+/// Starts a read, or serves it if the local state is recent enough.
 pub(crate) fn read(
     host: &mut ReplicaHost,
     now: Time,
     (id, request): (RequestId, &Request),
     group: GroupId,
     query: StateQuery,
+    out: &mut Vec<Action>,
 ) -> ExecuteResult {
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
-    let origin = match request.consistency {
-        Consistency::Linearizable => ReadOrigin::Client(id),
-        // Metadata never waits: operators need the list of members most when there is no leader.
-        Consistency::Serializable
-            if group == GroupId::METADATA
-                || replica.machine().is_loaded()
-                    && replica.reads.can_serve_locally(replica.machine().applied()) =>
-        {
-            return read_locally(host, request, replica, &query).map(Some);
-        }
-        Consistency::Serializable => {
-            base::sometimes!(WeakReadWaited);
-            ReadOrigin::Weak(id)
-        }
-    };
+    // Metadata never waits: operators need the list of members most when there is no leader.
+    if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
+        return read_locally(host, request, replica, &query).map(Some);
+    }
+    if request.consistency != Consistency::LINEARIZABLE {
+        return read_weakly(host, now, (id, request), group, query, out);
+    }
     if matches!(query, StateQuery::Snapshot { partial: true })
         && let Some(snapshot) = replica.snapshot_without_leader(now, host.requests.timeout())
     {
@@ -144,7 +138,40 @@ pub(crate) fn read(
     }
     host.requests.admit(now, (id, request), group, size_of::<StateQuery>())?;
     if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
-        reads.read(log, origin, query);
+        reads.read(log, ReadOrigin::Client(id), query);
+    }
+    Ok(None)
+}
+
+/// Serves a read at once if the replica meets its first level. That wakes no group unless a refresh is due.
+fn read_weakly(
+    host: &mut ReplicaHost,
+    now: Time,
+    (id, request): (RequestId, &Request),
+    group: GroupId,
+    query: StateQuery,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+    let Replica { reads, log, state, .. } = replica;
+    let consistency = request.consistency;
+    let start = ReadStart::new(&reads.pending, now, request.session_floor());
+    let refreshes = is_refresh_due(&reads.pending, now, consistency);
+    let freshness = reads.progress(state).freshness(start);
+    if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level)) {
+        let served = log.served(replica.machine().applied(), freshness);
+        let response = read_locally(host, request, replica, &query)?;
+        host.requests.respond(id, Some(served), response);
+    } else {
+        host.requests.admit(now, (id, request), group, size_of::<WeakRead>())?;
+        let left = request.deadline.since(now).min(host.requests.timeout());
+        host.with_replica(now, out, group, |Replica { reads, log, state, .. }, turn| {
+            let read = WeakRead::new(query, consistency, start, turn.group_time, left);
+            reads.read_weakly(turn, log, state, id, read);
+        });
+    }
+    if refreshes && let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+        reads.refresh(log);
     }
     Ok(None)
 }

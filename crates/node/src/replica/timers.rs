@@ -41,7 +41,7 @@ impl Replica {
             self.step(turn, Input::Claim);
         }
         let lacks_state = self.lacks_state();
-        self.reads.on_timeout(turn, &mut self.log, &mut self.state, lacks_state);
+        self.reads.on_timeout(turn, &mut self.log, &self.state, lacks_state);
         self.writes.on_timeout(turn, &self.log);
         self.advance(turn);
         self.checkpoints.continue_fetch(turn, &self.log, self.state.machine.applied());

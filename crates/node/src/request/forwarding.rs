@@ -2,13 +2,15 @@
 
 use super::response::{Response, Served};
 use super::{Body, Request, StateQuery};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
+use base::consistency::{Freshness, Positions};
 use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
-use base::{GroupId, Index};
+use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use metadata::users::Caller;
-use model::codec::{Codec, Read, invalid};
+use model::codec::{Codec, Read, invalid, read_flags};
 use model::contract::Query as _;
 use model::{BadRequest, Consistency, Envelope, RequestError, Unavailable};
 use service::{Command, Query, ServiceResponse};
@@ -47,11 +49,17 @@ pub(crate) fn is_remote_request(request: &Request) -> bool {
     }
 }
 
-/// Encodes a request; `None` if it cannot be forwarded. Its deadline stays with the node that has the client.
-pub(crate) fn encode_request(request: &Request) -> Option<Bytes> {
+/// Encodes a request; `None` if it cannot be forwarded. Its deadline stays with the node that has the client, but a
+/// read that may give up a level takes along the time that is left at `now`.
+pub(crate) fn encode_request(request: &Request, now: Time) -> Option<Bytes> {
     let mut bytes = Vec::with_capacity(128);
     Envelope { caller: encode_caller(&request.caller), ..request.envelope() }.put(&mut bytes);
     request.consistency.put(&mut bytes);
+    if request.consistency != Consistency::LINEARIZABLE {
+        bytes.put_varint(request.deadline.0.saturating_sub(now.0));
+        bytes.put_u8(u8::from(request.session_floor().is_some()));
+        request.session_floor().into_iter().for_each(|floor| bytes.put_varint(floor.0));
+    }
     match &request.body {
         Body::Write(command) => {
             bytes.put_u8(WRITE);
@@ -88,7 +96,7 @@ fn decode_caller(caller: Bytes) -> Caller {
 }
 
 /// The inverse of [`encode_request`].
-pub(crate) fn decode_request(body: &Bytes) -> Read<Request> {
+pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     if body.len() > ENTRY_BYTES_MAX {
         return invalid("length of a forwarded request", body.len() as u64);
     }
@@ -96,6 +104,16 @@ pub(crate) fn decode_request(body: &Bytes) -> Read<Request> {
     let Envelope { keyspace, caller, auth_revision, wall_ms, sequence, user_since, session_keys } =
         Envelope::take(&mut reader)?;
     let consistency = Consistency::take(&mut reader)?;
+    let (mut deadline, mut session) = (Time(u64::MAX), None);
+    if consistency != Consistency::LINEARIZABLE {
+        deadline = Time(now.0.saturating_add(reader.varint()?));
+        let mut seen = Positions::default();
+        match read_flags(&mut reader, 1, "mark of a session's position")? {
+            0 => seen = Positions::OVERFLOWED,
+            _ => seen.advance(GroupId(keyspace.0), Index(reader.varint()?)),
+        }
+        session = Some(Arc::new(seen));
+    }
     let body = match reader.u8()? {
         WRITE => Body::Write(Command::take(&mut reader)?),
         FENCE => Body::Fence(reader.varint()?),
@@ -107,6 +125,8 @@ pub(crate) fn decode_request(body: &Bytes) -> Read<Request> {
         (Request::new(decode_caller(caller), keyspace, body), Some(auth_revision));
     Ok(Request {
         consistency,
+        session,
+        deadline,
         sequence,
         wall_ms,
         auth_revision,
@@ -131,7 +151,7 @@ pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> B
     };
     let mut bytes = Vec::from([response.map_or(DONE, |_| SERVICE)]);
     [served.group.0, served.index.0, served.term].into_iter().for_each(|it| bytes.put_varint(it));
-    served.consistency.put(&mut bytes);
+    served.freshness.put(&mut bytes);
     response.into_iter().for_each(|it| it.put(&mut bytes));
     if bytes.len() > RESPONSE_BYTES_MAX { error(BadRequest::TooLarge.into()) } else { bytes.into() }
 }
@@ -144,10 +164,10 @@ pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
         kind @ (DONE | SERVICE) => {
             let (group, index, term) =
                 (GroupId(reader.varint()?), Index(reader.varint()?), reader.varint()?);
-            let (consistency, other_shards) = (Consistency::take(&mut reader)?, Vec::new());
+            let (freshness, other_shards) = (Freshness::take(&mut reader)?, Vec::new());
             let response =
                 (kind == SERVICE).then(|| ServiceResponse::take(&mut reader)).transpose()?;
-            let served = Served { group, index, term, consistency, other_shards };
+            let served = Served { group, index, term, freshness, other_shards };
             (Some(served), response.map_or(Response::Done, Response::Service))
         }
         other => return invalid("kind of response", other),
@@ -181,6 +201,13 @@ mod tests {
         let read = |query: etcd::Query| new(Body::Read(query.into()));
         let lease = |renew| etcd::Query::Lease(LeaseQuery { id: -7, renew });
         let write = new(Body::Write(etcd::Command::Put(put).into()));
+        let weak = |levels: &str, seen| Request {
+            session: Some(Arc::new(seen)),
+            deadline: Time(900),
+            ..read(etcd::Query::Txn(txn.clone())).with(levels.parse().unwrap())
+        };
+        let (mut seen, now) = (Positions::default(), Time(70));
+        seen.advance(GroupId(5), Index(300));
         for request in [
             Request { sequence: Some((7, 8)), user_since: 2, wall_ms: 9, ..write.clone() },
             Request { caller: Caller::Anonymous, session_keys: Some(4), ..write },
@@ -193,24 +220,26 @@ mod tests {
             read(etcd::Query::LeaseKeys(8, LeaseStatus::default())),
             read(etcd::Query::EndedLeases(vec![1, 2, 3])),
             read(etcd::Query::Range(range)),
-            read(etcd::Query::Txn(txn)).with(Consistency::Serializable),
+            weak("eventual", Positions::OVERFLOWED),
+            weak("linearizable<20ms,session<5ms,bounded=2s", seen),
         ] {
             assert!(is_remote_request(&request));
-            let body = encode_request(&request).unwrap();
-            assert_eq!(decode_request(&body), Ok(request));
+            let body = encode_request(&request, now).unwrap();
+            assert_eq!(decode_request(&body, now), Ok(request));
             for cut in 0..body.len() {
-                assert!(decode_request(&body.slice(..cut)).is_err(), "cut at {cut}");
+                assert!(decode_request(&body.slice(..cut), now).is_err(), "cut at {cut}");
             }
         }
         for local in [new(Body::Status), read(etcd::Query::HashKv(None))] {
-            assert_eq!((encode_request(&local), is_remote_request(&local)), (None, false));
+            assert_eq!((encode_request(&local, now), is_remote_request(&local)), (None, false));
         }
     }
 
     #[test]
     fn responses_are_read_back() {
-        let (group, index, consistency) = (GroupId(5), Index(300), Consistency::Serializable);
-        let served = Served { group, index, term: 3, consistency, other_shards: Vec::new() };
+        let freshness = Freshness { linearizable: false, session: true, age_ms: Some(400) };
+        let (group, index) = (GroupId(5), Index(300));
+        let served = Served { group, index, term: 3, freshness, other_shards: Vec::new() };
         let status = LeaseStatus { ttl_s: 60, remaining_ms: 3 };
         let responses = [
             OpResult::Put { previous: None },

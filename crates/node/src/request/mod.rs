@@ -9,8 +9,10 @@ pub mod snapshot;
 
 use alloc::boxed::Box;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
-use base::{GroupId, KeyspaceId, NodeId, Revision, Time};
+use base::consistency::Positions;
+use base::{GroupId, Index, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use core::net::IpAddr;
 use metadata::keyspace::KeyspaceChange;
@@ -26,8 +28,10 @@ pub struct Request {
     pub caller: Caller,
     /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
-    /// The consistency level of a read.
+    /// The consistency levels that a read accepts.
     pub consistency: Consistency,
+    /// What the caller's session has seen; `None` is a new session.
+    pub session: Option<Arc<Positions>>,
     /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
     pub sequence: Option<(u64, u64)>,
     /// The caller's Unix time in milliseconds. Informational only.
@@ -148,7 +152,8 @@ impl Request {
             },
             caller,
             keyspace,
-            consistency: Consistency::Linearizable,
+            consistency: Consistency::LINEARIZABLE,
+            session: None,
             sequence: None,
             wall_ms: 0,
             from: None,
@@ -171,12 +176,11 @@ impl Request {
         Self::new(Caller::Node, KeyspaceId(group.0), body)
     }
 
-    /// Whether the locally applied state is fresh enough.
-    pub(crate) const fn is_weak(&self) -> bool {
-        match self.consistency {
-            Consistency::Linearizable => false,
-            Consistency::Serializable => true,
-        }
+    /// The index that the replica of a request to one shard must have applied for its session; `None` if only a
+    /// linearizable read will do.
+    pub(crate) fn session_floor(&self) -> Option<Index> {
+        let group = GroupId(self.keyspace.0);
+        self.session.as_ref().map_or(Some(Index::ZERO), |seen| seen.floor(group))
     }
 
     /// The target keyspace; `None` for requests about the cluster.

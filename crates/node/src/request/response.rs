@@ -3,6 +3,7 @@
 use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use base::consistency::{Freshness, Positions};
 use base::{GroupId, Index, NodeId, Revision, WatchKey};
 use consensus::kind::ProtocolKind;
 use core::time::Duration;
@@ -10,7 +11,7 @@ use metadata::keyspace::{Keyspace, KeyspaceError};
 use metadata::member::{Member, MemberError};
 use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
-pub use model::{BadRequest, Consistency, RequestError, Summary};
+pub use model::{BadRequest, RequestError, Summary};
 use service::{Events, ServiceResponse};
 
 /// The term that clients see where no replica gave one.
@@ -26,17 +27,23 @@ pub struct Served {
     pub index: Index,
     /// The term that clients see; of several shards, the highest.
     pub term: u64,
-    /// The consistency that was served, which may be stronger than the one requested; of several shards, the weakest.
-    pub consistency: Consistency,
+    /// How current the response is; of several shards, the least current. It meets one of the request's levels.
+    pub freshness: Freshness,
     /// The group and index of each further shard that contributed to the response.
     pub other_shards: Vec<(GroupId, Index)>,
 }
 
 impl Served {
+    /// Records that a session has seen this response.
+    pub fn advance(&self, session: &mut Positions) {
+        session.advance(self.group, self.index);
+        self.other_shards.iter().for_each(|(group, index)| session.advance(*group, *index));
+    }
+
     /// Adds the position of another shard.
     pub(crate) fn add(&mut self, other: &Self) {
         self.term = self.term.max(other.term);
-        self.consistency = self.consistency.min(other.consistency);
+        self.freshness = self.freshness.and(other.freshness);
         self.other_shards.push((other.group, other.index));
     }
 }

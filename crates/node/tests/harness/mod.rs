@@ -461,7 +461,7 @@ impl Cluster {
     }
 
     pub(crate) fn get(&mut self, at: usize, key: &'static str) -> Option<Bytes> {
-        let reply = match self.answer(at, get(key, Consistency::Linearizable)) {
+        let reply = match self.answer(at, get(key, Consistency::LINEARIZABLE)) {
             Response::Service(ServiceResponse::Etcd(reply)) => reply,
             other => panic!("{at} says {other:?}"),
         };

@@ -175,7 +175,7 @@ impl Run {
     fn pairs(&mut self) -> Vec<(Bytes, Bytes, u64)> {
         let all = RangeQuery::of(KeyRange::From(Bytes::from_static(b"\0")));
         let query = Query::Range(all);
-        let read = about(KEYSPACE, Body::Read(query.into())).with(Consistency::Linearizable);
+        let read = about(KEYSPACE, Body::Read(query.into())).with(Consistency::LINEARIZABLE);
         let Response::Service(ServiceResponse::Etcd(reply)) = self.cluster.answer(0, read) else {
             panic!("no answer")
         };

@@ -114,7 +114,7 @@ fn a_lone_survivor_has_what_it_knew_to_be_committed_and_says_that_there_may_be_m
     let (mut cluster, _) = old_cluster();
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start(2);
-    let read = cluster.answer(2, crate::harness::get("k", Consistency::Serializable));
+    let read = cluster.answer(2, crate::harness::get("k", Consistency::EVENTUAL));
     assert_eq!(revision(&read), Revision(5));
     let mut save = |partial| {
         let before = cluster.now;

@@ -138,7 +138,7 @@ fn get(
 ) -> Vec<(Bytes, u64)> {
     let range = KeyRange::One(Bytes::copy_from_slice(key.as_bytes()));
     let query = Query::Range(RangeQuery { revision, ..RangeQuery::of(range) });
-    let (keyspace, level) = (KeyspaceId::named("orders"), Consistency::Linearizable);
+    let (keyspace, level) = (KeyspaceId::named("orders"), Consistency::LINEARIZABLE);
     let answer = cluster.answer(at, about(keyspace, Body::Read(query.into())).with(level));
     let Response::Service(ServiceResponse::Etcd(reply)) = answer else { panic!("{answer:?}") };
     let Ok(OpResult::Range(range)) = reply.result else { panic!("{reply:?}") };

@@ -111,9 +111,7 @@ fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
     cluster.kill(lost);
     cluster.start(lost);
     cluster.run(in_step);
-    assert!(
-        cluster.answer(lost, get("a", Consistency::Serializable)) != node::event::Response::Done
-    );
+    assert!(cluster.answer(lost, get("a", Consistency::EVENTUAL)) != node::event::Response::Done);
 }
 
 /// A cluster in which a node with a large state has just found that it needs a checkpoint.
@@ -144,8 +142,8 @@ fn requests_wait_while_a_large_state_is_replaced_and_see_no_empty_store() {
     let (mut cluster, lost) = returning_with_old_data();
     let loaded = hold_loaded_state(&mut cluster, lost);
     let asked = [
-        get("large", Consistency::Serializable),
-        get("large", Consistency::Linearizable),
+        get("large", Consistency::EVENTUAL),
+        get("large", Consistency::LINEARIZABLE),
         harness::put("new", "1"),
     ];
     let asked = asked.map(|request| cluster.ask(lost, request));

@@ -90,10 +90,10 @@ fn without_a_majority_nothing_is_acknowledged_and_the_reason_is_told() {
         RequestError::Unknown(UnknownOutcome::LeaderChanged),
     ];
     assert!(told.iter().any(|why| answer == Response::Error(*why)), "{answer:?}");
-    let read = cluster.answer(leader, get("k", Consistency::Linearizable));
+    let read = cluster.answer(leader, get("k", Consistency::LINEARIZABLE));
     assert_eq!(read, Response::Error(RequestError::Unknown(UnknownOutcome::TimedOut)));
     let Response::Service(ServiceResponse::Etcd(stale)) =
-        cluster.answer(leader, get("k", Consistency::Serializable))
+        cluster.answer(leader, get("k", Consistency::EVENTUAL))
     else {
         panic!("a serializable read asks nobody")
     };
@@ -147,7 +147,7 @@ fn the_directory_learns_where_clients_reach_every_member() {
         _ => 0,
     };
     while urls(
-        &cluster.answer(1, plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable)),
+        &cluster.answer(1, plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE)),
     ) < 3
     {}
 }
@@ -162,7 +162,7 @@ fn a_lane_whose_disk_failed_acknowledges_nothing_more() {
     for id in asks {
         assert!(matches!(cluster.responses[&id], Response::Error(_)));
     }
-    let late = cluster.answer(0, get("k", Consistency::Serializable));
+    let late = cluster.answer(0, get("k", Consistency::EVENTUAL));
     assert_eq!(late, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 }
 
@@ -188,7 +188,7 @@ fn a_node_with_data_starts_whatever_it_is_told_of_the_beginning() {
 fn a_node_that_has_applied_nothing_names_the_members_it_was_started_with() {
     let mut cluster = Cluster::new();
     let Response::Members(members) =
-        cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Consistency::Serializable))
+        cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL))
     else {
         panic!("no members")
     };

@@ -71,7 +71,7 @@ fn a_linearizable_read_is_answered_on_any_link() {
         let leader = far.cluster.leader();
         for at in 0..3 {
             for _ in 0..5 {
-                let (answer, took) = far.time(at, get("a", Consistency::Linearizable));
+                let (answer, took) = far.time(at, get("a", Consistency::LINEARIZABLE));
                 assert!(
                     matches!(answer, Response::Service(ServiceResponse::Etcd(_))),
                     "{at}, {trip:?}: {answer:?}"

@@ -101,7 +101,7 @@ fn a_follower_without_room_waits_and_catches_up() {
     }
     assert!(cluster.has_no_room(full));
     assert!(matches!(
-        cluster.answer(full, get("k", Consistency::Serializable)),
+        cluster.answer(full, get("k", Consistency::EVENTUAL)),
         Response::Service(ServiceResponse::Etcd(reply)) if reply.result.is_ok()
     ));
     assert!(is_done(&cluster.put(leader, "k", "last")));

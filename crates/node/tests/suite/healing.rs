@@ -181,7 +181,7 @@ fn a_node_on_an_empty_disk_serves_nothing_without_its_peers() {
 }
 
 fn read() -> Request {
-    get("a", Consistency::Serializable)
+    get("a", Consistency::EVENTUAL)
 }
 
 fn backup() -> Request {

@@ -34,13 +34,13 @@ fn serves(cluster: &mut Cluster, hung: usize, leader: usize) {
     // More than may be on its way to a follower that answers nothing.
     for _ in 0..3 * INFLIGHT_MESSAGES_MAX {
         let newest = revision(&cluster.put(leader, "a", "new"));
-        assert_eq!(seen(cluster, hung, Consistency::Linearizable), newest);
-        assert_eq!(seen(cluster, hung, Consistency::Serializable), newest);
+        assert_eq!(seen(cluster, hung, Consistency::LINEARIZABLE), newest);
+        assert_eq!(seen(cluster, hung, Consistency::EVENTUAL), newest);
         cluster.run(|cluster| told(cluster) == newest);
     }
     assert_eq!(
         revision(&cluster.put(hung, "a", "its own")),
-        seen(cluster, hung, Consistency::Linearizable)
+        seen(cluster, hung, Consistency::LINEARIZABLE)
     );
 }
 
@@ -51,7 +51,7 @@ fn a_follower_whose_disk_hangs_serves_reads_and_watches() {
     cluster.put(0, "a", "first");
     let leader = cluster.leader();
     let hung = (leader + 1) % 3;
-    assert!(seen(&mut cluster, hung, Consistency::Linearizable) > Revision::ZERO);
+    assert!(seen(&mut cluster, hung, Consistency::LINEARIZABLE) > Revision::ZERO);
     let open = WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,

@@ -68,7 +68,7 @@ fn range(range: KeyRange, limit: u64) -> RangeQuery {
 
 fn read(query: RangeQuery) -> Request {
     let keyspace = KeyspaceId::named(ORDERS);
-    about(keyspace, Body::Read(Query::Range(query).into())).with(Consistency::Linearizable)
+    about(keyspace, Body::Read(Query::Range(query).into())).with(Consistency::LINEARIZABLE)
 }
 
 fn found(answer: Response) -> RangeResult {

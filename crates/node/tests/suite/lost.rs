@@ -131,7 +131,7 @@ fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
     let learner = cluster.join(node, members);
     assert_eq!(cluster.get(learner, "k").as_deref(), Some(b"before".as_slice()));
     cluster.links = Some(Links::new(200 * MS, 12_500_000));
-    let answer = cluster.answer(learner, get("k", Consistency::Linearizable));
+    let answer = cluster.answer(learner, get("k", Consistency::LINEARIZABLE));
     revision(&answer);
     let asked = (0..3).filter(|at| bulk(&cluster, learner, *at) > 0).count();
     assert_eq!(asked, 1);

@@ -61,7 +61,7 @@ fn a_node_that_joins_gets_everything_and_a_vote() {
     cluster.kill(second);
     revision(&cluster.put(d, "k", "2"));
     let Response::Members(members) =
-        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable))
+        cluster.answer(d, plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE))
     else {
         panic!("no members")
     };
@@ -87,7 +87,7 @@ fn who_is_new_has_others_answer() {
     assert!(!votes(&cluster), "it waited:{}", cluster.summary());
     for _ in 0..20 {
         let Response::Service(ServiceResponse::Etcd(reply)) =
-            cluster.answer(d, get("k", Consistency::Serializable))
+            cluster.answer(d, get("k", Consistency::EVENTUAL))
         else {
             panic!("no reply")
         };

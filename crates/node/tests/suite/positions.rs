@@ -28,9 +28,10 @@ fn a_write_names_its_own_entry_and_a_read_the_state_that_it_saw() {
     assert!(writes.len() == 9 && writes.values().is_sorted(), "{writes:?}");
     let last = *writes.keys().last().unwrap();
     assert_eq!((first.group, first.term), (GroupId::DEFAULT, cluster.status(0).term));
-    for consistency in [Consistency::Linearizable, Consistency::Serializable] {
+    for consistency in [Consistency::LINEARIZABLE, Consistency::EVENTUAL] {
         let read = served(&mut cluster, 1, get("k", consistency));
-        assert_eq!(read, Served { index: last, consistency, ..first.clone() });
+        assert_eq!(read.freshness.linearizable, !consistency.is_weak());
+        assert_eq!(read, Served { index: last, freshness: read.freshness, ..first.clone() });
     }
 }
 
@@ -70,7 +71,7 @@ fn a_request_ends_at_its_deadline_and_is_not_started_after_it() {
     assert_eq!(cluster.answer(leader, late), timed_out);
     assert_eq!(cluster.get(leader, "k").unwrap(), "before");
     cluster.cut = Some(leader);
-    for request in [put("k", "cut off"), get("k", Consistency::Linearizable)] {
+    for request in [put("k", "cut off"), get("k", Consistency::LINEARIZABLE)] {
         let deadline = cluster.now + Duration::from_millis(33);
         assert_eq!(cluster.answer(leader, Request { deadline, ..request }), timed_out);
         assert!(cluster.now.since(deadline) < Duration::from_millis(5), "{:?}", cluster.now);

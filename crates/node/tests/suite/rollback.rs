@@ -316,7 +316,7 @@ fn lose_alice(
 /// The former leader serves nothing and keeps its data, also after a restart, and the others go on.
 fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     for _ in 0..2 {
-        let reads = [Consistency::Linearizable, Consistency::Serializable]
+        let reads = [Consistency::LINEARIZABLE, Consistency::EVENTUAL]
             .map(|it| cluster.ask(leader, get("owner", it)));
         wait(cluster, 10);
         for read in reads {
@@ -356,7 +356,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
     cluster.disks[leader].sync(DiskOp::remove(DIVERGED_FILE)).unwrap();
     cluster.start(leader);
     wait(cluster, 10);
-    let kept = cluster.answer(leader, get("owner", Consistency::Serializable));
+    let kept = cluster.answer(leader, get("owner", Consistency::EVENTUAL));
     assert!(format!("{kept:?}").contains("alice"), "{kept:?}");
 }
 

@@ -104,7 +104,7 @@ fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
     fill(&mut cluster, well, 600);
     assert_eq!(count.load(Ordering::Relaxed), 1, "it stopped at the first error");
     assert!(matches!(&cluster.halts[..], [(at, Halt::Disk(_))] if *at == ill));
-    let stopped = cluster.answer(ill, get("a", Consistency::Serializable));
+    let stopped = cluster.answer(ill, get("a", Consistency::EVENTUAL));
     assert_eq!(stopped, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
 
     cluster.kill(ill);

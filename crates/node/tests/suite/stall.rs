@@ -102,7 +102,7 @@ fn a_leader_whose_disk_hangs_for_a_minute_goes_on_and_nothing_changes_after_it()
         wait(&mut cluster, MINUTE / 30);
         for at in 0..3 {
             assert!(is_done(&cluster.put(at, "a", "meanwhile")), "at {at}");
-            assert!(is_done(&cluster.answer(at, get("a", Consistency::Linearizable))), "at {at}");
+            assert!(is_done(&cluster.answer(at, get("a", Consistency::LINEARIZABLE))), "at {at}");
         }
     }
     cluster.unstall();
@@ -124,7 +124,7 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
     for count in 0..12 {
         assert!(is_done(&cluster.answer(leader, put("large", value))), "{count}");
         assert!(is_done(&cluster.put(ill, "a", "small")), "{count}");
-        assert!(is_done(&cluster.answer(ill, get("a", Consistency::Linearizable))), "{count}");
+        assert!(is_done(&cluster.answer(ill, get("a", Consistency::LINEARIZABLE))), "{count}");
     }
 }
 

@@ -144,7 +144,7 @@ impl Run {
                 self.start();
             }
             let at = self.any();
-            let ask = plain(Body::Read(StateQuery::Members)).with(Consistency::Linearizable);
+            let ask = plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE);
             if let Response::Members(members) = self.cluster.answer_or_gone(at, ask) {
                 return members;
             }
@@ -240,7 +240,7 @@ impl Run {
         let is_member = |node: &Option<Booted>| node.as_ref().is_some_and(|it| it.me == members[0]);
         let at = self.cluster.nodes.iter().position(is_member).unwrap();
         for (keyspace, key) in std::mem::take(&mut self.acknowledged) {
-            let ask = Request { keyspace, ..get(key, Consistency::Linearizable) };
+            let ask = Request { keyspace, ..get(key, Consistency::LINEARIZABLE) };
             let answer = patient(&mut self.cluster, at, &ask);
             let Response::Service(ServiceResponse::Etcd(etcd::Response {
                 result: Ok(OpResult::Range(found)),

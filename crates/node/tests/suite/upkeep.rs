@@ -155,7 +155,7 @@ fn history_that_is_older_than_the_period_is_forgotten_by_itself() {
     let newest = revision(&cluster.put(0, "k", "v"));
     let compacted = |cluster: &mut Cluster| match cluster.answer(
         1,
-        about(KEYSPACE, Body::Read(Query::HashKv(None).into())).with(Consistency::Serializable),
+        about(KEYSPACE, Body::Read(Query::HashKv(None).into())).with(Consistency::EVENTUAL),
     ) {
         Response::Service(ServiceResponse::Etcd(etcd::Response {
             result: Ok(OpResult::HashKv { compacted, .. }),

@@ -86,7 +86,7 @@ fn everybody_may_do_what_their_roles_permit_and_nothing_else() {
     for at in 0..3 {
         assert!(is_done(&cluster.answer(at, of(&ann, put("a1", "x")))));
         assert!(is_done(&cluster.answer(at, of(&root, put("b1", "x")))));
-        for level in [Consistency::Linearizable, Consistency::Serializable] {
+        for level in [Consistency::LINEARIZABLE, Consistency::EVENTUAL] {
             assert!(is_done(&cluster.answer(at, of(&ann, get("a1", level)))));
             let denied = cluster.answer(at, of(&ann, get("b1", level)));
             assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
@@ -151,7 +151,7 @@ fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
     change(&mut cluster, other, revoke());
     let denied = cluster.answer(other, of(&ann, put("a1", "late")));
     assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
-    let late = [put("a1", "late"), get("a1", Consistency::Linearizable)];
+    let late = [put("a1", "late"), get("a1", Consistency::LINEARIZABLE)];
     let late = late.map(|request| cluster.ask(behind, of(&ann, request)));
     live(&mut cluster, Duration::from_millis(200));
     cluster.cut = None;
@@ -160,7 +160,7 @@ fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
         assert!(!is_done(&cluster.responses[&id]), "{:?}", cluster.responses[&id]);
     }
     live(&mut cluster, Duration::from_secs(2));
-    let read = cluster.answer(behind, of(&user("root"), get("a1", Consistency::Linearizable)));
+    let read = cluster.answer(behind, of(&user("root"), get("a1", Consistency::LINEARIZABLE)));
     assert!(!format!("{read:?}").contains("late"), "{read:?}");
     let denied = cluster.answer(behind, of(&ann, put("a1", "late")));
     assert_eq!(denied, Response::Error(RequestError::Forbidden(Forbidden::Denied)));
@@ -204,7 +204,7 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     cluster.run(|cluster| cluster.watched.len() == 4);
     assert_eq!([1, 2, 3].map(|key| ended(&cluster, key)), [None; 3]);
     assert_eq!(ended(&cluster, 4), Some(RequestError::Forbidden(Forbidden::Unauthenticated)));
-    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)))));
+    assert!(is_done(&cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)))));
     cluster.cut = Some(behind);
     change(&mut cluster, other, revoke());
     live(&mut cluster, Duration::from_secs(5));
@@ -215,8 +215,16 @@ fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
     );
     assert_eq!(ended(&cluster, 2), Some(RequestError::Forbidden(Forbidden::Denied)));
     assert_eq!(ended(&cluster, 3), None);
-    let weak = cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)));
+    let weak = cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
     assert_eq!(weak, Response::Error(RequestError::Unavailable(Unavailable::RightsUnconfirmed)));
+    for (levels, why) in [
+        ("session", Unavailable::RightsUnconfirmed),
+        ("bounded=1h", Unavailable::RightsUnconfirmed),
+        ("linearizable<20ms,eventual", Unavailable::ConsistencyNotMet),
+    ] {
+        let weak = cluster.answer(behind, of(&ann, get("a1", levels.parse().unwrap())));
+        assert_eq!(weak, Response::Error(why.into()), "{levels}");
+    }
 }
 
 /// Heartbeats have a connection of their own and overtake entries. A node once took them as proof that it knew
@@ -230,7 +238,7 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
     let follows = |at: &usize| !leads(*at, GroupId::METADATA) && !leads(*at, GroupId::DEFAULT);
     let behind = (0..3).find(follows).unwrap();
     watch(&mut cluster, behind, 1, &ann);
-    let read = of(&ann, get("a1", Consistency::Serializable));
+    let read = of(&ann, get("a1", Consistency::EVENTUAL));
     assert!(is_done(&cluster.answer(behind, read.clone())));
     let mut links = Links::new(Duration::from_millis(1), 1_000_000);
     for from in 0..3 {
@@ -261,9 +269,8 @@ fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new(
     let behind = (cluster.leader() + 1) % 3;
     live(&mut cluster, Duration::from_secs(1));
     watch(&mut cluster, behind, 1, &ann);
-    let read = |cluster: &mut Cluster| {
-        cluster.answer(behind, of(&ann, get("a1", Consistency::Serializable)))
-    };
+    let read =
+        |cluster: &mut Cluster| cluster.answer(behind, of(&ann, get("a1", Consistency::EVENTUAL)));
     assert!(is_done(&read(&mut cluster)));
     let heartbeat =
         |event: &(usize, Event)| event.0 == behind && matches!(event.1, Event::Frame { .. });
@@ -505,7 +512,7 @@ fn a_node_on_an_empty_disk_reports_its_status_and_permits_nothing_else() {
     wipe(&mut cluster, 2);
     watch(&mut cluster, 2, 1, &Caller::Anonymous);
     let is_root = Body::Read(StateQuery::Users(UsersQuery::Right(metadata::users::Need::Root)));
-    for request in [about(KEYSPACE, is_root).with(Consistency::Serializable), put("a1", "x")] {
+    for request in [about(KEYSPACE, is_root).with(Consistency::EVENTUAL), put("a1", "x")] {
         assert_eq!(
             cluster.answer(2, request),
             Response::Error(RequestError::Unavailable(Unavailable::NoLeader))
@@ -526,7 +533,7 @@ fn a_node_whose_own_log_has_no_users_serves_weak_reads_without_a_majority() {
     cluster.start(0);
     watch(&mut cluster, 0, 1, &Caller::Anonymous);
     assert!(matches!(cluster.watched[..], [(_, WatchEvent::Opened { .. })]));
-    assert!(is_done(&cluster.answer(0, get("a1", Consistency::Serializable))));
+    assert!(is_done(&cluster.answer(0, get("a1", Consistency::EVENTUAL))));
 }
 
 /// The groups have logs of their own, so `default` may be ahead of the metadata at a node.
@@ -604,7 +611,7 @@ fn a_number_belongs_to_its_user() {
     assert_eq!(anonymous, Response::Error(RequestError::Forbidden(Forbidden::Unauthenticated)));
     assert_eq!(cluster.answer(1, numbered(&user("root"), 1, read)), cluster.responses[&first]);
     assert!(is_done(&cluster.answer(2, numbered(&user("root"), 2, put("b1", "next")))));
-    let read = cluster.answer(0, of(&user("root"), get("b1", Consistency::Linearizable)));
+    let read = cluster.answer(0, of(&user("root"), get("b1", Consistency::LINEARIZABLE)));
     assert!(format!("{read:?}").contains("next"), "{read:?}");
 }
 

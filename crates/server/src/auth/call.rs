@@ -5,12 +5,14 @@ use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
+use base::consistency::Positions;
 use base::{KeyspaceId, Revision};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use node::event::{Body, Caller, Consistency, Filter, Request, StateQuery, WatchOpen};
 use proto::metadata::{KEYSPACE, NUMBER, Number};
 use std::net::IpAddr;
 use std::ops::Deref;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// An authenticated call. Only this folder can make one or choose its caller.
@@ -139,6 +141,11 @@ impl Authenticated<Request> {
     /// Sets the consistency level.
     pub(crate) fn with(self, level: Consistency) -> Self {
         Self(self.0.with(level))
+    }
+
+    /// Makes it a request of a session that has seen these positions.
+    pub(crate) fn in_session(self, seen: Arc<Positions>) -> Self {
+        Self(Request { session: Some(seen), ..self.0 })
     }
 }
 

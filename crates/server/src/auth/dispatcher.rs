@@ -306,7 +306,7 @@ impl Dispatcher {
         let outcome = responded.await;
         waiting.responded = true;
         let stopped = (0, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
-        let (term, response) = outcome.map_or(stopped, |it| (it.term, it.response));
+        let (term, response) = outcome.map_or(stopped, |it| (it.term(), it.response));
         if let Some(record) = &mut record {
             record.end(failure(&response).as_ref().map_or(Ok(()), |why| Err(&why.text)));
         }
@@ -366,7 +366,7 @@ impl Dispatcher {
         (verb, target): (&str, &str),
     ) -> Result<(), tonic::Status> {
         let query = StateQuery::Users(UsersQuery::Right(right));
-        let request = call.read(query).with(Consistency::Serializable);
+        let request = call.read(query).with(Consistency::EVENTUAL);
         let mut record = self.audit().and_then(|audit| audit.record(&request));
         record.iter_mut().for_each(|it| it.rename(verb, target));
         match self.exchange(request, 0, record).await.map_err(refused)? {

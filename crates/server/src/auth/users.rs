@@ -22,7 +22,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
     let (mut hash, mut waited) = (None, false);
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let known = request_as_node(dispatcher, status, Consistency::Serializable).await;
+        let known = request_as_node(dispatcher, status, Consistency::EVENTUAL).await;
         if matches!(known, Some(UsersResponse::Status { revision: 2.., .. })) {
             return;
         }
@@ -31,7 +31,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
         }
         if let (Some(password), Ok(secret)) = (hash.clone(), secret()) {
             let change = Body::ChangeUsers(UsersChange::Begin { password, secret });
-            if request_as_node(dispatcher, change, Consistency::Linearizable).await.is_some() {
+            if request_as_node(dispatcher, change, Consistency::LINEARIZABLE).await.is_some() {
                 info!("authentication is enabled and the user root exists");
                 return;
             }
@@ -47,7 +47,7 @@ pub(crate) async fn create_root(dispatcher: &Dispatcher, password: String) {
 pub(crate) async fn warn_when_open(dispatcher: Dispatcher) {
     loop {
         let status = Body::Read(StateQuery::Users(UsersQuery::Status));
-        let Some(status) = request_as_node(&dispatcher, status, Consistency::Linearizable).await
+        let Some(status) = request_as_node(&dispatcher, status, Consistency::LINEARIZABLE).await
         else {
             sleep(PAUSE).await;
             continue;
@@ -110,7 +110,7 @@ async fn ensure_secret(dispatcher: &Dispatcher) -> Result<(), Status> {
             break;
         }
         let change = Body::ChangeUsers(UsersChange::SetSecret(secret()?));
-        request_as_node(dispatcher, change, Consistency::Linearizable).await;
+        request_as_node(dispatcher, change, Consistency::LINEARIZABLE).await;
         // Wait for this node to apply the change.
         sleep(PAUSE).await;
     }

@@ -3,18 +3,24 @@
 use base::RequestId;
 use futures_util::task::AtomicWaker;
 use model::UnknownOutcome;
-use node::event::{RequestError, Response};
+use node::event::{NO_TERM, RequestError, Response, Served};
 use prometheus_client::metrics::gauge::Gauge;
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use tokio::sync::oneshot;
 
-/// A response from the lane and the term in which it was produced.
+/// A response from the lane and the log position at which it was served.
 #[derive(Debug)]
 pub(crate) struct LaneResponse {
-    pub(crate) term: u64,
+    pub(crate) served: Option<Served>,
     pub(crate) response: Response,
+}
+
+impl LaneResponse {
+    pub(crate) fn term(&self) -> u64 {
+        self.served.as_ref().map_or(NO_TERM, |served| served.term)
+    }
 }
 
 /// Responses queued for a connection. Each belongs to one of its requests, so its stream limit bounds the queue.
@@ -111,7 +117,7 @@ impl ResponseSlot {
 impl Drop for ResponseSlot {
     fn drop(&mut self) {
         let stopped = LaneResponse {
-            term: 0,
+            served: None,
             response: Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)),
         };
         if let Some(responses) = self.responses.take()
@@ -127,9 +133,9 @@ mod tests {
     use super::*;
     use model::Unavailable;
 
-    fn response(term: u64) -> LaneResponse {
+    fn response() -> LaneResponse {
         LaneResponse {
-            term,
+            served: None,
             response: Response::Error(RequestError::Unavailable(Unavailable::NoLeader)),
         }
     }
@@ -138,12 +144,12 @@ mod tests {
     fn only_the_first_answer_of_a_turn_rings() {
         let responses = Arc::new(ResponseQueue::default());
         let slots: Vec<_> = (0..3).map(|id| ResponseSlot::new(RequestId(id), &responses)).collect();
-        let wakes: Vec<_> = slots.into_iter().map(|it| it.respond(response(5)).is_some()).collect();
+        let wakes: Vec<_> = slots.into_iter().map(|it| it.respond(response()).is_some()).collect();
         assert_eq!(wakes, [true, false, false]);
         let mut taken = Vec::new();
         responses.take(&mut taken, Waker::noop());
         assert_eq!(taken.iter().map(|(id, _)| id.0).collect::<Vec<_>>(), [0, 1, 2]);
-        assert!(ResponseSlot::new(RequestId(3), &responses).respond(response(5)).is_some());
+        assert!(ResponseSlot::new(RequestId(3), &responses).respond(response()).is_some());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The metrics that queues, budgets and connections update as events occur.
 
 use base::NodeId;
+use base::consistency::Level;
 use node::event::{Class, RequestError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -57,6 +58,7 @@ pub(crate) struct LiveMetrics {
     budget_refused: Family<Labels<2>, Counter>,
     /// Which other cluster has dialled the peer port.
     pub(crate) other_cluster: crate::metrics::other_cluster::OtherCluster,
+    served: Family<[(&'static str, &'static str); 1], Counter>,
     dropped: Family<Labels<1>, Counter>,
     refused: Family<Labels<1>, Counter>,
     peer_queue: Family<Labels<2>, Gauge>,
@@ -84,7 +86,7 @@ impl LiveMetrics {
     /// The names of counters are registered without the `_total` that they end in.
     pub(super) fn register(&self, to: &mut Registry) {
         let responses = "Responses that wait for their connections";
-        to.register("trimaran_replies_queued", responses, self.responses.clone());
+        to.register("trimaran_responses_queued", responses, self.responses.clone());
         let used = "What clients have reserved of a budget";
         to.register("trimaran_client_budget_used", used, self.budget_used.clone());
         let max = "Bound of trimaran_client_budget_used";
@@ -102,10 +104,12 @@ impl LiveMetrics {
         let refused = "Connections of clients that found no free slot";
         let name = "trimaran_client_connections_refused";
         to.register(name, refused, self.connections_refused.clone());
+        let served = "Reads that named their consistency, by the level that was served";
+        to.register("trimaran_reads_served", served, self.served.clone());
         let dropped = "Frames and messages that were dropped";
-        to.register("trimaran_letters_dropped", dropped, self.dropped.clone());
+        to.register("trimaran_messages_dropped", dropped, self.dropped.clone());
         let refused = "Requests that the node refused";
-        to.register("trimaran_asks_refused", refused, self.refused.clone());
+        to.register("trimaran_requests_refused", refused, self.refused.clone());
         let queue = "Bytes that wait for a connection to a peer";
         to.register("trimaran_peer_queue_bytes", queue, self.peer_queue.clone());
         let lost = "Frames dropped because the queue was full or there was no connection";
@@ -120,6 +124,11 @@ impl LiveMetrics {
         let name = "etcd_network_peer_round_trip_time_seconds";
         let help = "Time of a message to a peer and back, with the wait for both event loops";
         to.register(name, help, self.round_trips.0.clone());
+    }
+
+    /// Counts a read that named its consistency.
+    pub(crate) fn served(&self, level: Level) {
+        self.served.get_or_create(&[("level", level.name())]).inc();
     }
 
     /// The metrics of a budget of size `total`, for one kind of callers.

@@ -80,17 +80,21 @@ impl Scrape {
     pub(super) fn add_queues(&mut self, lane: &Queues, inbox: InboxDepth) {
         let pending = lane.writes_parked + lane.writes_forwarded + lane.writes_placed;
         let counts = [
-            ("trimaran_inbox_asks", "Requests that wait for the lane", inbox.requests),
-            ("trimaran_inbox_ask_bytes", "Their bytes", inbox.request_bytes),
-            ("trimaran_asks_in_hand", "Requests without a response", lane.requests),
-            ("trimaran_asks_in_hand_max", "Their limit", REQUESTS_MAX),
-            ("trimaran_ask_bytes_in_hand", "Their bytes", lane.request_bytes),
-            ("trimaran_ask_bytes_in_hand_max", "Limit of those bytes", REQUEST_BYTES_IN_FLIGHT_MAX),
+            ("trimaran_inbox_requests", "Requests that wait for the lane", inbox.requests),
+            ("trimaran_inbox_request_bytes", "Their bytes", inbox.request_bytes),
+            ("trimaran_requests_in_flight", "Requests without a response", lane.requests),
+            ("trimaran_requests_in_flight_max", "Their limit", REQUESTS_MAX),
+            ("trimaran_request_bytes_in_flight", "Their bytes", lane.request_bytes),
+            (
+                "trimaran_request_bytes_in_flight_max",
+                "Limit of those bytes",
+                REQUEST_BYTES_IN_FLIGHT_MAX,
+            ),
             ("trimaran_writes_parked", "Writes that wait for a leader", lane.writes_parked),
             ("trimaran_writes_forwarded", "Writes sent to the leader", lane.writes_forwarded),
             ("etcd_server_proposals_pending", "Writes without a response", pending),
             ("trimaran_log_pending_bytes", "Bytes not durable yet", lane.log_bytes),
-            ("trimaran_letters_waiting", "Messages that wait for the disk", lane.messages),
+            ("trimaran_messages_waiting", "Messages that wait for the disk", lane.messages),
             ("etcd_debugging_mvcc_watcher_total", "Open watches", lane.watches),
             ("trimaran_watches_max", "Limit of open watches", WATCHES_MAX),
             ("etcd_debugging_mvcc_slow_watcher_total", "Slow watches", lane.watches_stalled),

@@ -128,12 +128,12 @@ impl Driver {
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),
                 Action::Respond { id, served, response } => {
-                    let term = served.map_or(node::event::NO_TERM, |served| served.term);
-                    self.node_view.observe_term(term);
-                    if let Response::Error(why) = response {
+                    let response = LaneResponse { served, response };
+                    self.node_view.observe_term(response.term());
+                    if let Response::Error(why) = response.response {
                         self.metrics.counted.refused(why);
                     }
-                    self.waiting.respond(id, LaneResponse { term, response });
+                    self.waiting.respond(id, response);
                 }
                 Action::Watch { key, term, event } => {
                     // Wake first, so that responses do not wait behind many watch events.

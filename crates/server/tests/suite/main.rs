@@ -12,6 +12,7 @@ mod world;
 mod backup;
 mod budgets;
 mod callers;
+mod consistency;
 mod disk;
 mod faults;
 mod full_disk;

@@ -342,20 +342,20 @@ fn every_queue_has_a_number() {
     });
     let (_, numbers) = world.get_page("/metrics");
     for (name, least, most) in [
-        ("trimaran_inbox_asks ", 0.0, 0.0),
-        ("trimaran_inbox_ask_bytes ", 0.0, 0.0),
+        ("trimaran_inbox_requests ", 0.0, 0.0),
+        ("trimaran_inbox_request_bytes ", 0.0, 0.0),
         ("trimaran_inbox_frame_bytes{class=\"urgent\"} ", 0.0, 1e6),
         ("trimaran_inbox_frame_bytes{class=\"bulk\"} ", 0.0, 1e6),
         ("trimaran_inbox_frame_bytes_max ", 1e6, 1e9),
-        ("trimaran_asks_in_hand ", 0.0, 0.0),
-        ("trimaran_asks_in_hand_max ", 65_536.0, 65_536.0),
-        ("trimaran_ask_bytes_in_hand ", 0.0, 0.0),
-        ("trimaran_replies_queued ", 0.0, 0.0),
+        ("trimaran_requests_in_flight ", 0.0, 0.0),
+        ("trimaran_requests_in_flight_max ", 65_536.0, 65_536.0),
+        ("trimaran_request_bytes_in_flight ", 0.0, 0.0),
+        ("trimaran_responses_queued ", 0.0, 0.0),
         ("trimaran_writes_parked ", 0.0, 0.0),
         ("trimaran_writes_forwarded ", 0.0, 0.0),
         ("etcd_server_proposals_pending ", 0.0, 0.0),
         ("trimaran_log_pending_bytes ", 0.0, 1e6),
-        ("trimaran_letters_waiting ", 0.0, 1e3),
+        ("trimaran_messages_waiting ", 0.0, 1e3),
         ("etcd_debugging_mvcc_watcher_total ", 1.0, 1.0),
         ("etcd_debugging_mvcc_watch_stream_total ", 1.0, 1.0),
         ("etcd_debugging_mvcc_slow_watcher_total ", 0.0, 0.0),
@@ -381,7 +381,7 @@ fn every_queue_has_a_number() {
         assert_eq!(refused.code(), Code::Unavailable);
     });
     let (_, numbers) = world.get_page("/metrics");
-    let refused = number(&numbers, "trimaran_asks_refused_total{reason=");
+    let refused = number(&numbers, "trimaran_requests_refused_total{reason=");
     assert!(refused.is_some_and(|it| it >= 1.0), "{numbers}");
     let lost = number(&numbers, "trimaran_peer_frames_lost_total{To=");
     assert!(lost.is_some_and(|it| it >= 1.0), "{numbers}");

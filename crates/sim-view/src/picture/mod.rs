@@ -1,6 +1,7 @@
 //! Renders a run as a self-contained HTML page or a static SVG.
 
 mod comparison;
+mod reads;
 mod svg;
 mod window;
 
@@ -12,6 +13,7 @@ use base::Time;
 use consensus::kind::ProtocolKind;
 use core::fmt::Write;
 use core::slice;
+pub use reads::reads;
 use sim::record::timeline::{EventKind, TimelineEvent, term_word};
 use sim::run::report::{Report, VERSION};
 pub use svg::svg;

@@ -23,7 +23,7 @@ const HEAD: f64 = 34.0;
 /// The colours of terms, one after the other: Okabe and Ito's.
 const TINTS: &[&str] = &["#56b4e9", "#e69f00", "#009e73", "#cc79a7", "#d5b000", "#d55e00"];
 
-const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:#1b1b1b}.s{fill:#595959}.b{font-weight:bold}\
+pub(super) const STYLE: &str = "text{font:12px system-ui,sans-serif;fill:#1b1b1b}.s{fill:#595959}.b{font-weight:bold}\
 .w{font-size:10.5px}.h{font-size:15px}.t{paint-order:stroke;stroke:#fff;stroke-width:3px}path,line{fill:none;stroke-width:1.4}.paper{fill:#fff}\
 @media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}.t{stroke:#16181b}}";
 
@@ -114,7 +114,7 @@ fn params(out: &mut String, scale: &Scale, report: &Report) {
     out.push_str("</g>\n");
 }
 
-fn put(out: &mut String, text: core::fmt::Arguments<'_>) {
+pub(super) fn put(out: &mut String, text: core::fmt::Arguments<'_>) {
     // Writing into a string cannot fail.
     let _ = out.write_fmt(text);
     out.push('\n');

@@ -2,6 +2,7 @@
 //! `params` and `hardware` hold, and never act on a world.
 
 pub mod agree;
+pub mod consistency;
 pub mod deleted;
 pub mod durable;
 pub mod etcd;

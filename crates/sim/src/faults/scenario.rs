@@ -55,6 +55,7 @@ const NAMED: &[(&str, &str)] = &[
     ("silent-leader", include_str!("../../scenarios/silent-leader.txt")),
     ("slow-leader", include_str!("../../scenarios/slow-leader.txt")),
     ("split-vote", include_str!("../../scenarios/split-vote.txt")),
+    ("weak-reads", include_str!("../../scenarios/weak-reads.txt")),
 ];
 
 /// The numbers of nodes that a cluster may have.

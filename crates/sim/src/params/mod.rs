@@ -38,6 +38,8 @@ pub enum Theme {
     /// The links and disks of `Far` and the user of `Users` in a short run: the next fault comes as soon as
     /// the cluster has recovered from the last one.
     Wan,
+    /// Sessions that move between nodes and read at every consistency level, while shards move and clocks drift.
+    Consistency,
 }
 
 impl Theme {
@@ -51,6 +53,7 @@ impl Theme {
         Self::Users,
         Self::Far,
         Self::Wan,
+        Self::Consistency,
     ];
 
     /// Its display name.
@@ -65,6 +68,7 @@ impl Theme {
             Self::Users => "users",
             Self::Far => "far",
             Self::Wan => "wan",
+            Self::Consistency => "consistency",
         }
     }
 }

@@ -15,6 +15,8 @@ impl Params {
             Theme::Elections => self.stress_elections(prng),
             Theme::Leases => self.stress_leases(prng),
             Theme::Shards | Theme::Users => {}
+            // The largest drift that the ages of reads allow for.
+            Theme::Consistency => self.clocks = 100,
             Theme::Far => return self.draw_high_latency(prng),
             Theme::Wan => {
                 self.draw_high_latency(prng);
@@ -25,7 +27,7 @@ impl Params {
                 self.fill_disks(prng);
             }
         }
-        if matches!(self.theme, Theme::Shards | Theme::Users) {
+        if matches!(self.theme, Theme::Shards | Theme::Users | Theme::Consistency) {
             self.prepare_for_shards(prng);
         } else {
             self.draw_corruption(prng);

@@ -146,6 +146,8 @@ counts! {
     installs "checkpoints installed",
     /// Requests about a keyspace of several shards that were answered.
     shared "sharded requests",
+    /// Reads of sessions that were served at a level below linearizable, and checked.
+    weak_reads "weak reads",
     /// Times at which its shards were moved about, or nodes drained.
     reassigned "shard reassignments",
     /// Shards of keyspaces that came and went.

@@ -62,11 +62,8 @@ impl fmt::Display for Operation {
                 }
             }
             Self::Read(query, level) => {
-                let weak = if *level == Consistency::Serializable {
-                    ", its own state will do"
-                } else {
-                    ""
-                };
+                let weak =
+                    if *level == Consistency::EVENTUAL { ", its own state will do" } else { "" };
                 match query {
                     Query::Range(range) => write!(f, "get {}{weak}", keys(&range.range)),
                     Query::Txn(_) => write!(f, "a transaction that reads{weak}"),

@@ -167,6 +167,7 @@ fn play(seed: u64, mut params: Params, mut prng: Prng, plan: RunPlan) -> Report 
         timeline: world.timeline.into_events(),
         progress: findings.recovery,
         evidence: findings.evidence.filter(|_| plan.keep.evidence),
+        session_calls: findings.session_calls,
         trace_lines: world.trace.into_lines(),
         violations: world.violations,
     }

@@ -1,5 +1,6 @@
 //! Holds and formats the result of a run.
 
+use crate::check::consistency::SessionCall;
 use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
 use crate::params::Params;
@@ -41,6 +42,8 @@ pub struct Report {
     pub progress: RecoveryTimes,
     /// The input of the checkers, if kept.
     pub evidence: Option<Evidence>,
+    /// The calls of the theme `consistency`.
+    pub session_calls: Vec<SessionCall>,
     /// The violations found.
     pub violations: Vec<Violation>,
 }

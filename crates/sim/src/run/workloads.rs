@@ -7,6 +7,7 @@ use crate::faults::scenario_runner::ScenarioRunner;
 use crate::params::Theme;
 use crate::workload::Workload;
 use crate::workload::churn::ChurnWorkload;
+use crate::workload::consistency::ConsistencyWorkload;
 use crate::workload::etcd::EtcdWorkload;
 use crate::workload::etcd::settle::StabilityCheck;
 use crate::workload::members::MembershipWorkload;
@@ -33,6 +34,7 @@ pub(super) fn create(
     let mut etcd = EtcdWorkload::new(&mut prng, scripted, world);
     let faults = RandomFaults::new(prng.fork(), scripted || scenario.is_some(), world);
     let operator = Operator::new(prng.fork(), scripted, world);
+    let is_scenario = scenario.is_some();
     let scenario = scenario.unwrap_or_default();
     if let Some((cut, elections)) = scenario.last_cut().zip(scenario.settle) {
         etcd.stability = Some(StabilityCheck::new(Time::ZERO + cut, elections, world));
@@ -41,7 +43,8 @@ pub(super) fn create(
     let runner = ScenarioRunner::new(scenario, world);
     let mut all: Vec<Box<dyn Workload>> =
         vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
-    if params.theme == Theme::Shards {
+    // The moves and drains of this workload also move the shards that sessions read.
+    if params.theme == Theme::Shards || params.theme == Theme::Consistency && !is_scenario {
         all.push(Box::new(ShardWorkload::new(prng.fork(), world)));
     }
     all.push(Box::new(MembershipWorkload::new(prng.fork(), world)));
@@ -53,6 +56,9 @@ pub(super) fn create(
     }
     if params.is_far() {
         all.push(Box::new(ProgressMonitor::new(world)));
+    }
+    if params.theme == Theme::Consistency {
+        all.push(Box::new(ConsistencyWorkload::new(prng.fork(), is_scenario, world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));

@@ -125,7 +125,7 @@ impl MembershipWorkload {
             }
             ReplacementStage::RemovalRejected { .. } | ReplacementStage::Empty { .. } => Some(
                 generate::of_cluster(Body::Read(StateQuery::Members))
-                    .with(Consistency::Linearizable),
+                    .with(Consistency::LINEARIZABLE),
             ),
         };
         self.send(request, world);

@@ -3,6 +3,7 @@
 
 pub(crate) mod churn;
 mod connection;
+pub(crate) mod consistency;
 pub(crate) mod etcd;
 pub(crate) mod generate;
 pub(crate) mod members;
@@ -12,6 +13,7 @@ pub(crate) mod permissions;
 pub(crate) mod progress;
 pub(crate) mod shards;
 
+use crate::check::consistency::SessionCall;
 use crate::check::etcd::evidence::Evidence;
 use crate::check::live::RecoveryTimes;
 use crate::world::script::ScriptAction;
@@ -75,6 +77,7 @@ pub(crate) struct Findings {
     pub(crate) recovery: RecoveryTimes,
     pub(crate) settled: Option<u64>,
     pub(crate) evidence: Option<Evidence>,
+    pub(crate) session_calls: Vec<SessionCall>,
 }
 
 /// Steps a world and passes its events to the workloads.

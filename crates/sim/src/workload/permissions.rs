@@ -312,7 +312,7 @@ impl PermissionWorkload {
             7 => return (PermissionRequest::SameNumber, self.same_number()),
             4 => (PermissionRequest::Use { weak: false }, generate::keys_of(keyspace())),
             5 | 6 => {
-                let read = generate::keys_of(keyspace()).with(Consistency::Serializable);
+                let read = generate::keys_of(keyspace()).with(Consistency::EVENTUAL);
                 (PermissionRequest::Use { weak: true }, read)
             }
             _ => {

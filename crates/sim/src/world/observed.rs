@@ -2,13 +2,13 @@
 
 use base::{RequestId, WatchKey};
 use core::any::Any;
-use node::event::{Response, WatchEvent};
+use node::event::{Response, Served, WatchEvent};
 
 /// Something that happened in the cluster.
 #[derive(Debug)]
 pub(crate) enum Observed {
     /// A node has responded to a request. `remembers`: it knew everything that its earlier processes had served.
-    Response { id: RequestId, response: Response, remembers: bool },
+    Response { id: RequestId, served: Option<Served>, response: Response, remembers: bool },
     /// A node has sent a watch event.
     Watch { key: WatchKey, event: WatchEvent },
     /// A node reports that it leads the default group.

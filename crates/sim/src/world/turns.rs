@@ -77,11 +77,11 @@ impl World {
             Action::Disk(op) => self.begin(node, process, op, DiskIssuer::Log),
             Action::Job(work) => self.schedule_job(node, process, work),
             Action::Send { to, class, frame } => self.send(node, to, class, &frame),
-            Action::Respond { id, response, .. } => {
+            Action::Respond { id, served, response } => {
                 let content = || format!("response {} {id} {response:?}", name(node));
                 self.trace.add(self.now, Traced::Response, &[node as u64, id.0], content);
                 let remembers = self.host(node).remembers;
-                self.observed.push(Observed::Response { id, response, remembers });
+                self.observed.push(Observed::Response { id, served, response, remembers });
             }
             Action::Watch { key, event, .. } => {
                 self.trace.add(self.now, Traced::Watch, &[node as u64, key.0], || {

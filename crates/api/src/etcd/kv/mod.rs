@@ -40,10 +40,27 @@ pub enum KvRequest {
     },
 }
 
+impl KvRequest {
+    /// Applies the consistency that the call's metadata names. It has no effect on a write, nor on a transaction with
+    /// comparisons, whose callers take the result as current.
+    pub fn with(self, asked: Consistency) -> Result<Self, Status> {
+        let Self::Read { query, level } = self else { return Ok(self) };
+        let is_marked = match &query {
+            Query::Txn(txn) if !txn.compare.is_empty() => return Ok(Self::Read { query, level }),
+            Query::Txn(txn) if txn.success.is_empty() && txn.failure.is_empty() => false,
+            _ => level.is_weak(),
+        };
+        if is_marked && !asked.is_weak() {
+            return Err(Status::CONSISTENCY_CONFLICT);
+        }
+        Ok(Self::Read { query, level: asked })
+    }
+}
+
 /// `Range`.
 pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
     let level =
-        if request.serializable { Consistency::Serializable } else { Consistency::Linearizable };
+        if request.serializable { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
     let query = Query::Range(range_query(&request, RangeContext::Alone)?);
     Ok(KvRequest::Read { query, level })
 }
@@ -97,9 +114,9 @@ fn txn_level(request: &wire::TxnRequest) -> Consistency {
     };
     let mut ops = request.success.iter().chain(&request.failure);
     if request.compare.is_empty() && ops.all(old_will_do) {
-        Consistency::Serializable
+        Consistency::EVENTUAL
     } else {
-        Consistency::Linearizable
+        Consistency::LINEARIZABLE
     }
 }
 

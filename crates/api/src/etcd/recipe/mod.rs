@@ -104,7 +104,7 @@ pub(super) fn oldest_or_newest(range: KeyRange, last: bool) -> RangeQuery {
 pub(super) fn read(queries: impl IntoIterator<Item = RangeQuery>) -> KvRequest {
     let success = queries.into_iter().map(TxnOp::Range).collect();
     let query = Query::Txn(Txn { compare: Vec::new(), success, failure: Vec::new() });
-    KvRequest::Read { query, level: Consistency::Linearizable }
+    KvRequest::Read { query, level: Consistency::LINEARIZABLE }
 }
 
 /// Whether a transaction's comparisons held, and the responses of its operations.

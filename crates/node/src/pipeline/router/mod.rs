@@ -44,6 +44,7 @@ struct PendingMerge {
     id: RequestId,
     /// The number of shards that have not responded yet.
     left: usize,
+    consistency: Consistency,
     served: Option<Served>,
     merge: Merge,
 }
@@ -62,13 +63,15 @@ impl Router {
         subrequests: &mut Subrequests,
         now: Time,
         id: RequestId,
-        request: Box<Request>,
+        mut request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
         match request.target_keyspace() {
             Some(KeyspaceId::DEFAULT) if should_forward_default(host, now, &request) => {
                 base::sometimes!(DefaultElsewhere);
                 // The other node's state may be older than what this one has shown to its clients.
-                let request = request.with(Consistency::Linearizable);
+                if request.consistency == Consistency::EVENTUAL {
+                    request.consistency = Consistency::LINEARIZABLE;
+                }
                 self.remote.call(host, now, id, GroupId::DEFAULT, &request).map(|()| None)
             }
             Some(keyspace) if keyspace.0 & NAMED != 0 => {
@@ -142,12 +145,13 @@ impl Router {
         let merge = Merge::new(query.clone()).ok_or(BadRequest::SeveralShards)?;
         host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<Merge>())?;
         self.last_merge += 1;
-        let left = groups.len();
+        let (left, consistency) = (groups.len(), request.consistency);
         for (at, group) in groups.into_iter().enumerate() {
             let part = Request { body: Body::Read(merge.part(at == 0).into()), ..request.clone() };
             subrequests.submit_to(group, part, Continuation::Part(self.last_merge));
         }
-        self.merges.insert(self.last_merge, PendingMerge { id, left, served: None, merge });
+        self.merges
+            .insert(self.last_merge, PendingMerge { id, left, consistency, served: None, merge });
         Ok(())
     }
 
@@ -170,15 +174,15 @@ impl Router {
             (first, served) => *first = served,
         }
         pending.left -= 1;
-        if pending.left == 0 {
-            host.requests.complete(
-                pending.id,
-                pending.served,
-                Response::Service(pending.merge.finish()),
-            );
-        } else {
-            self.merges.insert(number, pending);
+        if pending.left > 0 {
+            return drop(self.merges.insert(number, pending));
         }
+        let PendingMerge { id, consistency, served, merge, .. } = pending;
+        // One shard may have met only `session`, and another only `bounded`.
+        if served.as_ref().is_some_and(|it| consistency.best(it.freshness).is_none()) {
+            return host.requests.fail(id, Unavailable::ConsistencyNotMet);
+        }
+        host.requests.complete(id, served, Response::Service(merge.finish()));
     }
 }
 
@@ -195,7 +199,7 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     let is_isolated = || {
         remote::candidates(host, group).iter().all(|node| !host.connectivity.reaches(now, *node))
     };
-    !(request.is_weak() && (is_current || is_isolated()))
+    !(request.consistency.is_weak() && (is_current || is_isolated()))
 }
 
 /// Whether this node must catch up with the metadata to know if the keyspace exists.

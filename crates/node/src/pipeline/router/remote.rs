@@ -94,7 +94,7 @@ impl RemoteCalls {
         group: GroupId,
         request: &Request,
     ) -> Result<(), RequestError> {
-        let body = encode_request(request).ok_or(Unavailable::Elsewhere)?;
+        let body = encode_request(request, now).ok_or(Unavailable::Elsewhere)?;
         host.requests.admit(now, (id, request), group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);
@@ -137,7 +137,7 @@ impl RemoteCalls {
         self.sent.retain(|call_id, call| {
             if call.to.is_none() && host.can_serve(call.group) {
                 // The shard has moved to this node meanwhile.
-                if let Ok(request) = decode_request(&call.body)
+                if let Ok(request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)
                 {
                     subrequests.resume(
@@ -218,12 +218,12 @@ impl RemoteCalls {
         &mut self,
         host: &mut ReplicaHost,
         subrequests: &mut Subrequests,
+        now: Time,
         (from, call_id): (NodeId, CallId),
-        group: GroupId,
-        process: u64,
+        (group, process): (GroupId, u64),
         body: &Bytes,
     ) -> Result<(), &'static str> {
-        let request = decode_request(body).map_err(|_| "remote request cannot be decoded")?;
+        let request = decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
         if !self.executing.insert((from, call_id)) {
             base::sometimes!(RemoteRequestTwice);
             return Ok(());

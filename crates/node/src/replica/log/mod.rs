@@ -5,12 +5,13 @@ pub(crate) mod pending_changes;
 pub(crate) mod retained_vote;
 
 use crate::disk::stall::STALL_ELECTIONS;
-use crate::event::{Action, Consistency, Note, Response, Served};
+use crate::event::{Action, Note, Response, Served};
 use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::turn::TurnContext;
 use alloc::vec::Vec;
+use base::consistency::Freshness;
 use base::{Ballot, Incarnation, Index, Lsn, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::{Input, InputResponse, Lead, Outbox, Refusal, Setup, Write};
@@ -194,17 +195,11 @@ impl ReplicatedLog {
         turn.outgoing.send(self.sender, to, message);
     }
 
-    /// Responds to an admitted request, in the current term.
-    #[inline]
     /// The position of a response that shows the state at `index`.
-    pub(crate) fn served(&self, index: Index, consistency: Consistency) -> Served {
-        Served {
-            group: self.sender.group,
-            index,
-            term: self.term(),
-            consistency,
-            other_shards: Vec::new(),
-        }
+    #[inline]
+    pub(crate) fn served(&self, index: Index, freshness: Freshness) -> Served {
+        let (group, term) = (self.sender.group, self.term());
+        Served { group, index, term, freshness, other_shards: Vec::new() }
     }
 
     /// Responds to a pending request that took effect, or was read linearizably, at `index`.
@@ -215,7 +210,7 @@ impl ReplicatedLog {
         index: Index,
         response: Response,
     ) {
-        turn.requests.complete(id, Some(self.served(index, Consistency::Linearizable)), response);
+        turn.requests.complete(id, Some(self.served(index, Freshness::LINEARIZABLE)), response);
     }
 
     pub(crate) const fn protocol(&self) -> &Protocol {

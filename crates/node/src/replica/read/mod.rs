@@ -1,21 +1,25 @@
-//! The read path of a replica: linearizable reads, serializable reads that must wait, and queries that only the
+//! The read path of a replica: linearizable reads, reads of weaker levels, and queries that only the
 //! leader can answer.
 
 pub(crate) mod leader_queries;
 pub(crate) mod pending;
 pub(crate) mod restart_guard;
+pub(crate) mod weak;
 
 use super::log::ReplicatedLog;
 use super::state::{AppliedState, session_table};
-use crate::event::{Consistency, Response, Unavailable};
+use crate::event::{BadRequest, Response, Unavailable};
 use crate::peer::wire::{CallId, PeerMessage};
 use crate::replica::read::leader_queries::LeaderQueries;
 use crate::replica::read::pending::{PendingRead, ReadOrigin, Reads};
 use crate::replica::read::restart_guard::RestartGuard;
+use crate::replica::read::weak::{Progress, WeakRead, WeakReads};
 use crate::replica::turn::TurnContext;
 use crate::request::StateQuery;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use base::consistency::Freshness;
+use base::time::earliest;
 use base::{Index, NodeId, RequestId, Time};
 use consensus::contract::Input;
 use core::ops::ControlFlow;
@@ -29,6 +33,7 @@ use service::Query;
 pub(crate) struct ReadPath {
     /// Reads that wait for a read index, or for the state to reach it.
     pub(crate) pending: Reads,
+    weak: WeakReads,
     leader_queries: LeaderQueries,
     guard: RestartGuard,
     /// The highest applied index at which another node answered a client of this one.
@@ -37,8 +42,12 @@ pub(crate) struct ReadPath {
 
 impl ReadPath {
     pub(super) fn new(process: u64, now: Time, election_timeout: Duration) -> Self {
+        let mut pending = Reads::default();
+        // One round after each start finds out how far the log is committed.
+        pending.refresh();
         Self {
-            pending: Reads::default(),
+            pending,
+            weak: WeakReads::default(),
             leader_queries: LeaderQueries::new(process),
             guard: RestartGuard::new(now, election_timeout),
             applied_elsewhere: Index::ZERO,
@@ -52,9 +61,60 @@ impl ReadPath {
         self.pending.gather(PendingRead { origin, query });
     }
 
-    /// Whether a serializable read may be served at once. The revision that clients see at a node must not go back.
-    pub(crate) fn can_serve_locally(&self, applied: Index) -> bool {
-        !matches!(self.guard, RestartGuard::Waiting { .. }) && applied >= self.applied_elsewhere
+    /// Confirms the state with a round, without a read.
+    pub(crate) const fn refresh(&mut self, log: &mut ReplicatedLog) {
+        log.dirty = true;
+        self.pending.refresh();
+    }
+
+    /// What decides whether a weak read can be served. The revision that clients see at a node must not go back.
+    pub(crate) fn progress(&self, state: &AppliedState) -> Progress {
+        let applied = state.machine.applied();
+        Progress {
+            applied: state.machine.is_loaded().then_some(applied),
+            confirmed: self.pending.confirmed(),
+            is_monotonic: !matches!(self.guard, RestartGuard::Waiting { .. })
+                && applied >= self.applied_elsewhere,
+        }
+    }
+
+    /// Serves a read at the first of its remaining levels that is met, or lets it wait for one, or fails it.
+    pub(crate) fn read_weakly(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &mut ReplicatedLog,
+        state: &AppliedState,
+        id: RequestId,
+        mut read: WeakRead,
+    ) {
+        let progress = self.progress(state);
+        let freshness = loop {
+            if let Some(freshness) = read.served_at(progress) {
+                break freshness;
+            }
+            if read.choice().is_none() {
+                return turn.requests.fail(id, Unavailable::ConsistencyNotMet);
+            }
+            if read.should_wait(log.leader().map(|_| self.pending.expected_round(turn.now))) {
+                self.refresh(log);
+                return self.weak.wait(turn.group_time, id, read);
+            }
+            // One round at a time shows when the level is within reach again.
+            if !self.pending.any() {
+                self.refresh(log);
+            }
+            read.give_up_level();
+        };
+        match state.authorize_read(turn.requests, id, &read.query) {
+            Err(why) => turn.requests.fail(id, why),
+            Ok(()) if progress.contradicts(read.start) => {
+                turn.requests.fail(id, BadRequest::SessionFromFuture);
+            }
+            Ok(()) => {
+                let served = log.served(state.place.index, freshness);
+                turn.requests.complete(id, Some(served), state.machine.query(&read.query));
+            }
+        }
     }
 
     /// Records that another node answered a client of this one at this applied index.
@@ -77,14 +137,6 @@ impl ReadPath {
         for (id, query) in self.leader_queries.unpark() {
             self.query_leader(turn, log, state, id, query);
         }
-        // One read after each start finds out how far the log is committed.
-        if let RestartGuard::Waiting { asked, .. } | RestartGuard::TimedOut { asked } =
-            &mut self.guard
-            && !core::mem::replace(asked, true)
-        {
-            self.pending
-                .gather(PendingRead { origin: ReadOrigin::Replica, query: StateQuery::Members });
-        }
         if self.pending.any_gathered() {
             let id = self.pending.start_batch(turn.now);
             log.step(turn, Input::Read { id });
@@ -101,9 +153,16 @@ impl ReadPath {
         if !state.machine.is_loaded() {
             return;
         }
-        for read in &self.pending.ready(state.machine.applied()) {
-            self.guard = RestartGuard::CaughtUp;
+        for read in &self.pending.ready(turn.now, state.machine.applied()) {
             self.serve(turn, log, state, read);
+        }
+        if self.pending.confirmed().is_some() {
+            self.guard = RestartGuard::CaughtUp;
+        }
+        if !self.weak.is_empty() {
+            for (id, read) in self.weak.take_ready(self.progress(state)) {
+                self.read_weakly(turn, log, state, id, read);
+            }
         }
     }
 
@@ -114,7 +173,7 @@ impl ReadPath {
         state: &mut AppliedState,
         read: &PendingRead,
     ) {
-        if let ReadOrigin::Client(id) | ReadOrigin::Weak(id) = read.origin
+        if let ReadOrigin::Client(id) = read.origin
             && let Err(why) = state.authorize_read(turn.requests, id, &read.query)
         {
             return turn.requests.fail(id, why);
@@ -136,41 +195,37 @@ impl ReadPath {
             (ReadOrigin::Client(id), query) => {
                 log.respond(turn, id, state.place.index, state.machine.query(query))
             }
-            (ReadOrigin::Weak(id), query) => {
-                let served = log.served(state.place.index, Consistency::Serializable);
-                turn.requests.complete(id, Some(served), state.machine.query(query));
-            }
-            (ReadOrigin::Replica | ReadOrigin::Peer(..), _) => {}
+            (ReadOrigin::Peer(..), _) => {}
         }
     }
 
-    /// Ends the wait of serializable reads after a restart if no leader has appeared. With a leader they go on
-    /// waiting, because the missing entries are on their way. They also do if the replica `lacks_state`.
+    /// Lets the weak reads whose limit has passed go on to their next level.
+    ///
+    /// Also ends their wait after a restart if no leader has appeared. With a leader they go on waiting, because the
+    /// missing entries are on their way. They also do if the replica `lacks_state`.
     pub(super) fn on_timeout(
         &mut self,
         turn: &mut TurnContext<'_>,
         log: &mut ReplicatedLog,
-        state: &mut AppliedState,
+        state: &AppliedState,
         lacks_state: bool,
     ) {
-        let RestartGuard::Waiting { until, asked } = self.guard else { return };
-        if until > turn.group_time {
-            return;
+        if self.guard.deadline().is_some_and(|until| until <= turn.group_time) {
+            self.guard = if log.leader().is_some() || lacks_state {
+                RestartGuard::Waiting { until: turn.group_time + log.election_timeout }
+            } else {
+                RestartGuard::TimedOut
+            };
+            log.dirty = true;
         }
-        self.guard = if log.leader().is_some() || lacks_state {
-            RestartGuard::Waiting { until: turn.group_time + log.election_timeout, asked }
-        } else {
-            RestartGuard::TimedOut { asked }
-        };
-        if self.can_serve_locally(state.machine.applied()) {
-            for read in &self.pending.take(|read| matches!(read.origin, ReadOrigin::Weak(_))) {
-                self.serve(turn, log, state, read);
-            }
+        while let Some((id, mut read)) = self.weak.take_late(turn.group_time) {
+            read.give_up_level();
+            self.read_weakly(turn, log, state, id, read);
         }
     }
 
-    pub(super) const fn deadline(&self) -> Option<Time> {
-        self.guard.deadline()
+    pub(super) fn deadline(&self) -> Option<Time> {
+        earliest(self.guard.deadline(), self.weak.deadline())
     }
 
     /// Answers expired snapshot requests if there is no leader. One that accepts a partial snapshot gets the local
@@ -201,7 +256,7 @@ impl ReadPath {
                 Ok(()) => Response::Error(Unavailable::NoLeader.into()),
                 Err(why) => Response::Error(why),
             };
-            let served = log.served(state.place.index, Consistency::Serializable);
+            let served = log.served(state.place.index, Freshness::UNKNOWN);
             turn.requests.complete(id, Some(served), response);
         }
     }
@@ -295,7 +350,6 @@ impl ReadPath {
             (SessionOutcome::Status(status), ReadOrigin::Peer(from, call_id, _)) => {
                 log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: Some(status) });
             }
-            (SessionOutcome::Status(_), ReadOrigin::Weak(_) | ReadOrigin::Replica) => {}
             (SessionOutcome::Ending, _) => self.postpone(turn, log, origin, query),
             (SessionOutcome::NeedsEntry, _) => {
                 state.sessions.wait((origin, query.clone()), request)
@@ -316,7 +370,6 @@ impl ReadPath {
             ReadOrigin::Peer(from, call_id, _) => {
                 log.send(turn, from, PeerMessage::LeaderResponse { call_id, status: None });
             }
-            ReadOrigin::Weak(_) | ReadOrigin::Replica => {}
         }
     }
 
@@ -363,12 +416,16 @@ impl ReadPath {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        !(self.pending.any() || self.leader_queries.any_parked() || self.leader_queries.any_sent())
+        self.weak.is_empty()
+            && !(self.pending.any()
+                || self.leader_queries.any_parked()
+                || self.leader_queries.any_sent())
     }
 
     /// Drops expired requests.
     pub(super) fn forget(&mut self, expired: &BTreeSet<RequestId>) {
         self.pending.forget(expired);
+        expired.iter().for_each(|id| drop(self.weak.take(*id)));
         self.leader_queries.forget(expired);
     }
 }

@@ -1,5 +1,5 @@
 //! Batches the linearizable reads of one group. The reads of a turn share one read index request, then wait until
-//! that index is applied.
+//! that index is applied. Each such round also confirms the state for the weak reads.
 
 use crate::peer::wire::CallId;
 use crate::request::StateQuery;
@@ -7,17 +7,19 @@ use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Index, NodeId, RequestId, Time};
+use core::time::Duration;
+
+/// The most read indexes that a replica which is behind remembers without a read that waits for them.
+const REFRESHES_MAX: usize = 1024;
+
+/// For how long the duration of the last round predicts that of the next.
+const ROUND_MEMORY: Duration = Duration::from_secs(1);
 
 /// The origin of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReadOrigin {
     /// A client of this node.
     Client(RequestId),
-    /// A serializable read from a local client. It waits because the state may be older than what this node served
-    /// before its restart.
-    Weak(RequestId),
-    /// This replica itself, to confirm that its state is current.
-    Replica,
     /// A peer's client, authorized at this auth revision.
     Peer(NodeId, CallId, u64),
 }
@@ -29,24 +31,37 @@ pub(crate) struct PendingRead {
     pub(crate) query: StateQuery,
 }
 
+/// A read index request. Once its index is applied, the state has everything that was committed before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Round {
+    /// Rounds are numbered from 1. The number is the id of the request.
+    pub(crate) number: u64,
+    /// When the index was requested, by the node's clock.
+    pub(crate) requested: Time,
+}
+
 /// The linearizable reads of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
     gathering: Vec<PendingRead>,
+    /// The next round is needed even if no read is gathered.
+    refresh: bool,
     /// Batches that wait for a read index, by request id. The protocol eventually answers or rejects each. Ids are
     /// never reused, so a stale response cannot match a new request (etcd issue 20418).
     asked: BTreeMap<RequestId, ReadBatch>,
     /// Reads that may be served once the state has applied an index.
     waiting: BTreeMap<Index, ReadBatch>,
-    last_question: u64,
-    confirmed: Option<Time>,
+    last: Round,
+    /// The newest round whose index is applied, and when that was.
+    confirmed: Option<(Round, Time)>,
 }
 
 /// Reads that share a read index.
 #[derive(Debug)]
 struct ReadBatch {
-    /// When the index was requested, by the node's clock.
-    requested: Time,
+    round: Round,
+    /// It is needed even without reads.
+    refresh: bool,
     reads: Vec<PendingRead>,
 }
 
@@ -56,63 +71,85 @@ impl Reads {
         self.gathering.push(read);
     }
 
-    /// Whether any read needs a read index request.
+    /// Asks for a round that begins after this call. It is repeated until it succeeds.
+    pub(crate) const fn refresh(&mut self) {
+        self.refresh = true;
+    }
+
+    /// Whether a read index request is needed.
     pub(crate) const fn any_gathered(&self) -> bool {
-        !self.gathering.is_empty()
+        self.refresh || !self.gathering.is_empty()
     }
 
-    /// Whether any read is pending.
+    /// Whether any read or round is pending.
     pub(crate) fn any(&self) -> bool {
-        !(self.gathering.is_empty() && self.asked.is_empty() && self.waiting.is_empty())
+        self.any_gathered() || !(self.asked.is_empty() && self.waiting.is_empty())
     }
 
-    /// The state contains everything that was committed before this time of the node's clock: a read index
-    /// that was requested then has been applied. `None` until the first one is.
-    pub(crate) const fn confirmed(&self) -> Option<Time> {
-        self.confirmed
+    /// The newest round that has begun; number 0 before the first.
+    pub(crate) const fn last(&self) -> Round {
+        self.last
+    }
+
+    /// The newest round whose index is applied.
+    pub(crate) fn confirmed(&self) -> Option<Round> {
+        self.confirmed.map(|(round, _)| round)
+    }
+
+    /// How long a round that begins now is likely to take: as long as the last one, or as the oldest running one has.
+    pub(crate) fn expected_round(&self, now: Time) -> Duration {
+        let last = self.confirmed.filter(|(_, ended)| now.since(*ended) <= ROUND_MEMORY);
+        let last = last.map(|(round, ended)| ended.since(round.requested));
+        let oldest = self.waiting.values().next().or_else(|| self.asked.values().next());
+        last.max(oldest.map(|batch| now.since(batch.round.requested))).unwrap_or_default()
     }
 
     /// Closes the current batch and returns the id of its read index request.
     pub(crate) fn start_batch(&mut self, now: Time) -> RequestId {
-        self.last_question += 1;
-        let question = RequestId(self.last_question);
+        self.last = Round { number: self.last.number + 1, requested: now };
+        let id = RequestId(self.last.number);
         // The next turn has about as many.
         let next = Vec::with_capacity(self.gathering.len());
         let reads = core::mem::replace(&mut self.gathering, next);
-        self.asked.insert(question, ReadBatch { requested: now, reads });
-        question
+        let refresh = core::mem::take(&mut self.refresh);
+        self.asked.insert(id, ReadBatch { round: self.last, refresh, reads });
+        id
     }
 
     /// The protocol answered: serve these when `index` is applied.
-    pub(crate) fn on_read_at(&mut self, question: RequestId, index: Index) {
-        if let Some(batch) = self.asked.remove(&question) {
-            let index = base::mutant!(ReadNotApplied, index, Index::ZERO);
-            match self.waiting.entry(index) {
-                Entry::Vacant(entry) => _ = entry.insert(batch),
-                Entry::Occupied(entry) => {
-                    let earlier = entry.into_mut();
-                    earlier.requested = earlier.requested.max(batch.requested);
-                    earlier.reads.extend(batch.reads);
-                }
+    pub(crate) fn on_read_at(&mut self, id: RequestId, index: Index) {
+        let Some(mut batch) = self.asked.remove(&id) else { return };
+        batch.refresh &= self.waiting.len() < REFRESHES_MAX;
+        match self.waiting.entry(base::mutant!(ReadNotApplied, index, Index::ZERO)) {
+            Entry::Vacant(_) if !batch.is_needed() => {}
+            Entry::Vacant(entry) => _ = entry.insert(batch),
+            Entry::Occupied(entry) => {
+                let earlier = entry.into_mut();
+                earlier.round = earlier.round.max(batch.round);
+                earlier.refresh |= batch.refresh;
+                earlier.reads.extend(batch.reads);
             }
         }
     }
 
     /// Queues the reads of a rejected request again. Reads are safe to retry.
-    pub(crate) fn on_refused(&mut self, question: RequestId) {
-        if let Some(batch) = self.asked.remove(&question) {
+    pub(crate) fn on_refused(&mut self, id: RequestId) {
+        if let Some(batch) = self.asked.remove(&id) {
+            self.refresh |= batch.refresh;
             self.gathering.extend(batch.reads);
         }
     }
 
     /// The reads that a state at `applied` may serve.
-    pub(crate) fn ready(&mut self, applied: Index) -> Vec<PendingRead> {
+    pub(crate) fn ready(&mut self, now: Time, applied: Index) -> Vec<PendingRead> {
         if self.waiting.first_key_value().is_none_or(|(index, _)| *index > applied) {
             return Vec::new();
         }
         let later = self.waiting.split_off(&applied.next());
         let mut ready = core::mem::replace(&mut self.waiting, later).into_values().map(|batch| {
-            self.confirmed = self.confirmed.max(Some(batch.requested));
+            let late = Round { requested: now, ..batch.round };
+            let round = base::mutant!(AgeFromConfirmation, batch.round, late);
+            self.confirmed = self.confirmed.max(Some((round, now)));
             batch.reads
         });
         let mut reads = ready.next().unwrap_or_default();
@@ -127,21 +164,19 @@ impl Reads {
         for ReadBatch { reads, .. } in self.asked.values_mut().chain(self.waiting.values_mut()) {
             taken.extend(reads.extract_if(.., wanted));
         }
+        self.waiting.retain(|_, batch| batch.is_needed());
         taken
     }
 
     /// Drops the reads of these requests.
     pub(crate) fn forget(&mut self, requests: &BTreeSet<RequestId>) {
-        let keep = |read: &PendingRead| match read.origin {
-            ReadOrigin::Client(id) | ReadOrigin::Weak(id) => !requests.contains(&id),
-            ReadOrigin::Replica | ReadOrigin::Peer(..) => true,
-        };
-        self.gathering.retain(keep);
-        self.asked.values_mut().for_each(|batch| batch.reads.retain(keep));
-        self.waiting.retain(|_, ReadBatch { reads, .. }| {
-            reads.retain(keep);
-            !reads.is_empty()
-        });
+        self.take(|read| matches!(read.origin, ReadOrigin::Client(id) if requests.contains(&id)));
+    }
+}
+
+impl ReadBatch {
+    const fn is_needed(&self) -> bool {
+        self.refresh || !self.reads.is_empty()
     }
 }
 
@@ -161,10 +196,10 @@ mod tests {
         let question = reads.start_batch(Time(7));
         assert!(!reads.any_gathered());
         reads.on_read_at(question, Index(5));
-        assert_eq!(reads.ready(Index(4)), []);
+        assert_eq!(reads.ready(Time(9), Index(4)), []);
         assert_eq!(reads.confirmed(), None, "the index is known, and not applied");
-        assert_eq!(reads.ready(Index(5)), [read(1), read(2)]);
-        assert_eq!(reads.confirmed(), Some(Time(7)));
+        assert_eq!(reads.ready(Time(9), Index(5)), [read(1), read(2)]);
+        assert_eq!(reads.confirmed(), Some(Round { number: 1, requested: Time(7) }));
     }
 
     #[test]
@@ -176,32 +211,41 @@ mod tests {
         let again = reads.start_batch(Time(7));
         assert_ne!(rejected, again);
         reads.on_read_at(rejected, Index(1));
-        assert_eq!(reads.ready(Index(9)), [], "the late answer is to a question of the past");
+        assert_eq!(
+            reads.ready(Time(9), Index(9)),
+            [],
+            "the late answer is to a question of the past"
+        );
         reads.on_read_at(again, Index(2));
-        assert_eq!(reads.ready(Index(9)), [read(1)]);
+        assert_eq!(reads.ready(Time(9), Index(9)), [read(1)]);
     }
 
     #[test]
-    fn weak_reads_are_taken_out_wherever_they_wait() {
-        let weak = |id| PendingRead { origin: ReadOrigin::Weak(RequestId(id)), ..read(id) };
+    fn a_refresh_is_repeated_until_it_confirms_the_state() {
         let mut reads = Reads::default();
-        for id in 1..4 {
-            reads.gather(read(10 * id));
-            reads.gather(weak(id));
-            if id < 3 {
-                let question = reads.start_batch(Time(7));
-                (id < 2).then(|| reads.on_read_at(question, Index(5)));
-            }
+        reads.refresh();
+        let refused = reads.start_batch(Time(7));
+        reads.on_refused(refused);
+        assert!(reads.any_gathered());
+        let again = reads.start_batch(Time(8));
+        reads.on_read_at(again, Index(5));
+        reads.forget(&BTreeSet::new());
+        assert_eq!(reads.expected_round(Time(11)), Duration::from_nanos(3));
+        assert_eq!(reads.ready(Time(12), Index(5)), []);
+        assert_eq!(reads.confirmed(), Some(Round { number: 2, requested: Time(8) }));
+        assert_eq!(reads.expected_round(Time(20)), Duration::from_nanos(4));
+        assert!(!reads.any());
+    }
+
+    #[test]
+    fn a_replica_that_applies_nothing_remembers_few_refreshes() {
+        let mut reads = Reads::default();
+        for index in 1..=2 * REFRESHES_MAX as u64 {
+            reads.refresh();
+            let id = reads.start_batch(Time(index));
+            reads.on_read_at(id, Index(index));
         }
-        let is_weak = |read: &PendingRead| matches!(read.origin, ReadOrigin::Weak(_));
-        let mut taken = reads.take(is_weak);
-        taken.sort_by_key(|read| match read.origin {
-            ReadOrigin::Weak(RequestId(id)) => id,
-            _ => 0,
-        });
-        assert_eq!(taken, [weak(1), weak(2), weak(3)]);
-        assert_eq!(reads.ready(Index(5)), [read(10)]);
-        assert!(reads.take(is_weak).is_empty() && reads.any_gathered());
+        assert_eq!(reads.waiting.len(), REFRESHES_MAX);
     }
 
     #[test]
@@ -211,6 +255,6 @@ mod tests {
         let question = reads.start_batch(Time(7));
         reads.forget(&BTreeSet::from([RequestId(1)]));
         reads.on_read_at(question, Index(1));
-        assert_eq!(reads.ready(Index(1)), []);
+        assert_eq!(reads.ready(Time(9), Index(1)), []);
     }
 }

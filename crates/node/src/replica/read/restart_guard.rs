@@ -1,4 +1,4 @@
-//! Keeps serializable reads from going back in time after a restart.
+//! Keeps weak reads from going back in time after a restart.
 //!
 //! A node restarts from its checkpoint and applies its log up to the commit index recorded there. That index lags
 //! behind, and an applied entry need not be on the node's own disk, so the node may have applied less than before it
@@ -21,28 +21,23 @@ pub(crate) enum RestartGuard {
     Waiting {
         /// The end of the wait.
         until: Time,
-        /// Whether the commit index was requested.
-        asked: bool,
     },
     /// The wait timed out.
-    TimedOut {
-        /// Whether the commit index was requested.
-        asked: bool,
-    },
+    TimedOut,
     /// The replica has caught up.
     CaughtUp,
 }
 
 impl RestartGuard {
     pub(crate) fn new(group_time: Time, patience: Duration) -> Self {
-        let waits = Self::Waiting { until: group_time + patience * WAIT_ELECTIONS, asked: false };
+        let waits = Self::Waiting { until: group_time + patience * WAIT_ELECTIONS };
         base::mutant!(StaleReadAfterRestart, waits, Self::CaughtUp)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Time> {
         match self {
-            Self::Waiting { until, .. } => Some(*until),
-            Self::TimedOut { .. } | Self::CaughtUp => None,
+            Self::Waiting { until } => Some(*until),
+            Self::TimedOut | Self::CaughtUp => None,
         }
     }
 }

@@ -64,9 +64,9 @@ impl Keyspaces for KeyspacesService {
     async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let level = if request.get_ref().serializable {
-            Consistency::Serializable
+            Consistency::EVENTUAL
         } else {
-            Consistency::Linearizable
+            Consistency::LINEARIZABLE
         };
         self.respond(&call, call.read(StateQuery::Keyspaces).with(level)).await
     }
@@ -93,7 +93,7 @@ impl KeyspacesService {
             return Err(mismatch());
         };
         // This node has applied the change. If it needed a leader now, a change that is done could look failed.
-        let drained = call.read(StateQuery::Drained).with(Consistency::Serializable);
+        let drained = call.read(StateQuery::Drained).with(Consistency::EVENTUAL);
         let event::Response::Drained(drained) = self.dispatcher.request(drained).await?.0 else {
             return Err(mismatch());
         };

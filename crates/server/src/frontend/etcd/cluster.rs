@@ -59,8 +59,7 @@ impl Cluster for ClusterService {
         request: Request<wire::MemberListRequest>,
     ) -> Result<Response<wire::MemberListResponse>, Status> {
         let linearizable = request.get_ref().linearizable;
-        let level =
-            if linearizable { Consistency::Linearizable } else { Consistency::Serializable };
+        let level = if linearizable { Consistency::LINEARIZABLE } else { Consistency::EVENTUAL };
         let call = call_of(&request)?;
         let members = call.read(StateQuery::Members).with(level);
         let (response, header) = self.dispatcher.request(members).await?;

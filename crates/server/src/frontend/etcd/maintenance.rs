@@ -163,7 +163,7 @@ impl MaintenanceService {
     ) -> Result<(HashOfKv, Header), Status> {
         let hash = call.read(Query::HashKv(revision));
         let (etcd::Response { revision, result }, header) =
-            self.dispatcher.etcd(hash.with(Consistency::Serializable)).await?;
+            self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await?;
         let OpResult::HashKv { hash, at, compacted } = result.map_err(|why| refusal(why.into()))?
         else {
             return Err(mismatch());

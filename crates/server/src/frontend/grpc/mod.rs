@@ -1,6 +1,7 @@
 //! The gRPC protocol: headers, frames, deadlines and status. Knows no service.
 
 pub(crate) mod body;
+pub(crate) mod consistency;
 pub(crate) mod content;
 pub(crate) mod deadline;
 pub(crate) mod frame;

@@ -12,6 +12,7 @@ use crate::config::bounds::CALL_BYTES;
 use crate::frontend::etcd::kv::leases;
 use crate::frontend::etcd::lease::wrong_keyspace_error;
 use crate::frontend::etcd::watch;
+use crate::frontend::grpc::consistency::ConsistencyMetadata;
 use crate::frontend::grpc::content;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::MessageRules;
@@ -289,24 +290,28 @@ impl Connection {
         };
         let parsed = call.numbered(headers).and_then(|call| {
             let rules = MessageRules::of(headers, share.message_bytes_max)?;
-            Ok((call.until(deadline::deadline(headers)?), rules))
+            let cluster = || self.shared.dispatcher.header().cluster_id;
+            let consistency = ConsistencyMetadata::of(headers, cluster, call.keyspace)?;
+            Ok((call.until(deadline::deadline(headers)?), rules, consistency))
         });
-        let (call, rules) = match parsed {
+        let (call, rules, consistency) = match parsed {
             Ok(parsed) => parsed,
             Err(why) => return self.refuse_unread(path, respond, &why),
         };
+        let overhead = CALL_BYTES + consistency.as_ref().map_or(0, |it| it.bytes());
         let unary = UnaryCall {
             method,
             call,
             respond,
             leases: Vec::new(),
             wants_leader: leader::is_wanted(headers),
+            consistency,
             charge: share.calls.nothing(),
             share,
             large: None,
             record: None,
         };
-        self.read(unary, MessageReader::new(body, rules, CALL_BYTES), context);
+        self.read(unary, MessageReader::new(body, rules, overhead), context);
     }
 
     /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
@@ -382,7 +387,7 @@ impl Connection {
         };
         let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((unary.method.decode_request(&unary.call, message, &mut unary.charge)?, bytes))
+            Ok((unary.decode_request(message)?, bytes))
         });
         match request {
             Err(why) => {
@@ -477,12 +482,18 @@ impl Connection {
     }
 
     fn respond(&mut self, mut unary: UnaryCall, arrived: LaneResponse) {
-        let LaneResponse { term, response } = arrived;
+        let term = arrived.term();
+        let LaneResponse { served, response } = arrived;
         // The lane has the call's deadline too, and may notice it first.
         if matches!(response, node::event::Response::Error(_))
             && deadline::has_passed(unary.call.deadline)
         {
             return self.refuse(unary, &deadline::exceeded());
+        }
+        if let Some((consistency, served)) = unary.consistency.as_mut().zip(served)
+            && let Some(level) = consistency.on_served(&served)
+        {
+            self.shared.dispatcher.metrics().counted.served(level);
         }
         let header = self.shared.dispatcher.header_in(term);
         if self.buffer.capacity() == 0 {

@@ -3,6 +3,7 @@
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::{Authenticated, Call};
 use crate::config::bounds::TRANSFER_TIMEOUT;
+use crate::frontend::grpc::consistency::ConsistencyMetadata;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
 use crate::frontend::grpc::lists;
@@ -56,31 +57,6 @@ impl Method {
             Self::Txn => "Txn",
         }
     }
-
-    /// Decodes the message into a request for the lane. `charge` grows if that costs much more than the message.
-    pub(super) fn decode_request(
-        self,
-        call: &Call,
-        message: Bytes,
-        charge: &mut Charge,
-    ) -> Result<Authenticated<Request>, Status> {
-        let ask = match self {
-            Self::Range => etcd_api::range(decoded(message)?).map(in_parts),
-            Self::Put => etcd_api::put(decoded(message)?),
-            Self::DeleteRange => etcd_api::delete_range(decoded(message)?),
-            Self::Txn => {
-                let operations = lists::of_txn(&message)?.saturating_sub(FREE_OPERATIONS);
-                charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
-                etcd_api::txn(decoded(message)?)
-            }
-        };
-        let request = call.kv(ask?);
-        // The lane counts these bytes towards its own limit.
-        if let Body::Write(command) = &request.body {
-            charge.try_resize(charge.bytes() + command.copied_bytes())?;
-        }
-        Ok(request)
-    }
 }
 
 /// Allows a large range to be read and sent in parts.
@@ -100,6 +76,7 @@ pub(super) struct UnaryCall {
     /// The leases that its puts refer to.
     pub(super) leases: Vec<i64>,
     pub(super) wants_leader: bool,
+    pub(super) consistency: Option<Box<ConsistencyMetadata>>,
     pub(super) share: Arc<Share>,
     /// For the call, its message and a small response.
     pub(super) charge: Charge,
@@ -110,10 +87,41 @@ pub(super) struct UnaryCall {
 }
 
 impl UnaryCall {
+    /// Decodes the message into a request for the lane. The charge grows if that costs much more than the message.
+    pub(super) fn decode_request(
+        &mut self,
+        message: Bytes,
+    ) -> Result<Authenticated<Request>, Status> {
+        let Self { method, call, charge, consistency, .. } = self;
+        let mut ask = match method {
+            Method::Range => etcd_api::range(decoded(message)?).map(in_parts),
+            Method::Put => etcd_api::put(decoded(message)?),
+            Method::DeleteRange => etcd_api::delete_range(decoded(message)?),
+            Method::Txn => {
+                let operations = lists::of_txn(&message)?.saturating_sub(FREE_OPERATIONS);
+                charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
+                etcd_api::txn(decoded(message)?)
+            }
+        }?;
+        if let Some(levels) = consistency.as_ref().and_then(|it| it.levels) {
+            ask = ask.with(levels)?;
+        }
+        let mut request = call.kv(ask);
+        if let Some(seen) = consistency.as_mut().and_then(|it| it.on_request(&request)) {
+            request = request.in_session(seen);
+        }
+        // The lane counts these bytes towards its own limit.
+        if let Body::Write(command) = &request.body {
+            charge.try_resize(charge.bytes() + command.copied_bytes())?;
+        }
+        Ok(request)
+    }
+
     /// Sends the response headers.
     pub(super) fn begin(&mut self) -> Result<SendStream<Bytes>, h2::Error> {
         let mut head = trailers::head();
         self.call.echo_number(head.headers_mut());
+        self.consistency.iter().for_each(|it| it.write(head.headers_mut()));
         self.respond.send_response(head, false)
     }
 

@@ -142,10 +142,7 @@ impl SharedClientState {
         }
         let query = generate::query(&mut self.prng, self.params.keys, self.known);
         let weak = self.prng.chance(1, 3);
-        Operation::Read(
-            query,
-            if weak { Consistency::Serializable } else { Consistency::Linearizable },
-        )
+        Operation::Read(query, if weak { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE })
     }
 }
 

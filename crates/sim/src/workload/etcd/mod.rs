@@ -89,7 +89,7 @@ impl Workload for EtcdWorkload {
 
     fn on_observed(&mut self, observed: &Observed, world: &mut World) {
         match observed {
-            Observed::Response { id, response, remembers } => {
+            Observed::Response { id, response, remembers, .. } => {
                 self.on_response(*id, response, *remembers, world)
             }
             Observed::Watch { key, event } => {

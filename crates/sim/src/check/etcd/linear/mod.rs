@@ -258,7 +258,7 @@ fn matches_request(op: &Op, done: &AppliedCommand) -> bool {
 }
 
 const fn weak(op: &Op) -> bool {
-    matches!(op.what, Operation::Read(_, Consistency::Serializable))
+    matches!(op.what, Operation::Read(_, Consistency::EVENTUAL))
 }
 
 #[cfg(test)]
@@ -304,7 +304,7 @@ mod tests {
         let step = &replay.steps[place];
         let reply = replay.model.read(step.revision, &step.unversioned, &query(old));
         op(
-            Operation::Read(query(old), Consistency::Linearizable),
+            Operation::Read(query(old), Consistency::LINEARIZABLE),
             from,
             to,
             Response::Service(ServiceResponse::Etcd(reply)),
@@ -318,7 +318,7 @@ mod tests {
 
     fn weak(mut op: Op) -> Op {
         if let Operation::Read(_, level) = &mut op.what {
-            *level = Consistency::Serializable;
+            *level = Consistency::EVENTUAL;
         }
         op
     }

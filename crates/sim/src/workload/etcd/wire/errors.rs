@@ -84,6 +84,9 @@ impl LaneError {
 /// Converts an error status into an outcome. The checkers need the revision and the error's numeric details, which
 /// the text lacks, so these come from the lane's error.
 pub(super) fn read(status: &Status, lane_error: LaneError) -> Read<Outcome> {
+    if *status == Status::CONSISTENCY_NOT_MET {
+        return Ok(Outcome::Failed(Unavailable::ConsistencyNotMet.into()));
+    }
     let text = status.text.strip_prefix("etcdserver: ");
     let known = TEXTS.iter().find(|(known, _)| text == Some(known));
     let Some((_, meaning)) = known else {

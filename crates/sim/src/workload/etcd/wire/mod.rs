@@ -51,7 +51,7 @@ pub(crate) fn translate_request(
             read(query.clone().into()).with(*level)
         }
         Operation::Read(query, level) => {
-            let serializable = *level == Consistency::Serializable;
+            let serializable = *level == Consistency::EVENTUAL;
             let ask = match query {
                 Query::Range(it) => kv::range(codec.transmit(requests::range(it, serializable))),
                 Query::Txn(it) => kv::txn(codec.transmit(requests::txn(it, serializable))),
@@ -82,7 +82,7 @@ const fn request(body: Body) -> Request {
 /// Whether etcd's API cannot express the query: its transactions with compares are always linearizable.
 fn is_etcd_extension(query: &Query, level: Consistency) -> bool {
     let compares = matches!(query, Query::Txn(txn) if !txn.compare.is_empty());
-    compares && level == Consistency::Serializable
+    compares && level == Consistency::EVENTUAL
 }
 
 fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> {

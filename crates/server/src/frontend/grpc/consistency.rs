@@ -1,0 +1,91 @@
+//! The metadata by which a call names its consistency levels and carries its session (docs/consistency.md).
+
+use api::etcd::error::Status;
+use base::consistency::{Consistency, ConsistencyError, Level, Positions, SessionToken};
+use base::{ClusterId, KeyspaceId};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use node::event::{Body, Request, Served};
+use proto::metadata;
+use std::sync::Arc;
+
+const CONSISTENCY: HeaderName = HeaderName::from_static(metadata::CONSISTENCY);
+const AGE: HeaderName = HeaderName::from_static(metadata::AGE);
+const SESSION: HeaderName = HeaderName::from_static(metadata::SESSION);
+
+/// What a call's metadata asks for, and what its response is to say about that.
+#[derive(Debug)]
+pub(crate) struct ConsistencyMetadata {
+    /// The levels that the call names; once it is a request, those of the read.
+    pub(crate) levels: Option<Consistency>,
+    session: Option<SessionToken>,
+    /// The level that was served, and the age of the data in milliseconds.
+    served: Option<(Level, Option<u32>)>,
+}
+
+impl ConsistencyMetadata {
+    /// Reads the metadata of a call about `keyspace`. `None` if it has neither key.
+    pub(crate) fn of(
+        headers: &HeaderMap,
+        cluster: impl FnOnce() -> ClusterId,
+        keyspace: KeyspaceId,
+    ) -> Result<Option<Box<Self>>, Status> {
+        let (lists, tokens) = (headers.get_all(CONSISTENCY), headers.get_all(SESSION));
+        let (has_levels, has_session) =
+            (lists.iter().next().is_some(), tokens.iter().next().is_some());
+        if !has_levels && !has_session {
+            return Ok(None);
+        }
+        // HTTP allows a list to come in several values.
+        let lists: Vec<_> = lists.iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
+        let levels = has_levels.then(|| lists.join(",").parse()).transpose()?;
+        let mut session =
+            SessionToken { cluster: cluster(), keyspace, positions: Positions::default() };
+        for text in tokens.iter().filter(|it| !it.is_empty()) {
+            let token: SessionToken = text.to_str().or(Err(ConsistencyError::BadToken))?.parse()?;
+            if (token.cluster, token.keyspace) != (session.cluster, keyspace) {
+                return Err(Status::SESSION_FOREIGN);
+            }
+            session.positions.merge(&token.positions);
+        }
+        Ok(Some(Box::new(Self { levels, session: has_session.then_some(session), served: None })))
+    }
+
+    /// The memory of the session's positions, which the call and its request each hold.
+    pub(crate) fn bytes(&self) -> usize {
+        self.session.as_ref().map_or(0, |token| 2 * token.positions.bytes())
+    }
+
+    /// Notes the request that the call has become. Returns the positions of its session if the request needs them.
+    pub(crate) fn on_request(&mut self, request: &Request) -> Option<Arc<Positions>> {
+        let is_read = matches!(request.body, Body::Read(_));
+        self.levels = self.levels.and(is_read.then_some(request.consistency));
+        let session = self.session.as_ref().filter(|_| request.consistency.is_weak());
+        session.map(|token| Arc::new(token.positions.clone()))
+    }
+
+    /// Notes where the request was served. Returns the level if the call has named any.
+    pub(crate) fn on_served(&mut self, served: &Served) -> Option<Level> {
+        self.session.iter_mut().for_each(|token| served.advance(&mut token.positions));
+        let level = self.levels?.best(served.freshness)?;
+        self.served = Some((level, served.freshness.age_ms));
+        Some(level)
+    }
+
+    /// Adds the metadata of the response.
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+        let mut insert = |name, text: String, changes| {
+            if let Ok(mut value) = HeaderValue::try_from(text) {
+                // Keeps values that differ from call to call out of HPACK's table.
+                value.set_sensitive(changes);
+                headers.insert(name, value);
+            }
+        };
+        if let Some((level, age_ms)) = self.served {
+            insert(CONSISTENCY, level.to_string(), false);
+            insert(AGE, age_ms.map_or_else(|| "unknown".into(), |ms| ms.to_string()), true);
+        }
+        if let Some(token) = &self.session {
+            insert(SESSION, token.to_string(), true);
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! Sessions that write a few keys of a sharded keyspace and read them at every consistency level. Each call goes to a
+//! random node and carries the session's token. After healing, every node must serve every level again.
+
+use super::pending::{Pending, Sent};
+use super::{Driver, Workload, generate};
+use crate::check::consistency::{self, Access, KeyState, SessionCall};
+use crate::record::history::etcd_result;
+use crate::record::{Violation, name};
+use crate::world::{Message, Observed, World};
+use base::consistency::{Choice, Consistency, Level, Positions};
+use base::prng::Prng;
+use base::{GroupId, Index, KeyspaceId};
+use core::ops::Range;
+use core::time::Duration;
+use etcd::{Command, KeyRange, KeyValue, OpResult, Put, Query, RangeQuery};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::{BadRequest, RequestError};
+use node::event::{Body, Request, Response, Served, StateQuery};
+use std::sync::Arc;
+
+const NAME: &str = "levels";
+const SESSIONS: usize = 8;
+const KEYS: u64 = 6;
+
+/// The deadline of the final reads, in election timeouts.
+const ELECTIONS_MAX: u32 = 200;
+
+/// What was asked.
+#[derive(Clone, Debug)]
+enum Asked {
+    /// To create the keyspace, or for its shards.
+    Keyspace,
+    /// The call at this place of the history, about these keys.
+    Call(usize, Range<u64>),
+    /// A session read with a token from the future.
+    Forged,
+}
+
+/// The timer of a session's next call.
+struct SessionDue(usize);
+
+/// The workload of the theme `consistency`.
+#[derive(Debug)]
+pub(crate) struct ConsistencyWorkload {
+    prng: Prng,
+    /// The faults are hand-written: every node holds every shard, and reads use only `menu`.
+    is_scenario: bool,
+    /// Each level alone, and one list.
+    menu: Vec<Consistency>,
+    /// The shards, once the keyspace exists.
+    groups: Vec<GroupId>,
+    tokens: [Positions; SESSIONS],
+    pending: Pending<Asked>,
+    history: Vec<SessionCall>,
+    /// After the fault phase: the reads that must still succeed, each at its node.
+    last_reads: Option<Vec<(usize, Consistency)>>,
+}
+
+impl Workload for ConsistencyWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(SessionDue(session)) = message.get() {
+            self.on_timer(*session, world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, served, .. } => {
+                let Some(Sent { node, actor, kind, .. }) = self.pending.take(*id) else { return };
+                if !self.on_response(actor, &kind, (served.as_ref(), response), world) {
+                    let what =
+                        format!("{}, asked for {kind:?}: {served:?}, {response:?}", name(node));
+                    world.violations.push(Violation::new("consistency", what));
+                }
+                self.schedule_next(actor, world);
+            }
+            Observed::Down { node } => {
+                for sent in self.pending.take_lost(*node) {
+                    self.schedule_next(sent.actor, world);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.last_reads = Some(Vec::new());
+    }
+
+    fn verify(&mut self, driver: &mut Driver) {
+        if self.groups.is_empty() {
+            return;
+        }
+        let at_each = |node| self.menu.iter().map(move |levels| (node, *levels));
+        self.last_reads = Some(driver.world.up().into_iter().flat_map(at_each).collect());
+        driver.world.set_timer(Duration::ZERO, SessionDue(0));
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, _| it.last_reads.iter().all(Vec::is_empty)) {
+            let what = format!("the healed cluster does not serve {:?}", self.last_reads);
+            driver.world.violations.push(Violation::new("consistency", what));
+        }
+    }
+
+    fn check_history(&mut self, driver: &mut Driver) {
+        driver.world.violations.extend(consistency::check(&self.history));
+    }
+
+    fn report(&mut self, driver: &mut Driver) {
+        driver.findings.session_calls = core::mem::take(&mut self.history);
+    }
+}
+
+impl ConsistencyWorkload {
+    pub(crate) fn new(mut prng: Prng, is_scenario: bool, world: &mut World) -> Self {
+        let election = world.params.election;
+        (0..SESSIONS).for_each(|session| world.set_timer(election, SessionDue(session)));
+        let (bound, limit) = if is_scenario {
+            (Duration::from_millis(500), Duration::from_millis(50))
+        } else {
+            (prng.span(election / 20, election * 2), prng.span(election / 50, election))
+        };
+        let levels = [Level::Linearizable, Level::Session, Level::bounded(bound), Level::Eventual];
+        let list = [
+            Level::Linearizable.within(limit),
+            Level::Session.within(limit / 2),
+            Level::Eventual.into(),
+        ];
+        let menu =
+            levels.map(Consistency::only).into_iter().chain(Consistency::list(&list)).collect();
+        let (groups, tokens, pending, history) = Default::default();
+        Self { prng, is_scenario, menu, groups, tokens, pending, history, last_reads: None }
+    }
+
+    fn schedule_next(&mut self, session: usize, world: &mut World) {
+        // A call that follows a write at once finds the replicas that are behind.
+        let longest = world.params.election / if self.prng.chance(1, 2) { 1_000 } else { 3 };
+        world.set_timer(self.prng.span(Duration::ZERO, longest), SessionDue(session));
+    }
+
+    fn on_timer(&mut self, session: usize, world: &mut World) {
+        let is_over = self.last_reads.as_ref().is_some_and(|it| session > 0 || it.is_empty());
+        if is_over || self.pending.has(session) {
+            return;
+        }
+        let last_read = self.last_reads.as_ref().and_then(|it| it.last().copied());
+        let node = last_read.map(|(node, _)| node).or_else(|| self.prng.pick(&world.up()).copied());
+        let Some(node) = node.filter(|_| session == 0 || !self.groups.is_empty()) else {
+            return self.schedule_next(session, world);
+        };
+        let request = match last_read {
+            _ if self.groups.is_empty() => (Asked::Keyspace, self.create(world)),
+            Some((_, levels)) => self.read(session, node, levels, 0..KEYS, world),
+            None => self.next(session, node, world),
+        };
+        if !self.pending.send(session, node, request, world) {
+            self.schedule_next(session, world);
+        }
+    }
+
+    fn create(&mut self, world: &World) -> Request {
+        // The keyspace may exist already, if a response was lost.
+        if self.prng.chance(1, 2) {
+            return generate::of_cluster(Body::Read(StateQuery::Keyspaces));
+        }
+        // If members can leave, the remaining nodes must be able to hold all replicas.
+        let most = (world.size() as u64 - u64::from(world.params.changes_members())).min(3);
+        let fewer = !self.is_scenario && self.prng.chance(1, 4);
+        generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
+            name: NAME.into(),
+            service: ServiceKind::Etcd,
+            shards: self.prng.between(1, 3) as usize,
+            replicas: Some(if fewer { self.prng.between(1, most) } else { most } as usize),
+            partition: Partition::default(),
+            protocol: Some(world.params.protocol),
+        })))
+    }
+
+    fn next(&mut self, session: usize, node: usize, world: &mut World) -> (Asked, Request) {
+        let key = self.prng.below(KEYS);
+        let keys = if self.prng.chance(1, 2) { 0..KEYS } else { key..key + 1 };
+        match self.prng.below(40) {
+            0 => {
+                let mut future = Positions::default();
+                self.groups.iter().for_each(|group| future.advance(*group, Index(1 << 40)));
+                let read = range(&keys).with(Consistency::SESSION);
+                (Asked::Forged, Request { session: Some(Arc::new(future)), ..read })
+            }
+            1..=10 => {
+                let place = self.record(session, node, Access::Write(key), world);
+                let (name, value) = (key.to_string().into(), Some(place.to_string().into()));
+                let put = Put { key: name, value, lease: Some(0), want_previous: true };
+                (Asked::Call(place, key..key + 1), request(Body::Write(Command::Put(put).into())))
+            }
+            11..=20 if !self.is_scenario => {
+                let levels = self.any_list(world.params.election);
+                self.read(session, node, levels, keys, world)
+            }
+            _ => {
+                let levels = self.prng.pick(&self.menu).copied().unwrap_or_default();
+                self.read(session, node, levels, keys, world)
+            }
+        }
+    }
+
+    /// Some of the levels, with any bound and limits.
+    fn any_list(&mut self, election: Duration) -> Consistency {
+        let bounded = Level::bounded(self.prng.span(Duration::ZERO, election));
+        let mut levels = [Level::Linearizable, Level::Session, bounded, Level::Eventual];
+        levels.swap(1, self.prng.between(1, 2) as usize);
+        let mut choose = |level: Level| {
+            let limit = self.prng.span(Duration::ZERO, election / 4);
+            self.prng.chance(1, 2).then(|| level.within(limit))
+        };
+        let choices: Vec<Choice> = levels.into_iter().filter_map(&mut choose).collect();
+        Consistency::list(&choices).unwrap_or(Consistency::SESSION)
+    }
+
+    fn read(
+        &mut self,
+        session: usize,
+        node: usize,
+        asked: Consistency,
+        keys: Range<u64>,
+        world: &mut World,
+    ) -> (Asked, Request) {
+        let place = self.record(session, node, Access::Read { asked, served: None }, world);
+        let token = self.tokens.get(session).filter(|_| !self.prng.chance(1, 30));
+        let token = token.cloned().unwrap_or(Positions::OVERFLOWED);
+        let read = Request { session: Some(Arc::new(token)), ..range(&keys).with(asked) };
+        (Asked::Call(place, keys), read)
+    }
+
+    /// Adds a call to the history and returns its place.
+    fn record(&mut self, session: usize, node: usize, access: Access, world: &mut World) -> usize {
+        let (began, seen) = (world.at(), Vec::new());
+        self.history.push(SessionCall { session, node, began, ended: None, access, seen });
+        self.history.len() - 1
+    }
+
+    /// Records a response. Returns whether it is one that the request may get.
+    fn on_response(
+        &mut self,
+        session: usize,
+        asked: &Asked,
+        (served, response): (Option<&Served>, &Response),
+        world: &mut World,
+    ) -> bool {
+        let is_transient = matches!(
+            response,
+            Response::Error(RequestError::Unavailable(_) | RequestError::Unknown(_))
+        );
+        let (place, keys) = match asked {
+            Asked::Call(place, keys) => (*place, keys.clone()),
+            Asked::Forged => {
+                return is_transient
+                    || *response == Response::Error(BadRequest::SessionFromFuture.into());
+            }
+            Asked::Keyspace => {
+                if let Response::Keyspaces(all) = response {
+                    let shards = all.iter().filter(|it| it.name == NAME).flat_map(|it| &it.shards);
+                    self.groups = shards.map(|shard| shard.group).collect();
+                }
+                return true;
+            }
+        };
+        let Some(call) = self.history.get_mut(place) else { return false };
+        call.ended = Some(world.at());
+        let (Some(position), etcd_result!(Ok(result))) = (served, response) else {
+            return is_transient;
+        };
+        self.tokens.get_mut(session).into_iter().for_each(|token| position.advance(token));
+        match (&mut call.access, result) {
+            (Access::Write(key), OpResult::Put { previous }) => {
+                let version = previous.as_ref().map_or(1, |it| it.version + 1);
+                call.seen.push(KeyState { key: *key, version, writer: Some(place) });
+                true
+            }
+            (Access::Read { asked, served }, OpResult::Range(found)) => {
+                call.seen = keys.map(|key| key_state(key, &found.kvs)).collect();
+                *served = asked.best(position.freshness).map(|it| (it, position.freshness.age_ms));
+                world.counts.weak_reads += u64::from(!position.freshness.linearizable);
+                if let Some(last_reads) = &mut self.last_reads {
+                    last_reads.pop_if(|last| *last == (call.node, *asked));
+                }
+                served.is_some()
+            }
+            _ => false,
+        }
+    }
+}
+
+fn request(body: Body) -> Request {
+    generate::request(KeyspaceId::named(NAME), body)
+}
+
+/// A read of one key, or of all.
+fn range(keys: &Range<u64>) -> Request {
+    let range = if keys.end - keys.start == 1 {
+        KeyRange::One(keys.start.to_string().into())
+    } else {
+        generate::everything()
+    };
+    request(Body::Read(Query::Range(RangeQuery::of(range)).into()))
+}
+
+fn key_state(key: u64, found: &[KeyValue]) -> KeyState {
+    let found = found.iter().find(|it| it.key == key.to_string());
+    let writer = found.and_then(|it| core::str::from_utf8(&it.value).ok()?.parse().ok());
+    KeyState { key, version: found.map_or(0, |it| it.version), writer }
+}

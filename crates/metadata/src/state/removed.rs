@@ -39,8 +39,8 @@ impl Keyspaces {
         }
     }
 
-    /// Unassigns a removed node. Where it was about to replace another holder, that holder stays, because it has the
-    /// data.
+    /// Unassigns a removed node. Where it was about to replace another holder, the oldest such holder stays. Even one
+    /// that an unfinished move has added may have the data and vote already.
     pub(super) fn on_removed(
         &mut self,
         index: Index,
@@ -52,10 +52,9 @@ impl Keyspaces {
         self.on_left(index, node);
         let shards = self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards);
         for (shard, wanted) in shards.zip(wanted) {
-            let Shard { nodes, holders, settled, .. } = shard;
-            for Holder { node: id, since } in holders {
-                let whole = *since <= *settled && *id != node && is_member(*id);
-                if nodes.len() < wanted && whole && !nodes.contains(id) {
+            let Shard { nodes, holders, .. } = shard;
+            for Holder { node: id, .. } in holders {
+                if nodes.len() < wanted && *id != node && is_member(*id) && !nodes.contains(id) {
                     nodes.push(*id);
                 }
             }
@@ -94,5 +93,16 @@ mod tests {
         all.on_settled(Index(8), GROUP, Index(7));
         all.on_removed(Index(9), NodeId(3), |_| true);
         assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2]), "nobody else has it");
+    }
+
+    /// The shard once dropped a voter for a replacement that no longer existed, and had a copy less.
+    #[test]
+    fn a_holder_from_an_unfinished_move_stays_too() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 2, 4]);
+        all.on_removed(Index(7), NodeId(3), |_| true);
+        assign(&mut all, 8, &[1, 2, 5]);
+        all.on_removed(Index(9), NodeId(5), |id| id != NodeId(3));
+        assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2, 4]));
     }
 }

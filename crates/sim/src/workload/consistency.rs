@@ -1,9 +1,10 @@
-//! Sessions that write a few keys of a sharded keyspace and read them at every consistency level. Each call goes to a
-//! random node and carries the session's token. After healing, every node must serve every level again.
+//! Sessions that write a few keys of a sharded keyspace and read them at every consistency level. Most calls go to a
+//! random node, with the session's token. After healing, every node must serve every level again.
 
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload, generate};
 use crate::check::consistency::{self, Access, KeyState, SessionCall};
+use crate::hardware::host::local;
 use crate::record::history::etcd_result;
 use crate::record::{Violation, name};
 use crate::world::{Message, Observed, World};
@@ -19,8 +20,13 @@ use node::event::{Body, Request, Response, Served, StateQuery};
 use std::sync::Arc;
 
 const NAME: &str = "levels";
-const SESSIONS: usize = 8;
+/// The last three sessions each stay at one node, so that they also meet one that is far behind.
+const SESSIONS: usize = 9;
+const MOVING: usize = 6;
 const KEYS: u64 = 6;
+
+/// How long a call waits in a scenario. Sessions that wait at a node which is cut off make no other calls.
+const SCENARIO_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The deadline of the final reads, in election timeouts.
 const ELECTIONS_MAX: u32 = 200;
@@ -143,16 +149,29 @@ impl ConsistencyWorkload {
             return;
         }
         let last_read = self.last_reads.as_ref().and_then(|it| it.last().copied());
-        let node = last_read.map(|(node, _)| node).or_else(|| self.prng.pick(&world.up()).copied());
+        let node = match last_read {
+            Some((node, _)) => Some(node),
+            None if session >= MOVING => Some(session % world.size()),
+            None => self.prng.pick(&world.up()).copied(),
+        };
         let Some(node) = node.filter(|_| session == 0 || !self.groups.is_empty()) else {
             return self.schedule_next(session, world);
         };
-        let request = match last_read {
+        let (asked, mut request) = match last_read {
             _ if self.groups.is_empty() => (Asked::Keyspace, self.create(world)),
             Some((_, levels)) => self.read(session, node, levels, 0..KEYS, world),
             None => self.next(session, node, world),
         };
-        if !self.pending.send(session, node, request, world) {
+        if self.is_scenario || last_read.is_none() && self.prng.chance(1, 2) {
+            let election = world.params.election;
+            let timeout = if self.is_scenario {
+                SCENARIO_TIMEOUT
+            } else {
+                self.prng.span(election / 10, election)
+            };
+            request.deadline = local(world.now(), world.host(node)) + timeout;
+        }
+        if !self.pending.send(session, node, (asked, request), world) {
             self.schedule_next(session, world);
         }
     }

@@ -28,8 +28,8 @@ func TestAClientMayCallTheServerWhatItLikes(t *testing.T) {
 		}
 	}
 	_, err := c.client(c.endpoints).AuthEnable(ctx)
-	if err == nil || !strings.Contains(err.Error(), "AuthEnable") {
-		t.Errorf("a call that is not there: %v", err)
+	if err == nil || !strings.Contains(err.Error(), "root user does not exist") {
+		t.Errorf("a call that is refused: %v", err)
 	}
 }
 

@@ -77,6 +77,15 @@ impl Endpoints {
         self.slots.get(number % self.slots.len().max(1))
     }
 
+    /// The URL by which to reach a discovered member. A client that was configured for TLS uses none without it.
+    pub(crate) fn choose_url<'a>(&self, urls: &'a [String]) -> Option<&'a String> {
+        let has_tls = |name: &str| {
+            name.split_once("://").map_or(self.transport.secure, |(scheme, _)| scheme == "https")
+        };
+        let is_secure = self.slots.iter().any(|slot| has_tls(&slot.name));
+        urls.iter().find(|url| has_tls(url) == is_secure)
+    }
+
     /// The member at `url`; `None` if the URL is unusable.
     pub(crate) fn at(&self, url: &str) -> Option<Arc<MemberSlot>> {
         let address = address_of(url).to_owned();
@@ -213,6 +222,16 @@ fn root_cause(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Regression: the first URL was taken, so tokens could go to a member in plain text.
+    #[test]
+    fn a_client_with_tls_reaches_discovered_members_only_with_tls() {
+        let secure = Endpoints::new(&["https://a:1"], &Timeouts::default(), Transport::default());
+        let (secure, urls) =
+            (secure.expect("an address"), ["http://b:1", "https://b:2"].map(String::from));
+        assert_eq!(secure.choose_url(&urls), urls.last());
+        assert_eq!(secure.choose_url(&urls[..1]), None);
+    }
 
     #[tokio::test]
     async fn of_all_calls_over_a_dead_connection_one_gives_it_up() {

@@ -148,7 +148,9 @@ impl Client {
         };
         let voters = self.read(list).await?.into_iter().filter(|member| !member.is_learner);
         let members: BTreeMap<_, _> = voters
-            .filter_map(|it| Some((it.id, self.endpoints.at(it.client_urls.first()?)?)))
+            .filter_map(|it| {
+                Some((it.id, self.endpoints.at(self.endpoints.choose_url(&it.client_urls)?)?))
+            })
             .collect();
         // An address may be unreachable from outside the cluster, or its member may be down, so no call uses it until a
         // probe succeeds.

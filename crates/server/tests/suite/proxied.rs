@@ -4,6 +4,7 @@ use crate::world::http2::{connect_to, frame, outcome, request};
 use crate::world::proxy::Front;
 use crate::world::{World, put, range};
 use proto::client::cluster_client::ClusterClient;
+use proto::client::election_client::ElectionClient;
 use proto::client::keyspaces_client::KeyspacesClient;
 use proto::client::kv_client::KvClient;
 use proto::client::lease_client::LeaseClient;
@@ -13,6 +14,7 @@ use proto::etcdserverpb as wire;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::metadata::{CONSISTENCY, KEYSPACE};
 use proto::trimaranpb::CreateKeyspaceRequest;
+use proto::v3electionpb::{CampaignRequest, LeaderRequest, ProclaimRequest};
 use proxy::{Config, ConfigError, Proxy};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -148,7 +150,7 @@ async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -
 }
 
 #[test]
-fn a_put_without_a_response_takes_effect_once_and_a_grant_is_not_repeated() {
+fn after_a_lost_response_a_put_counts_once_a_grant_is_not_repeated_and_an_observer_goes_on() {
     let (mut world, marker) = (World::new("proxy-once", 1), Arc::default());
     world.ready();
     let url =
@@ -179,6 +181,18 @@ fn a_put_without_a_response_takes_effect_once_and_a_grant_is_not_repeated() {
         let mut leases = LeaseClient::new(front.channel().await);
         let lost = leases.lease_grant(wire::LeaseGrantRequest { ttl: 600, id: 0x0fff_ffff }).await;
         assert_eq!(lost.unwrap_err().code(), Code::Unavailable, "not \"lease already exists\"");
+
+        let mut election = ElectionClient::new(front.channel().await);
+        let campaign =
+            CampaignRequest { name: "e".into(), lease: 0x0fff_ffff, value: "first".into() };
+        let leader = election.campaign(campaign).await.unwrap().into_inner().leader;
+        let mut seen =
+            election.observe(LeaderRequest { name: "e".into() }).await.unwrap().into_inner();
+        assert_eq!(seen.message().await.unwrap().unwrap().kv.unwrap().value, "first");
+        *marker.lock().unwrap() = Some(b"second");
+        election.proclaim(ProclaimRequest { leader, value: "second".into() }).await.unwrap();
+        assert_eq!(seen.message().await.unwrap().unwrap().kv.unwrap().value, "second");
+        assert_eq!(*marker.lock().unwrap(), None, "a response was lost");
     });
 }
 

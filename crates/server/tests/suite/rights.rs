@@ -561,3 +561,37 @@ fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
         });
     }
 }
+
+#[test]
+fn a_proxy_shares_a_watch_only_within_one_caller_and_ends_it_with_the_right() {
+    let world = World::new("shared-rights", 1);
+    world.ready();
+    let front = world.proxy(&world.proxy_config());
+    world.run(async {
+        let mut client = connect_to(front.0).await;
+        prepare(&mut client).await;
+        let (few, root) = (token(&mut client, "few").await, token(&mut client, "root").await);
+        let mut watches = Vec::new();
+        for token in [&root, &few, &few] {
+            let head =
+                request("/etcdserverpb.Watch/Watch").header("token", token).body(()).unwrap();
+            let watch = send(&mut client, head, frame(&create("a"))).await;
+            let (mut watch, mut read) = (watch.await.unwrap().into_body(), BytesMut::new());
+            assert!(!next::<wire::WatchResponse>(&mut watch, &mut read).await.canceled);
+            watches.push((token == &few, watch, read));
+        }
+        front.until("upstream_watches", |it| it == [2]).await;
+        let revoke = wire::AuthUserRevokeRoleRequest { name: "few".into(), role: "few".into() };
+        let as_root = [("token", &*root)];
+        assert_eq!(call_as(&mut client, &as_root, "Auth/UserRevokeRole", &revoke).await.code, 0);
+        assert_eq!(call_as(&mut client, &as_root, "KV/Put", &put("a", "secret")).await.code, 0);
+        for (is_revoked, mut watch, mut read) in watches {
+            let last: wire::WatchResponse = next(&mut watch, &mut read).await;
+            assert_eq!(
+                (last.canceled, last.events.is_empty()),
+                (is_revoked, is_revoked),
+                "{last:?}"
+            );
+        }
+    });
+}

@@ -180,7 +180,7 @@ pub(crate) enum BenchCommand {
         load: BenchArgs,
         /// Consistency of the reads: linearizable, session, bounded=TIME or eventual, or a list such as
         /// linearizable<20ms,eventual
-        #[arg(long, value_name = "LEVELS", default_value = "linearizable")]
+        #[arg(long, value_name = "LEVELS", default_value = "linearizable", value_parser = super::consistency::parse_value)]
         consistency: client::Consistency,
         /// The same as --consistency eventual
         #[arg(long, conflicts_with = "consistency")]

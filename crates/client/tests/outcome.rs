@@ -203,9 +203,19 @@ async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
     assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));
 }
 
+#[tokio::test]
+async fn a_watch_opens_at_the_next_member_if_the_first_is_paused() {
+    let paused = Member::new(|_, _| Then::Silence).await;
+    let created = wire::WatchResponse { created: true, ..Default::default() };
+    let live = Member::new(move |_, _| told(&created)).await;
+    let builder = Client::builder([&paused.address, &live.address]).timeout(PATIENT);
+    let client = builder.connect_timeout(Duration::from_secs(2)).build().expect("a client");
+    client.watch("k").await.expect("the live one opens it");
+}
+
 #[test]
 fn no_endpoint_is_no_client() {
     let none: [&str; 0] = [];
-    let error = Client::builder(&none).timeout(TIMEOUT).build().expect_err("nobody was named");
+    let error = Client::builder(none).timeout(TIMEOUT).build().expect_err("nobody was named");
     assert!(matches!(error, Error::BadEndpoint { .. }), "{error:?}");
 }

@@ -3,12 +3,13 @@
 use crate::client::Client;
 use crate::error::{self, Error, try_elsewhere};
 use crate::retry::routing::CallTarget;
+use crate::timeouts::TIMEOUT_MAX;
 use proto::client::watch_client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
@@ -147,10 +148,19 @@ impl WatchStream {
                 route => route.unwrap_or_default(),
             };
             let mut tried = Vec::new();
-            for target in self.client.targets(route.leader) {
-                match self.open_at(target).await? {
-                    Ok(open) => return Ok(open),
-                    Err(why) => tried.push(why),
+            let mut targets = self.client.targets(route.leader).into_iter();
+            while let Some(target) = targets.next() {
+                // A paused member accepts the connection and never responds. Only the last one is waited for.
+                let limit = if targets.len() > 0 { self.client.timeouts.dial } else { TIMEOUT_MAX };
+                match timeout(limit, self.open_at(target.clone())).await {
+                    Ok(opened) => match opened? {
+                        Ok(open) => return Ok(open),
+                        Err(why) => tried.push(why),
+                    },
+                    Err(_) => {
+                        self.client.avoid(&target);
+                        tried.push(format!("{}: no response in time", target.slot.name));
+                    }
                 }
             }
             if !self.created {

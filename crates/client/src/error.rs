@@ -70,7 +70,7 @@ pub enum Error {
         /// The last error.
         text: String,
     },
-    /// A read got none of the levels that it accepts within their limits.
+    /// A read got none of the levels that it accepts in time.
     #[error("{text}")]
     ConsistencyNotMet {
         /// The server's message.
@@ -124,14 +124,6 @@ impl Error {
         match self {
             Self::Rejected { text, .. } if text.ends_with("lease not found") => Self::LeaseLost,
             error => error,
-        }
-    }
-
-    /// The error of a read whose attempts ended with this message.
-    pub(crate) fn unavailable(text: String) -> Self {
-        match text.starts_with("trimaran: consistency not met") {
-            true => Self::ConsistencyNotMet { text },
-            false => Self::Unavailable { text },
         }
     }
 
@@ -226,7 +218,10 @@ impl Error {
         if let Some(code) = rejection(&status) {
             return Self::Rejected { code, text };
         }
-        Self::unavailable(if text.is_empty() { status.code().to_string() } else { text })
+        if text.starts_with("trimaran: consistency not met") {
+            return Self::ConsistencyNotMet { text };
+        }
+        Self::Unavailable { text: if text.is_empty() { status.code().to_string() } else { text } }
     }
 }
 

@@ -71,8 +71,10 @@ fn a_session_file_keeps_a_read_from_going_back_to_a_stale_node() {
     assert!(weak.err.starts_with("served as eventual") && !weak.out.contains("new"), "{weak:?}");
     let fresh = at(&stale.endpoint, &list);
     assert!(fresh.err.starts_with("served as session"), "a new session needs nothing: {fresh:?}");
-    let only = ["get", "k", "--consistency", "session<50ms", "--command-timeout", "2s"];
-    fails(&with_file(&stale.endpoint, &only), 1, "try: a longer limit");
+    for level in ["session<50ms", "session"] {
+        let only = ["get", "k", "--consistency", level, "--command-timeout", "4s"];
+        fails(&with_file(&stale.endpoint, &only), 1, "try: a longer limit");
+    }
 
     fs::write(&file, "notes").expect("it is written");
     fails(&with_file(&stale.endpoint, &["put", "k", "v"]), 3, "holds no session token");

@@ -5,6 +5,7 @@ use crate::members::login::{Login, TOKEN};
 use base::consistency::{Consistency, Level};
 use proto::metadata::{CONSISTENCY, KEYSPACE, NUMBER, Number, SESSION};
 use std::sync::Arc;
+use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -21,6 +22,10 @@ pub(crate) struct CallMetadata {
     number: Option<MetadataValue<Ascii>>,
     consistency: Option<MetadataValue<Ascii>>,
     session: Option<MetadataValue<Ascii>>,
+    /// Whether the server may wait for a weak level without a limit, so that it needs the deadline to say that the
+    /// level was not met.
+    needs_deadline: bool,
+    timeout: Option<MetadataValue<Ascii>>,
     /// The credentials for password authentication.
     login: Option<Arc<Login>>,
 }
@@ -69,12 +74,27 @@ impl CallMetadata {
     pub(crate) fn reading(mut self, consistency: Consistency, session: &SessionState) -> Self {
         if consistency != Consistency::LINEARIZABLE {
             self.consistency = consistency.to_string().parse().ok();
+            let last = consistency.choices().last();
+            self.needs_deadline =
+                last.is_some_and(|it| it.limit().is_none() && it.level != Level::Eventual);
         }
         if consistency.choices().iter().any(|choice| choice.level == Level::Session) {
             self.session =
                 session.token().map_or_else(String::new, |it| it.to_string()).parse().ok();
         }
         self
+    }
+
+    /// Like `on`, for an attempt that ends at `deadline`.
+    pub(crate) fn until(&self, deadline: Instant, channel: Channel) -> MemberConnection {
+        let mut metadata = self.clone();
+        if self.needs_deadline {
+            // Rounded up, so that the header compresses and the caller's own timer ends the attempt. It has 8 digits.
+            let left = deadline.saturating_duration_since(Instant::now()).as_millis();
+            let ms = (left + 5).next_multiple_of(10).min(99_999_999);
+            metadata.timeout = format!("{ms}m").parse().ok();
+        }
+        InterceptedService::new(channel, metadata)
     }
 
     /// Wraps `channel` so that its calls carry this metadata.
@@ -90,6 +110,7 @@ impl Interceptor for CallMetadata {
             (NUMBER, &self.number),
             (CONSISTENCY, &self.consistency),
             (SESSION, &self.session),
+            ("grpc-timeout", &self.timeout),
         ] {
             if let Some(value) = value {
                 request.metadata_mut().insert(key, value.clone());

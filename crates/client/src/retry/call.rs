@@ -58,7 +58,8 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut failed = 0;
+        // The last attempt is usually cut off by the deadline, which must not hide that a level was not met.
+        let (mut failed, mut not_met) = (0, None);
         loop {
             let (mut tried, mut last_error) = (Vec::new(), None);
             for target in targets {
@@ -72,7 +73,12 @@ impl Client {
                     AttemptResult::Failed(status) if !try_elsewhere(&status) => {
                         return Err(Error::of(status));
                     }
-                    AttemptResult::Failed(status) => last_error = Some(status.message().to_owned()),
+                    AttemptResult::Failed(status) => {
+                        last_error = Some(status.message().to_owned());
+                        if let error @ Error::ConsistencyNotMet { .. } = Error::of(status) {
+                            not_met = Some(error);
+                        }
+                    }
                     AttemptResult::Silent => {
                         last_error = Some(format!("{name} did not respond in time"))
                     }
@@ -83,7 +89,7 @@ impl Client {
             }
             let text = last_error.ok_or_else(|| Error::Unreachable { tried: tried.join("; ") })?;
             if Instant::now() + ROUND_PAUSE >= deadline {
-                return Err(Error::unavailable(text));
+                return Err(not_met.unwrap_or(Error::Unavailable { text }));
             }
             sleep(ROUND_PAUSE).await;
             targets = self.targets(None);
@@ -317,7 +323,7 @@ where
         metadata.log_in(&channel).await?;
         let mut pause = AUTH_BACKOFF;
         loop {
-            match call(metadata.on(channel.clone())).await {
+            match call(metadata.until(until, channel.clone())).await {
                 // The request was not applied.
                 Err(status)
                     if pause < AUTH_BACKOFF * 16

@@ -72,7 +72,8 @@ where
             let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             let number = request.headers().get("trimaran-number").cloned();
             let mut body = request.into_body();
-            while let Some(Ok(_)) = body.data().await {}
+            // The request stream of a watch has no end.
+            while method != "Watch" && matches!(body.data().await, Some(Ok(_))) {}
             let text = number.as_ref().and_then(|it| it.to_str().ok()).map(str::to_owned);
             let nth = {
                 let mut heard = heard.lock().expect("nobody broke it");

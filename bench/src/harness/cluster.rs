@@ -156,8 +156,7 @@ impl Cluster {
         })
     }
 
-    /// Polls until there is a value. The error says that the cluster does not do `what`.
-    pub(crate) fn wait<T>(&self, what: &str, poll: impl Fn() -> Option<T>) -> Result<T> {
+    fn wait<T>(&self, what: &str, poll: impl Fn() -> Option<T>) -> Result<T> {
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
             if let Some(value) = poll() {

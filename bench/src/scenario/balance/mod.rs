@@ -194,7 +194,7 @@ fn pause(setup: &Setup, args: &Args) -> Result {
         let (p99, errors) = measured.map(|(p99, errors)| (p99, errors + calm_errors))?;
         let (ratio, failed) = (Target::AtMost(2.0), Target::AtMost(0.0).verdict(errors as f64));
         let ratio = ratio.verdict(p99 / calm);
-        println!("{name:<14}{calm:>9.2}{p99:>8.2}{errors:>8}  ratio {ratio}; errors {failed}");
+        println!("{name:<14}{calm:>9.2} {p99:>7.2}{errors:>8}  ratio {ratio}; errors {failed}");
         cluster.wait_until_converged()?;
     }
     Ok(())

@@ -6,15 +6,18 @@ use crate::harness::setup::Setup;
 use crate::load::plan::Plan;
 use crate::load::run::measure;
 use crate::load::stats::report::Report;
-use std::fs::File;
+use std::fs::{File, read_to_string};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 use xtask::Result;
 
 /// The gets are linearizable, because etcd's proxy answers serializable ones from a cache.
 const LOADS: [(&str, &str); 3] =
     [("get", "get"), ("put", "put"), ("get, 1000/s", "get --rate 1000")];
+
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A proxy process, which is killed on drop.
 pub(super) struct Proxy {
@@ -29,7 +32,8 @@ impl Proxy {
 
     fn start(setup: &Setup, cluster: &Cluster, program: &Path, args: &str) -> Result<Self> {
         let endpoint = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
-        let log = File::create(cluster.dir.join("proxy.log"))?;
+        let path = cluster.dir.join("proxy.log");
+        let log = File::create(&path)?;
         let mut command = Command::new(program);
         command.args(args.split(' ')).args([
             &endpoint,
@@ -37,10 +41,16 @@ impl Proxy {
             &cluster.endpoints().join(","),
         ]);
         command.current_dir(&cluster.dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let (proxy, trimaran) = (Self { child: command.spawn()?, endpoint }, setup.trimaran()?);
-        cluster.wait("serve through a proxy", || {
-            client(&trimaran, &proxy.endpoint, "get ready").ok()
-        })?;
+        let mut proxy = Self { child: command.spawn()?, endpoint };
+        let begun = Instant::now();
+        while client(&setup.trimaran()?, &proxy.endpoint, "get ready").is_err() {
+            if proxy.child.try_wait()?.is_some() || begun.elapsed() > START_TIMEOUT {
+                return Err(
+                    format!("{command:?} does not serve:\n{}", read_to_string(path)?).into()
+                );
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
         Ok(proxy)
     }
 

@@ -9,8 +9,8 @@ use crate::output::note;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The significant digits of a recorded latency.
@@ -51,13 +51,6 @@ impl LoadStats {
         }
     }
 
-    fn join(&mut self, other: Self) {
-        self.took += other.took;
-        for (why, count) in other.failed {
-            *self.failed.entry(why).or_default() += count;
-        }
-    }
-
     pub(crate) fn errors(&self) -> u64 {
         self.failed.values().sum()
     }
@@ -73,26 +66,26 @@ impl Workload {
         F: Future<Output = Result<(), client::Error>> + Send,
     {
         let (began, next) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+        // A histogram takes megabytes. With one for each client, allocating them would delay the first requests.
+        let stats = Arc::new(Mutex::new(LoadStats::default()));
         let client = |_| {
-            let (request, next) = (request.clone(), Arc::clone(&next));
+            let (request, next, stats) = (request.clone(), Arc::clone(&next), Arc::clone(&stats));
             tokio::spawn(async move {
-                let mut stats = LoadStats::default();
                 while let Some((number, due)) = self.next(began, &next) {
                     let start = wait_until(due).await;
                     let outcome = request(number).await;
-                    stats.add(start.elapsed(), outcome);
+                    let took = start.elapsed();
+                    stats.lock().unwrap_or_else(PoisonError::into_inner).add(took, outcome);
                 }
-                stats
             })
         };
         let clients: Vec<_> = (0..self.clients).map(client).collect();
         let reporter = tokio::spawn(self.report_progress(began, Arc::clone(&next)));
-        let mut all = LoadStats::default();
         for client in clients {
-            all.join(client.await.map_err(|error| Failure::error(error.to_string()))?);
+            client.await.map_err(|error| Failure::error(error.to_string()))?;
         }
         reporter.abort();
-        Ok(all)
+        Ok(std::mem::take(&mut *stats.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
     /// The number of the next request, and when it is due.

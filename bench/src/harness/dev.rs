@@ -33,12 +33,7 @@ impl Dev {
     }
 
     pub(crate) fn nodes(&self) -> Result<Vec<DevNode>> {
-        let parse = |line: &str| {
-            let mut columns = line.split_whitespace().map(str::to_owned);
-            let (name, pid) = (columns.next()?, columns.nth(1)?.parse().ok()?);
-            Some(DevNode { name, pid, endpoint: columns.next()?, leads: columns.nth(1).is_some() })
-        };
-        Ok(self.run("ps")?.lines().filter_map(parse).collect())
+        Ok(self.run("ps")?.lines().filter_map(parse_node).collect())
     }
 
     pub(crate) fn follower(&self) -> Result<DevNode> {
@@ -50,5 +45,24 @@ impl Drop for Dev {
     fn drop(&mut self) {
         let _ = self.run("stop");
         let _ = self.run("rm");
+    }
+}
+
+fn parse_node(line: &str) -> Option<DevNode> {
+    let mut columns = line.split_whitespace().map(str::to_owned);
+    let (name, pid) = (columns.next()?, columns.nth(1)?.parse().ok()?);
+    Some(DevNode { name, pid, endpoint: columns.next()?, leads: columns.nth(1).is_some() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_node;
+
+    #[test]
+    fn only_the_lines_of_running_nodes_are_parsed() {
+        let node = parse_node("n4  running  42  a:5  a:6  term 2").unwrap();
+        assert_eq!((&*node.name, node.pid, &*node.endpoint, node.leads), ("n4", 42, "a:5", true));
+        assert!(!parse_node("n4  running  42  a:5  a:6").unwrap().leads);
+        assert!(parse_node("NODE STATE PID ETCD API PEER").is_none());
     }
 }

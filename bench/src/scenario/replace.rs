@@ -80,12 +80,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_parsed_from_its_line() {
-        assert_eq!(parse_node("n4  running  42  a:5  a:6  yes"), Some(("n4", 42, "a:5")));
-        assert_eq!(parse_node("NAME STATE PID CLIENT PEER"), None);
-    }
-
-    #[test]
     fn shards_are_restored_when_none_is_on_the_victim_or_moving() {
         let restored = |nodes| is_restored(&format!(r#"[{{"nodes":"{nodes}"}}]"#), "n4").unwrap();
         assert_eq!(

@@ -161,6 +161,9 @@ fn slow(setup: &Setup, args: &Args) -> Result {
     Ok(())
 }
 
+/// Runs a load, and returns its p99 in milliseconds and its errors.
+type Run<'a> = &'a dyn Fn() -> Result<(f64, u64)>;
+
 fn pause(setup: &Setup, args: &Args) -> Result {
     let cluster = Cluster::start(setup, System::Trimaran)?;
     let (endpoints, third) = (cluster.endpoints().join(","), 2 * args.seconds);
@@ -178,8 +181,7 @@ fn pause(setup: &Setup, args: &Args) -> Result {
     let role = if args.pause_leader { "The leader" } else { "A follower" };
     println!("\n{role} is paused for {third} s of {}, 1000 eventual reads/s: p99 in ms", 3 * third);
     println!("{:<14}{:>9}{:>8}{:>8}", "", "no pause", "pause", "errors");
-    let ways: [(_, &dyn Fn() -> Result<(f64, u64)>); 2] =
-        [("our client", &ours), ("proxy", &proxied)];
+    let ways: [(_, Run<'_>); 2] = [("our client", &ours), ("proxy", &proxied)];
     for (name, measure) in ways {
         let (calm, calm_errors) = measure()?;
         let pid = if args.pause_leader { cluster.leader()? } else { cluster.follower()? }.pid();

@@ -10,7 +10,7 @@ use crate::record::{Violation, name};
 use crate::world::{Message, Observed, World};
 use base::consistency::{Choice, Consistency, Level, Positions};
 use base::prng::Prng;
-use base::{GroupId, Index, KeyspaceId};
+use base::{GroupId, Index, KeyspaceId, Time};
 use core::ops::Range;
 use core::time::Duration;
 use etcd::{Command, KeyRange, KeyValue, OpResult, Put, Query, RangeQuery};
@@ -24,6 +24,9 @@ const NAME: &str = "levels";
 const SESSIONS: usize = 9;
 const MOVING: usize = 6;
 const KEYS: u64 = 6;
+
+/// When the calls of a scenario begin. The shards have their first leaders by then.
+const SCENARIO_START: Duration = Duration::from_secs(1);
 
 /// How long a call waits in a scenario. Sessions that wait at a node which is cut off make no other calls.
 const SCENARIO_TIMEOUT: Duration = Duration::from_millis(100);
@@ -278,6 +281,9 @@ impl ConsistencyWorkload {
                 if let Response::Keyspaces(all) = response {
                     let shards = all.iter().filter(|it| it.name == NAME).flat_map(|it| &it.shards);
                     self.groups = shards.map(|shard| shard.group).collect();
+                }
+                if self.is_scenario && world.now() < Time::ZERO + SCENARIO_START {
+                    self.groups.clear();
                 }
                 return true;
             }

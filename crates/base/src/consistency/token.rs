@@ -5,7 +5,7 @@
 //! token  cluster "." keyspace { "." group "-" index } [ ".*" ]      numbers in hexadecimal
 //! ```
 
-use super::ConsistencyError;
+use super::level::ConsistencyError;
 use crate::{ClusterId, GroupId, Index, KeyspaceId};
 use alloc::vec::Vec;
 use core::fmt;

@@ -73,7 +73,7 @@ fn keys_that_are_no_secret_or_do_not_fit_stop_the_start() {
         ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not belong to priv-key"),
         ("priv-key=a.key,sign-method=ES384", "ec_paramgen_curve:P-384"),
         ("priv-key=a.key,sign-method=RS256", "openssl genpkey -algorithm RSA"),
-        ("priv-key=a.key,sign-method=none", "there are RS256"),
+        ("priv-key=a.key,sign-method=none", "use one of RS256"),
     ] {
         let (mut server, at) = alone(&dir, "node", &[&jwt(&dir, options)]);
         wait_until("it has ended", || {

@@ -105,10 +105,9 @@ impl Client {
         Instant::now() < deadline
     }
 
-    /// The metadata of calls on keys. A plain client keeps a session only if its reads are weak.
+    /// The metadata of calls on keys. Each adds to the session, or a later `session` read could miss a write.
     pub(super) fn key_metadata(&self) -> CallMetadata {
-        let metadata = self.context.metadata.clone();
-        if self.plain && !self.consistency.is_weak() { metadata } else { metadata.in_session() }
+        self.context.metadata.clone().in_session()
     }
 
     /// Sends a write at most once. It moves on to the next member only if the previous one was unreachable or

@@ -54,3 +54,13 @@ pub(crate) const FEED_UPDATES_MAX: usize = 64;
 
 /// A watch whose client does not read for this long gives up its upstream, and resumes when the client reads again.
 pub(crate) const WATCH_STALL_TIME: Duration = Duration::from_secs(1);
+
+/// The memory of one header, beside its name and value, in the call and in its copy for the member.
+pub(crate) const HEADER_BYTES: usize = 160;
+
+/// What a client may send on one stream, and on one connection, before the proxy has read it.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+
+/// The auth tokens whose last extension is remembered.
+pub(crate) const TOKENS_MAX: usize = 16_384;

@@ -10,14 +10,14 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tonic::Status;
 
 /// The error for a charge beyond an account's share.
-pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection has used up its share of \
+pub(crate) const OVER_BUDGET: &str = "trimaran proxy: this connection or its address has used up its share of \
     --buffer-bytes: read the responses, or ask for less at once";
 
 /// One resource of the proxy.
 #[derive(Debug)]
 pub(crate) struct Budget {
     pub(crate) total: usize,
-    /// What an account may hold regardless of its own and its address's share.
+    /// What an account may hold regardless of its own share, while its address holds less than fifteen sixteenths.
     allowance: usize,
     used: AtomicUsize,
     /// What each address holds.
@@ -96,7 +96,8 @@ impl Charge {
         let budget = &self.account.budget;
         let [held, of_address, used] = self.account.counts().map(|it| it.load(Relaxed) + amount);
         let fits = |free: usize| {
-            held <= budget.allowance || held <= free.div_ceil(4) && of_address <= free * 7
+            held <= budget.allowance && of_address <= free * 15
+                || held <= free.div_ceil(4) && of_address <= free * 7
         };
         if !budget.total.checked_sub(used).is_some_and(fits) {
             budget.refused.inc();
@@ -134,5 +135,14 @@ mod tests {
         assert!(account(2).charge(100).is_ok());
         held.clear();
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn many_small_connections_of_one_address_leave_room_for_others() {
+        let budget = Budget::new(16_000, 10);
+        let account = |address: u8| budget.account([10, 0, 0, address].into());
+        let held: Vec<_> = std::iter::from_fn(|| account(1).charge(10).ok()).collect();
+        assert_eq!(held.len(), 1_500);
+        assert!(account(2).charge(100).is_ok());
     }
 }

@@ -63,6 +63,16 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
         let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
         first_write(&tries, at).await
     });
+    // With authentication, the status does not name the leader either.
+    if let Some(probe) = probes.first().filter(|_| loss.before.is_none())
+        && probe.is_refused().await
+    {
+        writes.abort();
+        return write(
+            out,
+            "          the outage is not measured: authentication is on, and only `dev --secure` has a user\n",
+        );
+    }
     let leads = match loss.before {
         Some(ref before) if lives(before) => None,
         ref before => timeout(LIMIT, next_leader(&probes, before.as_ref())).await.ok(),

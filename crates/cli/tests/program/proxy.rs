@@ -2,8 +2,14 @@
 
 use crate::certificates::{N1, authority, call, files, serving};
 use crate::harness::{Cluster, Running, command, run, send, text, wait_until};
+use proto::client::watch_client::WatchClient;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use rustix::process::Signal;
 use std::fs;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::transport::Channel;
 
 /// A proxy on a free port, and its URL.
 fn proxy(flags: &[String]) -> (Running, String) {
@@ -73,4 +79,32 @@ fn a_paused_leader_fails_no_read_and_no_write() {
     send(leader, Signal::CONT);
     results.into_iter().for_each(|result| drop(result.ok()));
     assert!(through(&["get", "k", "-w", "json"]).ok().contains(r#""version":2"#));
+}
+
+/// The cut-off leader still answers the proxy. A watch that did not ask for a leader once stayed there, in silence.
+#[test]
+fn a_watch_leaves_a_member_that_is_cut_off_from_the_others() {
+    let cluster = Cluster::relayed("proxy-cut-off", 3, &[]);
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
+    let put = |value| run(&["--endpoints", &url, "--command-timeout=60s", "put", "k", value]).ok();
+    put("before");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let create = WatchCreateRequest { key: "k".into(), ..Default::default() };
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut events = runtime.block_on(async {
+        let channel = Channel::from_shared(url.clone()).expect("a URL").connect().await;
+        let mut watches = WatchClient::new(channel.expect("it listens"));
+        watches.watch(tokio_stream::iter([create])).await.expect("it opens").into_inner()
+    });
+    let mut next = || {
+        let next =
+            runtime.block_on(async { timeout(Duration::from_secs(60), events.message()).await });
+        next.expect("a response").expect("no error").expect("no end")
+    };
+    assert!(next().created);
+    let leader = cluster.leader().name;
+    let others = ["n1", "n2", "n3"].into_iter().filter(|it| *it != leader);
+    cluster.dev(&["partition", &leader, "/"].into_iter().chain(others).collect::<Vec<_>>()).ok();
+    put("after");
+    assert_eq!(next().events[0].kv.as_ref().expect("a pair").value, "after");
 }

@@ -48,6 +48,7 @@ fn wait(cluster: &mut Cluster, span: Duration) {
 /// A cluster with a follower that has just been cut off, and sessions that wrote before and after that.
 fn with_follower_behind() -> (Cluster, usize, [Positions; 2]) {
     let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
     let leader = cluster.leader();
     let (old, behind) = (write(&mut cluster, leader), (leader + 1) % 3);
     cluster.get(behind, "k");
@@ -97,6 +98,7 @@ fn a_list_falls_back_stops_waiting_for_what_is_out_of_reach_and_recovers() {
 #[test]
 fn a_list_is_answered_while_the_majority_is_lost() {
     let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
     let leader = cluster.leader();
     let seen = write(&mut cluster, leader);
     (1..3).for_each(|step| cluster.kill((leader + step) % 3));

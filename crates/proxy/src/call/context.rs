@@ -11,12 +11,14 @@ use crate::watch::feeds::Feeds;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::Consistency;
 use client::balance::SessionState;
+use http::header::CONTENT_LENGTH;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ingress::forwarded;
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::RwLock;
 use tonic::Status;
 
@@ -44,6 +46,9 @@ pub(crate) struct Client {
     pub(crate) account: Arc<Account>,
     /// For reads that get the level `session` from the proxy.
     pub(super) session: SessionState,
+    /// It has changed keys by a call that returns no token, such as a lease's revocation, or has taken a lock. Only
+    /// linearizable reads are sure to see that.
+    pub(super) has_left_session: AtomicBool,
     /// Read-locked while a watch is being created. A write waits for that, so that a watch sees a put sent after it.
     pub(super) order: Arc<RwLock<()>>,
     address: Option<HeaderValue>,
@@ -83,6 +88,7 @@ impl Client {
             shared: Arc::clone(shared),
             account: shared.memory.account(address),
             session: SessionState::default(),
+            has_left_session: AtomicBool::new(false),
             order: Arc::default(),
             address: address.to_string().parse().ok(),
             name: name.and_then(|name| BASE64_STANDARD.encode(name).parse().ok()),
@@ -104,6 +110,8 @@ impl Client {
                 None => headers.remove(key),
             };
         }
+        // A stream's messages may go out as several calls.
+        headers.remove(CONTENT_LENGTH);
         headers.append(VIA, shared.id.clone());
         if shared.cluster.is_secure() {
             headers.insert(GATEWAY, HeaderValue::from_static("*/*"));

@@ -2,12 +2,13 @@
 
 use super::context::Client;
 use super::{kv, streams};
-use crate::bounds::{CALL_BYTES, REQUEST_BYTES_MAX};
+use crate::bounds::{CALL_BYTES, HEADER_BYTES, REQUEST_BYTES_MAX};
 use crate::grpc::message::Messages;
 use crate::grpc::output::Output;
 use crate::grpc::peek::{self, Access};
 use crate::upstream::cluster::Placement;
 use crate::upstream::exchange::Reply;
+use crate::upstream::head::HAS_LEADER;
 use crate::upstream::retry::{Plan, Repeat};
 use crate::watch;
 use client::balance::PROXIED;
@@ -16,7 +17,14 @@ use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Request};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tonic::Status;
+
+const TRUE: HeaderValue = HeaderValue::from_static("true");
+
+/// The calls that change keys, or order their caller after others, and return no session token.
+const WITHOUT_TOKEN: [&str; 3] =
+    ["/etcdserverpb.Lease/LeaseRevoke", "/v3lockpb.", "/v3electionpb."];
 
 /// The kinds of calls.
 #[derive(Clone, Copy, Debug)]
@@ -45,12 +53,11 @@ fn method(path: &str) -> Option<Method> {
         (_, "Watch") => Method::Observe(None),
         (_, "Snapshot") => Method::Snapshot,
         (_, "Lock" | "Campaign") => Method::Unary(Repeat::IfUnsent),
-        (_, "Hash" | "HashKV") => Method::Unary(Repeat::SlowRead),
+        (_, "Authenticate" | "Hash" | "HashKV") => Method::Unary(Repeat::SlowRead),
         (
             _,
-            "Authenticate" | "AuthStatus" | "Check" | "Leader" | "LeaseLeases" | "LeaseTimeToLive"
-            | "List" | "MemberList" | "Recent" | "RoleGet" | "RoleList" | "Status" | "UserGet"
-            | "UserList",
+            "AuthStatus" | "Check" | "Leader" | "LeaseLeases" | "LeaseTimeToLive" | "List"
+            | "MemberList" | "Recent" | "RoleGet" | "RoleList" | "Status" | "UserGet" | "UserList",
         ) => Method::Unary(Repeat::Read),
         _ => Method::Unary(Repeat::IfDeclined),
     })
@@ -71,14 +78,27 @@ async fn forward(
     output: &mut Output,
 ) -> Result<(), Status> {
     let (parts, body) = request.into_parts();
-    let header_bytes: usize = parts.headers.values().map(HeaderValue::len).sum();
+    let header_bytes: usize = parts
+        .headers
+        .iter()
+        .map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len())
+        .sum();
     let _charge = client.account.charge(CALL_BYTES + header_bytes)?;
     if !is_grpc(&parts.headers) {
         return Err(Status::invalid_argument("invalid gRPC request content-type"));
     }
     let path = parts.uri.into_parts().path_and_query.unwrap_or(PathAndQuery::from_static("/"));
     let method = method(path.path()).ok_or_else(|| Status::unimplemented("unknown method"))?;
-    let head = client.head(path, parts.headers)?;
+    if WITHOUT_TOKEN.iter().any(|start| path.path().starts_with(start)) {
+        client.has_left_session.store(true, Relaxed);
+    }
+    let mut head = client.head(path, parts.headers)?;
+    // A member that is cut off from the others still answers the proxy. It must end what would wait there in silence.
+    let waits = matches!(
+        method,
+        Method::Watch | Method::Observe(Some(_)) | Method::Unary(Repeat::IfUnsent)
+    );
+    let wants_leader = waits && head.headers.insert(HAS_LEADER, TRUE).is_some_and(|it| it == TRUE);
     let requests = Messages::new(body, REQUEST_BYTES_MAX, &client.account);
     let cluster = &client.shared.cluster;
     // The rare kinds are boxed, so that the task of a call on keys stays small.
@@ -91,7 +111,8 @@ async fn forward(
                 cluster.unary(&head, plan, request.bytes.clone()).await
             });
             let mut reply = output.unless_gone(call).await?;
-            reply.headers.insert(PROXIED, HeaderValue::from_static("true"));
+            reply.headers.insert(PROXIED, TRUE);
+            cluster.maybe_extend_token(&head);
             reply
         }
         Method::Watch => {
@@ -99,6 +120,7 @@ async fn forward(
                 cluster: Arc::clone(cluster),
                 feeds: Arc::clone(&client.shared.feeds),
                 head: head.sibling("/etcdserverpb.Watch/Watch"),
+                wants_leader,
             };
             return Box::pin(watch::stream::serve(context, &client.order, requests, output)).await;
         }

@@ -11,6 +11,7 @@ use crate::upstream::retry::{Plan, Repeat};
 use client::{Consistency, Level};
 use http::{HeaderName, HeaderValue};
 use proto::metadata;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
@@ -71,10 +72,13 @@ pub(super) async fn call(
 /// keyspace, so reads of other keyspaces stay linearizable if they would need one.
 fn default_levels(client: &Client, head: &Head) -> Option<Consistency> {
     let (shared, headers) = (&client.shared, &head.headers);
+    let has_token = || {
+        headers.get(KEYSPACE) == shared.keyspace.as_ref() && !client.has_left_session.load(Relaxed)
+    };
     let applies = shared.consistency != Consistency::LINEARIZABLE
         && !headers.contains_key(CONSISTENCY)
         && !headers.contains_key(SESSION)
-        && (headers.get(KEYSPACE) == shared.keyspace.as_ref() || !has_session(shared.consistency));
+        && (has_token() || !has_session(shared.consistency));
     applies.then_some(shared.consistency)
 }
 

@@ -35,7 +35,10 @@ pub(super) async fn keep_alive(
     while is_open || !renewals.is_empty() {
         tokio::select! {
             status = output.gone() => return Err(status),
-            Some(reply) = renewals.next() => output.send(reply?).await?,
+            Some(reply) = renewals.next() => {
+                output.send(reply?).await?;
+                cluster.maybe_extend_token(head);
+            }
             request = requests.next(), if is_open && renewals.len() < RENEWALS_MAX => match request? {
                 Some(request) => renewals.push_back(renew(request)),
                 None => is_open = false,

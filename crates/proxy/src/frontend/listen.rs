@@ -2,8 +2,8 @@
 
 use super::pages::Pages;
 use crate::bounds::{
-    CALL_BYTES, CLIENT_STREAMS_MAX, HANDSHAKE_TIMEOUT, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX,
-    TRANSFER_TIMEOUT,
+    CALL_BYTES, CLIENT_STREAMS_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT,
+    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STREAM_WINDOW_BYTES, TRANSFER_TIMEOUT,
 };
 use crate::budget::{Account, Budget};
 use crate::call::context::{Client, Shared};
@@ -176,8 +176,8 @@ impl Frontend {
     ) -> Result<(), h2::Error> {
         let mut builder = h2::server::Builder::new();
         builder
-            .initial_window_size(1 << 20)
-            .initial_connection_window_size(8 << 20)
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES_MAX)
             .max_concurrent_streams(CLIENT_STREAMS_MAX)
             .max_header_list_size(HEADER_LIST_BYTES_MAX)

@@ -1,6 +1,7 @@
 //! Sends the response of a call to its client.
 
 use super::message::Frame;
+use crate::bounds::STREAM_WINDOW_BYTES;
 use bytes::Buf;
 use h2::SendStream;
 use h2::server::SendResponse;
@@ -52,6 +53,8 @@ impl Output {
         let stream = self.stream.as_mut().ok_or_else(cancelled)?;
         stream.reserve_capacity(1);
         while stream.capacity() == 0 {
+            // The call reads nothing meanwhile, so the client can fill the stream's window.
+            let _unread = frame.charge.account.charge(STREAM_WINDOW_BYTES as usize)?;
             let capacity = poll_fn(|context| stream.poll_capacity(context)).await;
             capacity.and_then(Result::ok).ok_or_else(cancelled)?;
         }

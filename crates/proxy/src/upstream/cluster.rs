@@ -2,13 +2,14 @@
 
 use super::head::Head;
 use super::member::Member;
-use crate::bounds::SHARD_MAPS_MAX;
+use crate::bounds::{SHARD_MAPS_MAX, TOKENS_MAX};
 use crate::config::{Config, ConfigError};
 use crate::metrics::Metrics;
 use client::Policy;
 use client::balance::{Balancer, ShardMap};
 use http::HeaderValue;
 use std::collections::HashMap;
+use std::hash::BuildHasher;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,6 +18,9 @@ use tls::Security;
 /// How often a shard map is fetched while calls succeed, and after one has failed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
+
+/// How often an auth token in use is shown to every member.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The cluster behind the proxy.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ struct Known {
     others: Vec<Arc<Member>>,
     /// By the keyspace's name.
     maps: HashMap<Option<HeaderValue>, CachedMap>,
+    /// When each auth token, by its hash, was last used at every member.
+    tokens: HashMap<u64, Instant>,
 }
 
 #[derive(Debug)]
@@ -137,6 +143,30 @@ impl Cluster {
         }
         maps.insert(name, CachedMap { map: None, requested_at: now, is_suspect: false });
         true
+    }
+
+    /// Whether the caller should use this auth token at every member.
+    pub(super) fn claim_extension(&self, token: &HeaderValue) -> bool {
+        let (tokens, now) = (&mut self.known().tokens, Instant::now());
+        let key = tokens.hasher().hash_one(token);
+        if tokens.len() >= TOKENS_MAX && !tokens.contains_key(&key) {
+            tokens.retain(|_, extended| now < *extended + TOKEN_INTERVAL);
+            if tokens.len() >= TOKENS_MAX / 2 {
+                tokens.clear();
+            }
+        }
+        let extended = tokens.entry(key).or_insert(now);
+        let is_due = now >= *extended + TOKEN_INTERVAL;
+        if is_due {
+            *extended = now;
+        }
+        is_due
+    }
+
+    /// Whether most members have recently ended a watch because they had no leader.
+    pub(crate) fn has_lost_leader(&self) -> bool {
+        let members = self.members();
+        2 * members.iter().filter(|it| it.was_leaderless()).count() > members.len()
     }
 
     /// Has the shard map fetched again soon, because a leader may have changed.

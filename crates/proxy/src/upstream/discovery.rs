@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::timeout;
 use tonic::Status;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 impl Cluster {
     /// Fetches the shard map of the call's keyspace if it is old.
     pub(crate) fn maybe_refresh(self: &Arc<Self>, head: &Head) {
+        self.maybe_extend_token(head);
         if !self.claim_refresh(head) {
             return;
         }
@@ -33,6 +34,18 @@ impl Cluster {
                 debug!(why = why.message(), "cannot discover the members");
             }
         });
+    }
+
+    /// Uses the call's auth token at every member, if that is due. A member lets a token expire that it does not see, so
+    /// one that only the leader saw would fail at the next failover.
+    pub(crate) fn maybe_extend_token(&self, head: &Head) {
+        if head.token().is_some_and(|token| self.claim_extension(token)) {
+            for member in self.members() {
+                let head = head.sibling(STATUS);
+                let status = async move { member.unary(&head, encode(&StatusRequest {})).await };
+                tokio::spawn(timeout(RETRY_TIME, status));
+            }
+        }
     }
 
     async fn refresh(&self, head: &Head) -> Result<(), Status> {
@@ -57,8 +70,11 @@ impl Cluster {
         let request = ListKeyspacesRequest { serializable: true };
         let list: KeyspacesResponse =
             self.ask(&head.sibling("/trimaranpb.Keyspaces/List"), request).await?;
-        if let Some(keyspace) = list.keyspaces.iter().find(|it| *name == it.name) {
-            self.store_map(head, ShardMap::of(keyspace, member));
+        match list.keyspaces.iter().find(|it| *name == it.name) {
+            Some(keyspace) => self.store_map(head, ShardMap::of(keyspace, member)),
+            None => {
+                warn!(keyspace = name.to_str().ok(), "the cluster has no keyspace of this name")
+            }
         }
         Ok(())
     }

@@ -71,6 +71,12 @@ impl From<Status> for Failure {
 impl From<h2::Error> for Failure {
     /// RFC 9113 section 8.7: a stream that was refused, or lies beyond a graceful GOAWAY, was not processed.
     fn from(why: h2::Error) -> Self {
+        // The member found the call malformed. Retries would let one caller eject every member.
+        if why.is_reset() && why.is_remote() && why.reason() == Some(Reason::PROTOCOL_ERROR) {
+            return Self::Final(Status::internal(
+                "trimaran proxy: the member rejected the call as malformed",
+            ));
+        }
         let unprocessed = if why.is_go_away() { Reason::NO_ERROR } else { Reason::REFUSED_STREAM };
         match why.is_remote() && why.reason() == Some(unprocessed) {
             true => Self::Unsent(why.to_string()),

@@ -37,6 +37,11 @@ impl Head {
         Caller(CALLER_KEYS.map(|key| self.headers.get(key).cloned()))
     }
 
+    /// The caller's auth token, if it has one.
+    pub(crate) fn token(&self) -> Option<&HeaderValue> {
+        self.headers.get(TOKEN).or_else(|| self.headers.get(AUTHORIZATION))
+    }
+
     /// The keyspace's name; `None` for `default`.
     pub(crate) fn keyspace(&self) -> Option<&HeaderValue> {
         self.headers.get(KEYSPACE).filter(|name| *name != "default")

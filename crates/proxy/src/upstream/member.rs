@@ -11,13 +11,16 @@ use http::uri::PathAndQuery;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tls::{Security, Target};
 use tokio::time::{sleep, timeout};
 
 /// Pings detect a member that is paused or cut off. Servers accept one in 5 s, and none on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(6);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// For how long a member that had no leader gets no new watch. It would take one, and stay silent for seconds.
+const LEADERLESS_MEMORY: Duration = Duration::from_secs(5);
 
 /// All streams together cannot fill it, so one that is not read holds up no other.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
@@ -37,6 +40,8 @@ pub(crate) struct Member {
     pub(crate) load: Load,
     /// Whether it was configured, or the expected member has responded at its address.
     pub(crate) is_verified: AtomicBool,
+    /// When it last ended a watch because it had no leader.
+    leaderless_at: Mutex<Option<Instant>>,
     uri: Uri,
     target: Target,
     security: Option<Arc<Security>>,
@@ -71,13 +76,33 @@ impl Member {
         let url = url.trim_end_matches('/');
         let uri: Uri = url.parse().ok()?;
         let is_valid = matches!(uri.scheme_str()?, "http" | "https") && uri.port().is_some();
-        let (load, is_verified, calls, streams) = Default::default();
+        let (load, is_verified, leaderless_at, calls, streams) = Default::default();
         let target = Target::new(url);
-        is_valid.then_some(Self { load, is_verified, uri, target, security, calls, streams })
+        is_valid.then_some(Self {
+            load,
+            is_verified,
+            leaderless_at,
+            uri,
+            target,
+            security,
+            calls,
+            streams,
+        })
     }
 
     pub(crate) fn url(&self) -> &str {
         self.target.url()
+    }
+
+    /// Records that it has ended a watch because it had no leader.
+    pub(crate) fn on_leaderless(&self) {
+        *self.leaderless_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether it did so a short time ago.
+    pub(crate) fn was_leaderless(&self) -> bool {
+        let at = *self.leaderless_at.lock().unwrap_or_else(PoisonError::into_inner);
+        at.is_some_and(|at| at.elapsed() < LEADERLESS_MEMORY)
     }
 
     pub(crate) fn is_secure(&self) -> bool {

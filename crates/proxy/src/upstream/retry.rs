@@ -155,24 +155,28 @@ impl<'a> Attempts<'a> {
 
     fn first(&mut self) -> Option<Arc<Member>> {
         let leader = self.cluster.leader(self.head, self.plan.key, self.plan.placement);
-        self.leader = leader.filter(|it| self.is_repeatable() || it.load.is_healthy());
+        self.leader = leader.filter(|it| self.is_hedged() || it.load.is_healthy());
         self.leader.clone().or_else(|| self.queue().pop_front())
     }
 
     fn queue(&mut self) -> &mut VecDeque<Arc<Member>> {
-        let is_repeatable = self.is_repeatable();
+        let is_hedged = self.is_hedged();
         self.queue.get_or_insert_with(|| {
             let mut order = self.cluster.order(self.head, self.plan.key);
             let tried = self.pending.iter().chain(&self.leader);
             order.retain(|it| !tried.clone().any(|other| Arc::ptr_eq(it, other)));
-            // A call that cannot be repeated must not be the trial of an ejected member.
-            order.sort_by_key(|it| !is_repeatable && !it.load.is_healthy());
+            // A call that is not hedged must not be the trial of an ejected member.
+            order.sort_by_key(|it| !is_hedged && !it.load.is_healthy());
             order.into()
         })
     }
 
     const fn is_repeatable(&self) -> bool {
         !matches!(self.plan.repeat, Repeat::IfUnsent | Repeat::IfDeclined)
+    }
+
+    const fn is_hedged(&self) -> bool {
+        matches!(self.plan.repeat, Repeat::Numbered | Repeat::Read | Repeat::WeakRead)
     }
 
     /// How long to wait for the attempts in flight before another one begins beside them.

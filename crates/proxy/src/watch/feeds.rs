@@ -3,7 +3,7 @@
 use super::source::{Source, Update};
 use crate::bounds::FEED_UPDATES_MAX;
 use crate::budget::Account;
-use crate::upstream::head::{Caller, HAS_LEADER, Head};
+use crate::upstream::head::{Caller, Head};
 use prost::Message;
 use proto::etcdserverpb::WatchCreateRequest;
 use std::collections::HashMap;
@@ -17,7 +17,6 @@ type Publisher = broadcast::Sender<Arc<Update>>;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct FeedKey {
     caller: Caller,
-    needs_leader: bool,
     request: Arc<[u8]>,
 }
 
@@ -46,8 +45,7 @@ pub(super) struct Subscription {
 impl FeedKey {
     pub(super) fn new(head: &Head, request: &WatchCreateRequest) -> Self {
         let request = WatchCreateRequest { start_revision: 0, watch_id: 0, ..request.clone() };
-        let needs_leader = head.headers.get(HAS_LEADER).is_some_and(|it| it == "true");
-        Self { caller: head.caller(), needs_leader, request: request.encode_to_vec().into() }
+        Self { caller: head.caller(), request: request.encode_to_vec().into() }
     }
 }
 

@@ -4,10 +4,11 @@ use crate::budget::{Account, Charge};
 use crate::grpc::message::encode;
 use crate::metrics::Counted;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::{Exchange, Failure};
+use crate::upstream::exchange::{Exchange, Failure, NO_LEADER};
 use crate::upstream::head::Head;
 use crate::upstream::member::{Member, Traffic};
 use crate::upstream::retry::{Plan, Repeat};
+use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(super) struct Update {
 /// A watch at a member.
 #[derive(Debug)]
 pub(super) struct Source {
+    member: Arc<Member>,
     exchange: Exchange,
     /// The member's revision when it created the watch.
     pub(super) created_at: i64,
@@ -45,6 +47,12 @@ pub(super) struct Source {
 impl Update {
     pub(super) fn last(&self) -> Option<&WatchResponse> {
         self.parts.last()
+    }
+
+    /// A copy that `account` pays for. It shares the keys and values.
+    pub(super) fn charged_to(&self, account: &Arc<Account>) -> Result<Self, Status> {
+        let charge = account.charge(self.parts.iter().map(Message::encoded_len).sum())?;
+        Ok(Self { parts: self.parts.clone(), charges: vec![charge] })
     }
 
     pub(super) fn is_canceled(&self) -> bool {
@@ -75,8 +83,12 @@ impl Source {
         let plan = Plan { key: &request.key, placement, repeat: Repeat::Read };
         let message = &frame(RequestUnion::CreateRequest(request.clone()));
         let attempt = |member: Arc<Member>| async move {
+            if member.was_leaderless() && !cluster.has_lost_leader() {
+                return Err(Failure::Declined(Status::unavailable(NO_LEADER)));
+            }
             let mut source = Self {
                 exchange: member.open(Traffic::Streams, head, message.clone(), false).await?,
+                member,
                 created_at: 0,
                 reached: 0,
                 partial: Update::default(),
@@ -102,10 +114,13 @@ impl Source {
             }
             let frame = tokio::select! {
                 biased;
-                frame = self.exchange.next() => frame?,
+                frame = self.exchange.next() => frame,
                 () = sleep_until(self.ask_at) => continue,
             };
-            let frame = frame.ok_or_else(|| Status::unavailable("the member ended the watch"))?;
+            if frame.as_ref().is_err_and(|status| status.message() == NO_LEADER) {
+                self.member.on_leaderless();
+            }
+            let frame = frame?.ok_or_else(|| Status::unavailable("the member ended the watch"))?;
             let response: WatchResponse = frame.decode()?;
             let is_whole = !response.fragment;
             self.partial.parts.push(response);

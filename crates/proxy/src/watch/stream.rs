@@ -161,7 +161,10 @@ impl Stream<'_> {
         self.send(&WatchResponse { created: true, canceled: true, cancel_reason, ..response }).await
     }
 
-    async fn on_notice(&mut self, Notice { serial, update, from }: Notice) -> Result<(), Status> {
+    async fn on_notice(
+        &mut self,
+        Notice { serial, mut update, from }: Notice,
+    ) -> Result<(), Status> {
         // The watch may have been cancelled meanwhile.
         let (Some(watch), Some(last)) = (self.watches.get_mut(&serial), update.last()) else {
             return Ok(());
@@ -208,8 +211,8 @@ impl Stream<'_> {
                 *revision = update.revision();
             }
         }
-        for part in &update.parts {
-            let mut part = WatchResponse { watch_id, ..part.clone() };
+        for mut part in std::mem::take(&mut update.parts) {
+            part.watch_id = watch_id;
             part.events.retain(|event| event.kv.as_ref().is_none_or(|kv| kv.mod_revision >= from));
             if !part.fragment || !part.events.is_empty() {
                 self.send(&part).await?;
@@ -271,7 +274,7 @@ impl Stream<'_> {
     async fn send(&mut self, response: &WatchResponse) -> Result<(), Status> {
         let bytes = encode(response);
         let charge = self.context.head.account.charge(bytes.len()).map_err(resumable)?;
-        self.output.send(Frame { bytes, charge }).await
+        self.output.send(Frame { bytes, charge }).await.map_err(resumable)
     }
 }
 

@@ -4,7 +4,7 @@ use super::feeds::{FeedKey, Feeds, Subscription};
 use super::source::{Source, Update};
 use crate::bounds::WATCH_STALL_TIME;
 use crate::upstream::cluster::Cluster;
-use crate::upstream::exchange::Failure;
+use crate::upstream::exchange::{Failure, NO_LEADER};
 use crate::upstream::head::Head;
 use proto::etcdserverpb::WatchCreateRequest;
 use std::sync::Arc;
@@ -16,12 +16,17 @@ use tonic::{Code, Status};
 /// The pause before a stream is opened again.
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
+/// The pause between two searches for a member that has a leader.
+const LEADER_PAUSE: Duration = Duration::from_millis(500);
+
 /// What the watches of one stream share.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) head: Head,
+    /// The client wants an error when the cluster has no leader.
+    pub(crate) wants_leader: bool,
 }
 
 /// An update for a client's stream.
@@ -29,7 +34,7 @@ pub(crate) struct Context {
 pub(super) struct Notice {
     /// The watch, by a number that its stream never uses again.
     pub(super) serial: u64,
-    pub(super) update: Arc<Update>,
+    pub(super) update: Update,
     /// Events before this revision were delivered already, or not asked for.
     pub(super) from: i64,
 }
@@ -63,11 +68,10 @@ impl Watcher {
         let context = Arc::clone(&self.context);
         let Context { cluster, head, .. } = &*context;
         let key = FeedKey::new(head, &self.request);
-        let (source, created) = Box::pin(Source::open(cluster, head, &self.request)).await?;
+        let (source, created) = Box::pin(self.open()).await?;
         drop(creating);
         if created.is_canceled() {
-            self.deliver(Arc::new(created), &mut None).await;
-            return Ok(());
+            return self.deliver(Arc::new(created), &mut None).await;
         }
         cluster.maybe_refresh(head);
         // No progress below this revision may be reported any more.
@@ -76,17 +80,16 @@ impl Watcher {
             (seen, self.request.start_revision) = (source.created_at, source.created_at + 1);
         }
         let mut input = Some(Input::Own(Box::new(source)));
-        self.deliver(Arc::new(created), &mut input).await;
+        self.deliver(Arc::new(created), &mut input).await?;
         loop {
             let update = self.next(&key, &mut input).await?;
             if update.is_canceled() {
-                self.deliver(update, &mut None).await;
-                return Ok(());
+                return self.deliver(update, &mut None).await;
             }
             let revision = update.revision();
             let has_events = update.last().is_some_and(|it| !it.events.is_empty());
             if revision >= if has_events { self.request.start_revision } else { seen } {
-                self.deliver(update, &mut input).await;
+                self.deliver(update, &mut input).await?;
                 seen = revision;
                 self.request.start_revision = self.request.start_revision.max(revision + 1);
             }
@@ -128,13 +131,16 @@ impl Watcher {
 
     /// Opens the watch again. The inner error is a member's refusal, for example because the user has lost its right.
     async fn resume(&self) -> Result<Result<Source, Update>, Status> {
-        let Context { cluster, head, .. } = &*self.context;
+        let Context { cluster, wants_leader, .. } = &*self.context;
+        if *wants_leader && cluster.has_lost_leader() {
+            return Err(Status::unavailable(NO_LEADER));
+        }
         cluster.metrics.resumptions.inc();
         sleep(RESUME_PAUSE).await;
         // A watch outlives its token. Clients resume after this code, and then send a new token.
         let expired =
             || Status::unavailable("trimaran proxy: the watch needs a new auth token to resume");
-        match Source::open(cluster, head, &self.request).await {
+        match self.open().await {
             Err(status) if status.code() == Code::Unauthenticated => Err(expired()),
             Err(status) => Err(status),
             Ok((source, created)) => match created.last().filter(|it| it.canceled) {
@@ -145,10 +151,27 @@ impl Watcher {
         }
     }
 
-    /// Passes an update to the stream. While the client does not read, the watch holds nothing else.
-    async fn deliver(&self, update: Arc<Update>, input: &mut Option<Input>) {
+    /// Creates the watch at a member that has a leader. It waits for one, unless the client wants the error.
+    async fn open(&self) -> Result<(Source, Update), Status> {
+        let Context { cluster, head, wants_leader, .. } = &*self.context;
+        loop {
+            match Source::open(cluster, head, &self.request).await {
+                Err(status) if status.message() == NO_LEADER && !wants_leader => {
+                    sleep(LEADER_PAUSE).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Passes an update to the stream. While the client does not read, the watch holds nothing else, and the client pays
+    /// for the update: all feeds share one account.
+    async fn deliver(&self, shared: Arc<Update>, input: &mut Option<Input>) -> Result<(), Status> {
         let mut permit = std::pin::pin!(self.notices.reserve());
-        let permit = match timeout(WATCH_STALL_TIME, &mut permit).await {
+        let in_time = timeout(WATCH_STALL_TIME, &mut permit).await;
+        let update = shared.charged_to(&self.context.head.account)?;
+        drop(shared);
+        let permit = match in_time {
             Ok(permit) => permit,
             Err(_) => {
                 *input = None;
@@ -162,6 +185,7 @@ impl Watcher {
                 from: self.request.start_revision,
             }));
         }
+        Ok(())
     }
 }
 

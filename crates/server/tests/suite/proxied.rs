@@ -1,6 +1,6 @@
 //! What clients see through a proxy, while members fail and other clients misbehave.
 
-use crate::world::http2::{connect_to, frame, outcome, request};
+use crate::world::http2::{connect_to, frame, outcome, request, send};
 use crate::world::proxy::Front;
 use crate::world::{World, put, range};
 use proto::client::cluster_client::ClusterClient;
@@ -234,13 +234,19 @@ fn clients_get_the_keyspace_and_the_level_of_the_proxy() {
     let (keyspace, consistency) = (Some("orders".into()), "session".parse().unwrap());
     let front = world.proxy(&Config { keyspace, consistency, ..world.proxy_config() });
     world.run(async {
-        let mut kv = KvClient::new(front.channel().await);
+        let channel = front.channel().await;
+        let mut kv = KvClient::new(channel.clone());
         for key in (0..30).map(|number| format!("k{number}")) {
             kv.put(put(&key, "v")).await.unwrap();
             let found = kv.range(range(&key)).await.unwrap();
             assert_eq!(found.metadata().get(CONSISTENCY).unwrap(), "session");
             assert_eq!(found.into_inner().count, 1, "a connection reads its own writes");
         }
+        let mut leases = LeaseClient::new(channel.clone());
+        let grant = leases.lease_grant(wire::LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap();
+        leases.lease_revoke(wire::LeaseRevokeRequest { id: grant.into_inner().id }).await.unwrap();
+        let found = kv.range(range("k0")).await.unwrap();
+        assert!(found.metadata().get(CONSISTENCY).is_none(), "no token covers a revocation");
         let mut own = Request::new(range("k0"));
         own.metadata_mut().insert(KEYSPACE, "default".parse().unwrap());
         own.metadata_mut().insert(CONSISTENCY, "linearizable".parse().unwrap());
@@ -270,6 +276,23 @@ fn upstreams_that_are_gone_or_the_proxy_itself_give_a_clear_error() {
             assert!(text.contains("no member is reachable") && text.contains(why), "{text}");
             assert!(front.page("/health").await.starts_with("HTTP/1.1 503"));
         }
+    });
+}
+
+/// Each renewal once went out with the length of the whole stream. Members reset those calls, and were all ejected.
+#[test]
+fn a_content_length_does_not_break_the_renewals_of_a_stream() {
+    let world = World::new("proxy-length", 1);
+    world.ready();
+    let front = world.proxy(&world.proxy_config());
+    world.run(async {
+        let body = frame(&wire::LeaseKeepAliveRequest { id: 7 }).repeat(2);
+        let head =
+            request("/etcdserverpb.Lease/LeaseKeepAlive").header("content-length", body.len());
+        let mut client = connect_to(front.0).await;
+        let response = send(&mut client, head.body(()).unwrap(), body.into()).await;
+        assert_eq!(outcome(response).await.code, 0);
+        assert_eq!(front.metric("retries_total").await, [0]);
     });
 }
 

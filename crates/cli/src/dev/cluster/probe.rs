@@ -1,8 +1,8 @@
 //! Probes the nodes of a dev cluster for status, reads and writes.
 
 use super::node::DevNode;
-use client::Client;
 use client::wire::StatusResponse;
+use client::{Client, Error, Level};
 use std::time::Duration;
 
 /// A key that is never in use: it is not valid text and no tool creates it.
@@ -28,6 +28,13 @@ impl Probe {
     /// The node's status; `None` if it does not respond.
     pub(crate) async fn status(&self) -> Option<StatusResponse> {
         self.client.as_ref()?.status().await.ok()
+    }
+
+    /// Whether it refuses the probe, because somebody has enabled authentication in a cluster without `--secure`.
+    pub(crate) async fn is_refused(&self) -> bool {
+        let Some(client) = &self.client else { return false };
+        let read = client.get(PROBE_KEY).consistency(Level::Eventual).count_only().await;
+        matches!(read, Err(Error::Rejected { text, .. }) if text.contains("user name is empty"))
     }
 
     /// Whether it answers a read that needs the leader.

@@ -22,7 +22,7 @@ pub(crate) async fn wait(
     let probes: Vec<Probe> =
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
     for (member, probe) in members.iter().zip(&probes) {
-        while !(probe.reads().await && probe.knows_all().await) {
+        while !(probe.reads().await && probe.knows_all().await || probe.is_refused().await) {
             if member.alive().is_none() {
                 return Err(ended(home, member));
             }

@@ -55,7 +55,8 @@ pub(crate) fn not_grpc(http: StatusCode, status: &Status) -> Response<()> {
 fn encoded(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len().min(TEXT_BYTES_MAX));
     for byte in text.bytes() {
-        if encoded.len() >= TEXT_BYTES_MAX {
+        // A UTF-8 continuation byte stays with its character.
+        if encoded.len() >= TEXT_BYTES_MAX && byte & 0xc0 != 0x80 {
             break;
         }
         match byte {

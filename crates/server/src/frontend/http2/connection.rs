@@ -267,11 +267,15 @@ impl Connection {
             return self.shared.count.other("", why.code as i32);
         }
         let (path, headers) = (parts.uri.path(), &parts.headers);
-        let authenticate = |headers| self.shared.dispatcher.authenticate(&self.client, headers);
-        let without_token = HeaderMap::new();
+        let authenticate =
+            |headers: &HeaderMap| self.shared.dispatcher.authenticate(&self.client, headers);
         let call = match authenticate(headers) {
             // An invalid token must not prevent a client from getting a new one.
             Err(_) if UNAUTHENTICATED_PATHS.iter().any(|open| path.starts_with(open)) => {
+                // The rest stays: it says for whom a proxy calls.
+                let mut without_token = headers.clone();
+                without_token.remove("token");
+                without_token.remove(http::header::AUTHORIZATION);
                 authenticate(&without_token)
             }
             call => call,

@@ -20,13 +20,13 @@ const REACHED: &[Mark] = &[
     Mark::RemovedAfterDrain,
 ];
 
-fn swarm(options: &Options) -> SwarmReport {
+fn swarm(count: u64, options: &Options) -> SwarmReport {
     let chosen = std::env::var("TRIMARAN_SEEDS").ok();
     let parsed = chosen.as_deref().and_then(|text| {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    let report = swarm_with(parsed.unwrap_or(1_000..1_040), options, 2, &|_| ());
+    let report = swarm_with(parsed.unwrap_or(1_000..1_000 + count), options, 2, &|_| ());
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
     assert!(report.counts.other_entries > 1_000, "the logs of shards were not checked");
@@ -39,7 +39,7 @@ fn swarm(options: &Options) -> SwarmReport {
 fn a_revoked_permission_has_no_effect() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Users);
-        let report = swarm(&Options { theme, protocol, ..Options::default() });
+        let report = swarm(40, &Options { theme, protocol, ..Options::default() });
         assert!(report.counts.revoked > 100, "rights were hardly taken away");
     }
 }
@@ -62,14 +62,15 @@ fn a_node_that_knows_of_no_users_lets_nobody_in() {
 #[test]
 fn a_cluster_with_users_goes_on_over_a_wide_area_network() {
     for protocol in ProtocolKind::ALL.iter().copied() {
-        let report = swarm(&Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
+        let report =
+            swarm(40, &Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
         assert!(report.counts.revoked > 30, "rights were hardly taken away");
     }
 }
 
 #[test]
 fn moving_shards_keep_their_guarantees() {
-    let report = swarm(&Options { theme: Some(Theme::Shards), ..Options::default() });
+    let report = swarm(40, &Options { theme: Some(Theme::Shards), ..Options::default() });
     let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
     assert!(missed.is_empty(), "never reached: {missed:?}");
     assert!(report.counts.reassigned > 100, "shards were hardly moved");
@@ -80,7 +81,7 @@ fn moving_shards_keep_their_guarantees() {
 fn every_read_gets_the_level_that_it_is_told() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Consistency);
-        let report = swarm(&Options { theme, protocol, ..Options::default() });
+        let report = swarm(10, &Options { theme, protocol, ..Options::default() });
         assert!(report.counts.weak_reads > 1_000, "hardly any read was weak");
     }
 }

@@ -69,6 +69,7 @@ const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "recovery", "its tests restore clusters"),
     ("server", "proxy", "its tests of rights and failures run through a proxy too"),
     ("cli", "base", "its torture test draws faults from a seed"),
+    ("cli", "proto", "it tests the proxy with a client that is not ours"),
 ];
 
 /// Dependencies restricted to some modules of a crate: from, to, modules, reason.

@@ -355,7 +355,7 @@ fn an_old_head_is_no_excuse_for_a_lost_new_one() {
         write(&mut wal, &mut disk, index, index);
         wal.release(ONE, Index(index - 1));
         let name = segment::file_name(0, next);
-        if used && number_in(&disk.content(&name).unwrap()) == Some(next) {
+        if used && number_in(disk.content(&name).unwrap()) == Some(next) {
             break (name, old);
         }
     };

@@ -138,6 +138,12 @@ marks! {
     RemoteLeaseEnded,
     /// A member was removed after its shards had moved.
     RemovedAfterDrain,
+    /// A group replaced one voter by another in one step.
+    VoterReplaced,
+    /// The cluster removed a dead member by itself.
+    DeadMemberRemoved,
+    /// A watch got changes from a replica on another node.
+    WatchRelayed,
     /// A shard's leader had older cluster metadata than its predecessor.
     StaleMetadataIgnored,
     /// History was compacted.

@@ -184,7 +184,10 @@ pub const DISK_FILE_BYTES_MAX: usize = CHUNK_BYTES_MAX + (4 << 10);
 /// Nodes of one cluster that vote in one group.
 pub const VOTERS_MAX: usize = 7;
 
-/// Members of a group that get its log and have no vote.
+/// Members of a cluster, and so of a group: all of them get the log of the metadata.
+pub const MEMBERS_MAX: usize = 1024;
+
+/// Members of a cluster that were added as learners. Each gets every write of `default`.
 pub const LEARNERS_MAX: usize = 16;
 
 /// Addresses that a member has, of each kind.

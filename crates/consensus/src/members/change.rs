@@ -3,7 +3,7 @@
 use super::set::Members;
 use crate::members::quorum::{Quorum, Voters};
 use alloc::vec::Vec;
-use base::limits::{LEARNERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
+use base::limits::{MEMBERS_MAX, VOTE_LAG_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 
 /// A membership change.
@@ -13,6 +13,14 @@ pub enum Change {
     Add(NodeId, u64),
     /// Promotes a learner to voter.
     Promote(NodeId),
+    /// Gives a voter's vote to a learner, and removes the voter. Unlike a promotion followed by a removal, this never
+    /// makes the quorum depend on the learner while the voter is dead.
+    Replace {
+        /// The voter.
+        old: NodeId,
+        /// The learner.
+        new: NodeId,
+    },
     /// Removes a member.
     Remove(NodeId),
     /// Keeps the members and records the metadata version that they follow.
@@ -35,7 +43,7 @@ pub enum ChangeError {
     #[error("{0} is no such member")]
     Unknown(NodeId),
     /// The group would exceed its member limit.
-    #[error("{VOTERS_MAX} voters and {LEARNERS_MAX} learners at most")]
+    #[error("{VOTERS_MAX} voters and {MEMBERS_MAX} learners at most")]
     TooMany,
     /// It is the last voter.
     #[error("it is the last voter")]
@@ -62,7 +70,7 @@ impl Members {
         }
         match change {
             Change::Add(id, _) if self.votes(id) || self.learns(id) => Err(ChangeError::Known(id)),
-            Change::Add(..) if self.learners.len() >= LEARNERS_MAX => Err(ChangeError::TooMany),
+            Change::Add(..) if self.learners.len() >= MEMBERS_MAX => Err(ChangeError::TooMany),
             Change::Add(id, incarnation) => {
                 let (mut learners, mut incarnations) =
                     (self.learners.clone(), self.incarnations.clone());
@@ -80,6 +88,14 @@ impl Members {
                 let mut voters: Vec<NodeId> = self.voters.ids().chain([id]).collect();
                 voters.sort_unstable();
                 Ok(self.joint(voters, id))
+            }
+            Change::Replace { old, .. } if !self.votes(old) => Err(ChangeError::Unknown(old)),
+            Change::Replace { new, .. } if !self.learns(new) => Err(ChangeError::Unknown(new)),
+            Change::Replace { old, new } => {
+                let staying = self.voters.ids().filter(|it| *it != old);
+                let mut voters: Vec<NodeId> = staying.chain([new]).collect();
+                voters.sort_unstable();
+                Ok(self.joint(voters, new))
             }
             Change::Remove(id) if self.learns(id) => Ok(self.without(id).tidy()),
             Change::Remove(id) if !self.votes(id) => Err(ChangeError::Unknown(id)),
@@ -155,7 +171,7 @@ impl LatestMembers<'_> {
             return Err(ChangeError::UnderWay);
         }
         let next = self.members.changed(change)?;
-        if let Change::Promote(id) = change {
+        if let Change::Promote(id) | Change::Replace { new: id, .. } = change {
             let fit = fitness(id);
             if !fit.live || fit.matched.0 + VOTE_LAG_MAX < last.0 {
                 return Err(ChangeError::Behind(id));
@@ -196,6 +212,19 @@ mod tests {
         let joint = four.changed(Change::Remove(NodeId(1))).unwrap();
         assert_eq!(joint.settled(), members(&[2, 3, 4], &[], &[]));
         assert_eq!(added.changed(Change::Remove(NodeId(4))), Ok(three));
+    }
+
+    #[test]
+    fn a_learner_replaces_a_voter_in_one_joint_step() {
+        let before = members(&[1, 2, 3], &[], &[4, 5]);
+        let replace =
+            |old, new| before.changed(Change::Replace { old: NodeId(old), new: NodeId(new) });
+        let joint = replace(3, 4).unwrap();
+        assert_eq!(joint, members(&[1, 2, 3], &[1, 2, 4], &[5]));
+        assert!(joint.are_enough(Quorum::Commit, |id| id.0 <= 2), "neither of the two is needed");
+        assert_eq!(joint.settled(), members(&[1, 2, 4], &[], &[5]));
+        assert_eq!(replace(5, 4), Err(ChangeError::Unknown(NodeId(5))));
+        assert_eq!(replace(3, 2), Err(ChangeError::Unknown(NodeId(2))));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::members::quorum::Voters;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{LEARNERS_MAX, VOTERS_MAX};
+use base::limits::{MEMBERS_MAX, VOTERS_MAX};
 use bytes::Bytes;
 
 /// The version that this code writes, and the only one it reads.
@@ -37,10 +37,10 @@ impl Members {
         let [voters, next, learners] = [
             read_ids(&mut reader, VOTERS_MAX)?,
             read_ids(&mut reader, VOTERS_MAX)?,
-            read_ids(&mut reader, LEARNERS_MAX)?,
+            read_ids(&mut reader, MEMBERS_MAX)?,
         ];
         let by = read_number(&mut reader, "metadata version")?;
-        let named = read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + LEARNERS_MAX)?;
+        let named = read_ids(&mut reader, VOTERS_MAX + VOTERS_MAX + MEMBERS_MAX)?;
         let incarnation =
             |id: NodeId| Ok((id, read_number(&mut reader, "incarnation of a member")?));
         let incarnations = named.into_iter().map(incarnation).collect::<Result<Vec<_>, _>>()?;

@@ -17,6 +17,16 @@ pub struct Node {
     pub stays: bool,
 }
 
+/// Numbers the failure domains of nodes with these zones. A node with an empty zone is a domain of its own.
+#[must_use]
+pub fn domains<'a>(zones: impl Iterator<Item = &'a str>) -> Vec<u32> {
+    let mut first = alloc::collections::BTreeMap::new();
+    let domain = |(at, zone): (u32, &'a str)| {
+        if zone.is_empty() { at } else { *first.entry(zone).or_insert(at) }
+    };
+    (0..).zip(zones).map(domain).collect()
+}
+
 /// The placement of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {

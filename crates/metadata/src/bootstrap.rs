@@ -71,7 +71,10 @@ impl fmt::Display for BootstrapError {
         match self {
             Self::Empty => write!(f, "the initial cluster has no members"),
             Self::TooMany(count) => {
-                write!(f, "{count} members were given, at most {VOTERS_MAX} can vote")
+                write!(
+                    f,
+                    "{count} members were given, at most {VOTERS_MAX} can begin a cluster; start the others with --join"
+                )
             }
             Self::NameTwice(name) => write!(f, "two members are called {name:?}"),
             Self::NotAMember(name) => {
@@ -175,13 +178,8 @@ fn member(token: &str, spec: &MemberSpec) -> Member {
     bytes.put_bytes(token.as_bytes());
     bytes.put_bytes(spec.name.as_bytes());
     spec.peer_urls.iter().for_each(|url| bytes.put_bytes(url.as_bytes()));
-    Member {
-        id: NodeId(base::checksum::hash64(&bytes).max(1)),
-        name: spec.name.clone(),
-        peer_urls: spec.peer_urls.clone(),
-        client_urls: Vec::new(),
-        learner: false,
-    }
+    let id = NodeId(base::checksum::hash64(&bytes).max(1));
+    Member::new(id, spec.name.clone(), spec.peer_urls.clone())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Encoding helpers shared by metadata entries and checkpoints.
 
-use crate::member::Member;
+use crate::member::{Member, Presence, Role, Site};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
@@ -31,13 +31,33 @@ pub(super) fn take_string(reader: &mut Reader) -> Result<String, CodecError> {
 }
 
 pub(super) fn take_member(reader: &mut Reader) -> Result<Member, CodecError> {
-    Ok(Member {
-        id: NodeId(reader.u64()?),
-        name: take_string(reader)?,
-        peer_urls: take_strings(reader)?,
-        client_urls: Vec::new(),
-        learner: false,
-    })
+    Ok(Member::new(NodeId(reader.u64()?), take_string(reader)?, take_strings(reader)?))
+}
+
+pub(super) fn put_site(bytes: &mut Vec<u8>, site: &Site) {
+    bytes.put_bytes(site.zone.as_bytes());
+    bytes.put_u32(site.weight);
+}
+
+pub(super) fn take_site(reader: &mut Reader) -> Result<Site, CodecError> {
+    Ok(Site { zone: take_string(reader)?, weight: reader.u32()? })
+}
+
+pub(super) fn take_role(reader: &mut Reader) -> Result<Role, CodecError> {
+    take_one_of(reader, "role", [Role::Voter, Role::Standby, Role::Learner])
+}
+
+pub(super) fn take_presence(reader: &mut Reader) -> Result<Presence, CodecError> {
+    take_one_of(reader, "presence", [Presence::Up, Presence::Offline, Presence::Dead])
+}
+
+fn take_one_of<T: Copy>(
+    reader: &mut Reader,
+    what: &'static str,
+    all: [T; 3],
+) -> Result<T, CodecError> {
+    let got = reader.u8()?;
+    all.get(usize::from(got)).copied().ok_or(CodecError::Invalid { what, got: got.into() })
 }
 
 pub(super) fn take_list<T>(

@@ -107,6 +107,13 @@ pub enum KeyspaceChange {
         /// Whether the node is drained.
         on: bool,
     },
+    /// Begin or end the maintenance of a node. Meanwhile it keeps its vote and its shards, however long it is silent.
+    Offline {
+        /// Which node.
+        node: NodeId,
+        /// Whether the node is offline.
+        on: bool,
+    },
     /// Set the replication factor of a keyspace.
     Replicate {
         /// The keyspace.
@@ -149,6 +156,10 @@ pub enum KeyspaceError {
     Plan(PlanError),
     /// The node does not exist, or the other nodes are too few to hold all replicas.
     Drain,
+    /// There is no such member.
+    NoMember,
+    /// The replication factor is above [`base::limits::VOTERS_MAX`].
+    Replicas,
     /// There is no such shard.
     NoShard,
     /// A shard cannot be held by these nodes.
@@ -187,12 +198,14 @@ impl fmt::Display for KeyspaceError {
             }
             Self::Plan(why) => why.fmt(f),
             Self::Drain => f.write_str(
-                "there is no such member with a vote, or the others are too few to hold all replicas",
+                "there is no such member, it is a learner, or the others are too few to hold all replicas",
             ),
+            Self::NoMember => f.write_str("there is no such member"),
+            Self::Replicas => write!(f, "a shard has at most {} replicas", base::limits::VOTERS_MAX),
             Self::NoShard => f.write_str("there is no such shard"),
             Self::Nodes => f.write_str(
                 "a shard is held by as many members as its keyspace has replicas, each named once, \
-                 with a vote and not drained",
+                 and neither a learner nor drained",
             ),
             Self::Moving => f.write_str("the shard is moving already: wait until it is there"),
             Self::Away(node) => write!(f, "{node} has not been heard lately: it could take nothing"),

@@ -4,6 +4,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 
+/// The longest name of a zone, in bytes.
+pub const ZONE_BYTES_MAX: usize = 64;
+
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
@@ -15,16 +18,72 @@ pub struct Member {
     pub peer_urls: Vec<String>,
     /// Where clients reach it; empty until it has started once.
     pub client_urls: Vec<String>,
-    /// It receives the log but does not vote.
-    pub learner: bool,
+    /// What it replicates, and whether it votes.
+    pub role: Role,
+    /// Whether the cluster expects it to answer.
+    pub presence: Presence,
+    /// Its zone and weight.
+    pub site: Site,
+}
+
+/// The part that a member has in the metadata group and in `default`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum Role {
+    /// It votes in both groups, and holds shards.
+    Voter = 0,
+    /// It holds shards, follows the metadata and forwards requests for `default`. The cluster gives it a vote when
+    /// one is free.
+    Standby = 1,
+    /// It follows both groups and holds no shards, until an operator promotes it.
+    Learner = 2,
+}
+
+/// Whether the cluster expects a member to answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum Presence {
+    /// It does.
+    Up = 0,
+    /// An operator has announced maintenance. It keeps its vote and its shards, however long it is silent.
+    Offline = 1,
+    /// It has been silent for too long. Others take its vote and its shards, unless it answers again.
+    Dead = 2,
+}
+
+/// Where a member runs, and how much it holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Site {
+    /// Its failure domain, at most [`ZONE_BYTES_MAX`] bytes. A member without a name here fails alone.
+    pub zone: String,
+    /// Its share of the shards relative to other members, 1 to [`cluster::place::WEIGHT_MAX`].
+    pub weight: u32,
+}
+
+impl Default for Site {
+    fn default() -> Self {
+        Self { zone: String::new(), weight: 1 }
+    }
 }
 
 impl Member {
-    /// Whether it may hold shards: it is a voter and has started. A member that never started would count as a
-    /// replica that does not exist.
+    /// A voter that has published nothing yet.
     #[must_use]
-    pub const fn may_hold(&self) -> bool {
-        !self.learner && !self.name.is_empty()
+    pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
+        let (role, presence, site) = (Role::Voter, Presence::Up, Site::default());
+        Self { id, name, peer_urls, client_urls: Vec::new(), role, presence, site }
+    }
+
+    /// Whether it has started, or is one of the first members.
+    #[must_use]
+    pub const fn has_started(&self) -> bool {
+        !self.name.is_empty()
+    }
+
+    /// Whether it may hold shards. A member that never started would count as a replica that does not exist.
+    #[must_use]
+    pub fn may_hold(&self) -> bool {
+        self.role != Role::Learner && self.has_started()
     }
 }
 
@@ -37,12 +96,12 @@ pub enum MemberError {
     IdTaken,
     /// Another member uses one of the peer URLs.
     UrlsTaken,
-    /// It has a vote already.
+    /// It is not a learner.
     NotLearner,
     /// The limit on learners is reached.
     TooManyLearners,
-    /// The limit on voters is reached.
-    TooManyVoters,
+    /// The limit on members is reached.
+    TooManyMembers,
     /// No voter would remain.
     LastVoter,
     /// A shard is on this node alone.

@@ -234,6 +234,10 @@ pub enum Note {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
+    /// The leader of `default` that this node names to its clients changed.
+    DefaultLeader(Option<NodeId>),
+    /// This node, as the metadata leader, has taken a step to keep the cluster whole.
+    Repair(RepairStep),
     /// The members of a group changed.
     Members {
         /// The group.
@@ -370,15 +374,13 @@ pub enum Note {
     },
 }
 
-/// Why a shard gets other nodes or another leader.
+/// Why a shard gets other nodes or another leader, or a vote moves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// A node that held it has been silent for longer than the limit.
-    Away {
+    /// A node that held it was declared dead.
+    Dead {
         /// The node.
         node: NodeId,
-        /// Its silence.
-        silent_ms: u64,
     },
     /// A node that held it is drained.
     Drained {
@@ -389,6 +391,47 @@ pub enum Reason {
     Missing,
     /// Others hold or lead less than their share.
     Balance,
+    /// One zone has too many of its replicas, or too many voters.
+    Zones,
+}
+
+/// A step that the cluster takes by itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairStep {
+    /// A member is declared dead.
+    Dead {
+        /// The member.
+        node: NodeId,
+        /// How long it has been silent.
+        silent_for: Duration,
+    },
+    /// A dead member answers again.
+    Returned(NodeId),
+    /// A vote moves.
+    Vote {
+        /// The voter that loses it; `None` if it was free.
+        from: Option<NodeId>,
+        /// The standby that gets it; `None` if there are too many voters.
+        to: Option<NodeId>,
+        /// Why a voter loses it to a standby.
+        why: Reason,
+    },
+    /// A dead member that has no vote and no shards is removed.
+    Removed {
+        /// The member.
+        node: NodeId,
+        /// How long it has been silent.
+        silent_for: Duration,
+    },
+    /// Half of the members or more are silent. The cluster takes no step until more answer.
+    Paused {
+        /// The silent members.
+        silent: usize,
+        /// All members that have started.
+        members: usize,
+    },
+    /// More than half of the members answer again.
+    Resumed,
 }
 
 /// Why a lane stopped.

@@ -54,6 +54,7 @@
     ("trimaranpb.Keyspaces", "Remove", "unary"),
     ("trimaranpb.Keyspaces", "List", "unary"),
     ("trimaranpb.Keyspaces", "Drain", "unary"),
+    ("trimaranpb.Keyspaces", "Offline", "unary"),
     ("trimaranpb.Keyspaces", "Replicate", "unary"),
     ("trimaranpb.Keyspaces", "Place", "unary"),
 ]

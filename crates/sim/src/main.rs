@@ -2,6 +2,7 @@
 
 use sim::Options;
 use sim::params::{Network, ProtocolKind, Theme};
+use sim::run::scale::IdleCosts;
 use sim::swarm::soak::{Soak, progress};
 use sim::swarm::{SeedOutcome, swarm_while};
 use std::fs::OpenOptions;
@@ -35,6 +36,21 @@ struct SoakArgs {
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
+    if let [flag, nodes, shards] = words.as_slice()
+        && flag == "--scale"
+    {
+        let sizes =
+            nodes.parse().ok().zip(shards.parse().ok()).ok_or("--scale NODES SHARDS".to_owned());
+        return match sizes.and_then(|(nodes, shards)| sim::run::scale::idle_costs(nodes, shards)) {
+            Ok(IdleCosts { neighbours, neighbours_max, frames }) => {
+                print_line(&format!(
+                    "{nodes} nodes, {shards} shards, idle: a node has {neighbours} neighbours (the leader {neighbours_max}) and sends {frames} frames a second"
+                ));
+                ExitCode::SUCCESS
+            }
+            Err(why) => fail(&why),
+        };
+    }
     let args = match parse_args(&words) {
         Ok(args) => args,
         Err(why) => return fail(&why),

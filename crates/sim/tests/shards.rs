@@ -76,6 +76,24 @@ fn moving_shards_keep_their_guarantees() {
     assert!(report.counts.reassigned > 100, "shards were hardly moved");
 }
 
+#[test]
+fn a_cluster_that_repairs_itself_keeps_its_guarantees() {
+    let mut reached =
+        [Mark::VoterReplaced, Mark::DeadMemberRemoved, Mark::WatchRelayed].map(|it| (it, 0));
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        let report =
+            swarm(8, &Options { theme: Some(Theme::Repair), protocol, ..Options::default() });
+        reached.iter_mut().for_each(|(mark, count)| *count += report.marks.count(*mark));
+    }
+    assert!(reached.iter().all(|(_, count)| *count > 0), "{reached:?}");
+}
+
+#[test]
+fn the_heartbeats_of_a_node_do_not_grow_with_the_cluster() {
+    let costs = sim::run::scale::idle_costs(40, 10).expect("a cluster that works");
+    assert!(costs.neighbours <= 6 && costs.neighbours_max == 39, "{costs:?}");
+}
+
 /// Sessions move between nodes, shards move under them, and clocks drift.
 #[test]
 fn every_read_gets_the_level_that_it_is_told() {

@@ -138,8 +138,8 @@ statuses! {
         FailedPrecondition, "can only promote a learner member which is in sync with leader";
     /// The learner limit is reached.
     TOO_MANY_LEARNERS = FailedPrecondition, "too many learner members in cluster";
-    /// The voter limit is reached. Not in etcd.
-    TOO_MANY_VOTERS = FailedPrecondition, "too many voting members in cluster";
+    /// The member limit is reached. Not in etcd.
+    TOO_MANY_MEMBERS = FailedPrecondition, "too many members in cluster";
     /// No voter would remain.
     LAST_VOTER =
         FailedPrecondition, "re-configuration failed due to not enough started members";

@@ -200,6 +200,7 @@ fn a_member_and_its_status() {
         peer_urls: vec!["a".into()],
         client_urls: vec!["a".into()],
         is_learner: true,
+        ..Member::default()
     };
     let mut bytes = fields(&[(1, 0), (2, 2), (3, 2), (4, 2)]);
     bytes.extend([tag(5, 0), 1]);

@@ -60,13 +60,26 @@ pub(crate) struct KeyspaceRmArgs {
 pub(crate) enum NodeCommand {
     /// Move all shards off a node and wait until it holds none
     ///
-    /// The node remains a member and keeps its replica of `default`.
+    /// The node remains a member. If it votes, it hands its vote to a standby, if there is one.
     Drain {
         /// Name or ID of the node
         node: String,
     },
-    /// List all nodes with the number of shards that they hold and lead
+    /// List all nodes with their zones, their roles, and the number of shards that they hold and lead
     Ls,
+    /// Announce maintenance: the node keeps its vote and its shards, however long it is down
+    ///
+    /// Nothing is copied, so its shards tolerate one failure less while it is down. Until `node online`, the cluster
+    /// moves shards only to repair or to drain.
+    Offline {
+        /// Name or ID of the node
+        node: String,
+    },
+    /// End the maintenance of a node
+    Online {
+        /// Name or ID of the node
+        node: String,
+    },
     /// Allow a drained node to hold shards again
     Undrain {
         /// Name or ID of the node
@@ -80,7 +93,7 @@ pub(crate) struct EventsArgs {
     /// Keep printing new events
     #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Show only events with this code, such as leader, leaderless, disconnected, members or assigned
+    /// Show only events with this code, such as leader, disconnected, dead, vote, removed or assigned
     #[arg(long, value_name = "CODE")]
     pub(crate) code: Option<String>,
     /// Number of recent events to show; 0 means all that the members have kept

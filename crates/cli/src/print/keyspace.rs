@@ -10,7 +10,7 @@ use server::rescue::Chosen;
 
 const KEYSPACE_TITLES: [&str; 6] =
     ["Keyspace", "Shards", "Replicas", "Protocol", "Partition", "Keys"];
-const NODE_TITLES: [&str; 4] = ["Node", "Shards", "Leads", "State"];
+const NODE_TITLES: [&str; 7] = ["Node", "Zone", "Weight", "Role", "Shards", "Leads", "State"];
 const SURVIVOR_TITLES: [&str; 7] =
     ["Keyspace", "Shard", "Newest", "Term", "Index", "Revision", "Keys"];
 const SHARD_TITLES: [&str; 8] =
@@ -40,18 +40,32 @@ pub(crate) fn nodes(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
             cluster_status.drained.contains(&member.id),
             cluster_status.shards_at(member.id),
         ) {
+            _ if member.is_dead => "dead",
+            _ if member.is_offline => "offline",
+            _ if member.name.is_empty() => "not started",
+            _ if !cluster_status.open_ports.contains_key(&member.id) => "unreachable",
             (false, _) => "active",
             (true, 0) => "drained",
             (true, _) => "draining",
         };
+        let role = match member {
+            Member { is_learner: true, .. } => "learner",
+            Member { is_standby: true, .. } => "standby",
+            _ => "voter",
+        };
         [
             cluster_status.name(member.id),
+            if member.zone.is_empty() { "-".to_owned() } else { member.zone.clone() },
+            member.weight.max(1).to_string(),
+            role.to_owned(),
             cluster_status.shards_at(member.id).to_string(),
             cluster_status.led_by(member.id).to_string(),
             state.to_owned(),
         ]
     };
-    let rows: Vec<_> = cluster_status.members.iter().map(row).collect();
+    let mut members: Vec<&Member> = cluster_status.members.iter().collect();
+    members.sort_by_key(|it| (&it.zone, it.name.len(), &it.name));
+    let rows: Vec<_> = members.into_iter().map(row).collect();
     rows::print(format, NODE_TITLES, &rows)
 }
 

@@ -88,13 +88,14 @@ fn node_row(node: &NodeHealth, health: &ClusterHealth) -> [String; 6] {
     let (name, address) = (node.name(), address(&node.member.client_urls));
     let none = || "-".to_owned();
     let Some(status) = &node.status else {
-        let state = node.silence().unwrap_or_default().to_owned();
+        let state = node.silence().unwrap_or_default().trim_start_matches("is ").to_owned();
         return [name, address, state, none(), none(), none()];
     };
     let state = match health.leader() {
         _ if node.member.is_learner => "learner",
         _ if node.has_no_vote() => "non-voting",
         _ if node.has_no_leader() => "no leader",
+        _ if node.member.is_standby => "standby",
         Some(leader) if leader == id => "leader",
         _ => "follower",
     };
@@ -111,13 +112,16 @@ fn node_row(node: &NodeHealth, health: &ClusterHealth) -> [String; 6] {
     [
         name,
         address,
-        format!("{state}{drained}"),
-        // Every member has a copy of `default`.
-        count(cluster_status.map(|cluster_status| cluster_status.shards_at(id) + 1)),
+        format!("{state}{drained}{}", if node.member.is_offline { ", offline" } else { "" }),
+        count(cluster_status.map(|cluster_status| {
+            cluster_status.shards_at(id) + usize::from(!node.member.is_standby)
+        })),
         count(cluster_status.map(|cluster_status| {
             cluster_status.led_by(id) + usize::from(health.leader() == Some(id))
         })),
-        newest.unwrap_or_default().saturating_sub(status.raft_applied_index).to_string(),
+        newest
+            .filter(|_| !node.member.is_standby)
+            .map_or_else(none, |it| it.saturating_sub(status.raft_applied_index).to_string()),
     ]
 }
 
@@ -177,7 +181,7 @@ mod tests {
         let rows: Vec<Vec<&str>> =
             status.lines().map(|line| line.split_whitespace().collect()).collect();
         assert!(rows.contains(&vec!["n2", "n2:2379", "follower", "-", "-", "1"]), "{status}");
-        let silent = ["n3", "n3:2379", "is", "unreachable", "-", "-", "-"];
+        let silent = ["n3", "n3:2379", "unreachable", "-", "-", "-"];
         assert!(rows.contains(&silent.to_vec()), "{status}");
         assert!(rows.contains(&vec!["default", "zab", "1", "1", "0", "0", "0", "B"]), "{status}");
     }

@@ -146,11 +146,6 @@ fn unreachable(members: &[Member], own: &[String]) -> Option<Failure> {
 }
 
 fn to_node(member: Member) -> config::Member {
-    config::Member {
-        id: config::NodeId(member.id),
-        name: member.name,
-        peer_urls: member.peer_urls,
-        client_urls: member.client_urls,
-        learner: member.is_learner,
-    }
+    let known = config::Member::new(config::NodeId(member.id), member.name, member.peer_urls);
+    config::Member { client_urls: member.client_urls, ..known }
 }

@@ -6,7 +6,7 @@ use proto::client::events_client::EventsClient;
 use proto::client::keyspaces_client::KeyspacesClient;
 use proto::trimaranpb::{
     CreateKeyspaceRequest, DrainRequest, Event, KeyspacesResponse, ListKeyspacesRequest,
-    PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest, ReplicateRequest,
+    OfflineRequest, PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest, ReplicateRequest,
 };
 
 impl Client {
@@ -27,6 +27,11 @@ impl Client {
     /// Marks a member as draining, so that its shards move away, or clears the mark.
     pub async fn drain(&self, member: u64, on: bool) -> Result<KeyspacesResponse, Error> {
         self.write(rpc!(KeyspacesClient::drain(DrainRequest { member, on }))).await
+    }
+
+    /// Begins or ends the maintenance of a member. Meanwhile it keeps its vote and its shards, however long it is down.
+    pub async fn set_offline(&self, member: u64, on: bool) -> Result<KeyspacesResponse, Error> {
+        self.write(rpc!(KeyspacesClient::offline(OfflineRequest { member, on }))).await
     }
 
     /// Sets the number of replicas of each shard of a keyspace.

@@ -41,7 +41,7 @@ impl ClusterFacts {
     }
 
     pub(super) fn voters(&self) -> impl Iterator<Item = &NodeHealth> {
-        self.health.nodes.iter().filter(|node| !node.member.is_learner)
+        self.health.nodes.iter().filter(|node| !node.member.is_learner && !node.member.is_standby)
     }
 
     /// The members that returned metrics.

@@ -5,7 +5,7 @@ use super::quorum::{FLEXIBLE_PROTOCOL, majorities, tolerated_losses, weight};
 use crate::cluster_status::ClusterStatus;
 use proto::trimaranpb::{Keyspace, Shard};
 
-/// The group of the keyspace `default`, which every member holds.
+/// The group of the keyspace `default`, which every voter holds.
 pub(super) const DEFAULT: u64 = 1;
 
 /// The overall health, ordered from best to worst.

@@ -33,6 +33,8 @@ impl NodeHealth {
         match &self.status {
             Some(_) => None,
             None if self.member.name.is_empty() => Some("has not started"),
+            None if self.member.is_offline => Some("is offline"),
+            None if self.member.is_dead => Some("is dead"),
             None if self.misrouted_url.is_some() => Some("cannot be queried"),
             None if self.has_no_usable_url() => Some("has no known client URL"),
             None => Some("is unreachable"),
@@ -81,7 +83,7 @@ impl NodeHealth {
     pub(super) fn votes(&self) -> bool {
         let learns =
             self.status.as_ref().map_or(self.member.is_learner, |status| status.is_learner);
-        !learns && !self.member.name.is_empty()
+        !learns && !self.member.is_standby && !self.member.name.is_empty()
     }
 }
 

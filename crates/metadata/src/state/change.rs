@@ -2,11 +2,11 @@
 
 use crate::bootstrap::Bootstrap;
 use crate::codec::{
-    put_member, put_nodes, put_strings, take_list, take_member, take_nodes, take_string,
-    take_strings,
+    put_member, put_nodes, put_site, put_strings, take_list, take_member, take_nodes, take_role,
+    take_site, take_string, take_strings,
 };
 use crate::keyspace::Keyspace;
-use crate::member::Member;
+use crate::member::{Member, Site};
 use crate::state::keyspaces::{put_keyspace, take_keyspace};
 use crate::users::{Caller, UsersChange};
 use alloc::string::String;
@@ -18,14 +18,14 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
 
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 const KIND_BOOTSTRAP: u8 = 1;
 const KIND_PUBLISH: u8 = 2;
 const KIND_INCARNATION: u8 = 3;
 const KIND_JOIN: u8 = 6;
 const KIND_PROMOTE: u8 = 7;
 const KIND_MOVE: u8 = 9;
-const KIND_NAME: u8 = 10;
+const KIND_DESCRIBE: u8 = 10;
 const KIND_CREATE_KEYSPACE: u8 = 11;
 const KIND_ASSIGN: u8 = 13;
 const KIND_SETTLED: u8 = 14;
@@ -37,6 +37,10 @@ const KIND_DELETE_KEYSPACE: u8 = 19;
 const KIND_CLEARED: u8 = 20;
 const KIND_USERS: u8 = 21;
 const KIND_REQUESTED: u8 = 23;
+const KIND_VOTE: u8 = 24;
+const KIND_LIMIT_VOTERS: u8 = 25;
+const KIND_OFFLINE: u8 = 26;
+const KIND_DEAD: u8 = 27;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,10 +61,35 @@ pub enum Change {
         /// The incarnation of its disk.
         incarnation: Incarnation,
     },
-    /// Adds a member under an unused id.
+    /// Adds a standby or a learner under an unused id.
     Join(Member),
-    /// Promotes a learner to a voter.
+    /// Makes a learner a voter, or a standby if no vote is free.
     Promote(NodeId),
+    /// Moves one vote.
+    Vote {
+        /// The voter that becomes a standby; `None` for a free vote.
+        from: Option<NodeId>,
+        /// The standby that becomes a voter; `None` if there are too many voters.
+        to: Option<NodeId>,
+        /// The last change of roles that the proposer knew. After a later one, this change is ignored.
+        after: Index,
+    },
+    /// Sets how many members vote at most, 1 to [`VOTERS_MAX`].
+    LimitVoters(u8),
+    /// Begins or ends the maintenance of a member.
+    Offline {
+        /// Which member.
+        node: NodeId,
+        /// Whether it is offline.
+        on: bool,
+    },
+    /// Declares a member dead unless it is offline, or takes that back.
+    Dead {
+        /// Which member.
+        node: NodeId,
+        /// Whether it is dead.
+        on: bool,
+    },
     /// Removes a member permanently.
     Remove {
         /// Which member.
@@ -75,12 +104,14 @@ pub enum Change {
         /// Where other nodes reach it.
         peer_urls: Vec<String>,
     },
-    /// Publishes a member's name, which is unknown when it is added.
-    Name {
+    /// Publishes what is unknown when a member is added.
+    Describe {
         /// Which member.
         node: NodeId,
         /// Its name.
         name: String,
+        /// Its zone and weight.
+        site: Site,
     },
     /// Creates a keyspace with placed shards. Group ids are assigned when this is applied.
     CreateKeyspace(Keyspace),
@@ -135,9 +166,9 @@ pub enum Change {
 }
 
 impl Change {
-    /// Whether it changes the set of members or voters.
-    pub const fn is_of_members(&self) -> bool {
-        matches!(self, Self::Join(_) | Self::Promote(_) | Self::Remove { .. })
+    /// Whether it may change the voters.
+    pub const fn is_of_voters(&self) -> bool {
+        matches!(self, Self::Promote(_) | Self::Vote { .. } | Self::Remove { .. })
     }
 
     /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
@@ -159,26 +190,31 @@ impl Change {
             Self::Join(member) => {
                 bytes.put_u8(KIND_JOIN);
                 put_member(&mut bytes, member);
-                bytes.put_u8(u8::from(member.learner));
+                bytes.put_u8(member.role as u8);
             }
             Self::Promote(node) => {
                 bytes.put_u8(KIND_PROMOTE);
                 bytes.put_u64(node.0);
             }
-            Self::Remove { node, dead } => {
-                bytes.put_u8(KIND_REMOVE);
-                bytes.put_u64(node.0);
-                bytes.put_u8(u8::from(*dead));
-            }
+            Self::Remove { node, dead } => put_switch(&mut bytes, KIND_REMOVE, *node, *dead),
             Self::Move { node, peer_urls } => {
                 bytes.put_u8(KIND_MOVE);
                 bytes.put_u64(node.0);
                 put_strings(&mut bytes, peer_urls);
             }
-            Self::Name { node, name } => {
-                bytes.put_u8(KIND_NAME);
+            Self::Vote { from, to, after } => {
+                bytes.put_u8(KIND_VOTE);
+                [from, to].iter().for_each(|node| bytes.put_u64(node.unwrap_or_default().0));
+                bytes.put_u64(after.0);
+            }
+            Self::LimitVoters(count) => bytes.extend([KIND_LIMIT_VOTERS, *count]),
+            Self::Offline { node, on } => put_switch(&mut bytes, KIND_OFFLINE, *node, *on),
+            Self::Dead { node, on } => put_switch(&mut bytes, KIND_DEAD, *node, *on),
+            Self::Describe { node, name, site } => {
+                bytes.put_u8(KIND_DESCRIBE);
                 bytes.put_u64(node.0);
                 bytes.put_bytes(name.as_bytes());
+                put_site(&mut bytes, site);
             }
             Self::Users(change) => {
                 bytes.put_u8(KIND_USERS);
@@ -216,11 +252,7 @@ impl Change {
                 bytes.put_u64(group.0);
                 bytes.put_u64(assigned.0);
             }
-            Self::Drain { node, on } => {
-                bytes.put_u8(KIND_DRAIN);
-                bytes.put_u64(node.0);
-                bytes.put_u8(u8::from(*on));
-            }
+            Self::Drain { node, on } => put_switch(bytes, KIND_DRAIN, *node, *on),
             Self::Replicate { keyspace, replicas } => {
                 bytes.put_u8(KIND_REPLICATE);
                 bytes.put_u64(keyspace.0);
@@ -288,16 +320,26 @@ impl Change {
             },
             KIND_JOIN => {
                 let member = take_member(&mut reader)?;
-                Self::Join(Member { learner: reader.u8()? != 0, ..member })
+                Self::Join(Member { role: take_role(&mut reader)?, ..member })
             }
             KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),
             KIND_REMOVE => Self::Remove { node: NodeId(reader.u64()?), dead: reader.u8()? != 0 },
             KIND_MOVE => {
                 Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
             }
-            KIND_NAME => {
-                Self::Name { node: NodeId(reader.u64()?), name: take_string(&mut reader)? }
+            KIND_DESCRIBE => Self::Describe {
+                node: NodeId(reader.u64()?),
+                name: take_string(&mut reader)?,
+                site: take_site(&mut reader)?,
+            },
+            KIND_VOTE => {
+                let node = |id| (id != 0).then_some(NodeId(id));
+                let (from, to) = (node(reader.u64()?), node(reader.u64()?));
+                Self::Vote { from, to, after: Index(reader.u64()?) }
             }
+            KIND_LIMIT_VOTERS => Self::LimitVoters(reader.u8()?),
+            KIND_OFFLINE => Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
+            KIND_DEAD => Self::Dead { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
             KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
             KIND_CLEARED => {
@@ -325,6 +367,12 @@ impl Change {
         };
         reader.finish().map(|()| change)
     }
+}
+
+fn put_switch(bytes: &mut Vec<u8>, kind: u8, node: NodeId, on: bool) {
+    bytes.put_u8(kind);
+    bytes.put_u64(node.0);
+    bytes.put_u8(u8::from(on));
 }
 
 fn put_bootstrap(bytes: &mut Vec<u8>, record: &Bootstrap) {

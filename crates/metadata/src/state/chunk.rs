@@ -1,19 +1,22 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
 use super::{Keyspaces, Metadata};
-use crate::codec::{put_member, put_strings, take_list, take_member, take_strings};
+use crate::codec::{
+    put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,
+    take_strings,
+};
 use crate::member::Member;
 use crate::users::Users;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{GONE_MAX, LEARNERS_MAX, VOTERS_MAX};
+use base::limits::{GONE_MAX, MEMBERS_MAX};
 use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
 /// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 6;
+const FORMAT: u8 = 7;
 
 impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
@@ -34,13 +37,16 @@ impl Metadata {
             return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
         }
         let applied = Index(reader.u64()?);
-        let members = take_list(&mut reader, VOTERS_MAX + LEARNERS_MAX, |reader| {
+        let members = take_list(&mut reader, MEMBERS_MAX, |reader| {
             let member = take_member(reader)?;
             let client_urls = take_strings(reader)?;
             let incarnation = Incarnation(reader.u64()?);
-            let learner = reader.u8()? != 0;
-            Ok((Member { client_urls, learner, ..member }, incarnation))
+            let (role, presence) = (take_role(reader)?, take_presence(reader)?);
+            let site = take_site(reader)?;
+            Ok((Member { client_urls, role, presence, site, ..member }, incarnation))
         })?;
+        let roles_changed = Index(reader.u64()?);
+        let voters_max = Some(reader.u8()?).filter(|count| *count > 0);
         let gone = |reader: &mut Reader| Ok((NodeId(reader.u64()?), take_strings(reader)?));
         let gone = take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect();
         let (keyspaces, users) =
@@ -50,7 +56,16 @@ impl Metadata {
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
         let incarnations = base::mutant!(IncarnationsNotRestored, incarnations, BTreeMap::new());
         let members = members.into_iter().map(|(member, _)| (member.id, member)).collect();
-        Ok(Self { members, incarnations, gone, keyspaces, users, changed: applied, applied })
+        Ok(Self {
+            members,
+            incarnations,
+            gone,
+            keyspaces,
+            users,
+            roles_changed,
+            voters_max,
+            applied,
+        })
     }
 
     pub(super) fn put_state(&self, bytes: &mut Vec<u8>) {
@@ -58,8 +73,11 @@ impl Metadata {
             put_member(bytes, member);
             put_strings(bytes, &member.client_urls);
             bytes.put_u64(self.incarnation(member.id).unwrap_or_default().0);
-            bytes.put_u8(u8::from(member.learner));
+            bytes.extend([member.role as u8, member.presence as u8]);
+            put_site(bytes, &member.site);
         }
+        bytes.put_u64(self.roles_changed.0);
+        bytes.put_u8(self.voters_max.unwrap_or_default());
         bytes.put_varint(self.gone.len() as u64);
         for (node, urls) in &self.gone {
             bytes.put_u64(node.0);

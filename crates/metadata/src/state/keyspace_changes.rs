@@ -2,8 +2,9 @@
 
 use super::{ChangeOutcome, Metadata};
 use crate::keyspace::KeyspaceError;
-use crate::member::Member;
+use crate::member::{Member, Presence, Role};
 use crate::state::change::Change;
+use base::limits::VOTERS_MAX;
 use base::{Index, NodeId};
 use cluster::plan::PlanError;
 
@@ -17,14 +18,14 @@ impl Metadata {
         match change {
             Change::CreateKeyspace(keyspace) => {
                 let Self { keyspaces, members, .. } = self;
-                let votes = |node| members.get(&node).is_some_and(|member| !member.learner);
-                let made = keyspaces.create(index, keyspace, votes);
+                let holds = |node| members.get(&node).is_some_and(|it| it.role != Role::Learner);
+                let made = keyspaces.create(index, keyspace, holds);
                 Some(self.keyspaces_or(made))
             }
             Change::Assign { group, nodes, leader } => {
                 let Self { keyspaces, members, .. } = self;
-                let votes = |node| members.get(&node).is_some_and(|member| !member.learner);
-                keyspaces.assign(index, (group, &nodes, leader), votes);
+                let holds = |node| members.get(&node).is_some_and(|it| it.role != Role::Learner);
+                keyspaces.assign(index, (group, &nodes, leader), holds);
                 None
             }
             Change::Settled { group, assigned } => {
@@ -35,11 +36,17 @@ impl Metadata {
                 let drained = self.drain(node, on);
                 Some(self.keyspaces_or(drained))
             }
+            Change::Offline { node, on } => {
+                let presence = if on { Presence::Offline } else { Presence::Up };
+                let marked = self.members.get_mut(&node).map(|member| member.presence = presence);
+                Some(self.keyspaces_or(marked.ok_or(KeyspaceError::NoMember)))
+            }
             Change::Replicate { keyspace, replicas } => {
                 let nodes = self.holders().count();
                 let few = PlanError::TooFewNodes { replicas, nodes };
                 let done = match replicas {
                     0 => Err(KeyspaceError::Plan(PlanError::NoReplicas)),
+                    many if many > VOTERS_MAX => Err(KeyspaceError::Replicas),
                     many if many > nodes => Err(KeyspaceError::Plan(few)),
                     _ => self.keyspaces.replicate(keyspace, replicas),
                 };
@@ -69,8 +76,8 @@ impl Metadata {
 
     /// Fails if the remaining nodes would be too few to hold all replicas.
     fn drain(&mut self, node: NodeId, on: bool) -> Result<(), KeyspaceError> {
-        let votes = self.members.get(&node).is_some_and(|member| !member.learner);
-        if !votes || on && !self.can_drain(node) {
+        let holds = self.members.get(&node).is_some_and(|it| it.role != Role::Learner);
+        if !holds || on && !self.can_drain(node) {
             return Err(KeyspaceError::Drain);
         }
         self.keyspaces.drain(node, on);

@@ -1,12 +1,12 @@
 //! Stores the keyspaces other than `default` and the placement of their shards.
 
 use super::tombstones::{HOLDERS_MAX, Tombstones};
-use crate::codec::{put_nodes, take_list, take_nodes, take_string};
+use crate::codec::{put_nodes, take_list, take_nodes, take_nodes_of, take_string};
 use crate::keyspace::{Holder, Keyspace, KeyspaceError, Partition, ServiceKind, Shard, is_name};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
+use base::limits::{GROUPS_MAX, KEYSPACES_MAX, MEMBERS_MAX};
 use base::{GroupId, Index, KeyspaceId, NodeId};
 use consensus::kind::ProtocolKind;
 use model::codec::invalid;
@@ -286,7 +286,7 @@ impl Keyspaces {
             }
             Ok((keyspace.id, keyspace))
         })?;
-        let drained = take_nodes(reader)?.into_iter().collect();
+        let drained = take_nodes_of(reader, MEMBERS_MAX)?.into_iter().collect();
         let tombstones = Tombstones::take(reader)?;
         let all: BTreeMap<KeyspaceId, Keyspace> = all.into_iter().collect();
         let places = all.values().flat_map(places).collect();

@@ -1,38 +1,101 @@
-//! Applies membership changes: joins, promotions, removals and new addresses.
+//! Applies membership changes: joins, roles, removals and new addresses.
 
 use super::Metadata;
-use crate::member::{Member, MemberError};
+use crate::member::{Member, MemberError, Presence, Role};
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::limits::{GONE_MAX, LEARNERS_MAX, VOTERS_MAX};
+use base::limits::{GONE_MAX, LEARNERS_MAX, MEMBERS_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 
+/// The bytes of the URLs of all members at which no more can join. They share one chunk with the users and shards.
+const URLS_BYTES_MAX: usize = 192 << 10;
+
 impl Metadata {
-    pub(super) fn join(&mut self, member: Member) -> Result<(), MemberError> {
+    /// The members with this role, ascending by id.
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &Member> {
+        self.members.values().filter(move |member| member.role == role)
+    }
+
+    /// Whether this node is a member with this role.
+    pub fn has_role(&self, node: NodeId, role: Role) -> bool {
+        self.members.get(&node).is_some_and(|member| member.role == role)
+    }
+
+    /// How many members vote at most.
+    pub fn voters_max(&self) -> usize {
+        self.voters_max.map_or(VOTERS_MAX, usize::from).min(VOTERS_MAX)
+    }
+
+    /// Whether one more member may vote.
+    pub fn has_free_vote(&self) -> bool {
+        self.voters() < self.voters_max()
+    }
+
+    pub(super) fn join(&mut self, index: Index, member: Member) -> Result<(), MemberError> {
         self.check_urls_unused(member.id, &member.peer_urls)?;
-        let of_its_kind = self.members.values().filter(|it| it.learner == member.learner).count();
-        if member.learner && of_its_kind >= LEARNERS_MAX {
+        let is_learner = member.role == Role::Learner;
+        if is_learner && self.with_role(Role::Learner).count() >= LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
         }
-        if !member.learner && of_its_kind >= VOTERS_MAX {
-            return Err(MemberError::TooManyVoters);
+        let urls = self.all().flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
+        if self.members.len() >= MEMBERS_MAX
+            || urls.map(String::len).sum::<usize>() > URLS_BYTES_MAX
+        {
+            return Err(MemberError::TooManyMembers);
         }
         if self.has(member.id) || self.gone.contains_key(&member.id) {
             return Err(MemberError::IdTaken);
         }
-        self.members.insert(member.id, member);
+        let node = member.id;
+        self.members.insert(node, Member { role: Role::Standby, ..member });
+        if is_learner {
+            self.set_role(index, node, Role::Learner);
+        }
         Ok(())
     }
 
-    pub(super) fn promote(&mut self, node: NodeId) -> Result<(), MemberError> {
-        let voters = self.voters();
-        let member = self.members.get_mut(&node).ok_or(MemberError::Unknown)?;
-        match member.learner {
-            false => return Err(MemberError::NotLearner),
-            true if voters >= VOTERS_MAX => return Err(MemberError::TooManyVoters),
-            true => member.learner = false,
+    pub(super) fn promote(&mut self, index: Index, node: NodeId) -> Result<(), MemberError> {
+        if self.member(node).ok_or(MemberError::Unknown)?.role != Role::Learner {
+            return Err(MemberError::NotLearner);
         }
+        self.set_role(index, node, if self.has_free_vote() { Role::Voter } else { Role::Standby });
         Ok(())
+    }
+
+    /// Moves a vote, if the roles are still those that the proposer saw. The number of voters changes only towards
+    /// the limit.
+    pub(super) fn move_vote(
+        &mut self,
+        index: Index,
+        (from, to): (Option<NodeId>, Option<NodeId>),
+        after: Index,
+    ) {
+        let fits = match (from, to) {
+            (None, _) => self.has_free_vote(),
+            (_, None) => self.voters() > self.voters_max(),
+            _ => true,
+        };
+        if fits
+            && after == self.roles_changed
+            && from.is_none_or(|node| self.has_role(node, Role::Voter))
+            && to.is_none_or(|node| self.has_role(node, Role::Standby))
+        {
+            from.into_iter().for_each(|node| self.set_role(index, node, Role::Standby));
+            to.into_iter().for_each(|node| self.set_role(index, node, Role::Voter));
+        }
+    }
+
+    fn set_role(&mut self, index: Index, node: NodeId, role: Role) {
+        if let Some(member) = self.members.get_mut(&node) {
+            (member.role, self.roles_changed) = (role, index);
+        }
+    }
+
+    pub(super) fn mark_dead(&mut self, node: NodeId, on: bool) {
+        let member = self.members.get_mut(&node).filter(|it| it.presence != Presence::Offline);
+        if let Some(member) = member {
+            member.presence = if on { Presence::Dead } else { Presence::Up };
+        }
     }
 
     /// Removes a member, which must hold no shards unless it is dead. A concurrent plan may assign it a shard while
@@ -49,13 +112,16 @@ impl Metadata {
         }
         let Self { keyspaces, members, .. } = self;
         keyspaces.on_removed(index, node, |id| members.contains_key(&id));
+        if !self.has_role(node, Role::Standby) {
+            self.roles_changed = index;
+        }
         self.forget(node);
         Ok(())
     }
 
     fn may_leave(&self, node: NodeId) -> Result<(), MemberError> {
         let member = self.members.get(&node).ok_or(MemberError::Unknown)?;
-        if !member.learner && self.voters() == 1 {
+        if member.role == Role::Voter && self.voters() == 1 {
             return Err(MemberError::LastVoter);
         }
         let last = self.keyspaces.has_last_replica_on(node, |node| self.has(node));
@@ -89,7 +155,7 @@ impl Metadata {
     }
 
     fn voters(&self) -> usize {
-        self.members.values().filter(|member| !member.learner).count()
+        self.with_role(Role::Voter).count()
     }
 
     /// Checks that no other member uses these URLs.

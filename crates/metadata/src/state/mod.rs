@@ -10,8 +10,8 @@ mod removed;
 mod tombstones;
 
 use crate::bootstrap::Bootstrap;
-use crate::keyspace::{Keyspace, KeyspaceError};
-use crate::member::{Member, MemberError};
+use crate::keyspace::{Holder, Keyspace, KeyspaceError};
+use crate::member::{Member, MemberError, Role, Site};
 use crate::state::change::Change;
 use crate::users::{Users, UsersChange, UsersError};
 use alloc::boxed::Box;
@@ -32,8 +32,10 @@ pub struct Metadata {
     gone: BTreeMap<NodeId, Vec<String>>,
     keyspaces: Keyspaces,
     users: Box<Users>,
-    /// The index of the last membership change, or of the checkpoint that this state was restored from.
-    changed: Index,
+    /// The index of the last entry that changed the voters or the learners.
+    roles_changed: Index,
+    /// How many members vote at most, if that was ever set.
+    voters_max: Option<u8>,
     applied: Index,
 }
 
@@ -69,6 +71,11 @@ pub enum MemberRole {
         /// Since when it holds the shard; 0 in the groups that all members take part in.
         since: u64,
     },
+    /// It is a standby. If it votes in the group, it does so until a successor has caught up.
+    Standby {
+        /// Whether it gets the log.
+        follows: bool,
+    },
     /// It was removed, but shards still need it. It keeps receiving the metadata log, so that the shards that it
     /// leads can remove it.
     Leaving,
@@ -79,7 +86,7 @@ pub enum MemberRole {
 /// The desired membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DesiredMembers {
-    /// For a shard, the index of the assignment. Other nodes may already have acted on a later one.
+    /// The index of the entry that asked for it; 0 in the metadata group itself. Other nodes may already have acted on a later one.
     pub by: u64,
     /// The role of each node.
     pub roles: Vec<(NodeId, MemberRole)>,
@@ -91,9 +98,9 @@ impl Metadata {
         self.applied
     }
 
-    /// The index of the last membership change, or an upper bound if that is unknown.
-    pub const fn changed(&self) -> Index {
-        self.changed
+    /// The index of the last entry that changed the voters or the learners.
+    pub const fn roles_changed(&self) -> Index {
+        self.roles_changed
     }
 
     /// The members, ascending by id.
@@ -116,11 +123,6 @@ impl Metadata {
         self.members.contains_key(&node)
     }
 
-    /// Whether this node is a member without a vote.
-    pub fn learns(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|member| member.learner)
-    }
-
     /// Whether any member has been removed.
     pub fn has_lost_members(&self) -> bool {
         !self.gone.is_empty()
@@ -141,30 +143,37 @@ impl Metadata {
         &self.users
     }
 
-    /// The desired role of each node in a group, current members first. All members replicate the metadata and the
-    /// keyspace `default`; a shard is replicated by its assigned nodes.
+    /// The desired role of each node in a group. All members replicate the metadata, voters and learners the keyspace
+    /// `default`, and its assigned nodes a shard.
     pub fn wanted(&self, group: GroupId) -> DesiredMembers {
-        let shard = self.keyspaces.shard(group);
-        let role = |member: &Member| {
-            // A new holder of a shard shows by its log that it has started.
-            let of_shard = base::mutant!(ReplicaDroppedBeforeSuccessor, shard.is_some(), false);
-            let started = of_shard || self.incarnations.contains_key(&member.id);
-            let holds = shard.is_none_or(|shard| shard.nodes.contains(&member.id));
-            let role = match member.learner {
-                _ if !holds => MemberRole::Gone,
-                true => MemberRole::Learner,
-                false => {
-                    let since = shard.and_then(|shard| shard.since(member.id));
-                    MemberRole::Voter { started, since: since.map_or(0, |index| index.0) }
-                }
+        let has_started = |node| self.incarnations.contains_key(&node);
+        if let Some(shard) = self.keyspaces.shard(group) {
+            let role = |Holder { node, since }: &Holder| {
+                // A new holder of a shard shows by its log that it has started.
+                let started =
+                    base::mutant!(ReplicaDroppedBeforeSuccessor, true, has_started(*node));
+                let voter = MemberRole::Voter { started, since: since.0 };
+                (*node, if shard.nodes.contains(node) { voter } else { MemberRole::Gone })
             };
-            (member.id, role)
+            return DesiredMembers {
+                by: shard.assigned.0,
+                roles: shard.holders.iter().map(role).collect(),
+            };
+        }
+        if group > GroupId::DEFAULT {
+            return DesiredMembers { by: 0, roles: Vec::new() };
+        }
+        let is_metadata = group == GroupId::METADATA;
+        let role = |member: &Member| match member.role {
+            Role::Voter => MemberRole::Voter { started: has_started(member.id), since: 0 },
+            Role::Standby => MemberRole::Standby { follows: is_metadata },
+            Role::Learner => MemberRole::Learner,
         };
-        let needed = |node| group == GroupId::METADATA && self.keyspaces.has_holder(node);
+        let needed = |node| is_metadata && self.keyspaces.has_holder(node);
         let role_of_gone = |node| if needed(node) { MemberRole::Leaving } else { MemberRole::Gone };
         let gone = self.gone.keys().map(|node| (*node, role_of_gone(*node)));
-        let roles = self.members.values().map(role).chain(gone).collect();
-        DesiredMembers { by: shard.map_or(0, |shard| shard.assigned.0), roles }
+        let roles = self.all().map(|member| (member.id, role(member))).chain(gone).collect();
+        DesiredMembers { by: if is_metadata { 0 } else { self.roles_changed.0 }, roles }
     }
 
     /// Applies the entry at `index`; `None` is an entry without a command. A second bootstrap record and updates from
@@ -180,8 +189,21 @@ impl Metadata {
                 self.members.get_mut(&node)?.client_urls = client_urls;
                 return None;
             }
-            Change::Name { node, name } => {
-                self.members.get_mut(&node)?.name = name;
+            Change::Describe { node, name, site } => {
+                let member = self.members.get_mut(&node)?;
+                (member.name, member.site) = (name, site);
+                return None;
+            }
+            Change::Vote { from, to, after } => {
+                self.move_vote(index, (from, to), after);
+                return None;
+            }
+            Change::LimitVoters(count) => {
+                self.voters_max = Some(count.max(1));
+                return None;
+            }
+            Change::Dead { node, on } => {
+                self.mark_dead(node, on);
                 return None;
             }
             Change::Incarnation { node, incarnation } if self.members.contains_key(&node) => {
@@ -197,21 +219,17 @@ impl Metadata {
             Change::Users(change) => return Some(ChangeOutcome::Users(self.users.apply(change))),
             Change::Join(member) => {
                 let node = member.id;
-                let joined = self.join(member);
+                let joined = self.join(index, member);
                 if joined.is_ok() {
-                    self.changed = index;
                     return Some(ChangeOutcome::Joined { node, members: self.members() });
                 }
                 joined
             }
-            Change::Promote(node) => self.promote(node),
+            Change::Promote(node) => self.promote(index, node),
             Change::Remove { node, dead } => self.remove(index, node, dead),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
             other => return self.apply_to_keyspaces(index, other),
         };
-        if changed.is_ok() {
-            self.changed = index;
-        }
         Some(ChangeOutcome::Members(changed.map(|()| self.members())))
     }
 
@@ -221,7 +239,7 @@ impl Metadata {
     }
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
-    /// name and client URLs.
+    /// name, zone and client URLs.
     pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -231,8 +249,9 @@ impl Metadata {
         if self.incarnation(own.me).is_none() {
             return Some(Change::Incarnation { node: own.me, incarnation: own.owner.incarnation });
         }
-        if member.name != own.name {
-            return Some(Change::Name { node: own.me, name: own.name.clone() });
+        if member.name != own.name || member.site != own.site {
+            let (name, site) = (own.name.clone(), own.site.clone());
+            return Some(Change::Describe { node: own.me, name, site });
         }
         let change = || Change::Publish { node: own.me, client_urls: own.client_urls.clone() };
         (member.client_urls != own.client_urls).then(change)
@@ -243,7 +262,7 @@ impl Metadata {
         self.keyspaces.rescue(self.applied, me.id);
         self.members = BTreeMap::from([(me.id, me)]);
         (self.incarnations, self.gone) = Default::default();
-        self.changed = self.applied;
+        self.roles_changed = Index::ZERO;
         self
     }
 
@@ -288,6 +307,8 @@ pub struct LocalNode {
     pub me: NodeId,
     /// Its name.
     pub name: String,
+    /// Its zone and weight.
+    pub site: Site,
     /// The identity recorded on its disk.
     pub owner: Owner,
     /// Where clients reach it.
@@ -301,7 +322,7 @@ mod tests {
     use super::*;
     use crate::bootstrap::MemberSpec;
     use crate::users::Caller;
-    use base::limits::GONE_MAX;
+    use base::limits::{GONE_MAX, MEMBERS_MAX};
     use consensus::kind::ProtocolKind;
     use consensus::quorum::Voters;
 
@@ -311,7 +332,7 @@ mod tests {
         let me = bootstrap.members[0].id;
         let owner = Owner { cluster: bootstrap.cluster(), node: me, incarnation: Incarnation(3) };
         let (name, client_urls) = ("a".into(), vec!["http://a:2".into()]);
-        LocalNode { me, name, owner, client_urls, bootstrap }
+        LocalNode { me, name, site: Site::default(), owner, client_urls, bootstrap }
     }
 
     #[test]
@@ -329,7 +350,15 @@ mod tests {
             Change::Promote(NodeId(9)),
             Change::Remove { node: NodeId(9), dead: true },
             Change::Move { node: NodeId(9), peer_urls: vec!["http://d:3".into()] },
-            Change::Name { node: NodeId(9), name: "d".into() },
+            Change::Describe {
+                node: NodeId(9),
+                name: "d".into(),
+                site: Site { zone: "east".into(), weight: 3 },
+            },
+            Change::Vote { from: None, to: Some(NodeId(9)), after: Index(3) },
+            Change::LimitVoters(5),
+            Change::Offline { node: NodeId(9), on: true },
+            Change::Dead { node: NodeId(9), on: true },
             Change::DeleteKeyspace(base::KeyspaceId(7)),
             Change::Cleared { node: NodeId(9), until: Index(4) },
         ];
@@ -360,7 +389,7 @@ mod tests {
         assert_eq!(metadata.members()[0].client_urls, own.client_urls);
         let chunk = metadata.encode();
         let restored = Metadata::decode(&chunk).unwrap();
-        assert_eq!(Metadata { changed: metadata.changed, ..restored }, metadata);
+        assert_eq!(restored, metadata);
         for cut in 0..chunk.len() {
             assert!(Metadata::decode(&chunk.slice(..cut)).is_err(), "cut at {cut}");
         }
@@ -368,7 +397,8 @@ mod tests {
 
     fn joiner(id: u64, learner: bool) -> Member {
         let peer_urls = vec![format!("http://joiner-{id}:1")];
-        Member { id: NodeId(id), name: String::new(), peer_urls, client_urls: vec![], learner }
+        let role = if learner { Role::Learner } else { Role::Standby };
+        Member { role, ..Member::new(NodeId(id), String::new(), peer_urls) }
     }
 
     /// Applies changes in order to metadata with one member, and collects the responses.
@@ -400,7 +430,7 @@ mod tests {
         assert_eq!(announced[3], Some(ChangeOutcome::Members(Err(MemberError::IdTaken))));
         assert_eq!(metadata.wanted(GroupId::DEFAULT).roles.last(), Some(&(node, MemberRole::Gone)));
         let restored = Metadata::decode(&metadata.encode()).unwrap();
-        assert_eq!(Metadata { changed: metadata.changed, ..restored }, metadata);
+        assert_eq!(restored, metadata);
     }
 
     /// Regression: the removed member with the lowest id was evicted. If it was the one just removed, groups kept it
@@ -451,10 +481,35 @@ mod tests {
         assert_eq!(unchanged(Change::Remove { node: me, dead: true }), None);
         let alone = changed(vec![Change::Remove { node: me, dead: true }]).1.pop().flatten();
         assert_eq!(alone, Some(ChangeOutcome::Members(Err(MemberError::LastVoter))));
-        let mut many: Vec<_> = (2..=7).map(|id| Change::Join(joiner(id, false))).collect();
-        many.push(Change::Join(joiner(8, false)));
-        let last = changed(many).1.pop().flatten();
-        assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::TooManyVoters))));
+        let many = (2..=MEMBERS_MAX as u64 + 1).map(|id| Change::Join(joiner(id, false)));
+        let last = changed(many.collect()).1.pop().flatten();
+        assert_eq!(last, Some(ChangeOutcome::Members(Err(MemberError::TooManyMembers))));
+    }
+
+    #[test]
+    fn a_vote_moves_only_from_the_roles_that_its_proposer_saw() {
+        let joins = (1..=3).map(|id| Change::Join(joiner(id, false)));
+        let (mut metadata, _) = changed(joins.chain([Change::LimitVoters(2)]).collect());
+        let mut vote = |index, from: Option<u64>, to: Option<u64>, after| {
+            let (from, to) = (from.map(NodeId), to.map(NodeId));
+            metadata.apply(Index(index), Some(Change::Vote { from, to, after: Index(after) }));
+            (1..=3).filter(|id| metadata.has_role(NodeId(*id), Role::Voter)).collect::<Vec<_>>()
+        };
+        assert_eq!(vote(10, None, Some(1), 0), [1]);
+        assert_eq!(vote(11, None, Some(2), 10), [1], "no vote is free");
+        assert_eq!(vote(12, Some(1), None, 10), [1], "the voters are not too many");
+        assert_eq!(vote(13, Some(1), Some(2), 0), [1], "the proposer had not seen entry 10");
+        assert_eq!(vote(14, Some(1), Some(2), 10), [2]);
+    }
+
+    /// The list was read with the limit for the replicas of a shard, and the checkpoint was unreadable.
+    #[test]
+    fn a_checkpoint_lists_any_number_of_drained_members() {
+        let joins = (1..=9).map(|id| Change::Join(joiner(id, false)));
+        let drains = (1..=9).map(|id| Change::Drain { node: NodeId(id), on: true });
+        let (metadata, _) = changed(joins.chain(drains).collect());
+        assert_eq!(metadata.keyspaces().drained().count(), 9);
+        assert_eq!(Metadata::decode(&metadata.encode()), Ok(metadata));
     }
 
     #[test]

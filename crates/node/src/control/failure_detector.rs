@@ -1,5 +1,8 @@
 //! Exchanges heartbeats with the other nodes, and reacts to links that fail.
 //!
+//! A node monitors the replicas of its groups, so its heartbeats follow what it holds and not the size of the cluster.
+//! In the metadata group, which has all members, only the leader monitors everybody.
+//!
 //! An open connection loses nothing, however late it delivers. So messages are sent again only after a connection
 //! was replaced, never because time has passed (docs/decisions/0034-late-is-not-lost.md).
 //!
@@ -13,11 +16,12 @@
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::peer::heartbeat::{Activity, DiskHealth, GroupHeartbeat};
+use crate::peer::connectivity::MONITOR_TICKS;
+use crate::peer::heartbeat::{Activity, GroupHeartbeat, NodeHeartbeat};
 use crate::peer::redial::Redial;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -32,43 +36,61 @@ const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     pub(crate) redial: Redial,
+    ticks: u32,
 }
 
 impl FailureDetector {
     pub(crate) fn new(timing: Timing) -> Self {
-        Self { redial: Redial::new(timing.heartbeat, lately(timing)) }
+        Self { redial: Redial::new(timing.heartbeat, lately(timing)), ticks: 0 }
     }
 
     /// Runs once per heartbeat interval.
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-        let silent = host.peers.ids().filter(|peer| !host.connectivity.hears(now, *peer));
+        // Quiescent groups keep their members, so it is enough to look at them before their monitors expire.
+        monitor_peers(host, now, self.ticks.is_multiple_of(MONITOR_TICKS / 5));
+        self.ticks = self.ticks.wrapping_add(1);
+        let silent = host
+            .connectivity
+            .monitored()
+            .filter(|peer| host.peers.has(*peer) && !host.connectivity.hears(now, *peer));
         let silent: Vec<NodeId> = silent.collect();
         host.wake_if(now, |replica| {
             !silent.is_empty() && replica.log.participants().iter().any(|id| silent.contains(id))
         });
         report_delays(host, now, out);
         send_heartbeats(host, now, out);
-        let heard = host.peers.ids().map(|peer| (peer, !silent.contains(&peer)));
+        let heard =
+            host.connectivity.neighbours().map(|peer| (peer, host.connectivity.hears(now, peer)));
         for (peer, connections) in self.redial.tick(now, heard) {
             out.push(Action::Connect { peer, connections });
         }
     }
 
-    /// Handles another node's heartbeat. `hears`: that node hears this one.
+    /// Handles another node's heartbeat.
     pub(crate) fn on_heartbeat(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
         from: NodeId,
-        (hears, disk): (bool, DiskHealth),
+        node: NodeHeartbeat,
         groups: Vec<GroupHeartbeat>,
         out: &mut Vec<Action>,
     ) {
+        let NodeHeartbeat { hears, disk, .. } = node;
         host.connectivity.on_heartbeat(now, from, hears);
+        if host.connectivity.on_node_state(now, from, node) {
+            host.send_heartbeat(now, from, Vec::new());
+        }
         self.redial.on_heartbeat(now, from, hears);
         host.space.on_heartbeat(from, disk.full);
         host.stall.on_heartbeat(from, disk.stalled);
         for (group, activity, heartbeat) in groups {
+            if group == GroupId::METADATA
+                && !heartbeat.leads
+                && heartbeat.silence.is_none_or(|it| it > host.election_timeout())
+            {
+                send_leader_address(host, from);
+            }
             if !host.groups.stays_quiescent(group, activity, &heartbeat) {
                 host.with_replica(now, out, group, |replica, turn| {
                     replica.on_heartbeat(turn, from, hears, activity, heartbeat);
@@ -142,31 +164,80 @@ pub(crate) fn on_capacity(
     }
 }
 
-/// Ticks the replicas that are awake, and sends one heartbeat for all of them to each peer.
-pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let reminder = |Replica { log, leadership, quiescence, .. }: &Replica| {
-        (
-            log.sender.group,
-            Activity::Quiescent,
-            leadership.heartbeat(quiescence.group_time(now), log),
-        )
-    };
-    let mut groups: Vec<GroupHeartbeat> = host.groups.take_unannounced().map(reminder).collect();
-    host.for_replicas(Selection::Awake, now, out, |replica, turn| {
-        let (activity, heartbeat) = replica.tick(turn);
-        groups.push((replica.log.sender.group, activity, heartbeat));
-    });
-    let Some(sender) = host.groups.get(GroupId::METADATA).map(|it| it.log.sender) else { return };
-    let urls = urls_to_advertise(host);
-    let disk = DiskHealth { full: host.space.is_short(), stalled: host.stall.is_stalled() };
-    for peer in host.peers.ids() {
-        let mut send = |message| host.outgoing.send(sender, peer, message);
-        let hears = host.connectivity.hears(now, peer);
-        if let Some(urls) = urls.as_ref().filter(|_| !hears) {
-            send(PeerMessage::MemberAddress { node: host.own.me, urls: urls.clone() });
+/// Renews the monitors of the peers whose failure this node must notice.
+fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
+    let Some(Replica { log, .. }) = host.groups.get(GroupId::METADATA) else { return };
+    let voters = log.members().voters();
+    let leaders = log.leader().filter(|it| host.reaches(now, *it)).zip(host.default_leader(now));
+    let mut peers: Vec<NodeId> = match leaders {
+        _ if log.leads() || voters.is_empty() => host.peers.ids().collect(),
+        Some((metadata, (default, _))) if !voters.contains(&log.me) => {
+            Vec::from([metadata, default])
         }
-        send(PeerMessage::Heartbeat { hears, disk, groups: groups.clone() });
-        send(PeerMessage::Stamp(host.round_trips.stamp(now, peer)));
+        _ => voters.into_iter().chain(log.leader()).collect(),
+    };
+    // A removed member is told by the nodes that hear it, and learns that they hear it.
+    peers.extend(host.peers.ids().filter(|peer| host.metadata().is_some_and(|it| !it.has(*peer))));
+    let others = |it: &Replica| {
+        let is_member = it.log.sender.group > GroupId::DEFAULT
+            || it.log.sender.group == GroupId::DEFAULT
+                && (!it.is_dormant
+                    || host.connectivity.default_lead(now).is_none_or(|(_, lead)| lead.includes));
+        if is_member { it.log.participants() } else { Vec::new() }
+    };
+    if with_quiescent {
+        peers.extend(host.groups.iter().flat_map(|(_, replica)| others(replica)));
+    } else {
+        peers.extend(host.groups.awake().flat_map(others));
+    }
+    peers.sort_unstable();
+    peers.dedup();
+    for peer in peers.into_iter().filter(|peer| host.peers.has(*peer)) {
+        host.connectivity.monitor(now, peer);
+    }
+    host.connectivity.expire_monitors(now);
+}
+
+/// Ticks the replicas that are awake, and sends each neighbour one heartbeat for the groups that they share.
+pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+    let neighbours = host.connectivity.neighbours().filter(|peer| host.peers.has(*peer));
+    let mut groups: BTreeMap<NodeId, Vec<GroupHeartbeat>> =
+        neighbours.map(|peer| (peer, Vec::new())).collect();
+    let mut add = |replica: &Replica, (activity, heartbeat)| {
+        let entry = (replica.log.sender.group, activity, heartbeat);
+        if entry.0 == GroupId::METADATA {
+            return groups.values_mut().for_each(|groups| groups.push(entry));
+        }
+        for peer in replica.audience() {
+            groups.get_mut(&peer).into_iter().for_each(|groups| groups.push(entry));
+        }
+    };
+    for replica @ Replica { log, leadership, quiescence, .. } in host.groups.take_unannounced() {
+        add(replica, (Activity::Quiescent, leadership.heartbeat(quiescence.group_time(now), log)));
+    }
+    host.for_replicas(Selection::Awake, now, out, |replica, turn| {
+        let heartbeat = replica.tick(turn);
+        add(replica, heartbeat);
+    });
+    let urls = urls_to_advertise(host);
+    for (peer, groups) in groups {
+        if let Some(urls) = urls.as_ref().filter(|_| !host.connectivity.hears(now, peer)).cloned() {
+            host.send(peer, PeerMessage::MemberAddress { node: host.own.me, urls });
+        }
+        host.send_heartbeat(now, peer, groups);
+    }
+}
+
+/// Tells a node without a metadata leader where that is. The leader may have joined while the node was away, and the
+/// node accepts a certificate only for an address that it knows.
+fn send_leader_address(host: &mut ReplicaHost, to: NodeId) {
+    let leader = host.groups.get(GroupId::METADATA).and_then(|it| it.log.leader());
+    let may_be_new = |node: &NodeId| {
+        *node != to && host.metadata().is_some_and(|it| it.roles_changed() > base::Index::ZERO)
+    };
+    if let Some(leader) = leader.filter(may_be_new).and_then(|it| host.peers.get(it)) {
+        let address = PeerMessage::MemberAddress { node: leader.id, urls: leader.urls.clone() };
+        host.send(to, address);
     }
 }
 

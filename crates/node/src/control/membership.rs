@@ -8,14 +8,15 @@ use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
-use crate::replica::log::pending_changes::pending_changes;
+use crate::replica::log::pending_changes::{VoteProgress, pending_changes};
 use crate::replica::turn::TurnContext;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
 use consensus::members::{self, Members};
+use metadata::member::Role;
 use metadata::state::change::Change;
-use metadata::state::{DesiredMembers, MemberRole};
+use metadata::state::{DesiredMembers, MemberRole, Metadata};
 
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]
@@ -38,8 +39,14 @@ impl MembershipReconciler {
         self.update_peers(host, out);
         let Some(metadata) = host.metadata() else { return };
         let applied = metadata.applied();
-        let changed = self.reconciled < applied;
-        let behind = host.groups.iter().filter(|(_, it)| changed && it.reconciled < applied);
+        let is_standby = metadata
+            .member(host.own.me)
+            .map_or(host.own.bootstrap.joined.is_some(), |it| it.role == Role::Standby);
+        // A dormant replica never matches, and must act on that only while it leads.
+        let is_behind =
+            |(group, it): &(GroupId, &Replica)| it.reconciled < applied && host.holds(*group);
+        let count = if self.reconciled < applied { usize::MAX } else { 2 };
+        let behind = host.groups.iter().take(count).filter(is_behind);
         let behind: Vec<_> = behind.map(|(group, _)| (group, metadata.wanted(group))).collect();
         host.for_replicas(Selection::Awake, now, out, publish_members);
         let mut all_match = true;
@@ -58,14 +65,10 @@ impl MembershipReconciler {
         if all_match {
             self.reconciled = applied;
         }
-        // A shard that is stuck must not block changes of the cluster.
-        let on_all_nodes = [GroupId::METADATA, GroupId::DEFAULT].into_iter();
-        if on_all_nodes
-            .filter_map(|group| host.groups.get(group))
-            .all(|it| it.reconciled >= applied)
-        {
-            host.reconciled = applied;
+        if let Some(progress) = vote_progress(host) {
+            host.votes = progress;
         }
+        update_dormancy(host, now, is_standby);
     }
 
     pub(super) const fn on_new_replica(&mut self) {
@@ -115,8 +118,8 @@ impl MembershipReconciler {
         }
     }
 
-    /// A node asks whether a group has removed it. The next tick answers, except for a deleted shard, which has
-    /// no replica that could.
+    /// A node asks whether a group has removed it. The next tick answers. For a shard that was deleted or has
+    /// moved, the metadata answers at once: the node may know none of its replicas.
     pub(crate) fn on_verify_removal(
         &mut self,
         host: &mut ReplicaHost,
@@ -126,7 +129,11 @@ impl MembershipReconciler {
     ) {
         let Some(asked) = self.former_members.get_mut(&from) else { return };
         *asked = nonce;
-        if host.metadata().is_some_and(|it| it.keyspaces().is_gone(group))
+        let is_done = |it: &Metadata| {
+            it.keyspaces().is_gone(group)
+                || it.keyspaces().shard(group).is_some_and(|it| it.since(from).is_none())
+        };
+        if host.metadata().is_some_and(is_done)
             && let Some(replica) = host.groups.get(GroupId::METADATA)
         {
             let sender = Sender { group, ..replica.log.sender };
@@ -205,6 +212,38 @@ impl MembershipReconciler {
     }
 }
 
+/// Compares the voters of the metadata group and of `default` with the metadata, if both have committed theirs and a
+/// comparison can find something new.
+fn vote_progress(host: &ReplicaHost) -> Option<VoteProgress> {
+    let metadata = host.metadata()?;
+    if host.votes.compared == metadata.applied() && host.votes.moving.is_empty() {
+        return None;
+    }
+    let wanted: BTreeSet<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+    let mut moving = Vec::new();
+    for group in [GroupId::METADATA, GroupId::DEFAULT] {
+        let log =
+            &host.groups.get(group).filter(|it| host.holds(group) && is_settled(&it.log))?.log;
+        moving.extend(wanted.symmetric_difference(&log.members().voters().into_iter().collect()));
+    }
+    Some(VoteProgress { compared: metadata.applied(), moving })
+}
+
+/// Marks the replica of `default` as dormant while the group does not keep it current. Once the leader confirms that,
+/// its timers stop: it may have missed the loss of its vote, and would campaign for ever.
+fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
+    let is_excluded = host.connectivity.default_lead(now).is_some_and(|(_, lead)| !lead.includes);
+    let Some(replica) = host.groups.get_mut(GroupId::DEFAULT) else { return };
+    let (members, me) = (replica.log.members(), replica.log.me);
+    replica.is_dormant = is_standby || is_excluded || !members.votes(me) && !members.learns(me);
+    if is_standby
+        && is_excluded
+        && let Some(until) = replica.maybe_suspend(now)
+    {
+        host.groups.quiesce(GroupId::DEFAULT, until);
+    }
+}
+
 /// Passes a changed configuration to the election coordinator, the repair and the node's log.
 fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>) {
     let (group, members) = (replica.log.sender.group, replica.log.members());
@@ -212,16 +251,25 @@ fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>) {
         if let Some(healing) = &mut replica.healing {
             healing.on_members(members);
         }
-        turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
+        // Each join changes the metadata group, and the voters are enough to tell of it.
+        if group != GroupId::METADATA || members.votes(replica.log.me) {
+            turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
+        }
     }
 }
 
-/// Whether a group has committed the configuration that the metadata wants.
-pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool {
+/// Whether a group has committed its newest configuration, and that is not joint.
+fn is_settled(log: &ReplicatedLog) -> bool {
     let (protocol, members) = (log.protocol(), log.members());
     protocol.roster().since() <= protocol.status().commit
         && !members.is_joint()
         && !members.voters().is_empty()
+}
+
+/// Whether a group has committed the configuration that the metadata wants.
+pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool {
+    let members = log.members();
+    is_settled(log)
         && base::mutant!(LeaderFollowsStalePlacement, members.by() == wanted.by, true)
         && wanted.roles.iter().all(|(node, role)| next_change(members, *node, *role).is_none())
 }
@@ -250,10 +298,42 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
     if replica.log.sender.group > GroupId::DEFAULT && changes.iter().any(grows) {
         changes.retain(grows);
     }
+    replace_instead_of_removing(&mut changes, members, wanted);
     for change in changes {
         if replica.change_members(turn, change) {
+            if matches!(change, members::Change::Replace { .. }) {
+                base::sometimes!(VoterReplaced);
+            }
             return;
         }
+    }
+}
+
+/// A voter that is now a standby keeps its vote until its successor has caught up. Then one change moves the vote, so
+/// the number of voters never falls, and no quorum needs the successor before it votes.
+fn replace_instead_of_removing(
+    changes: &mut Vec<members::Change>,
+    members: &Members,
+    wanted: &DesiredMembers,
+) {
+    let find = |is: fn(MemberRole) -> bool, votes: bool| {
+        let found =
+            wanted.roles.iter().find(|(node, role)| is(*role) && members.votes(*node) == votes);
+        found.map(|(node, _)| *node)
+    };
+    let old = find(|role| matches!(role, MemberRole::Standby { .. }), true);
+    let new = find(|role| matches!(role, MemberRole::Voter { .. }), false);
+    let Some((old, new)) = old.zip(new) else { return };
+    let is_standby = |node| {
+        wanted.roles.iter().any(|it| it.0 == node && matches!(it.1, MemberRole::Standby { .. }))
+    };
+    changes.retain(|change| match *change {
+        members::Change::Remove(node) => !members.votes(node) || !is_standby(node),
+        members::Change::Promote(node) => node != new,
+        _ => true,
+    });
+    if members.learns(new) {
+        changes.insert(0, members::Change::Replace { old, new });
     }
 }
 
@@ -261,16 +341,20 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
 fn next_change(members: &Members, node: NodeId, role: MemberRole) -> Option<members::Change> {
     let is_member = members.votes(node) || members.learns(node);
     match role {
-        MemberRole::Gone => is_member.then_some(members::Change::Remove(node)),
+        MemberRole::Gone | MemberRole::Standby { follows: false } => {
+            is_member.then_some(members::Change::Remove(node))
+        }
         // A voter becomes a learner by being removed and added again.
-        MemberRole::Leaving if members.votes(node) => Some(members::Change::Remove(node)),
-        MemberRole::Learner | MemberRole::Leaving if !is_member => {
+        MemberRole::Leaving | MemberRole::Standby { .. } if members.votes(node) => {
+            Some(members::Change::Remove(node))
+        }
+        MemberRole::Learner | MemberRole::Leaving | MemberRole::Standby { .. } if !is_member => {
             Some(members::Change::Add(node, 0))
         }
         MemberRole::Voter { since, .. } if !is_member => Some(members::Change::Add(node, since)),
         MemberRole::Voter { started: true, .. } if members.learns(node) => {
             Some(members::Change::Promote(node))
         }
-        MemberRole::Learner | MemberRole::Leaving | MemberRole::Voter { .. } => None,
+        _ => None,
     }
 }

@@ -17,7 +17,7 @@ mod repair;
 pub(crate) mod scheduler;
 pub(crate) mod shards;
 
-use crate::event::{Action, Member, MemberChange, Note, Request, Response};
+use crate::event::{Action, Member, MemberChange, Note, Request};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::job::{Job, StoredCheckpoint};
@@ -33,10 +33,11 @@ use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
-use core::time::Duration;
 use membership::MembershipReconciler;
-use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace};
+use metadata::member::Role;
 use metadata::state::change::Change;
+pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
 use shards::ShardReconciler;
@@ -54,12 +55,12 @@ pub(crate) struct ControlPlane {
 
 impl ControlPlane {
     pub(crate) fn new(
-        replace_after: Option<Duration>,
+        policy: RepairPolicy,
         retained_votes: BTreeMap<GroupId, RetainedVote>,
         repair: Repair,
     ) -> Self {
         Self {
-            planner: Planner::new(replace_after),
+            planner: Planner::new(policy),
             membership: MembershipReconciler::default(),
             shards: ShardReconciler::new(retained_votes),
             repair,
@@ -99,9 +100,9 @@ impl ControlPlane {
     ) -> ExecuteResult {
         let change = match change {
             MemberChange::Add { peer_urls, learner } => {
-                let (name, client_urls) = (String::new(), Vec::new());
+                let role = if learner { Role::Learner } else { Role::Standby };
                 let id = NodeId(host.prng.next().max(1));
-                Change::Join(Member { id, name, peer_urls, client_urls, learner })
+                Change::Join(Member { role, ..Member::new(id, String::new(), peer_urls) })
             }
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
@@ -128,15 +129,17 @@ impl ControlPlane {
         let change = match change {
             KeyspaceChange::Remove(keyspace) => Change::DeleteKeyspace(keyspace),
             KeyspaceChange::Drain { node, on } => Change::Drain { node, on },
+            KeyspaceChange::Offline { node, on } => Change::Offline { node, on },
             KeyspaceChange::Replicate { keyspace, replicas } => {
                 Change::Replicate { keyspace, replicas }
             }
             KeyspaceChange::Place { group, mut nodes } => {
-                if let Some(away) = nodes.iter().find(|node| !host.reaches(now, **node)) {
-                    return Ok(Some(Response::KeyspaceUnchanged(KeyspaceError::Away(*away))));
-                }
                 nodes.sort_unstable();
-                Change::Place { group, nodes }
+                host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
+                self.plan(host, now, out, |planner, view, steps| {
+                    planner.move_shard(view, (id, group, nodes), steps);
+                });
+                return Ok(None);
             }
             KeyspaceChange::Create(new) => {
                 host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
@@ -272,6 +275,7 @@ fn run_step(host: &mut ReplicaHost, now: Time, step: PlannerStep, out: &mut Vec<
         PlannerStep::Respond(id, response) => {
             host.requests.complete(id, host.served_locally(GroupId::METADATA), response)
         }
+        PlannerStep::Monitor(nodes) => nodes.into_iter().for_each(|node| host.monitor(now, node)),
         PlannerStep::Note(note) => out.push(Action::Note(note)),
     }
 }
@@ -293,7 +297,8 @@ fn announce(
 /// While this node's disk is full, transfers its leaderships to members that have space. The target is random:
 /// one that is far behind cannot take over, and the next attempt should ask another.
 fn move_leaders_off_full_disk(host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
-    let reachable = host.peers.ids().filter(|peer| host.connectivity.reaches(now, *peer));
+    let reachable =
+        host.connectivity.neighbours().filter(|peer| host.connectivity.reaches(now, *peer));
     host.space.on_tick(reachable.collect());
     if !host.space.should_hand_over(now, host.election_timeout()) {
         return;

@@ -14,16 +14,18 @@ use crate::host::groups::{Groups, Selection};
 use crate::peer::addresses;
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
+use crate::peer::heartbeat::{DefaultLead, DiskHealth, GroupHeartbeat, NodeHeartbeat};
 use crate::peer::outgoing::Outgoing;
 use crate::peer::round_trip::RoundTrips;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
+use crate::replica::log::pending_changes::VoteProgress;
 use crate::replica::turn::TurnContext;
 use crate::request::admission::Requests;
 use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::prng::Prng;
-use base::{GroupId, Index, KeyspaceId, Lsn, NodeId, Time};
+use base::{GroupId, KeyspaceId, Lsn, NodeId, Time};
 use consensus::coordinator::lately;
 use core::time::Duration;
 use journal::disk::DiskDone;
@@ -53,8 +55,7 @@ pub(crate) struct ReplicaHost {
     pub(crate) round_trips: RoundTrips,
     pub(crate) outgoing: Outgoing,
     pub(crate) requests: Requests,
-    /// The applied index of the metadata at which the groups that span all nodes last had the members it names.
-    pub(crate) reconciled: Index,
+    pub(crate) votes: VoteProgress,
     pub(crate) prng: Prng,
     /// Set when the lane must stop.
     pub(crate) halt: Option<Halt>,
@@ -85,7 +86,7 @@ impl ReplicaHost {
             round_trips: RoundTrips::new(prng.next()),
             outgoing: Outgoing::default(),
             requests: Requests::new(request_timeout),
-            reconciled: Index::ZERO,
+            votes: VoteProgress::default(),
             prng,
             halt: None,
         }
@@ -102,7 +103,7 @@ impl ReplicaHost {
             durable: self.durable,
             own: &self.own,
             connectivity: &self.connectivity,
-            reconciled: self.reconciled,
+            votes: &self.votes,
             wal: &mut self.wal,
             outgoing: &mut self.outgoing,
             loads: &mut self.loads,
@@ -211,6 +212,43 @@ impl ReplicaHost {
     pub(crate) fn send(&mut self, to: NodeId, message: PeerMessage) {
         if let Some(replica) = self.groups.get(GroupId::METADATA) {
             self.outgoing.send(replica.log.sender, to, message);
+        }
+    }
+
+    /// Sends this node's heartbeat to a peer, with those of the groups that they share.
+    pub(crate) fn send_heartbeat(&mut self, now: Time, to: NodeId, groups: Vec<GroupHeartbeat>) {
+        let default = self.groups.get(GroupId::DEFAULT).map(|it| &it.log).filter(|log| log.leads());
+        let node = NodeHeartbeat {
+            hears: self.connectivity.hears(now, to),
+            monitors: self.connectivity.monitors(to),
+            disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() },
+            leads_default: default.map(|log| DefaultLead {
+                term: log.term(),
+                includes: log.participants().contains(&to),
+            }),
+        };
+        // The stamp names this process, which the peer must know as soon as it hears it.
+        self.send(to, PeerMessage::Stamp(self.round_trips.stamp(now, to)));
+        self.send(to, PeerMessage::Heartbeat { node, groups });
+    }
+
+    /// Asks a peer for its heartbeats, for some seconds. If it is alive, the first comes within a round trip.
+    pub(crate) fn monitor(&mut self, now: Time, peer: NodeId) {
+        if self.peers.has(peer) && self.connectivity.monitor(now, peer) {
+            self.send_heartbeat(now, peer, Vec::new());
+        }
+    }
+
+    /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
+    pub(crate) fn holds(&self, group: GroupId) -> bool {
+        self.groups.get(group).is_some_and(|it| !it.is_dormant || it.log.leads())
+    }
+
+    /// The leader of `default` and its term, as far as this node knows them.
+    pub(crate) fn default_leader(&self, now: Time) -> Option<(NodeId, u64)> {
+        match self.groups.get(GroupId::DEFAULT).filter(|_| self.holds(GroupId::DEFAULT)) {
+            Some(Replica { log, .. }) => Some((log.leader()?, log.term())),
+            None => self.connectivity.default_lead(now).map(|(node, lead)| (node, lead.term)),
         }
     }
 

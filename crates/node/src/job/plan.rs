@@ -10,7 +10,7 @@ use metadata::keyspace::NewKeyspace;
 /// The input of a placement job.
 #[derive(Clone, Debug)]
 pub(crate) struct Planning {
-    /// The voters, and whether each may hold shards.
+    /// The members, and whether each may hold shards.
     pub(crate) nodes: Vec<Node>,
     pub(crate) wanted: PlanScope,
 }

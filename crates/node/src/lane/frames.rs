@@ -55,8 +55,14 @@ impl Lane {
         let Self { host, router, control, detector, subrequests, .. } = self;
         let GroupMessage { group, incarnation, message, .. } = envelope;
         match message {
-            PeerMessage::Heartbeat { hears, disk, groups } => {
-                detector.on_heartbeat(host, now, from, (hears, disk), groups, out);
+            PeerMessage::Heartbeat { node, groups } => {
+                let is_new = !host.connectivity.hears(now, from);
+                detector.on_heartbeat(host, now, from, node, groups, out);
+                if is_new {
+                    // Calls may have waited for this node.
+                    router.remote.tick(host, subrequests, now);
+                    self.run_subrequests(now, out);
+                }
             }
             PeerMessage::Stamp(stamp) => host.round_trips.on_stamp(now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {

@@ -48,6 +48,24 @@ impl Lane {
         self.host.groups.range(GroupId::DEFAULT.next()..).map(|(group, _)| group)
     }
 
+    /// Whether this node has a replica that the group keeps current. A standby's replica of `default` is not.
+    #[must_use]
+    pub fn holds(&self, group: GroupId) -> bool {
+        self.host.holds(group)
+    }
+
+    /// The cluster's metadata, as far as this node has applied it.
+    #[must_use]
+    pub fn metadata(&self) -> Option<&metadata::state::Metadata> {
+        self.host.metadata()
+    }
+
+    /// The number of peers that get this node's heartbeats.
+    #[must_use]
+    pub fn neighbours(&self) -> usize {
+        self.host.connectivity.neighbours().count()
+    }
+
     /// Bytes of the log that are not durable yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {

@@ -34,6 +34,8 @@ use base::time::earliest;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use journal::disk::DiskOp;
+use metadata::member::Role;
+use metadata::state::Metadata;
 use model::UnknownOutcome;
 
 /// Several consensus groups with one write-ahead log and one event loop. The server and the simulator drive it.
@@ -49,6 +51,8 @@ pub struct Lane {
     scheduler: JobScheduler,
     control: ControlPlane,
     lifecycle: Lifecycle,
+    /// The leader of `default` that the driver was last told of.
+    default_leader: Option<NodeId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,6 +77,7 @@ impl Lane {
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::default(),
             lifecycle: Lifecycle::New,
+            default_leader: None,
             host,
             control,
         }
@@ -229,11 +234,24 @@ impl Lane {
         self.authorizer.publish_identity(host, out);
         host.groups.end_turn(now);
         self.control.check_shutdown(host, now, out);
-        let is_ready = |it: &Replica| it.log.leader().is_some() && it.machine().knows(&host.own);
-        if self.lifecycle == Lifecycle::Starting && host.groups.iter().all(|(_, it)| is_ready(it)) {
+        let leader = host.default_leader(now).map(|(leader, _)| leader);
+        if core::mem::replace(&mut self.default_leader, leader) != leader {
+            out.push(Action::Note(Note::DefaultLeader(leader)));
+        }
+        if self.lifecycle == Lifecycle::Starting && self.is_ready() {
             self.lifecycle = Lifecycle::Ready;
             out.push(Action::Note(Note::Ready));
         }
+    }
+
+    /// Whether all groups have a leader, and the node has taken its place in the cluster.
+    fn is_ready(&self) -> bool {
+        let host = &self.host;
+        let is_led = |it: &Replica| it.log.leader().is_some() && it.machine().knows(&host.own);
+        let awaits_vote =
+            |it: &Metadata| !it.has_role(host.own.me, Role::Standby) || it.has_free_vote();
+        let is_placed = self.default_leader.is_some() && !host.metadata().is_some_and(awaits_vote);
+        host.groups.iter().all(|(group, it)| if host.holds(group) { is_led(it) } else { is_placed })
     }
 
     /// Stops for good. Every waiting request and watch gets an error.

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
-use base::limits::VOTERS_MAX;
+use base::limits::MEMBERS_MAX;
 use metadata::bootstrap::Bootstrap;
 use metadata::member::Member;
 
@@ -45,7 +45,7 @@ pub(crate) fn first(bootstrap: &Bootstrap, me: NodeId) -> Vec<Peer> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Peers {
     known: BTreeMap<NodeId, Peer>,
-    /// Members that joined while this node was away, known only from address announcements. At most `VOTERS_MAX`.
+    /// Members that joined while this node was away, known only from address announcements. At most `MEMBERS_MAX`.
     announced: BTreeMap<NodeId, Peer>,
 }
 
@@ -70,7 +70,7 @@ impl Peers {
 
     /// Records the announced address of an unknown member.
     pub(crate) fn on_member_address(&mut self, id: NodeId, urls: Vec<String>) {
-        if self.announced.len() < VOTERS_MAX {
+        if self.announced.len() < MEMBERS_MAX {
             self.announced.insert(id, Peer { id, name: String::new(), urls });
         }
     }

@@ -1,10 +1,12 @@
 //! Tracks which peers are reachable, from node heartbeats and socket state.
 //!
-//! At each tick a node sends one frame to every peer. It reports whether the node hears that peer, and carries the
-//! per-group state that `consensus::coordinator` needs and the heartbeats of the groups that the node leads. Closed
-//! sockets are reported at once, because they reveal a dead process long before a timeout does.
+//! A node *monitors* the peers whose failure it must notice. At each tick it sends one frame to those, and to the peers
+//! that monitor it. The frame reports whether the node hears that peer, and carries the per-group state that
+//! `consensus::coordinator` needs. Closed sockets are reported at once, because they reveal a dead process long before a
+//! timeout does.
 
 use crate::event::Class;
+use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{NodeId, Time};
@@ -13,8 +15,12 @@ use core::time::Duration;
 /// The heartbeat timer of a node and the state of its links.
 #[derive(Clone, Debug)]
 pub(crate) struct Connectivity {
-    /// When this node began to listen.
-    since: Time,
+    /// The peers that this node monitors: since when, and until when.
+    monitored: BTreeMap<NodeId, (Time, Time)>,
+    /// The peers that monitor this node, and until when.
+    monitoring: BTreeMap<NodeId, Time>,
+    /// The peer that last said that it leads `default`.
+    default_lead: Option<(NodeId, DefaultLead)>,
     every: Duration,
     next: Time,
     /// How long a heartbeat stays valid.
@@ -32,12 +38,27 @@ pub(crate) struct Connectivity {
 /// This many heartbeats cannot be leftovers from a closed connection.
 const TICKS_ALIVE: u8 = 3;
 
+/// For how many ticks a peer stays monitored after the last reason for it.
+pub(crate) const MONITOR_TICKS: u32 = 50;
+
 impl Connectivity {
     /// The first tick is due immediately.
     pub(crate) fn new(every: Duration, heartbeat_ttl: Duration, now: Time) -> Self {
         let (links, heard, ticks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let (full, lagging) = Default::default();
-        Self { since: now, every, next: now, heartbeat_ttl, links, heard, ticks, full, lagging }
+        let (full, lagging, monitored, monitoring, default_lead) = Default::default();
+        Self {
+            monitored,
+            monitoring,
+            default_lead,
+            every,
+            next: now,
+            heartbeat_ttl,
+            links,
+            heard,
+            ticks,
+            full,
+            lagging,
+        }
     }
 
     /// Whether a tick is due; if so, schedules the next one. Ticks missed during a pause are skipped.
@@ -47,6 +68,57 @@ impl Connectivity {
             self.next = now + self.every;
         }
         due
+    }
+
+    /// Monitors a peer for the next [`MONITOR_TICKS`]. Returns whether it was not monitored before.
+    pub(crate) fn monitor(&mut self, now: Time, peer: NodeId) -> bool {
+        let (count, until) = (self.monitored.len(), now + self.every * MONITOR_TICKS);
+        self.monitored.entry(peer).or_insert((now, until)).1 = until;
+        self.monitored.len() > count
+    }
+
+    pub(crate) fn monitors(&self, peer: NodeId) -> bool {
+        self.monitored.contains_key(&peer)
+    }
+
+    /// Ends the monitoring that was not renewed, in both directions.
+    pub(crate) fn expire_monitors(&mut self, now: Time) {
+        self.monitored.retain(|_, (_, until)| now < *until);
+        self.monitoring.retain(|_, until| now < *until);
+    }
+
+    /// The peers that this node monitors.
+    pub(crate) fn monitored(&self) -> impl Iterator<Item = NodeId> {
+        self.monitored.keys().copied()
+    }
+
+    /// The peers that get this node's heartbeats.
+    pub(crate) fn neighbours(&self) -> impl Iterator<Item = NodeId> {
+        self.monitored().chain(self.monitoring.keys().copied().filter(|peer| !self.monitors(*peer)))
+    }
+
+    /// Records what a peer says of itself. Returns whether it has begun to monitor this node, and gets no heartbeats yet.
+    pub(crate) fn on_node_state(&mut self, now: Time, peer: NodeId, state: NodeHeartbeat) -> bool {
+        // A former leader that is still heard does not know of the later term.
+        let is_newest = |lead: &DefaultLead| {
+            self.default_lead(now).is_none_or(|(known, it)| known == peer || it.term <= lead.term)
+        };
+        match state.leads_default.filter(is_newest) {
+            Some(lead) => self.default_lead = Some((peer, lead)),
+            None => drop(self.default_lead.take_if(|(known, _)| *known == peer)),
+        }
+        if !state.monitors {
+            self.monitoring.remove(&peer);
+            return false;
+        }
+        // Longer than a heartbeat is valid, so that a link that fails in one direction is seen as such.
+        let until = now + self.every * MONITOR_TICKS;
+        self.monitoring.insert(peer, until).is_none() && !self.monitors(peer)
+    }
+
+    /// The reachable peer that says that it leads `default`.
+    pub(crate) fn default_lead(&self, now: Time) -> Option<(NodeId, DefaultLead)> {
+        self.default_lead.filter(|(peer, _)| self.reaches(now, *peer))
     }
 
     /// A peer's heartbeat came. It says whether it `hears` this node.
@@ -67,9 +139,15 @@ impl Connectivity {
         self.heard.get(&peer).copied()
     }
 
-    /// How long nothing was heard of a peer.
+    /// How long a peer has been monitored without a heartbeat; zero if it is not monitored.
     pub(crate) fn silence(&self, now: Time, peer: NodeId) -> Duration {
-        now.since(self.heard(peer).unwrap_or(self.since))
+        let since = self.monitored.get(&peer).map_or(now, |(since, _)| *since);
+        now.since(self.heard(peer).map_or(since, |heard| heard.max(since)))
+    }
+
+    /// Whether a peer's heartbeats are overdue. A peer that was not monitored until now is neither heard nor silent.
+    pub(crate) fn is_silent(&self, now: Time, peer: NodeId) -> bool {
+        self.silence(now, peer) >= self.heartbeat_ttl
     }
 
     /// Whether a peer is reachable: it sent a heartbeat recently and its connections are not closed. After a peer

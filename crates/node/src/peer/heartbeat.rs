@@ -32,6 +32,29 @@ pub(crate) type GroupHeartbeat = (GroupId, Activity, Heartbeat);
 const HEARS: u8 = 1;
 const FULL: u8 = 2;
 const STALLED: u8 = 4;
+const MONITORS: u8 = 8;
+const LEADS_DEFAULT: u8 = 16;
+const IN_DEFAULT: u8 = 32;
+
+/// The part of a heartbeat that concerns the sending node.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct NodeHeartbeat {
+    /// It has heard the receiver lately.
+    pub(crate) hears: bool,
+    /// It wants the receiver's heartbeats.
+    pub(crate) monitors: bool,
+    pub(crate) disk: DiskHealth,
+    /// Set if it leads `default`. A standby has no other way to learn that.
+    pub(crate) leads_default: Option<DefaultLead>,
+}
+
+/// What the leader of `default` tells another node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct DefaultLead {
+    pub(crate) term: u64,
+    /// Whether the receiver is a member of the group.
+    pub(crate) includes: bool,
+}
 
 /// The health of the sender's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -42,16 +65,14 @@ pub(crate) struct DiskHealth {
     pub(crate) stalled: bool,
 }
 
-/// Encodes whether the sender hears the receiver, its disk health, and its groups' heartbeats.
-pub(crate) fn put_heartbeats(
-    frame: &mut Vec<u8>,
-    (hears, disk): (bool, DiskHealth),
-    groups: &[GroupHeartbeat],
-) {
+/// Encodes the body of a heartbeat message.
+pub(crate) fn put_heartbeats(frame: &mut Vec<u8>, node: NodeHeartbeat, groups: &[GroupHeartbeat]) {
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    // Older nodes read any nonzero value as "hears", so the other flags are only sent together with it.
-    let own = HEARS | flag(disk.full, FULL) | flag(disk.stalled, STALLED);
-    frame.put_u8(flag(hears, own));
+    let NodeHeartbeat { hears, monitors, disk, leads_default } = node;
+    let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
+    let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
+    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | lead);
+    leads_default.into_iter().for_each(|lead| frame.put_varint(lead.term));
     for (group, activity, heartbeat) in groups {
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
         frame.put_varint(group.0);
@@ -71,8 +92,10 @@ pub(crate) fn put_heartbeats(
 /// Decodes the body of a heartbeat message.
 pub(crate) fn take_heartbeats(
     body: &mut Reader,
-) -> Result<((bool, DiskHealth), Vec<GroupHeartbeat>), CodecError> {
+) -> Result<(NodeHeartbeat, Vec<GroupHeartbeat>), CodecError> {
     let own = body.u8()?;
+    let term = (own & LEADS_DEFAULT != 0).then(|| body.varint()).transpose()?;
+    let leads_default = term.map(|term| DefaultLead { term, includes: own & IN_DEFAULT != 0 });
     let mut groups = Vec::new();
     while body.left() > 0 {
         let (group, flags) = (GroupId(body.varint()?), body.u8()?);
@@ -94,7 +117,8 @@ pub(crate) fn take_heartbeats(
         ));
     }
     let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
-    Ok(((own & HEARS != 0, disk), groups))
+    let (hears, monitors) = (own & HEARS != 0, own & MONITORS != 0);
+    Ok((NodeHeartbeat { hears, monitors, disk, leads_default }, groups))
 }
 
 fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {

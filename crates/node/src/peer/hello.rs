@@ -8,8 +8,8 @@ use bytes::Bytes;
 use core::fmt;
 
 /// The current version of the peer protocol.
-pub const VERSION: u16 = 2;
-const VERSION_MIN: u16 = 2;
+pub const VERSION: u16 = 3;
+const VERSION_MIN: u16 = 3;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
 
 /// The handshake that each side of a peer connection sends first.

@@ -109,7 +109,7 @@ impl Redial {
         }
     }
 
-    /// Returns the connection commands for this tick. `peers` yields each peer and whether it is heard.
+    /// Returns the connection commands for this tick. `peers` yields each peer that should be heard, and whether it is.
     pub(crate) fn tick(
         &mut self,
         now: Time,
@@ -124,7 +124,9 @@ impl Redial {
             wanted.extend(connections.map(|connections| (id, connections)));
         }
         if known.len() > there.len() {
-            known.retain(|id, _| there.contains(id));
+            let dropped = known.extract_if(.., |id, _| !there.contains(id));
+            let dialled = dropped.filter(|(_, peer)| peer.stage != RedialStage::Open);
+            wanted.extend(dialled.map(|(id, _)| (id, Connections::Keep)));
         }
         wanted
     }

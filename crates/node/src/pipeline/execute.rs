@@ -1,6 +1,6 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::event::{Action, Queues, Response, ShardStatus, Status};
+use crate::event::{Action, NO_TERM, Queues, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use consensus::members::quorum::Quorum;
+use metadata::member::Role;
 use metadata::state::change::Change;
 use model::contract::Command as _;
 use model::machine::entry::encode_fence;
@@ -256,14 +257,28 @@ pub(crate) fn status(
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let (requests, request_bytes) = host.requests.pending();
     let (log_bytes, messages) = (host.wal.pending_bytes(), host.outgoing.waiting());
-    let status = replica.status();
+    let mut status = replica.status();
+    if !host.holds(group) {
+        // A dormant replica may be empty or years old.
+        let (leader, term) = host.default_leader(now).unzip();
+        let (commit, applied, state) = Default::default();
+        status = Status { leader, term: term.unwrap_or(NO_TERM), commit, applied, state, ..status };
+    }
+    status.learner = host
+        .metadata()
+        .and_then(|it| it.member(host.own.me))
+        .map_or(status.learner, |it| it.role == Role::Learner);
     Ok(Some(Response::Status(Box::new(Status {
         disk_full: host.space.is_short(),
         full_disks: blocking_full_disks(host, replica),
         disk_wait: host.stall.wait(now),
         lagging: host.connectivity.lagging.len(),
         disk_stalled: host.stall.stalled(now),
-        stalled_disks: host.stall.blocking(host.own.me, replica.log.members()),
+        stalled_disks: if replica.is_dormant {
+            Vec::new()
+        } else {
+            host.stall.blocking(host.own.me, replica.log.members())
+        },
         healing: damage.map(Box::from),
         diverged: divergence.map(Box::from),
         queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
@@ -296,11 +311,17 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
         }
     };
-    Response::Shards(host.groups.range(GroupId::DEFAULT..).map(status).collect())
+    Response::Shards(
+        host.groups.range(GroupId::DEFAULT..).filter(|it| host.holds(it.0)).map(status).collect(),
+    )
 }
 
 /// The members whose full disks stop the writes of a group; empty if a quorum has space.
 fn blocking_full_disks(host: &ReplicaHost, replica: &Replica) -> Vec<NodeId> {
     let (me, members) = (host.own.me, replica.log.members());
-    if host.space.is_enough(me, members) { Vec::new() } else { host.space.full_of(me, members) }
+    if replica.is_dormant || host.space.is_enough(me, members) {
+        Vec::new()
+    } else {
+        host.space.full_of(me, members)
+    }
 }

@@ -79,6 +79,11 @@ pub(crate) struct Replica {
     initial_members: Members,
     /// The applied index of the metadata at which the members last matched it.
     pub(crate) reconciled: Index,
+    /// It is the replica of `default` on a node that the group does not keep current. It serves no client.
+    pub(crate) is_dormant: bool,
+    /// Nodes that send heartbeats of this group although the local members do not include them, and when they last
+    /// did, by the node's clock. The local members may be out of date.
+    strangers: Vec<(NodeId, Time)>,
     /// The node may have lost its votes. It proposes no housekeeping commands.
     non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
@@ -110,6 +115,8 @@ impl Replica {
             quiescence: Quiescence::default(),
             initial_members,
             reconciled: Index::ZERO,
+            is_dormant: false,
+            strangers: Vec::new(),
             non_voting: setup.non_voting,
             healing,
             contradicted: BTreeMap::new(),
@@ -474,7 +481,9 @@ impl Replica {
     /// Whether this replica learns of commits as soon as others do: it votes and needs no checkpoint.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.log.leads()
-            || self.checkpoints.fetch.is_none() && self.log.members().votes(self.log.me)
+            || !self.is_dormant
+                && self.checkpoints.fetch.is_none()
+                && self.log.members().votes(self.log.me)
     }
 
     /// The voters that lack entries which this leader wrote a while ago.

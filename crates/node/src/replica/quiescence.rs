@@ -112,9 +112,14 @@ impl Quiescence {
         let still_idle = position.is_some() && self.idle_at.map(|(at, _)| at) == position;
         let is_quiescent = core::mem::take(&mut self.idle) && still_idle;
         if is_quiescent {
-            self.since = Some(now);
+            self.begin(now);
         }
         is_quiescent
+    }
+
+    /// Pauses the group's clock, unless it is paused.
+    pub(crate) fn begin(&mut self, now: Time) {
+        self.since.get_or_insert(now);
     }
 
     /// Wakes the replica. The group's clock advances only by the silence of the leader, which was last `heard` at the

@@ -4,6 +4,7 @@ use super::Replica;
 use crate::peer::heartbeat::Activity;
 use crate::replica::quiescence::{IdlePosition, QUIESCENCE_MAX};
 use crate::replica::turn::TurnContext;
+use alloc::vec::Vec;
 use base::time::earliest;
 use base::{NodeId, Time};
 use consensus::contract::{Input, Status};
@@ -52,6 +53,7 @@ impl Replica {
 
     /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
     pub(crate) fn tick(&mut self, turn: &mut TurnContext<'_>) -> (Activity, Heartbeat) {
+        self.strangers.retain(|(_, heard)| turn.now.since(*heard) < self.log.election_timeout);
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
             self.step(turn, Input::Tick);
@@ -73,6 +75,28 @@ impl Replica {
         (activity, self.leadership.coordinator.heartbeat(turn.group_time, &own))
     }
 
+    /// The nodes that get this replica's heartbeats, if they get the node's.
+    pub(crate) fn audience(&self) -> Vec<NodeId> {
+        let mut all = self.log.participants();
+        let strangers = self.strangers.iter().map(|(node, _)| *node);
+        all.extend(strangers.filter(|node| !all.contains(node)).collect::<Vec<_>>());
+        all
+    }
+
+    /// Stops the timers of a replica that its group has no use for, unless it has work. Returns when to wake it.
+    pub(crate) fn maybe_suspend(&mut self, now: Time) -> Option<Time> {
+        let is_idle = !self.log.leads()
+            && !self.log.waits_for_disk()
+            && self.checkpoints.is_idle()
+            && self.healing.is_none()
+            && self.reads.is_idle()
+            && self.writes.is_idle();
+        is_idle.then(|| {
+            self.quiescence.begin(now);
+            now + QUIESCENCE_MAX
+        })
+    }
+
     /// Handles another replica's heartbeat. `both_ways`: the sender hears this node.
     pub(crate) fn on_heartbeat(
         &mut self,
@@ -84,6 +108,10 @@ impl Replica {
     ) {
         if self.contradicted.contains_key(&from) {
             return;
+        }
+        if !self.log.members().votes(from) && !self.log.members().learns(from) {
+            self.strangers.retain(|(node, _)| *node != from);
+            self.strangers.push((from, turn.now));
         }
         self.remind_follower(turn, from, heartbeat.last);
         let position = (heartbeat.ballot, heartbeat.last);

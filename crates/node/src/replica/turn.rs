@@ -6,9 +6,10 @@ use crate::disk::stall::Stall;
 use crate::event::{Action, Halt};
 use crate::peer::connectivity::Connectivity;
 use crate::peer::outgoing::Outgoing;
+use crate::replica::log::pending_changes::VoteProgress;
 use crate::request::admission::Requests;
 use alloc::vec::Vec;
-use base::{Index, Lsn, Time};
+use base::{Lsn, Time};
 use journal::wal::Wal;
 use metadata::state::LocalNode;
 
@@ -22,7 +23,7 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) durable: Lsn,
     pub(crate) own: &'a LocalNode,
     pub(crate) connectivity: &'a Connectivity,
-    pub(crate) reconciled: Index,
+    pub(crate) votes: &'a VoteProgress,
     pub(crate) wal: &'a mut Wal,
     pub(crate) outgoing: &'a mut Outgoing,
     pub(crate) loads: &'a mut Loads,

@@ -104,14 +104,14 @@ impl<Q: Into<Query>> From<Q> for StateQuery {
 /// A requested membership change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MemberChange {
-    /// Add a node under a new id. It votes once it has started and caught up.
+    /// Add a node under a new id. Once it has started and caught up, it gets a vote if one is free.
     Add {
         /// Where other nodes reach it.
         peer_urls: Vec<String>,
         /// It gets no vote until it is promoted.
         learner: bool,
     },
-    /// Give a learner a vote.
+    /// Let a learner hold shards, and vote if a vote is free.
     Promote(NodeId),
     /// Remove a member permanently.
     Remove(NodeId),

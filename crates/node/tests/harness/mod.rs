@@ -18,14 +18,19 @@ use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
     Request, RequestError, Response, ServiceResponse, Status, WatchEvent,
 };
-use node::lane::boot::{BootOptions, Booted, Joining, ProtocolKind, Timing, boot};
+use node::lane::boot::{
+    BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Timing, boot,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 pub(crate) const KEYSPACE: KeyspaceId = KeyspaceId(1);
 
 /// The first three begin the cluster.
-const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+pub(crate) const NAMES: [&str; 26] = [
+    "a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p", "q", "r", "s",
+    "t", "u", "v", "w", "x", "y", "z",
+];
 
 pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
     let spec = |name: &&str| MemberSpec {
@@ -47,7 +52,11 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         request_timeout: Duration::from_secs(5),
         quota: None,
         keep_history: None,
-        replace_after: Some(Duration::from_secs(20)),
+        site: Site::default(),
+        repair: RepairPolicy {
+            replace_after: Some(Duration::from_secs(20)),
+            ..RepairPolicy::default()
+        },
         segment_bytes: 1 << 15,
         checkpoint_bytes: 1 << 15,
         held_bytes: base::limits::HELD_BYTES,
@@ -297,7 +306,7 @@ impl Cluster {
                 Action::Watch { key, event, .. } => self.watched.push((key, event)),
                 Action::Halt(why) if self.sick.is_some() => self.halts.push((at, why)),
                 Action::Halt(why) if self.disks_work => panic!("{at} stopped: {why:?}"),
-                Action::Note(Note::Assigned { why: Reason::Away { node, .. }, .. }) => {
+                Action::Note(Note::Assigned { why: Reason::Dead { node }, .. }) => {
                     assert_ne!(node, me, "nobody finds itself silent");
                 }
                 Action::Note(note) => self.notes.push((at, note)),

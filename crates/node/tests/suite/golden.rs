@@ -11,7 +11,7 @@ use node::lane::boot::{BootOptions, boot};
 use std::path::{Path, PathBuf};
 
 /// The folder that this build can read.
-const CURRENT: &str = "2";
+const CURRENT: &str = "3";
 
 fn folder(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(version)
@@ -76,15 +76,15 @@ fn golden_directories_open_and_hold_what_was_acknowledged() {
 
 #[test]
 fn a_directory_of_an_earlier_format_is_refused_and_left_as_it_is() {
-    let mut disk = load(&folder("1").join("a"));
+    let mut disk = load(&folder("2").join("a"));
     let error = boot(&mut disk, &options("a", 1), Time::ZERO).err().unwrap().to_string();
-    assert!(error.contains("another version of Trimaran (format 1)"), "{error}");
+    assert!(error.contains("another version of Trimaran (format 2)"), "{error}");
     let DiskDone::Listed(files) = disk.perform(DiskOp::LIST) else { panic!("no list") };
-    assert_eq!(files.len(), 2);
+    assert_eq!(files.len(), std::fs::read_dir(folder("2").join("a")).unwrap().count());
     for (name, _) in files {
         assert!(
             disk.content(&name).unwrap()
-                == std::fs::read(folder("1").join("a").join(&name)).unwrap()
+                == std::fs::read(folder("2").join("a").join(&name)).unwrap()
         );
     }
 }

@@ -129,6 +129,7 @@ fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
         panic!("it is let in")
     };
     let learner = cluster.join(node, members);
+    pass(&mut cluster, 400 * MS);
     assert_eq!(cluster.get(learner, "k").as_deref(), Some(b"before".as_slice()));
     cluster.links = Some(Links::new(200 * MS, 12_500_000));
     let answer = cluster.answer(learner, get("k", Consistency::LINEARIZABLE));
@@ -148,6 +149,7 @@ fn a_write_that_another_node_was_asked_for_is_not_done_again_after_its_restart()
         panic!("it is let in")
     };
     let learner = cluster.join(node, members);
+    pass(&mut cluster, 400 * MS);
     cluster.run(|cluster| applied(cluster, learner) == applied(cluster, 0));
     cluster.links = Some(Links::new(20 * MS, 12_500_000));
     let id = cluster.ask(learner, put("k", "after"));

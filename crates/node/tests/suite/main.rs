@@ -34,6 +34,7 @@ mod removal;
 mod rest;
 mod returns;
 mod rollback;
+mod scaling;
 mod services;
 mod sick;
 mod stall;

@@ -67,7 +67,7 @@ fn a_node_that_joins_gets_everything_and_a_vote() {
     };
     let me = id(&cluster, d);
     let shown = members.iter().find(|member| member.id == me).unwrap();
-    assert_eq!((shown.name.as_str(), shown.learner), ("d", false));
+    assert_eq!((shown.name.as_str(), shown.role), ("d", metadata::member::Role::Voter));
     assert_eq!(shown.client_urls, ["http://d:2379"]);
 }
 

@@ -280,6 +280,31 @@ pub mod keyspaces_client {
                 .insert(GrpcMethod::new("trimaranpb.Keyspaces", "Drain"));
             self.inner.unary(req, path, codec).await
         }
+        /// A member keeps its vote and its shards while it is down for maintenance; or it is replaced again.
+        pub async fn offline(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::trimaranpb::OfflineRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/trimaranpb.Keyspaces/Offline",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("trimaranpb.Keyspaces", "Offline"));
+            self.inner.unary(req, path, codec).await
+        }
         /// So many members are to hold each shard of a keyspace.
         pub async fn replicate(
             &mut self,

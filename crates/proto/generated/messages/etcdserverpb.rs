@@ -221,6 +221,22 @@ pub struct Member {
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "5")]
     pub is_learner: bool,
+    /// The rest is not in etcd, whose clients skip it.
+    /// It serves every call and holds shards, but has no vote.
+    #[prost(bool, tag = "101")]
+    pub is_standby: bool,
+    /// An operator has announced its maintenance.
+    #[prost(bool, tag = "102")]
+    pub is_offline: bool,
+    /// It has been silent for longer than `--replace-after`.
+    #[prost(bool, tag = "103")]
+    pub is_dead: bool,
+    /// Its failure domain; empty if it was given none.
+    #[prost(string, tag = "104")]
+    pub zone: ::prost::alloc::string::String,
+    /// Its share of the shards relative to other members; 0 stands for 1.
+    #[prost(uint32, tag = "105")]
+    pub weight: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberListRequest {

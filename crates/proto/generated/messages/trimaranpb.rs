@@ -62,6 +62,14 @@ pub struct DrainRequest {
     #[prost(bool, tag = "2")]
     pub on: bool,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfflineRequest {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    /// False: the maintenance is over.
+    #[prost(bool, tag = "2")]
+    pub on: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicateRequest {
     #[prost(string, tag = "1")]

@@ -227,6 +227,14 @@ pub mod keyspaces_server {
             tonic::Response<crate::trimaranpb::KeyspacesResponse>,
             tonic::Status,
         >;
+        /// A member keeps its vote and its shards while it is down for maintenance; or it is replaced again.
+        async fn offline(
+            &self,
+            request: tonic::Request<crate::trimaranpb::OfflineRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::trimaranpb::KeyspacesResponse>,
+            tonic::Status,
+        >;
         /// So many members are to hold each shard of a keyspace.
         async fn replicate(
             &self,
@@ -494,6 +502,51 @@ pub mod keyspaces_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DrainSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/trimaranpb.Keyspaces/Offline" => {
+                    #[allow(non_camel_case_types)]
+                    struct OfflineSvc<T: Keyspaces>(pub Arc<T>);
+                    impl<
+                        T: Keyspaces,
+                    > tonic::server::UnaryService<crate::trimaranpb::OfflineRequest>
+                    for OfflineSvc<T> {
+                        type Response = crate::trimaranpb::KeyspacesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::trimaranpb::OfflineRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Keyspaces>::offline(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OfflineSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -39,13 +39,7 @@ pub fn make(
     let mut draw = || prng.next().max(1);
     let (cluster, node, incarnation) = (ClusterId(draw()), NodeId(draw()), Incarnation(draw()));
     let owner = Owner { cluster, node, incarnation };
-    let me = Member {
-        id: node,
-        name: options.member.name.clone(),
-        peer_urls: options.member.peer_urls.clone(),
-        client_urls: Vec::new(),
-        learner: false,
-    };
+    let me = Member::new(node, options.member.name.clone(), options.member.peer_urls.clone());
     let protocol = best.protocol;
     let metadata = best.metadata()?.clone().rescued(me.clone());
     let members = Members::new(Voters::majority([node]));

@@ -34,7 +34,7 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
         MemberError::UrlsTaken => Status::PEER_URLS_TAKEN,
         MemberError::NotLearner => Status::NOT_LEARNER,
         MemberError::TooManyLearners => Status::TOO_MANY_LEARNERS,
-        MemberError::TooManyVoters => Status::TOO_MANY_VOTERS,
+        MemberError::TooManyMembers => Status::TOO_MANY_MEMBERS,
         MemberError::LastVoter => Status::LAST_VOTER,
         MemberError::LastCopy => Status::LAST_COPY,
         MemberError::HoldsShards => Status::HOLDS_SHARDS,
@@ -65,11 +65,14 @@ pub(crate) const fn users_status(why: UsersError) -> Status {
 pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
     let code = match why {
         KeyspaceError::Exists => error::Code::AlreadyExists,
-        KeyspaceError::Unknown | KeyspaceError::NoShard => error::Code::NotFound,
-        KeyspaceError::TooMany => error::Code::ResourceExhausted,
-        KeyspaceError::Name | KeyspaceError::Shards { .. } | KeyspaceError::Nodes => {
-            error::Code::InvalidArgument
+        KeyspaceError::Unknown | KeyspaceError::NoShard | KeyspaceError::NoMember => {
+            error::Code::NotFound
         }
+        KeyspaceError::TooMany => error::Code::ResourceExhausted,
+        KeyspaceError::Name
+        | KeyspaceError::Shards { .. }
+        | KeyspaceError::Nodes
+        | KeyspaceError::Replicas => error::Code::InvalidArgument,
         // This code guarantees that nothing was changed.
         KeyspaceError::Changed
         | KeyspaceError::Away(_)

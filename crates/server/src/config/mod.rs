@@ -3,11 +3,13 @@
 pub(crate) mod bounds;
 
 use crate::error::ServerError;
+pub use base::limits::VOTERS_MAX;
 pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
 pub use metadata::bootstrap::QuorumSpec;
+pub use metadata::member::ZONE_BYTES_MAX;
 pub use node::event::Member;
-pub use node::lane::boot::{Joining, ProtocolKind};
+pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use proto::trimaranpb::OpenPorts;
 use std::io;
 use std::net::SocketAddr;
@@ -64,8 +66,10 @@ pub struct ServerConfig {
     pub keep_history: Option<Duration>,
     /// The interval between watch progress notifications, before jitter is added.
     pub progress_notices: Duration,
-    /// How long a node may be silent before its shards are reassigned; `None`: for ever.
-    pub replace_after: Option<Duration>,
+    /// Its zone and weight.
+    pub site: Site,
+    /// How the cluster repairs itself while this node leads it.
+    pub repair: RepairPolicy,
     /// The size of one file of the log.
     pub segment_bytes: u64,
     /// Log bytes since the last checkpoint that trigger the next one, provided that they exceed half the size of the
@@ -204,6 +208,9 @@ pub fn delete_data_dir(data_dir: &Path) -> io::Result<()> {
 /// A node that has been down this long is unlikely to return soon.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
+/// A removed member cannot return with its data. A machine that is being repaired should have a day for that.
+const REMOVE_AFTER: Duration = Duration::from_secs(24 * 3600);
+
 impl ServerConfig {
     /// How this node listens beyond loopback.
     pub(crate) fn open_ports(&self) -> OpenPorts {
@@ -261,7 +268,12 @@ impl ServerConfig {
             quota: Some(2 << 30),
             keep_history: Some(Duration::from_secs(3600)),
             progress_notices: Duration::from_secs(600),
-            replace_after: Some(REPLACE_AFTER),
+            site: Site::default(),
+            repair: RepairPolicy {
+                voters: None,
+                replace_after: Some(REPLACE_AFTER),
+                remove_after: Some(REMOVE_AFTER),
+            },
             segment_bytes: base::limits::SEGMENT_BYTES,
             checkpoint_bytes: base::limits::CHECKPOINT_BYTES,
             keepalive: Keepalive::default(),

@@ -1,11 +1,11 @@
 //! Keeps this node's recent events for operators. Each kind has a code that scripts can match.
 
 use crate::os::clock;
-use node::event::{Note, Reason};
+use node::event::{Note, Reason, RepairStep};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// How many events are kept; older ones are in the log.
+/// How many events of shards are kept, and how many others; older ones are in the log.
 const KEPT: usize = 1024;
 
 /// One event. The text refers to nodes and groups by id.
@@ -16,15 +16,28 @@ pub(crate) struct RecordedEvent {
     pub(crate) text: String,
 }
 
-/// The newest events, in their order.
+/// The newest events, in their order. Those of shards have a queue of their own: one failure causes thousands, which
+/// would displace their cause.
 #[derive(Debug, Default)]
-pub(crate) struct Events(Mutex<VecDeque<RecordedEvent>>);
+pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 2]>);
 
 impl Events {
     /// Records a note if it is of interest to operators.
     pub(crate) fn note(&self, note: &Note) {
         let Some((code, text)) = describe(note) else { return };
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let [of_node, of_shards] = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = match note {
+            Note::Lead { group, .. }
+            | Note::Members { group, .. }
+            | Note::Assigned { group, .. }
+            | Note::Behind { group, .. }
+            | Note::Installed { group, .. }
+                if *group > base::GroupId::DEFAULT =>
+            {
+                of_shards
+            }
+            _ => of_node,
+        };
         if kept.len() == KEPT {
             kept.pop_front();
         }
@@ -33,7 +46,10 @@ impl Events {
 
     /// All that are kept.
     pub(crate) fn all(&self) -> Vec<RecordedEvent> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all: Vec<RecordedEvent> = kept.iter().flatten().cloned().collect();
+        all.sort_by_key(|event| event.at_ms);
+        all
     }
 }
 
@@ -98,13 +114,48 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::Ready => ("ready", "ready to serve".into()),
-        Note::Dropped { .. } | Note::Checkpoint { .. } => return None,
+        Note::Repair(step) => describe_repair(*step),
+        Note::Dropped { .. } | Note::Checkpoint { .. } | Note::DefaultLeader(_) => return None,
     })
+}
+
+pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
+    match step {
+        RepairStep::Dead { node, silent_for } => (
+            "dead",
+            format!("{node} is declared dead: it has been silent for {} s", silent_for.as_secs()),
+        ),
+        RepairStep::Returned(node) => ("returned", format!("{node} answers again")),
+        RepairStep::Vote { from: Some(from), to: Some(to), why } => {
+            ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
+        }
+        RepairStep::Vote { from: Some(from), .. } => {
+            ("vote", format!("{from} gives up its vote: there are more voters than --voters"))
+        }
+        RepairStep::Vote { to, .. } => {
+            ("vote", format!("{} gets a vote: one was free", list(to.as_slice())))
+        }
+        RepairStep::Removed { node, silent_for } => (
+            "removed",
+            format!(
+                "{node} is removed: it has been silent for {} s, and has no vote and no shards",
+                silent_for.as_secs()
+            ),
+        ),
+        RepairStep::Paused { silent, members } => (
+            "paused",
+            format!(
+                "{silent} of {members} members are silent: nothing is moved or removed until more answer"
+            ),
+        ),
+        RepairStep::Resumed => ("resumed", "more than half of the members answer again".into()),
+    }
 }
 
 pub(crate) fn describe_reason(why: Reason) -> String {
     match why {
-        Reason::Away { node, silent_ms } => format!("{node} has been silent for {silent_ms} ms"),
+        Reason::Dead { node } => format!("{node} is dead"),
+        Reason::Zones => "one zone had too many".into(),
         Reason::Drained { node } => format!("{node} is drained"),
         Reason::Missing => "it was on too few nodes".into(),
         Reason::Balance => "others had less than their share".into(),
@@ -129,15 +180,12 @@ mod tests {
             events.note(&Note::Lead { group: GroupId(1), term, leader });
         }
         events.note(&Note::Dropped { from: NodeId(2), why: "nobody asks about that" });
-        let why = Reason::Away { node: NodeId(2), silent_ms: 7000 };
+        let why = Reason::Dead { node: NodeId(2) };
         let (from, to) = (vec![NodeId(2)], vec![NodeId(3)]);
         events.note(&Note::Assigned { group: GroupId(5), from, to, leader: NodeId(3), why });
         let all = events.all();
-        assert_eq!((all.len(), all[0].text.as_str()), (KEPT, "n3 leads g1 in term 3"));
+        assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));
         let last = all.last().map(|it| (it.code, it.text.as_str()));
-        assert_eq!(
-            last,
-            Some(("assigned", "g5 goes from n2 to n3: n2 has been silent for 7000 ms"))
-        );
+        assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is dead")));
     }
 }

@@ -42,7 +42,7 @@ impl Moment {
     }
 }
 
-/// The wall clocks of the other nodes, which they report every second. A time that a peer has written down is
+/// The wall clocks of the other nodes, which they report every few seconds. A time that a peer has written down is
 /// compared with that peer's clock, so it does not matter whose clock is right.
 #[derive(Debug, Default)]
 pub(crate) struct PeerClocks {

@@ -38,8 +38,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an attempt waits for a name's first address. The lookup goes on, and a later attempt uses its answer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a node reports its wall clock to each peer.
+/// How often a node reports its wall clock to each of [`CLOCK_PEERS`] peers. More peers share these reports.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
+const CLOCK_PEERS: usize = 4;
 
 /// Starts one connection task per class for every new peer.
 pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, seed: u64) {
@@ -189,7 +190,7 @@ async fn send_loop(
     let why = tokio::select! {
         why = send_queue.send_loop(&writing) => why,
         why = reading.end() => why,
-        never = report_clock(remote), if class == Class::Urgent => match never {},
+        never = report_clock(peers, remote), if class == Class::Urgent => match never {},
         () = revoked => io::Error::other("its certificate was revoked"),
         next = successor(orders, peers, class, remote) => {
             let lost = send_queue.close();
@@ -205,11 +206,14 @@ async fn send_loop(
 }
 
 /// Tells the peer this node's time, by which the tokens that this node issues expire there.
-async fn report_clock(remote: &RemoteNode) -> Infallible {
+async fn report_clock(peers: &PeerConnections, remote: &RemoteNode) -> Infallible {
     loop {
         let frame = frame::of_clock(clock::wall_ms());
         remote.connection(Class::Urgent).send_queue.push(Execution::Deferred, frame);
-        sleep(CLOCK_INTERVAL).await;
+        sleep(
+            CLOCK_INTERVAL * u32::try_from(peers.count().div_ceil(CLOCK_PEERS)).unwrap_or(1).max(1),
+        )
+        .await;
     }
 }
 

@@ -24,8 +24,9 @@ use tokio::sync::{Notify, mpsc, watch};
 /// How long the dialling side may take for its part of the handshake.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many unknown nodes may connect.
-const UNKNOWN_NODES_MAX: usize = 8;
+/// How many unknown nodes may connect. All members may have joined while this node was down, and it needs the leader
+/// among them.
+const UNKNOWN_NODES_MAX: usize = base::limits::MEMBERS_MAX;
 
 /// The identity that this node presents to its peers.
 #[derive(Clone, Copy, Debug)]
@@ -183,6 +184,11 @@ impl PeerConnections {
         }
     }
 
+    /// The number of peers.
+    pub(super) fn count(&self) -> usize {
+        self.remotes.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     /// The peer with this id.
     pub(super) fn get(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         self.remotes.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
@@ -198,7 +204,7 @@ impl PeerConnections {
         admission::check(peer, &self.options.tls.names, urls)
     }
 
-    /// Returns the peer, or registers an unknown node, up to a small limit: it may have joined while this node was
+    /// Returns the peer, or registers an unknown node, up to a limit: it may have joined while this node was
     /// down.
     pub(super) fn get_or_add_unknown(&self, id: NodeId) -> Option<Arc<RemoteNode>> {
         if let Some(remote) = self.get(id) {

@@ -10,7 +10,7 @@ use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
-use crate::metrics::events::{describe_reason, list};
+use crate::metrics::events::{describe_reason, describe_repair, list};
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use base::{GroupId, RequestId, Time, WatchKey};
@@ -152,15 +152,13 @@ impl Driver {
     }
 
     fn note(&self, note: &Note) {
-        if let Note::Lead { group: GroupId::DEFAULT, leader, .. } = note {
+        if let Note::DefaultLeader(leader) = note {
             self.node_view.leads(leader.is_some());
         }
         self.node_view.events.note(note);
         Self::log_note(note);
         match note {
-            Note::Lead { group: GroupId::DEFAULT, leader: Some(leader), .. } => {
-                self.metrics.leads(*leader)
-            }
+            Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Ready => self.ready.send_modify(|ready| *ready = true),
@@ -174,6 +172,11 @@ impl Driver {
                 info!(%group, term, %leader, "leader changed");
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
+            Note::DefaultLeader(_) => {}
+            Note::Repair(step) => {
+                let (code, step) = describe_repair(*step);
+                info!(code, step, "the cluster repairs itself");
+            }
             Note::GivenUp { node } => {
                 warn!(%node, "removing an unreachable member without moving its replicas first");
             }

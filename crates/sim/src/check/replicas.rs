@@ -1,4 +1,5 @@
-//! Checks that a shard's replica count drops only when a member was declared dead.
+//! Checks that a shard's replica count drops only when a member was declared dead, and that the number of voters
+//! falls only when an operator asks for it.
 
 use crate::record::Violation;
 use base::{GroupId, NodeId};
@@ -50,6 +51,38 @@ impl ReplicaCountChecker {
     }
 }
 
+/// Tracks the number of voters in the metadata group and in `default`.
+#[derive(Clone, Debug, Default)]
+pub struct VoterCountChecker {
+    /// The last number of each group, and how often it has fallen below the wanted one.
+    groups: BTreeMap<GroupId, (usize, usize)>,
+    removals: usize,
+}
+
+impl VoterCountChecker {
+    /// An operator has asked to remove a member, which may cost one vote.
+    pub const fn on_removal_requested(&mut self) {
+        self.removals += 1;
+    }
+
+    /// Checks a membership that a leader has committed. `wanted` is the value of `--voters`.
+    pub fn on_members(
+        &mut self,
+        group: GroupId,
+        members: &Members,
+        wanted: usize,
+    ) -> Option<Violation> {
+        if group > GroupId::DEFAULT || members.is_joint() {
+            return None;
+        }
+        let count = members.voters().len().min(wanted);
+        let (last, falls) = self.groups.entry(group).or_insert((count, 0));
+        *falls += core::mem::replace(last, count).saturating_sub(count);
+        let what = || format!("{group} has lost a vote by itself: its members are {members}");
+        (*falls > self.removals).then(|| Violation::new("voters", what()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -64,6 +97,21 @@ mod tests {
         copies.on_given_up(NodeId(4));
         let members = |ids: &[u64]| Members::new(Voters::majority(ids.iter().copied().map(NodeId)));
         history.iter().all(|ids| copies.on_members(GROUP, &members(ids)).is_none())
+    }
+
+    #[test]
+    fn a_vote_that_is_lost_without_an_operator_is_seen() {
+        let mut voters = VoterCountChecker::default();
+        let falls_to = |voters: &mut VoterCountChecker, count| {
+            voters.on_members(
+                GroupId::DEFAULT,
+                &Members::new(Voters::majority((1..=count).map(NodeId))),
+                4,
+            )
+        };
+        assert!([5, 4].into_iter().all(|count| falls_to(&mut voters, count).is_none()));
+        voters.on_removal_requested();
+        assert!(falls_to(&mut voters, 3).is_none() && falls_to(&mut voters, 2).is_some());
     }
 
     #[test]

@@ -3,15 +3,17 @@
 use crate::hardware::corruption::Checkpoints;
 use crate::hardware::disk::{Crash, Moment, SimDisk};
 use crate::params::{DiskParams, Params};
+use base::limits::VOTERS_MAX;
 use base::prng::Prng;
 use base::{ClusterId, GroupId, Index, NodeId, Time};
 use consensus::entry::Entry;
 use consensus::quorum::Quorum;
 use core::time::Duration;
 use metadata::bootstrap::{MemberSpec, QuorumSpec};
+use metadata::member::Role;
 use node::event::{Action, Event, Member};
 use node::job::Job;
-use node::lane::boot::{BootOptions, Joining, Timing};
+use node::lane::boot::{BootOptions, Joining, Site, Timing};
 use node::lane::{Lane, boot};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -59,7 +61,7 @@ pub(crate) struct Host {
     /// Since when its node is a member. Connections to the one before ended with that one.
     pub(crate) since: Time,
     /// Which cluster it belongs to.
-    cluster: ClusterId,
+    pub(crate) cluster: ClusterId,
     /// Whether, at the start of the turn, it knew everything that earlier processes had served.
     pub(crate) remembers: bool,
 }
@@ -186,9 +188,14 @@ impl Host {
     }
 
     /// Configures the host to start as the new member `me`.
-    pub(crate) fn join(&mut self, now: Time, me: NodeId, members: &[Member]) {
+    pub(crate) fn join(
+        &mut self,
+        now: Time,
+        (cluster, me): (ClusterId, NodeId),
+        members: &[Member],
+    ) {
         let protocol = self.options.protocol.unwrap_or_default();
-        let (cluster, members) = (self.cluster, members.to_vec());
+        let members = members.to_vec();
         self.options.joining = Some(Joining { cluster, me, protocol, members });
         (self.wiped, self.since) = (false, now);
     }
@@ -226,10 +233,12 @@ impl Host {
         !self.checkpoints.lost_data && self.lane.as_ref().is_some_and(|lane| !lane.is_healing())
     }
 
-    /// How far it applied the groups that every node has, and the hashes of their states.
-    pub(crate) fn states(&self) -> Vec<(GroupId, Option<(Index, u64)>)> {
-        let state = |group| (group, self.lane.as_ref().and_then(|lane| lane.state_hash(group)));
-        [GroupId::METADATA, GroupId::DEFAULT].map(state).to_vec()
+    /// Whether it knows that it is a standby, whose replica of `default` is not kept current.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.lane
+            .as_ref()
+            .and_then(Lane::metadata)
+            .is_some_and(|it| it.has_role(self.id, Role::Standby))
     }
 
     /// Visits the states that changed since the last call. The metadata group changes rarely and its hash is not
@@ -271,7 +280,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
     BootOptions {
         name: format!("n{node}"),
         token: "sim".into(),
-        members: (0..params.nodes).map(member).collect(),
+        members: (0..params.nodes.min(VOTERS_MAX)).map(member).collect(),
         protocol: Some(params.protocol),
         quorums: Some(quorums(params)),
         joining: None,
@@ -280,7 +289,11 @@ fn options(params: &Params, node: usize) -> BootOptions {
         request_timeout: params.request_timeout,
         quota: params.quota,
         keep_history: params.keep_history,
-        replace_after: None,
+        site: Site {
+            zone: node.checked_rem(params.zones).map(|it| format!("z{it}")).unwrap_or_default(),
+            weight: 1,
+        },
+        repair: params.repair,
         segment_bytes: params.segment_bytes,
         checkpoint_bytes: params.checkpoint_bytes,
         held_bytes: base::limits::HELD_BYTES,

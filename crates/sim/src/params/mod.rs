@@ -11,6 +11,7 @@ pub use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
 use core::time::Duration;
 pub use network::{Network, ProgressDeadlines, TcpParams};
+use node::lane::boot::RepairPolicy;
 
 /// Selects the random stream that decides on pipelining. It was chosen so that the seeds that were stored or
 /// documented before clients could pipeline keep their runs.
@@ -40,6 +41,8 @@ pub enum Theme {
     Wan,
     /// Sessions that move between nodes and read at every consistency level, while shards move and clocks drift.
     Consistency,
+    /// More members than voters, in zones. The cluster moves the votes and shards of silent members, and removes them.
+    Repair,
 }
 
 impl Theme {
@@ -54,6 +57,7 @@ impl Theme {
         Self::Far,
         Self::Wan,
         Self::Consistency,
+        Self::Repair,
     ];
 
     /// Its display name.
@@ -69,6 +73,7 @@ impl Theme {
             Self::Far => "far",
             Self::Wan => "wan",
             Self::Consistency => "consistency",
+            Self::Repair => "repair",
         }
     }
 }
@@ -82,6 +87,10 @@ pub struct Params {
     pub protocol: ProtocolKind,
     /// Nodes of the cluster.
     pub nodes: usize,
+    /// How many zones the nodes are in, in turn; 0: they have none.
+    pub zones: usize,
+    /// How the cluster repairs itself.
+    pub repair: RepairPolicy,
     /// The quorum configuration. The first node is voter 1.
     pub voters: Voters,
     /// How long faults are injected, at the least, before everything heals.
@@ -270,6 +279,8 @@ impl Params {
             theme,
             protocol: ProtocolKind::default(),
             nodes: one_of(prng, &[1, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]),
+            zones: 0,
+            repair: RepairPolicy::default(),
             voters: Voters::majority([]),
             fault_time: prng.span(ms(500), ms(2_000)),
             heartbeat,

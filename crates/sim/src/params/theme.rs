@@ -3,6 +3,7 @@
 use super::{Params, Theme, ms, one_of, some};
 use base::prng::Prng;
 use core::time::Duration;
+use node::lane::boot::RepairPolicy;
 
 impl Params {
     /// Applies the theme and removes useless parameter combinations.
@@ -14,7 +15,7 @@ impl Params {
             }
             Theme::Elections => self.stress_elections(prng),
             Theme::Leases => self.stress_leases(prng),
-            Theme::Shards | Theme::Users => {}
+            Theme::Shards | Theme::Users | Theme::Repair => {}
             // The largest drift that the ages of reads allow for.
             Theme::Consistency => self.clocks = 100,
             Theme::Far => return self.draw_high_latency(prng),
@@ -27,12 +28,31 @@ impl Params {
                 self.fill_disks(prng);
             }
         }
-        if matches!(self.theme, Theme::Shards | Theme::Users | Theme::Consistency) {
+        if matches!(self.theme, Theme::Shards | Theme::Users | Theme::Consistency | Theme::Repair) {
             self.prepare_for_shards(prng);
         } else {
             self.draw_corruption(prng);
         }
+        if self.theme == Theme::Repair {
+            self.prepare_for_repair(prng);
+        }
         self.keep_in_proportion();
+    }
+
+    /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.
+    fn prepare_for_repair(&mut self, prng: &mut Prng) {
+        (self.nodes, self.zones) = (one_of(prng, &[5, 6, 7]), one_of(prng, &[0, 2, 3, 3]));
+        self.repair = RepairPolicy {
+            voters: Some(one_of(prng, &[1, 3, 3, 3, 4])),
+            replace_after: Some(self.election * some(prng.between(1, 3))),
+            remove_after: prng.chance(2, 3).then(|| self.election * some(prng.between(1, 3))),
+        };
+        self.fault_time = self.election * some(prng.between(20, 40));
+        self.faults.every = self.election * some(prng.between(2, 5));
+        self.faults.down = self.election * some(prng.between(4, 16));
+        self.faults.cut = self.election * some(prng.between(2, 10));
+        self.faults.members = self.election * one_of(prng, &[8, 16, 1_000]);
+        (self.load.think_time, self.load.watchers) = (self.election / 2, 2);
     }
 
     /// Draws corruption rates from a separate random stream.

@@ -1,12 +1,12 @@
 //! Runs one seed: injects faults, heals them, requires recovery, then runs the checkers. Uses all folders but `swarm`.
 
 pub mod report;
+pub mod scale;
 pub mod shrink;
 mod workloads;
 
 use crate::check::live::{self, RecoveryTimes};
 use crate::faults::scenario::Scenario;
-use crate::hardware::host::Host;
 use crate::params::{Network, Params, ProtocolKind, Theme};
 use crate::record::Violation;
 use crate::record::counts::OPERATIONS_MIN;
@@ -228,7 +228,8 @@ fn finish(driver: &mut Driver) {
 fn await_convergence(driver: &mut Driver) {
     let (election, begun) = (driver.world.params.election_budget(), driver.world.now());
     let limit = election * live::CONVERGENCE_ELECTIONS_MAX + driver.world.transfer_time();
-    let states = |world: &World| world.hosts.iter().map(Host::states).collect::<Vec<_>>();
+    let states =
+        |world: &World| (0..world.size()).map(|node| world.states(node)).collect::<Vec<_>>();
     let agree = |states: Vec<live::States>| {
         states.iter().all(|it| Some(it) == states.first() && it.iter().all(|it| it.1.is_some()))
     };

@@ -44,7 +44,9 @@ pub(super) fn create(
     let mut all: Vec<Box<dyn Workload>> =
         vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
     // The moves and drains of this workload also move the shards that sessions read.
-    if params.theme == Theme::Shards || params.theme == Theme::Consistency && !is_scenario {
+    if matches!(params.theme, Theme::Shards | Theme::Repair)
+        || params.theme == Theme::Consistency && !is_scenario
+    {
         all.push(Box::new(ShardWorkload::new(prng.fork(), world)));
     }
     all.push(Box::new(MembershipWorkload::new(prng.fork(), world)));

@@ -7,6 +7,8 @@
 //!          +---------------- another one starts there <-- it is let in -----+
 //! ```
 //!
+//! The machine of a member that the cluster has removed by itself gets a new member in the same way.
+//!
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
@@ -48,6 +50,8 @@ pub(crate) struct MembershipWorkload {
     stage: ReplacementStage,
     /// What was asked last, of which node.
     waiting: Option<(RequestId, usize)>,
+    /// The machines whose members the cluster has removed by itself.
+    emptied: Vec<usize>,
 }
 
 impl Workload for MembershipWorkload {
@@ -76,8 +80,20 @@ impl Workload for MembershipWorkload {
     /// Completes a replacement in progress, so that each machine has a member.
     fn drain(&mut self, driver: &mut Driver) {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
-        if !driver.run_until(self, end, |it, _| it.stage == ReplacementStage::Idle) {
-            driver.world.violations.extend(self.late(&driver.world));
+        let is_done = |it: &Self, world: &World| {
+            it.stage == ReplacementStage::Idle
+                && (!world.params.changes_members() || world.is_whole())
+        };
+        while driver.world.violations.is_empty() {
+            if !driver.run_until(self, end, is_done) {
+                return driver.world.violations.push(self.late(&driver.world));
+            }
+            // A step that the cluster has decided before the healing may still be on its way.
+            let repairs = driver.world.params.repair.replace_after.is_some();
+            let calm = driver.world.now() + driver.world.params.election_budget() * 4;
+            if !repairs || !driver.run_until(self, calm, |it, world| !is_done(it, world)) {
+                return;
+            }
         }
     }
 }
@@ -85,16 +101,21 @@ impl Workload for MembershipWorkload {
 impl MembershipWorkload {
     /// Creates the workload and schedules the first change, if the run has any.
     pub(crate) fn new(prng: Prng, world: &mut World) -> Self {
-        let mut members =
-            Self { prng, stopped: false, stage: ReplacementStage::Idle, waiting: None };
+        let mut members = Self {
+            prng,
+            stopped: false,
+            stage: ReplacementStage::Idle,
+            waiting: None,
+            emptied: Vec::new(),
+        };
         members.schedule_next(world);
         members
     }
 
     /// Reports the step that is unfinished at the deadline.
-    fn late(&self, world: &World) -> Option<Violation> {
+    fn late(&self, world: &World) -> Violation {
         let what = match self.stage {
-            ReplacementStage::Idle => return None,
+            ReplacementStage::Idle => "the members have not found their roles".to_owned(),
             ReplacementStage::RemovalRejected { node, .. } => {
                 format!("it is unknown whether {} is being removed", name(node))
             }
@@ -105,11 +126,16 @@ impl MembershipWorkload {
         };
         let there = world.shards();
         let what = format!("{what} within {ELECTIONS_MAX} election timeouts{there}");
-        Some(Violation::new("members", what))
+        Violation::new("members", what)
     }
 
     /// Sends the next request.
     fn on_timer(&mut self, world: &mut World) {
+        if self.stage == ReplacementStage::Idle
+            && let Some(node) = self.emptied.pop()
+        {
+            self.stage = ReplacementStage::Empty { node };
+        }
         if self.waiting.is_some() || (self.stopped && self.stage == ReplacementStage::Idle) {
             return;
         }
@@ -117,6 +143,7 @@ impl MembershipWorkload {
         if self.stage == ReplacementStage::Idle && up.len() == world.size() && up.len() > 2 {
             let node = self.prng.below(up.len() as u64) as usize;
             self.stage = ReplacementStage::Removing { node, id: world.id(node) };
+            world.invariants.voters.on_removal_requested();
         }
         let request = match self.stage {
             ReplacementStage::Idle => None,
@@ -198,6 +225,10 @@ impl MembershipWorkload {
     /// A node heard that it is no member any more, and stopped: its machine is empty.
     fn on_removed(&mut self, at: usize, world: &mut World) {
         let goes = |it| matches!(it, ReplacementStage::Removing { node, .. } | ReplacementStage::RemovalRejected { node, .. } if node == at);
+        if !goes(self.stage) && world.params.repair.remove_after.is_some() {
+            self.emptied.push(at);
+            return world.set_timer(world.params.election, StepDue);
+        }
         if !goes(self.stage) {
             let what = format!("{} stopped like one that was removed", name(at));
             world.violations.push(Violation::new("members", what));
@@ -206,7 +237,7 @@ impl MembershipWorkload {
     }
 
     fn schedule_next(&mut self, world: &mut World) {
-        let every = if self.stage == ReplacementStage::Idle {
+        let every = if self.stage == ReplacementStage::Idle && self.emptied.is_empty() {
             world.params.faults.members
         } else {
             world.params.election / 2

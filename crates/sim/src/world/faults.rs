@@ -212,8 +212,8 @@ impl World {
 
     /// A new node starts on an empty machine, let in under this id.
     pub(crate) fn join(&mut self, node: usize, id: NodeId, members: &[Member]) {
-        let now = self.now;
-        self.host_mut(node).join(now, id, members);
+        let (now, cluster) = (self.now, self.host(0).cluster);
+        self.host_mut(node).join(now, (cluster, id), members);
         self.trace.add(now, Traced::Join, &[node as u64, id.0], || {
             format!("join  {} as {id}", name(node))
         });

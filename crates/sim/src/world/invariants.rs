@@ -1,7 +1,7 @@
 //! Runs the checkers that need no client: they compare what the nodes apply and report, turn by turn.
 
 use crate::check::agree::AgreementChecker;
-use crate::check::replicas::ReplicaCountChecker;
+use crate::check::replicas::{ReplicaCountChecker, VoterCountChecker};
 use crate::check::retransmission::RetransmissionChecker;
 use crate::hardware::host::Host;
 use crate::params::Params;
@@ -23,6 +23,8 @@ pub(crate) struct Invariants {
     pub(crate) retransmission: Option<RetransmissionChecker>,
     /// Checks the replica counts of shards whose replication factor is fixed.
     replicas: ReplicaCountChecker,
+    pub(crate) voters: VoterCountChecker,
+    voters_wanted: usize,
     /// Whether all groups change their members, and not only shards that move.
     changes_members: bool,
 }
@@ -34,6 +36,8 @@ impl Invariants {
             agreement: AgreementChecker::default(),
             retransmission: params.is_far().then(RetransmissionChecker::default),
             replicas: ReplicaCountChecker::default(),
+            voters: VoterCountChecker::default(),
+            voters_wanted: params.repair.voters.map_or(usize::MAX, usize::from),
             changes_members: params.changes_members(),
         }
     }
@@ -81,7 +85,13 @@ impl Invariants {
                 None
             }
             Note::Members { group, members } if self.changes_members && lane.leads(*group) => {
-                self.replicas.on_members(*group, members)
+                // A new leader may report a membership that is older than one which was never committed.
+                let is_current = lane
+                    .protocol_status(*group)
+                    .is_some_and(|it| it.serves && it.commit == it.last);
+                let voters =
+                    is_current.then(|| self.voters.on_members(*group, members, self.voters_wanted));
+                voters.flatten().or(self.replicas.on_members(*group, members))
             }
             Note::RolledBack { why } if !host.checkpoints.rolled_back => {
                 wrong("corruption", format!("reports a rollback that did not happen: {why}"))

@@ -1,9 +1,13 @@
 //! Read-only queries of the world's state.
 
 use super::World;
+use crate::check::live::States;
+use crate::hardware::host::Host;
 use crate::record::name;
-use base::{GroupId, NodeId, Time};
+use base::limits::VOTERS_MAX;
+use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
+use metadata::member::{Presence, Role};
 
 impl World {
     /// The time.
@@ -40,10 +44,56 @@ impl World {
         self.invariants.logs.of(GroupId::DEFAULT).len()
     }
 
+    /// The node whose replica of `default` stands for that of `node`: a voter's, if `node` is a standby.
+    fn holder_for(&self, node: usize) -> &Host {
+        let own = self.host(node);
+        self.hosts.iter().find(|it| own.is_standby() && !it.is_standby()).unwrap_or(own)
+    }
+
+    /// How far each node has applied them.
+    pub(crate) fn applied_indexes(&self) -> impl Iterator<Item = Index> {
+        (0..self.size()).map(|node| self.holder_for(node).applied(GroupId::DEFAULT))
+    }
+
     /// Whether every node has applied all of them.
     pub(crate) fn all_caught_up(&self) -> bool {
         let last = self.invariants.logs.last(GroupId::DEFAULT);
-        self.hosts.iter().all(|host| host.applied(GroupId::DEFAULT) == last)
+        self.applied_indexes().all(|applied| applied == last)
+    }
+
+    /// A node's states of the metadata and of `default`.
+    pub(crate) fn states(&self, node: usize) -> States {
+        let state = |host: &Host, group| {
+            (group, host.lane.as_ref().and_then(|lane| lane.state_hash(group)))
+        };
+        vec![
+            state(self.host(node), GroupId::METADATA),
+            state(self.holder_for(node), GroupId::DEFAULT),
+        ]
+    }
+
+    /// Whether every machine runs a member that is up, as many vote as may, and all of them have that in the metadata
+    /// and in their groups.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.hosts.iter().all(|host| {
+            let Some((lane, metadata)) =
+                host.lane.as_ref().and_then(|it| Some((it, it.metadata()?)))
+            else {
+                return false;
+            };
+            let voters: Vec<NodeId> = metadata.with_role(Role::Voter).map(|it| it.id).collect();
+            let agrees = |group| {
+                !lane.holds(group) || lane.members(group).is_some_and(|it| it.voters() == voters)
+            };
+            let wanted = self.params.repair.voters.map_or(VOTERS_MAX, usize::from).min(self.size());
+            self.hosts
+                .iter()
+                .all(|it| metadata.member(it.id).is_some_and(|it| it.presence == Presence::Up))
+                && voters.len() == wanted
+                && lane.holds(GroupId::DEFAULT) != host.is_standby()
+                && agrees(GroupId::METADATA)
+                && agrees(GroupId::DEFAULT)
+        })
     }
 
     /// Describes every shard on every node, for diagnostics.
@@ -51,7 +101,8 @@ impl World {
         let mut text = String::new();
         for (node, host) in self.hosts.iter().enumerate() {
             let Some(lane) = &host.lane else { continue };
-            for group in [GroupId::METADATA].into_iter().chain(lane.shards_here()) {
+            for group in [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(lane.shards_here())
+            {
                 let members = lane.members(group).map(ToString::to_string).unwrap_or_default();
                 let how = lane
                     .protocol_status(group)

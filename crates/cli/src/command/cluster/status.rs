@@ -51,7 +51,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
 /// Requests the status of every member, each within the dial timeout.
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
     let (mut members, source) = members(context).await?;
-    members.sort_by(|a, b| a.name.cmp(&b.name));
+    members.sort_by(|a, b| (a.name.len(), &a.name).cmp(&(b.name.len(), &b.name)));
     let time_limit = context.timeouts.dial;
     let responses = join_all(members.iter().map(|member| {
         let reaching = reach(context, member);

@@ -76,14 +76,20 @@ fn seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).as_ref().map_or(0.0, Duration::as_secs_f64)
 }
 
-/// The hashes at the newest revision that all members have. Members maintain them as they write, so the request is
+/// The hashes at the newest revision that all replicas of `default` have. Members maintain them as they write, so the request is
 /// cheap.
 async fn hashes(
     context: &ClientContext,
     members: &[Member],
     health: &ClusterHealth,
 ) -> BTreeMap<u64, HashKvResponse> {
-    let status = health.nodes.iter().filter_map(|node| node.status.as_ref()?.header.as_ref());
+    let members: &[Member] =
+        &members.iter().filter(|it| !it.is_standby).cloned().collect::<Vec<_>>();
+    let status = health
+        .nodes
+        .iter()
+        .filter(|node| !node.member.is_standby)
+        .filter_map(|node| node.status.as_ref()?.header.as_ref());
     let revision = status.map(|header| header.revision).min().unwrap_or_default();
     let time_limit = context.timeouts.dial;
     let query = move |it: Reached| async move {

@@ -210,6 +210,21 @@ pub(super) async fn node(
             let cluster_status = cluster_status(context).await?;
             write(out, print::nodes(context.format, &cluster_status))
         }
+        NodeCommand::Offline { node } => {
+            let id = member(std::slice::from_ref(node), context).await?;
+            context.client.set_offline(id, true).await?;
+            write(
+                out,
+                format!(
+                    "{node} keeps its vote and shards while it is down; afterwards: trimaran node online {node}\n"
+                ),
+            )
+        }
+        NodeCommand::Online { node } => {
+            let id = member(std::slice::from_ref(node), context).await?;
+            context.client.set_offline(id, false).await?;
+            write(out, format!("{node} is replaced again if it stays silent\n"))
+        }
         NodeCommand::Undrain { node } => {
             let id = member(std::slice::from_ref(node), context).await?;
             context.client.drain(id, false).await?;

@@ -2,7 +2,8 @@
 
 use crate::failure::Failure;
 use client::own::Shard;
-use cluster::place::{Node, NodeId, Placed};
+use client::wire::Member;
+use cluster::place::{Node, NodeId, Placed, domains};
 use cluster::plan::plan;
 use diagnosis::cluster_status::ClusterStatus;
 use std::collections::BTreeMap;
@@ -16,14 +17,15 @@ pub(super) fn describe_plan(
     cluster_status: &ClusterStatus,
     drained: &[u64],
 ) -> Result<String, Failure> {
-    let node = |(domain, id): (u32, u64)| Node {
-        id: NodeId(id),
-        weight: 1,
+    let node = |(member, domain): (&Member, u32)| Node {
+        id: NodeId(member.id),
+        weight: member.weight.max(1),
         domain,
-        stays: !drained.contains(&id),
+        stays: !drained.contains(&member.id) && !member.is_dead,
     };
-    let voters = cluster_status.members.iter().filter(|it| !it.is_learner).map(|it| it.id);
-    let nodes: Vec<Node> = (0..).zip(voters).map(node).collect();
+    let able = || cluster_status.members.iter().filter(|it| !it.is_learner && !it.name.is_empty());
+    let nodes: Vec<Node> =
+        able().zip(domains(able().map(|it| it.zone.as_str()))).map(node).collect();
     let mut by_replicas: BTreeMap<usize, Vec<Named>> = BTreeMap::new();
     for keyspace in &cluster_status.keyspaces {
         let replicas = keyspace.shards.iter().map(|shard| shard.nodes.len()).max();

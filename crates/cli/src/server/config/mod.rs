@@ -1,7 +1,8 @@
 //! Resolves flags and environment variables into the server configuration.
 
 pub(crate) mod quorums;
-pub(crate) mod security;
+pub(crate) mod scaling;
+mod security;
 pub(crate) mod settings;
 pub(crate) mod urls;
 pub(crate) mod users;
@@ -24,8 +25,6 @@ const HEARTBEATS_PER_ELECTION: u32 = 5;
 const NOTICES_MIN: Duration = Duration::from_millis(100);
 /// The default of gRPC servers.
 const GRPC_KEEPALIVE_MIN: Duration = Duration::from_secs(300);
-/// A shorter absence may be just a restart.
-const REPLACE_AFTER_MIN: Duration = Duration::from_secs(5);
 
 /// The server configuration and the startup options.
 #[derive(Debug)]
@@ -137,9 +136,8 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         config.progress_notices = notice_interval(&text, config.progress_notices)?;
     }
     config.keepalive = keepalive(args, settings)?;
-    if let Some(text) = settings.of(&args.replace_after, "replace-after") {
-        config.replace_after = replace_after(&text)?;
-    }
+    config.site = scaling::site(args, settings)?;
+    config.repair = scaling::repair(args, settings, config.repair)?;
     if let Some(text) = settings.of(&args.checkpoint_bytes, "checkpoint-bytes") {
         config.checkpoint_bytes = bytes("checkpoint-bytes", &text, 1)?;
     }
@@ -197,19 +195,6 @@ fn keepalive(args: &ServerArgs, settings: &Settings<'_>) -> Result<Keepalive, St
 fn duration_or_zero(flag: &str, text: &str) -> Result<Duration, String> {
     let time = if text == "0" { Ok(Duration::ZERO) } else { duration::parse(text) };
     time.map_err(|why| format!("--{flag}: {why}"))
-}
-
-/// Parses a duration that is longer than a restart, or `off`.
-fn replace_after(text: &str) -> Result<Option<Duration>, String> {
-    if text == "off" {
-        return Ok(None);
-    }
-    match duration::parse(text) {
-        Ok(time) if time >= REPLACE_AFTER_MIN => Ok(Some(time)),
-        _ => {
-            Err(format!("--replace-after is {text:?}; expected a duration of at least 5s, or off"))
-        }
-    }
 }
 
 fn protocol(text: &str) -> Result<ProtocolKind, String> {
@@ -400,8 +385,9 @@ mod tests {
 
     #[test]
     fn a_node_is_replaced_after_a_while_or_never() {
-        let after =
-            |text: &str| resolved(&["--replace-after", text], &[]).map(|it| it.replace_after);
+        let after = |text: &str| {
+            resolved(&["--replace-after", text], &[]).map(|it| it.repair.replace_after)
+        };
         assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(after("off"), Ok(None));
         for bad in ["1s", "soon", ""] {

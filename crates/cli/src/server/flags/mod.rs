@@ -94,9 +94,21 @@ pub(crate) struct ServerArgs {
     /// Time to wait for the response to a ping; 0 disables pings [default: 20s]
     #[arg(long, value_name = "TIME")]
     pub(crate) grpc_keepalive_timeout: Option<String>,
-    /// Time after which the shards of an unreachable node move to other nodes, or `off` [default: 10m]
+    /// Failure domain of this node, such as a rack or an availability zone; replicas and votes are spread over zones
+    #[arg(long, value_name = "NAME")]
+    pub(crate) zone: Option<String>,
+    /// This node's share of the shards relative to other nodes, 1 to 10000 [default: 1]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) weight: Option<String>,
+    /// Number of members that vote on the metadata and on `default`, 1 to 7; the cluster remembers it [default: 7]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) voters: Option<String>,
+    /// Time after which the vote and the shards of an unreachable node move to other nodes, or `off` [default: 10m]
     #[arg(long, value_name = "TIME")]
     pub(crate) replace_after: Option<String>,
+    /// Further time after which such a node is removed, once its vote and shards are elsewhere, or `off` [default: 24h]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) remove_after: Option<String>,
     /// Allow listeners that other machines can reach without authentication; anyone who reaches them has full access
     #[arg(long)]
     pub(crate) insecure: bool,

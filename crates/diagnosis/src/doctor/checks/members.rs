@@ -25,6 +25,15 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
                 format!("start it with --join {endpoint}, or: trimaran member remove {id:x}");
             return Finding::new(Severity::Critical, problem, impact.clone(), remedy);
         }
+        if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
+            let remedy = format!("start it, then: trimaran node online {name}");
+            return Finding::new(
+                Severity::Warning,
+                node.trouble().unwrap_or_default(),
+                impact.clone(),
+                remedy,
+            );
+        }
         // Removing a member needs a majority.
         let remedy = match cluster.health.state {
             _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),
@@ -152,6 +161,22 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
     Some(findings.collect())
 }
 
+/// Members that answer and are still marked as offline.
+pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
+    let findings =
+        cluster.responding().filter(|(node, _)| node.member.is_offline).map(|(node, _)| {
+            let name = node.name();
+            let impact = "it is not replaced if it fails, and shards are not balanced";
+            Finding::new(
+                Severity::Notice,
+                format!("{name} is marked as offline"),
+                impact,
+                format!("trimaran node online {name}"),
+            )
+        });
+    Some(findings.collect())
+}
+
 /// Members that lag far behind the others.
 pub(super) fn lag(cluster: &ClusterFacts) -> Found {
     let newest =
@@ -159,7 +184,7 @@ pub(super) fn lag(cluster: &ClusterFacts) -> Found {
     let following = cluster.responding().filter(|(node, _)| !node.has_diverged());
     let findings = following.filter_map(|(node, status)| {
         let behind = newest.saturating_sub(status.raft_applied_index);
-        let problem = if behind > LAG {
+        let problem = if behind > LAG && !node.member.is_standby {
             format!("{} is {behind} entries behind", node.name())
         } else if cluster.health.cluster_status.as_ref()?.lags(node.member.id) {
             format!("{} needs more than 5 s to store a write", node.name())

@@ -10,6 +10,7 @@ mod quota;
 mod shards;
 mod skew;
 mod votes;
+mod zones;
 
 use super::facts::ClusterFacts;
 use super::finding::{Check, DoctorReport};
@@ -36,6 +37,8 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("replicas", shards::copies),
     ("placement", shards::hosts),
     ("hosts", votes::machines),
+    ("zones", zones::majorities),
+    ("offline", members::still_offline),
     ("voters", votes::count),
     ("learners", votes::learners),
     ("leader-balance", shards::leader_skew),

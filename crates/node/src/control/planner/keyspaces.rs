@@ -1,16 +1,19 @@
-//! Places the shards of new keyspaces as soon as enough members can hold them.
+//! Places the shards of new keyspaces as soon as enough members can hold them, and moves shards on request.
 
+use super::placement::holders;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::event::Response;
 use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::REPLICAS_USUAL;
+use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
-use cluster::place::Placed;
+use cluster::place::{Node, Placed};
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use metadata::keyspace::{Keyspace, KeyspaceError, NewKeyspace, Shard};
+use metadata::member::Presence;
 use metadata::state::change::Change;
 
 /// A requested keyspace whose shards are not placed yet.
@@ -22,7 +25,43 @@ pub(super) struct Unplaced {
     until: Time,
 }
 
+/// A request to move a shard to these nodes, in ascending order.
+pub(super) type RequestedMove = (RequestId, GroupId, Vec<NodeId>);
+
 impl Planner {
+    /// Proposes a move once all its nodes are heard, or rejects it once one is known to be away.
+    pub(crate) fn move_shard(
+        &mut self,
+        view: &PlannerView<'_>,
+        (id, group, nodes): RequestedMove,
+        steps: &mut Vec<PlannerStep>,
+    ) {
+        let (now, host) = (view.now, view.host);
+        let mut unheard = nodes.iter().copied().filter(|node| !host.reaches(now, *node)).peekable();
+        let is_away = |node: &NodeId| {
+            !host.peers.has(*node)
+                || host.connectivity.is_up(*node) == Some(false)
+                || host.connectivity.is_silent(now, *node)
+        };
+        if unheard.peek().is_none() {
+            steps.push(PlannerStep::Change(id, Change::Place { group, nodes }));
+        } else if let Some(away) = unheard.find(is_away) {
+            steps.push(PlannerStep::Respond(
+                id,
+                Response::KeyspaceUnchanged(KeyspaceError::Away(away)),
+            ));
+        } else if host.requests.has(id) {
+            steps.push(PlannerStep::Monitor(nodes.clone()));
+            self.moves.push((id, group, nodes));
+        }
+    }
+
+    pub(super) fn move_shards(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        for requested in core::mem::take(&mut self.moves) {
+            self.move_shard(view, requested, steps);
+        }
+    }
+
     pub(crate) fn create_keyspace(
         &mut self,
         view: &PlannerView<'_>,
@@ -45,7 +84,7 @@ impl Planner {
         unplaced: Unplaced,
         steps: &mut Vec<PlannerStep>,
     ) {
-        match self.planning(view, &unplaced) {
+        match Self::planning(view, &unplaced) {
             Ok(Some(planning)) => steps.push(PlannerStep::Plan(planning)),
             Ok(None) => self.unplaced.push(unplaced),
             Err(why) => {
@@ -56,11 +95,7 @@ impl Planner {
 
     /// The input of the placement job. `None` while required members have yet to start, or while members may still
     /// serve a deleted keyspace of the same name.
-    fn planning(
-        &self,
-        view: &PlannerView<'_>,
-        it: &Unplaced,
-    ) -> Result<Option<Planning>, KeyspaceError> {
+    fn planning(view: &PlannerView<'_>, it: &Unplaced) -> Result<Option<Planning>, KeyspaceError> {
         let Unplaced { id, new, until } = it;
         let (now, keyspaces) = (view.now, view.metadata.keyspaces());
         match keyspaces.free_id(&new.name) {
@@ -74,13 +109,22 @@ impl Planner {
         if !(1..=most).contains(&new.shards) {
             return Err(KeyspaceError::Shards { wanted: new.shards, most });
         }
-        let nodes = self.holders(view, now);
-        let there = nodes.iter().filter(|node| node.stays).count();
+        if new.replicas > Some(VOTERS_MAX) {
+            return Err(KeyspaceError::Replicas);
+        }
         // The voters are known before the metadata lists any member.
         let voters =
             view.host.groups.get(GroupId::METADATA).map(|it: &Replica| it.log.members().voters());
-        let able = voters.into_iter().flatten().filter(|id| !keyspaces.is_drained(*id)).count();
+        let started = view.metadata.all().filter(|it| it.may_hold()).map(|it| it.id);
+        let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
+        let able = able.into_iter().filter(|id| !keyspaces.is_drained(*id)).count();
         let replicas = new.replicas.unwrap_or(REPLICAS_USUAL.min(able));
+        let count = |nodes: &[Node]| nodes.iter().filter(|node| node.stays).count();
+        // Members that are away get new shards only if the others are too few.
+        let present = Some(holders(view.metadata, |it| it == Presence::Up))
+            .filter(|it| count(it) >= replicas);
+        let nodes = present.unwrap_or_else(|| holders(view.metadata, |_| true));
+        let there = count(&nodes);
         if there < replicas.min(able) && now < *until {
             return Ok(None);
         }

@@ -1,21 +1,35 @@
-//! Decides where shards belong, creates keyspaces and removes members.
+//! Decides where shards and votes belong, creates keyspaces, and finds and removes dead members.
 //!
 //! The planner changes nothing itself: it reads a [`PlannerView`] of the node and returns [`PlannerStep`]s. Its progress is in
 //! the log of the metadata group, so the next leader of that group continues from there.
 
 pub(crate) mod keyspaces;
+mod liveness;
 mod placement;
 mod removal;
+mod voters;
 
 use super::shards::ShardReconciler;
 use crate::event::{Note, Response};
 use crate::host::ReplicaHost;
 use crate::job::Planning;
+use crate::replica::log::ReplicatedLog;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use core::time::Duration;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
+
+/// How the cluster repairs itself. The settings of the node that leads the metadata group apply.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct RepairPolicy {
+    /// How many members vote at most, 1 to [`base::limits::VOTERS_MAX`]. `None` keeps the cluster's number.
+    pub voters: Option<u8>,
+    /// How long a member may be silent before others take its vote and its shards; `None`: for ever.
+    pub replace_after: Option<Duration>,
+    /// After how much more silence it is removed; `None`: never.
+    pub remove_after: Option<Duration>,
+}
 
 /// What the planner sees of the node.
 pub(crate) struct PlannerView<'a> {
@@ -43,6 +57,8 @@ pub(crate) enum PlannerStep {
     HandOver(GroupId, NodeId),
     /// Answer a request.
     Respond(RequestId, Response),
+    /// Ask these nodes for their heartbeats.
+    Monitor(Vec<NodeId>),
     /// Log an event for operators.
     Note(Note),
 }
@@ -50,7 +66,11 @@ pub(crate) enum PlannerStep {
 /// The planner's work in progress.
 #[derive(Debug)]
 pub(crate) struct Planner {
+    policy: RepairPolicy,
+    liveness: liveness::Liveness,
     placement: placement::Placement,
+    /// Pending requests to move a shard that wait to hear its new nodes.
+    moves: Vec<keyspaces::RequestedMove>,
     /// Pending requests for keyspaces that wait for members.
     unplaced: Vec<keyspaces::Unplaced>,
     /// Pending requests to remove members.
@@ -58,33 +78,30 @@ pub(crate) struct Planner {
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 6] = [
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 9] = [
+    Planner::track_liveness,
+    Planner::assign_votes,
     Planner::balance_leaders,
     Planner::announce_settled,
     Planner::confirm_deletion,
     Planner::balance,
     Planner::place_keyspaces,
+    Planner::move_shards,
     Planner::remove_members,
 ];
 
 impl Planner {
-    /// The shards of a node move elsewhere after `replace_after` of silence; `None` disables that.
-    pub(crate) const fn new(replace_after: Option<Duration>) -> Self {
-        let placement = placement::Placement::new(replace_after);
-        Self { placement, unplaced: Vec::new(), removals: Vec::new() }
+    pub(crate) fn new(policy: RepairPolicy) -> Self {
+        let (liveness, placement, moves, unplaced, removals) = Default::default();
+        Self { policy, liveness, placement, moves, unplaced, removals }
     }
 }
 
 impl PlannerView<'_> {
-    /// Since when this node leads the metadata group, if it does.
-    fn leads_since(&self) -> Option<Time> {
-        self.host.groups.get(GroupId::METADATA).and_then(|it| it.log.leads_since())
-    }
-
-    /// How long a node has been silent, counted at most from `since`, when this node became the metadata leader.
-    fn silence(&self, since: Time, id: NodeId) -> Duration {
-        let heard = self.host.connectivity.heard(id).unwrap_or(Time::ZERO).max(since);
-        if id == self.host.own.me { Duration::ZERO } else { self.now.since(heard) }
+    /// The log of the metadata group, if this node leads it and has applied what earlier leaders committed.
+    fn led_log(&self) -> Option<&ReplicatedLog> {
+        let log = &self.host.groups.get(GroupId::METADATA)?.log;
+        log.protocol().status().serves.then_some(log)
     }
 
     /// How long a new request may wait in the planner. Its client must learn the reason before it times out.

@@ -1,4 +1,4 @@
-//! Rebalances shards when nodes join, leave, are drained or stay unreachable. The metadata leader assigns the shards;
+//! Rebalances shards when nodes join, leave, are drained or dead. The metadata leader assigns the shards;
 //! each shard's group changes its own membership and reports completion.
 //!
 //! ```text
@@ -14,21 +14,19 @@ use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
 use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::MOVES_MAX;
 use base::{GroupId, Index, NodeId, Time};
-use cluster::place::{Node, Placed};
-use core::time::Duration;
+use cluster::place::{Node, Placed, domains};
 use metadata::keyspace::Shard;
-use metadata::state::Keyspaces;
+use metadata::member::Presence;
 use metadata::state::change::Change;
+use metadata::state::{Keyspaces, Metadata};
 
 /// The state of shard rebalancing.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Placement {
-    /// The shards of a node move elsewhere after this much silence; `None` disables that.
-    replace_after: Option<Duration>,
     /// A plan is being made.
     planning: bool,
     /// The input of the last plan. No new plan is made until it changes.
@@ -43,32 +41,17 @@ pub(super) struct Placement {
     cleared: (Index, Time),
 }
 
-impl Placement {
-    pub(super) const fn new(replace_after: Option<Duration>) -> Self {
-        let (next_report, next_leader_check) = (Time::ZERO, Time::ZERO);
-        let (planning, planned_for, plan_again) = (false, None, None);
-        let cleared = (Index::ZERO, Time::ZERO);
-        Self {
-            replace_after,
-            planning,
-            planned_for,
-            plan_again,
-            next_report,
-            next_leader_check,
-            cleared,
-        }
-    }
-}
-
 impl Planner {
     /// On the metadata leader, starts a placement job if its input has changed.
     pub(super) fn balance(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
-        let Some(since) = view.leads_since() else { return };
         let keyspaces = view.metadata.keyspaces();
-        if self.placement.planning || keyspaces.shards().next().is_none() {
+        if !self.liveness.may_act()
+            || self.placement.planning
+            || keyspaces.shards().next().is_none()
+        {
             return;
         }
-        let nodes = self.holders(view, since);
+        let nodes = holders(view.metadata, |presence| presence == Presence::Up);
         if keyspaces.shards().filter(|shard| move_can_finish(shard, &nodes)).count() >= MOVES_MAX {
             return;
         }
@@ -81,21 +64,6 @@ impl Planner {
         steps.push(PlannerStep::Plan(Planning { nodes: state.1.clone(), wanted }));
         self.placement.planned_for = Some(state);
         self.placement.planning = true;
-    }
-
-    /// The nodes that may hold shards. A node that has long been silent gets none, once this node has led long enough
-    /// to judge: a leader hears a majority, so it is not the isolated one.
-    pub(super) fn holders(&self, view: &PlannerView<'_>, since: Time) -> Vec<Node> {
-        let patience = self.placement.replace_after;
-        let away = |id| patience.is_some_and(|patience| patience <= view.silence(since, id));
-        let members = view.metadata.members();
-        let able = members.iter().filter(|member| member.may_hold());
-        let node = |(domain, member): (u32, &Member)| {
-            let stays = !view.metadata.keyspaces().is_drained(member.id) && !away(member.id);
-            // All nodes have equal weight, and each is its own failure domain.
-            Node { id: member.id, weight: 1, domain, stays }
-        };
-        (0..).zip(able).map(node).collect()
     }
 
     /// Applies a finished plan: starts a limited number of moves and assigns the preferred leaders.
@@ -111,7 +79,8 @@ impl Planner {
         let nodes = nodes.unwrap_or_default();
         let moving = keyspaces.shards().filter(|shard| move_can_finish(shard, nodes)).count();
         let mut moves_left = MOVES_MAX.saturating_sub(moving);
-        let mut assigned = Vec::new();
+        let (mut assigned, mut is_waiting) = (Vec::new(), false);
+        let is_maintenance = view.metadata.all().any(|it| it.presence == Presence::Offline);
         for (group, Placed { replicas: mut to, leader }) in changes {
             to.sort_unstable();
             let Some(shard) = keyspaces.shard(group) else { continue };
@@ -119,32 +88,32 @@ impl Planner {
             if moves && (moves_left == 0 || move_can_finish(shard, nodes)) {
                 continue;
             }
+            let why = reason(view.metadata, shard, &to);
+            // The plan leaves out the members that are offline, and their shards stay unless they need repair.
+            if is_maintenance
+                && matches!(why, Reason::Balance | Reason::Zones)
+                && shard.nodes.len() == to.len()
+            {
+                continue;
+            }
+            // A move to a silent node, or of a shard without a majority, would hold up the others.
+            let is_heard = |node: NodeId| view.is_reachable(node);
+            let arrives = to.iter().all(|node| shard.nodes.contains(node) || is_heard(*node));
+            if !self.liveness.may_act()
+                || moves && !(arrives && (shard.moving || shard.has_majority(is_heard)))
+            {
+                is_waiting = true;
+                continue;
+            }
             moves_left -= usize::from(moves);
             let leader = leader.or(to.first().copied()).unwrap_or_default();
-            let why = self.reason(view, shard, &to);
             let (from, nodes) = (shard.nodes.clone(), to.clone());
             steps.push(PlannerStep::Note(Note::Assigned { group, from, to, leader, why }));
             assigned.push(Change::Assign { group, nodes, leader });
         }
-        self.placement.plan_again =
-            (!assigned.is_empty()).then_some(view.now + view.host.election_timeout() * 2);
+        self.placement.plan_again = (is_waiting || !assigned.is_empty())
+            .then_some(view.now + view.host.election_timeout() * 2);
         steps.push(PlannerStep::Announce(assigned));
-    }
-
-    /// Why a shard is to be held by these nodes.
-    fn reason(&self, view: &PlannerView<'_>, shard: &Shard, nodes: &[NodeId]) -> Reason {
-        let gone = shard.nodes.iter().find(|node| !nodes.contains(node)).copied();
-        let silent = |node| view.silence(view.leads_since().unwrap_or(view.now), node);
-        match gone {
-            None if nodes.len() > shard.nodes.len() => Reason::Missing,
-            None => Reason::Balance,
-            Some(node) if view.metadata.keyspaces().is_drained(node) => Reason::Drained { node },
-            Some(node) if self.placement.replace_after.is_some_and(|it| it <= silent(node)) => {
-                let silent_ms = u64::try_from(silent(node).as_millis()).unwrap_or(u64::MAX);
-                Reason::Away { node, silent_ms }
-            }
-            Some(_) => Reason::Balance,
-        }
     }
 
     /// Transfers shard leadership to the preferred leaders, to spread the load. The transfer is delayed, because the
@@ -219,6 +188,39 @@ impl Planner {
         }
         self.placement.cleared = (until, view.now + view.host.election_timeout() * 2);
         steps.push(PlannerStep::Announce(Vec::from([Change::Cleared { node, until }])));
+    }
+}
+
+/// The nodes that may hold shards. Those that are drained or whose presence `counts` rejects are to hold none.
+pub(super) fn holders(metadata: &Metadata, counts: impl Fn(Presence) -> bool) -> Vec<Node> {
+    let able = || metadata.all().filter(|member| member.may_hold());
+    let node = |(member, domain): (&Member, u32)| {
+        let stays = !metadata.keyspaces().is_drained(member.id) && counts(member.presence);
+        Node { id: member.id, weight: member.site.weight, domain, stays }
+    };
+    able().zip(domains(able().map(|member| member.site.zone.as_str()))).map(node).collect()
+}
+
+/// Why a shard is to be held by these nodes.
+fn reason(metadata: &Metadata, shard: &Shard, nodes: &[NodeId]) -> Reason {
+    let leaving = || shard.nodes.iter().copied().filter(|node| !nodes.contains(node));
+    let is_dead =
+        |node: &NodeId| metadata.member(*node).is_some_and(|it| it.presence == Presence::Dead);
+    let spread = |nodes: &[NodeId]| {
+        let zones =
+            nodes.iter().filter_map(|node| Some(metadata.member(*node)?.site.zone.as_str()));
+        domains(zones).into_iter().collect::<BTreeSet<u32>>().len()
+    };
+    if let Some(node) = leaving().find(is_dead) {
+        Reason::Dead { node }
+    } else if let Some(node) = leaving().find(|node| metadata.keyspaces().is_drained(*node)) {
+        Reason::Drained { node }
+    } else if nodes.len() > shard.nodes.len() {
+        Reason::Missing
+    } else if spread(nodes) > spread(&shard.nodes) {
+        Reason::Zones
+    } else {
+        Reason::Balance
     }
 }
 

@@ -72,6 +72,8 @@ impl Planner {
         if !view.host.requests.has(id) {
             return;
         }
+        // The answer depends on who is alive: the member, and the other holders of its shards.
+        steps.push(PlannerStep::Monitor(view.host.peers.ids().collect()));
         match next(view, &removal) {
             RemovalStep::End(why) => {
                 return steps.push(PlannerStep::Respond(id, Response::Unchanged(why)));

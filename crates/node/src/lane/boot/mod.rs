@@ -44,7 +44,9 @@ use metadata::state::LocalNode;
 /// The name of the file that identifies a data directory's node. It exists from the first start on.
 pub const IDENTITY_FILE: &str = journal::identity::FILE;
 
+pub use crate::control::RepairPolicy;
 pub use journal::names::is_own as is_own_file;
+pub use metadata::member::Site;
 
 /// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
 /// ([`boot`] reports why).
@@ -78,8 +80,10 @@ pub struct BootOptions {
     pub quota: Option<u64>,
     /// How long history is kept; `None`: until a client discards it.
     pub keep_history: Option<Duration>,
-    /// How long a node may be silent before its shards are moved to other nodes; `None`: never.
-    pub replace_after: Option<Duration>,
+    /// Its zone and weight.
+    pub site: Site,
+    /// How the cluster repairs itself while this node leads it.
+    pub repair: RepairPolicy,
     /// The size of a segment of the log, in bytes.
     pub segment_bytes: u64,
     /// The log growth since a group's newest checkpoint that triggers the next one, if it also exceeds half the size
@@ -339,13 +343,20 @@ fn assemble(
     let eligibility =
         if non_voting { Eligibility::non_voting(owner.incarnation) } else { Eligibility::Voter };
     let (name, client_urls) = (options.name.clone(), options.client_urls.clone());
-    let own = LocalNode { me: owner.node, name, owner, client_urls, bootstrap };
+    let own = LocalNode {
+        me: owner.node,
+        name,
+        site: options.site.clone(),
+        owner,
+        client_urls,
+        bootstrap,
+    };
     let groups = Groups::new(groups);
     let host = ReplicaHost::new(own, groups, factory, wal, options.request_timeout, prng, now);
     Ok(Lane::new(
         host,
         ControlPlane::new(
-            options.replace_after,
+            options.repair,
             retained_votes,
             Repair::new(eligibility, healing, divergence),
         ),

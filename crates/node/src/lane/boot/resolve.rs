@@ -3,7 +3,6 @@
 use super::{BootError, BootOptions, Joining};
 use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 use base::NodeId;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::Voters;
@@ -71,13 +70,8 @@ fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstrap {
 /// The bootstrap record stored in the identity file.
 fn from_identity(known: &Identity, protocol: ProtocolKind) -> Result<Bootstrap, BootError> {
     let identity::Bootstrap { token, members, quorums, joined, .. } = &known.bootstrap;
-    let member = |it: &identity::Member| Member {
-        id: it.node,
-        name: it.name.clone(),
-        peer_urls: it.peer_urls.clone(),
-        client_urls: Vec::new(),
-        learner: false,
-    };
+    let member =
+        |it: &identity::Member| Member::new(it.node, it.name.clone(), it.peer_urls.clone());
     let ids = members.iter().map(|it| it.node).filter(|_| !joined);
     let bootstrap = Bootstrap {
         token: String::from_utf8_lossy(token).into_owned(),

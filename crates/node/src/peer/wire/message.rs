@@ -2,7 +2,7 @@
 
 use crate::disk::fetch::Offer;
 use crate::event::Class;
-use crate::peer::heartbeat::{DiskHealth, GroupHeartbeat};
+use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
 use crate::peer::round_trip::Stamp;
 use crate::state::timeline::Timeline;
 use alloc::boxed::Box;
@@ -107,11 +107,9 @@ pub(crate) enum PeerMessage {
     },
     /// The node heartbeat, which also carries the state of the groups' election coordinators.
     Heartbeat {
-        /// Whether the receiver was heard lately.
-        hears: bool,
-        /// The sender's disk health. Only transmitted if `hears` is set.
-        disk: DiskHealth,
-        /// The heartbeats of the groups that are not quiescent.
+        /// The state of the sender.
+        node: NodeHeartbeat,
+        /// The heartbeats of the groups that are not quiescent, and that the receiver takes part in.
         groups: Vec<GroupHeartbeat>,
     },
     /// Timestamps for measuring round trips, sent with each heartbeat.

@@ -115,8 +115,8 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             frame.put_u64(known.unwrap_or_default().0);
             KIND_INCARNATION_RESPONSE
         }
-        PeerMessage::Heartbeat { hears, disk, groups } => {
-            put_heartbeats(frame, (*hears, *disk), groups);
+        PeerMessage::Heartbeat { node, groups } => {
+            put_heartbeats(frame, *node, groups);
             KIND_HEARTBEAT
         }
         PeerMessage::Stamp(stamp) => {
@@ -346,8 +346,8 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
         },
         KIND_HEARTBEAT => {
-            let ((hears, disk), groups) = take_heartbeats(body)?;
-            PeerMessage::Heartbeat { hears, disk, groups }
+            let (node, groups) = take_heartbeats(body)?;
+            PeerMessage::Heartbeat { node, groups }
         }
         KIND_STAMP => PeerMessage::Stamp(take_stamp(body)?),
         KIND_POSITION_QUERY => PeerMessage::PositionQuery { ctx: body.u64()? },
@@ -380,6 +380,7 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
 mod tests {
     use super::*;
     use crate::peer::heartbeat::{Activity, DiskHealth};
+    use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
     use consensus::coordinator::Heartbeat;
     use model::session::{SessionQuery, SessionStatus};
 
@@ -451,15 +452,16 @@ mod tests {
             }),
             envelope(PeerMessage::IncarnationResponse { asked: Incarnation(1), known: None }),
             envelope(PeerMessage::Heartbeat {
-                hears: true,
-                disk: DiskHealth::default(),
+                node: NodeHeartbeat { hears: true, disk: full, ..NodeHeartbeat::default() },
                 groups: vec![],
             }),
-            envelope(PeerMessage::Heartbeat { hears: true, disk: full, groups: vec![] }),
-            envelope(PeerMessage::Heartbeat { hears: true, disk: stalled, groups: vec![] }),
             envelope(PeerMessage::Heartbeat {
-                hears: false,
-                disk: DiskHealth::default(),
+                node: NodeHeartbeat {
+                    hears: false,
+                    monitors: true,
+                    disk: stalled,
+                    leads_default: Some(DefaultLead { term: 300, includes: true }),
+                },
                 groups: heartbeats,
             }),
             envelope(PeerMessage::Stamp(Stamp { process: 8, sent: Time(7000), echo: None })),

@@ -186,8 +186,8 @@ impl Router {
     }
 }
 
-/// Every node has a replica of `default`, but other nodes serve its clients while that replica would keep them
-/// waiting.
+/// Every node has a replica of `default`, but other nodes serve its clients while that replica is dormant or would
+/// keep them waiting.
 fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> bool {
     let group = GroupId::DEFAULT;
     if host.can_serve(group) || !is_remote_request(request) {
@@ -197,9 +197,11 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     let is_current =
         !host.space.is_short() && host.groups.get(group).is_some_and(Replica::is_caught_up);
     let is_isolated = || {
-        remote::candidates(host, group).iter().all(|node| !host.connectivity.reaches(now, *node))
+        remote::candidates(host, now, group)
+            .iter()
+            .all(|node| !host.connectivity.reaches(now, *node))
     };
-    !(request.consistency.is_weak() && (is_current || is_isolated()))
+    !(request.consistency.is_weak() && host.holds(group) && (is_current || is_isolated()))
 }
 
 /// Whether this node must catch up with the metadata to know if the keyspace exists.

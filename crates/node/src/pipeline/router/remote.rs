@@ -14,6 +14,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
+use metadata::member::Role;
 use model::{Unavailable, UnknownOutcome};
 
 /// The calls between this node and others that have no response yet.
@@ -51,13 +52,20 @@ struct RemoteCall {
 impl RemoteCall {
     /// Sends the call to the best reachable node, if there is one.
     fn dispatch(&mut self, host: &mut ReplicaHost, now: Time, call_id: CallId) {
-        let mut usable = candidates(host, self.group)
-            .into_iter()
+        let candidates = candidates(host, now, self.group);
+        let mut usable = candidates
+            .iter()
+            .copied()
             .filter(|node| !self.declined.contains(node) && host.connectivity.reaches(now, *node))
             .filter_map(|node| Some((node, host.round_trips.process(node)?)));
         // A node that has not responded is asked again only if there is no other.
         let another = usable.clone().find(|(node, _)| Some(*node) != self.to);
-        let Some((to, process)) = another.or_else(|| usable.next()) else { return };
+        let chosen = another.or_else(|| usable.next());
+        // A better node may be alive and not heard, because this node has had no business with it.
+        let better = candidates.iter().take_while(|node| Some(**node) != chosen.map(|(to, _)| to));
+        better.for_each(|node| host.monitor(now, *node));
+        let Some((to, process)) = chosen else { return };
+        host.monitor(now, to);
         self.earlier.extend(self.to.replace(to));
         self.process = process;
         self.send(host, to, call_id);
@@ -153,6 +161,7 @@ impl RemoteCalls {
                 call.declined.clear();
                 call.dispatch(host, now, *call_id);
             }
+            call.to.into_iter().for_each(|node| host.monitor(now, node));
             true
         });
     }
@@ -262,11 +271,14 @@ impl RemoteCalls {
 
 /// The nodes that may serve a group, best first: its preferred leader, its assigned nodes, and the nodes that hold
 /// it until a move ends.
-pub(super) fn candidates(host: &ReplicaHost, group: GroupId) -> Vec<NodeId> {
+pub(super) fn candidates(host: &ReplicaHost, now: Time, group: GroupId) -> Vec<NodeId> {
     if group == GroupId::DEFAULT {
         // Right after a start the metadata may name no member yet.
-        let leader = host.groups.get(group).and_then(|it| it.log.leader());
-        let all = leader.into_iter().chain(host.peers.ids());
+        let may_vote = |node: &NodeId| {
+            host.metadata().and_then(|it| it.member(*node)).is_none_or(|it| it.role == Role::Voter)
+        };
+        let leader = host.default_leader(now).map(|(leader, _)| leader);
+        let all = leader.into_iter().chain(host.peers.ids().filter(may_vote));
         return all.filter(|node| *node != host.own.me).collect();
     }
     let Some(shard) = host.metadata().and_then(|it| it.keyspaces().shard(group)) else {

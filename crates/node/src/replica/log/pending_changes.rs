@@ -3,10 +3,12 @@
 use super::ReplicatedLog;
 use crate::peer::wire::NotProposed;
 use crate::replica::turn::TurnContext;
-use base::Index;
+use alloc::vec::Vec;
+use base::{Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::EntryKind;
 use consensus::members::{self, ChangeError};
+use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
 
@@ -19,37 +21,63 @@ pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Itera
     commands.filter_map(|entry| Change::decode(&entry.body).ok())
 }
 
-/// Why the leader must not propose this membership change now: a group could not carry it out. Groups carry out
-/// one change at a time, so their members never differ from the metadata by more than one change.
+/// How far the metadata group and `default` have followed the voters that the metadata names.
+#[derive(Debug, Default)]
+pub(crate) struct VoteProgress {
+    /// The applied index of the metadata at which they were last compared.
+    pub(crate) compared: Index,
+    /// The nodes that had a vote to gain or to lose in one of the two groups.
+    pub(crate) moving: Vec<NodeId>,
+}
+
+impl VoteProgress {
+    /// The nodes whose votes are moving; `None` if that is unknown, because the voters have changed since or are about
+    /// to. `log` is that of the metadata group.
+    pub(crate) fn moving(&self, log: &ReplicatedLog, metadata: &Metadata) -> Option<&[NodeId]> {
+        let is_known = self.compared >= metadata.roles_changed()
+            && !pending_changes(log, metadata.applied()).any(|change| change.is_of_voters());
+        is_known.then_some(&self.moving)
+    }
+}
+
+/// Why the leader must not propose this membership change now: a group could not carry it out. Votes move one at a
+/// time, so the voters of a group never differ from those in the metadata by more than one.
 pub(crate) fn reason_to_reject(
     turn: &TurnContext<'_>,
     log: &ReplicatedLog,
     metadata: &Metadata,
     body: &Bytes,
 ) -> Option<NotProposed> {
-    let is_heard = |node| turn.connectivity.hears(turn.now, node);
-    let change = match Change::decode(body).ok()? {
-        Change::Join(member) => members::Change::Add(member.id, 0),
-        Change::Promote(node) => members::Change::Promote(node),
+    let (node, change) = match Change::decode(body).ok()? {
+        Change::Join(_) => return (!log.members().is_majority()).then_some(NotProposed::Fixed),
+        Change::Promote(node) => (node, members::Change::Promote(node)),
         // The node that reports it dead may be the only one that is cut off from it.
         Change::Remove { node, dead: true }
             if metadata.keyspaces().has_holder(node)
-                && base::mutant!(MemberRemovedBeforeDrain, is_heard(node), false) =>
+                && base::mutant!(
+                    MemberRemovedBeforeDrain,
+                    node != log.me && metadata.has(node),
+                    false
+                )
+                && !turn.connectivity.is_silent(turn.now, node) =>
         {
-            return Some(NotProposed::AtRisk);
+            let is_heard = turn.connectivity.hears(turn.now, node);
+            return Some(if is_heard { NotProposed::AtRisk } else { NotProposed::NotLeader });
         }
-        Change::Remove { node, .. } => members::Change::Remove(node),
+        Change::Remove { node, .. } => (node, members::Change::Remove(node)),
         _ => return None,
     };
-    if turn.reconciled < metadata.changed()
-        || pending_changes(log, metadata.applied()).any(|change| change.is_of_members())
-    {
+    // A node that dies while it gets its vote can be removed: that vote would move for ever.
+    let may_go_now = |moving: &[NodeId]| {
+        moving.is_empty() || moving.contains(&node) || metadata.has_role(node, Role::Standby)
+    };
+    if !turn.votes.moving(log, metadata).is_some_and(may_go_now) {
         return Some(NotProposed::NotLeader);
     }
     let is_promotion = matches!(change, members::Change::Promote(_));
     match log.protocol().would(turn.group_time, change).err()? {
         // It was added a moment ago.
-        ChangeError::Unknown(node) if metadata.learns(node) && is_promotion => {
+        ChangeError::Unknown(node) if metadata.has_role(node, Role::Learner) && is_promotion => {
             Some(NotProposed::LearnerBehind)
         }
         ChangeError::UnderWay => Some(NotProposed::NotLeader),

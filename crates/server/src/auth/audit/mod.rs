@@ -435,6 +435,8 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
             format!("CreateKeyspace {id} {}", truncate(new.name.as_bytes()))
         }
         KeyspaceChange::Remove(id) => format!("RemoveKeyspace {}", format_keyspace(*id)),
+        KeyspaceChange::Offline { node, on: true } => format!("Offline {:x}", node.0),
+        KeyspaceChange::Offline { node, on: false } => format!("Online {:x}", node.0),
         KeyspaceChange::Drain { node, on: true } => format!("Drain {:x}", node.0),
         KeyspaceChange::Drain { node, on: false } => format!("Undrain {:x}", node.0),
         KeyspaceChange::Replicate { keyspace, replicas } => {

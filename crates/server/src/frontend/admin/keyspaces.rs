@@ -46,6 +46,13 @@ impl Keyspaces for KeyspacesService {
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
     }
 
+    async fn offline(&self, request: Request<wire::OfflineRequest>) -> KeyspacesResult {
+        let call = call_of(&request)?;
+        let wire::OfflineRequest { member, on } = request.into_inner();
+        let node = NodeId(member);
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on })).await
+    }
+
     async fn replicate(&self, request: Request<wire::ReplicateRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::ReplicateRequest { name, replicas } = request.into_inner();

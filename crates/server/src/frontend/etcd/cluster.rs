@@ -7,6 +7,7 @@ use crate::auth::status::{mismatch, refusal};
 use crate::frontend::grpc::call_of;
 use api::etcd::cluster as etcd_api;
 use base::NodeId;
+use metadata::member::{Presence, Role};
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
 use proto::server::cluster_server::Cluster;
@@ -102,6 +103,17 @@ impl ClusterService {
 }
 
 fn to_wire(member: event::Member) -> wire::Member {
-    let event::Member { id, name, peer_urls, client_urls, learner } = member;
-    wire::Member { id: id.0, name, peer_urls, client_urls, is_learner: learner }
+    let event::Member { id, name, peer_urls, client_urls, role, presence, site } = member;
+    wire::Member {
+        id: id.0,
+        name,
+        peer_urls,
+        client_urls,
+        is_learner: role == Role::Learner,
+        is_standby: role == Role::Standby,
+        is_offline: presence == Presence::Offline,
+        is_dead: presence == Presence::Dead,
+        zone: site.zone,
+        weight: if site.weight == 1 { 0 } else { site.weight },
+    }
 }

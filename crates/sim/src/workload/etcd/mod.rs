@@ -158,11 +158,7 @@ impl Workload for EtcdWorkload {
         let world = &mut driver.world;
         let params = &world.params;
         let evidence = Evidence {
-            applied_indexes: world
-                .hosts
-                .iter()
-                .map(|host| host.applied(GroupId::DEFAULT))
-                .collect(),
+            applied_indexes: world.applied_indexes().collect(),
             log: world.invariants.logs.of(GroupId::DEFAULT).to_vec(),
             history: core::mem::take(&mut self.history),
             complete_watches,
@@ -301,10 +297,10 @@ fn knows_permissions(world: &World, until: Time) -> bool {
 }
 
 fn recovery(probes: &[WriteProbe], world: &World) -> Vec<NodeRecovery> {
-    let node = |(probe, host): (&WriteProbe, &Host)| NodeRecovery {
+    let node = |(node, probe): (usize, &WriteProbe)| NodeRecovery {
         wrote: probe.wrote,
-        whole: host.is_repaired(),
-        states: host.states(),
+        whole: world.host(node).is_repaired(),
+        states: world.states(node),
     };
-    probes.iter().zip(&world.hosts).map(node).collect()
+    probes.iter().enumerate().map(node).collect()
 }

@@ -1,0 +1,106 @@
+//! Checks that the loss of one zone stops nothing.
+
+use crate::doctor::facts::ClusterFacts;
+use crate::doctor::finding::{Finding, Found, Severity};
+use proto::etcdserverpb::Member;
+use std::collections::BTreeSet;
+
+/// Zones without which the voters or a shard have no majority, and members without a zone among others that have one.
+pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
+    let members: Vec<&Member> = cluster
+        .health
+        .nodes
+        .iter()
+        .map(|node| &node.member)
+        .filter(|it| !it.is_learner && !it.name.is_empty())
+        .collect();
+    let zones: BTreeSet<&str> =
+        members.iter().map(|it| it.zone.as_str()).filter(|zone| !zone.is_empty()).collect();
+    if zones.is_empty() {
+        return Some(Vec::new());
+    }
+    let live: BTreeSet<&str> =
+        members.iter().filter(|it| !it.is_dead).map(|it| it.zone.as_str()).collect();
+    let voters: Vec<u64> = cluster.voters().map(|node| node.member.id).collect();
+    let keyspaces = cluster.health.cluster_status.iter().flat_map(|it| &it.keyspaces);
+    let mut findings = Vec::new();
+    for zone in zones {
+        let here = |ids: &[u64]| {
+            members.iter().filter(|it| it.zone == zone && ids.contains(&it.id)).count()
+        };
+        let is_needed = |ids: &[u64]| 2 * here(ids) >= ids.len();
+        let mut held = Vec::from_iter(
+            is_needed(&voters).then(|| format!("{} of {} votes", here(&voters), voters.len())),
+        );
+        // A shard with fewer than three replicas needs each of them, which another check reports.
+        held.extend(keyspaces.clone().filter_map(|keyspace| {
+            let count = keyspace
+                .shards
+                .iter()
+                .filter(|it| it.nodes.len() > 2 && is_needed(&it.nodes))
+                .count();
+            (count > 0).then(|| {
+                format!(
+                    "the majority of {count} of {} shards of {}",
+                    keyspace.shards.len(),
+                    keyspace.name
+                )
+            })
+        }));
+        if held.is_empty() {
+            continue;
+        }
+        let remedy = match live.len() {
+            ..3 => format!("add nodes in a further zone: {} --zone NAME", cluster.join()),
+            _ => format!(
+                "wait until votes and shards have moved, or add nodes in the other zones: {} --zone NAME",
+                cluster.join()
+            ),
+        };
+        let problem = format!("zone {zone} holds {}", held.join(" and "));
+        findings.push(Finding::new(
+            Severity::Warning,
+            problem,
+            "its loss stops these writes",
+            remedy,
+        ));
+    }
+    let without: Vec<&str> =
+        members.iter().filter(|it| it.zone.is_empty()).map(|it| it.name.as_str()).collect();
+    if !without.is_empty() {
+        let problem = format!("no zone is given for {}", without.join(", "));
+        let impact = "each counts as a zone of its own, so replicas may fail together";
+        findings.push(Finding::new(
+            Severity::Notice,
+            problem,
+            impact,
+            "restart each with --zone NAME",
+        ));
+    }
+    Some(findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::facts::tests::{cluster, nodes};
+
+    fn problems(zones: &[&str]) -> Vec<String> {
+        let mut all = nodes(zones.len() as u64);
+        for (node, zone) in all.iter_mut().zip(zones) {
+            (node.member.zone, node.member.is_standby) = ((*zone).into(), node.member.id > 3);
+        }
+        majorities(&cluster(all)).unwrap().into_iter().map(|it| it.problem).collect()
+    }
+
+    #[test]
+    fn a_zone_with_a_majority_is_named_with_what_it_holds() {
+        assert_eq!(problems(&["", "", ""]), [""; 0]);
+        assert_eq!(problems(&["a", "b", "c", "a", "a"]), [""; 0]);
+        assert_eq!(
+            problems(&["a", "a", "b", "b"]),
+            ["zone a holds 2 of 3 votes and the majority of 1 of 1 shards of orders"]
+        );
+        assert_eq!(problems(&["a", "b", ""]), ["no zone is given for n3"]);
+    }
+}

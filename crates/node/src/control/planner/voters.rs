@@ -1,0 +1,134 @@
+//! Chooses the voters of the metadata group and of `default`, and moves one vote at a time.
+//!
+//! In this order: a dead voter hands its vote to a standby, a free vote is given away, a surplus one is taken, a
+//! drained voter hands over, and a zone with two voters more than another hands one to it. The next vote moves when
+//! both groups have followed ([`crate::control::membership`]).
+
+use super::{Planner, PlannerStep, PlannerView};
+use crate::event::{Member, Note, Reason, RepairStep};
+use crate::replica::log::ReplicatedLog;
+use crate::replica::log::pending_changes::pending_changes;
+use alloc::vec::Vec;
+use base::NodeId;
+use consensus::members;
+use metadata::member::{Presence, Role};
+use metadata::state::change::Change;
+
+/// The voter that loses a vote, the standby that gets it, and the reason.
+type VoteMove = (Option<NodeId>, Option<NodeId>, Reason);
+
+impl Planner {
+    pub(super) fn assign_votes(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        let Some(log) = view.led_log().filter(|_| !view.leaving) else { return };
+        if let Some(count) =
+            self.policy.voters.filter(|it| usize::from(*it) != view.metadata.voters_max())
+        {
+            if pending_changes(log, view.metadata.applied())
+                .all(|it| it != Change::LimitVoters(count))
+            {
+                steps.push(PlannerStep::Announce(Vec::from([Change::LimitVoters(count)])));
+            }
+            return;
+        }
+        let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
+        let voters: Vec<&Member> = view.metadata.with_role(Role::Voter).collect();
+        let choice = Choice { view, log, voters };
+        if let Some((from, to, why)) = choice.next(moving, self.liveness.may_act()) {
+            steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
+            let after = view.metadata.roles_changed();
+            steps.push(PlannerStep::Announce(Vec::from([Change::Vote { from, to, after }])));
+        }
+    }
+}
+
+/// The facts from which the next move of a vote follows.
+struct Choice<'a> {
+    view: &'a PlannerView<'a>,
+    log: &'a ReplicatedLog,
+    voters: Vec<&'a Member>,
+}
+
+impl Choice<'_> {
+    fn next(&self, moving: &[NodeId], may_act: bool) -> Option<VoteMove> {
+        let Self { view, voters, .. } = self;
+        // A node that dies while it gets its vote passes it on.
+        let may_move = |it: &Member| moving.is_empty() || moving.contains(&it.id);
+        let is_dead = |it: &Member| it.presence == Presence::Dead && !view.is_reachable(it.id);
+        if let Some(dead) = voters.iter().find(|it| may_act && is_dead(it) && may_move(it)) {
+            let to = self.successor(Some(dead))?;
+            return Some((Some(dead.id), Some(to.id), Reason::Dead { node: dead.id }));
+        }
+        if !moving.is_empty() {
+            return None;
+        }
+        if view.metadata.has_free_vote() {
+            return Some((None, Some(self.successor(None)?.id), Reason::Missing));
+        }
+        // The remaining moves are not urgent, and wait until they cost no fault tolerance.
+        if !may_act
+            || voters.iter().any(|it| it.presence != Presence::Up || !view.is_reachable(it.id))
+        {
+            return None;
+        }
+        let is_drained = |it: &Member| view.metadata.keyspaces().is_drained(it.id);
+        let from = *voters
+            .iter()
+            .max_by_key(|it| (is_drained(it), self.in_zone_of(it, None), it.id != self.log.me))?;
+        if voters.len() > view.metadata.voters_max() {
+            return self.is_possible(members::Change::Remove(from.id)).then_some((
+                Some(from.id),
+                None,
+                Reason::Balance,
+            ));
+        }
+        let to = self.successor(Some(from)).filter(|it| !is_drained(it))?;
+        let (before, after) = (self.in_zone_of(from, Some(from)), self.in_zone_of(to, Some(from)));
+        let why = match is_drained(from) {
+            true => Reason::Drained { node: from.id },
+            false if after < before && !to.site.zone.is_empty() => Reason::Zones,
+            false => return None,
+        };
+        Some((Some(from.id), Some(to.id), why))
+    }
+
+    /// The best standby for a vote: one that can use it at once, in the zone with the fewest voters.
+    fn successor(&self, from: Option<&Member>) -> Option<&Member> {
+        let PlannerView { host, metadata, .. } = self.view;
+        // `from` may have died before the group gave it the vote, which its predecessor then still has.
+        let is_leaving = |node: &NodeId| {
+            from.is_some_and(|it| it.id == *node) || !metadata.has_role(*node, Role::Voter)
+        };
+        let old = self.log.members().voters().into_iter().find(is_leaving);
+        let is_fit = |it: &&Member| {
+            let new = it.id;
+            let change = old
+                .map_or(members::Change::Promote(new), |old| members::Change::Replace { old, new });
+            it.presence == Presence::Up
+                && it.has_started()
+                && self.view.is_reachable(new)
+                && !host.space.is_full(new)
+                && !host.stall.has(host.own.me, new)
+                && (old == Some(new) || self.is_possible(change))
+        };
+        let mut standbys: Vec<&Member> = metadata.with_role(Role::Standby).collect();
+        standbys.sort_by_cached_key(|it| {
+            (metadata.keyspaces().is_drained(it.id), self.in_zone_of(it, from))
+        });
+        standbys.into_iter().find(is_fit)
+    }
+
+    /// The voters in the zone of a member, except one.
+    fn in_zone_of(&self, member: &Member, except: Option<&Member>) -> usize {
+        let zone = &member.site.zone;
+        let others = self.voters.iter().filter(|it| except.is_none_or(|except| except.id != it.id));
+        others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count()
+    }
+
+    /// Whether the metadata group would take this change now.
+    fn is_possible(&self, change: members::Change) -> bool {
+        let replica = self.view.host.groups.get(base::GroupId::METADATA);
+        replica.is_some_and(|it| {
+            self.log.protocol().would(it.quiescence.group_time(self.view.now), change).is_ok()
+        })
+    }
+}

@@ -1,0 +1,298 @@
+//! Clusters with more members than voters: who votes, what the cluster repairs by itself, and what it leaves alone.
+
+use crate::harness::{Cluster, NAMES, about, get, options, pair, plain, revision};
+use base::{GroupId, KeyspaceId, NodeId};
+use etcd::Command;
+use metadata::keyspace::{KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use metadata::member::{Presence, Role};
+use metadata::state::Metadata;
+use node::event::{Body, Consistency, MemberChange, Note, RepairStep, Response};
+use node::lane::Lane;
+use node::lane::boot::{BootOptions, RepairPolicy, Site};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const REPLACE_AFTER: Duration = Duration::from_secs(3);
+const REMOVE_AFTER: Duration = Duration::from_secs(4);
+
+/// Three voters, and zones in turn: the nodes 0, 3, 6 and so on share one.
+fn in_zones(name: &str, seed: u64) -> BootOptions {
+    let zone = format!("z{}", NAMES.iter().position(|it| *it == name).unwrap() % 3);
+    let repair = RepairPolicy {
+        voters: Some(3),
+        replace_after: Some(REPLACE_AFTER),
+        remove_after: Some(REMOVE_AFTER),
+    };
+    BootOptions { site: Site { zone, weight: 1 }, repair, ..options(name, seed) }
+}
+
+fn lane(cluster: &Cluster, at: usize) -> &Lane {
+    &cluster.nodes[at].as_ref().unwrap().lane
+}
+
+fn id(cluster: &Cluster, at: usize) -> NodeId {
+    cluster.nodes[at].as_ref().unwrap().me
+}
+
+/// The newest metadata of any node.
+fn metadata(cluster: &Cluster) -> &Metadata {
+    let all = cluster.nodes.iter().flatten().filter_map(|it| it.lane.metadata());
+    all.max_by_key(|it| it.applied()).unwrap()
+}
+
+fn add(at: usize, learner: bool) -> node::event::Request {
+    let peer_urls = vec![format!("http://{}:2380", NAMES[at])];
+    plain(Body::ChangeMembers(MemberChange::Add { peer_urls, learner }))
+}
+
+/// Adds nodes, all at once, until there are `count`.
+fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
+    let asked: Vec<_> =
+        (cluster.nodes.len()..count).map(|at| cluster.ask(0, add(at, learner))).collect();
+    cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
+    for id in asked {
+        let Response::Joined { node, members } = cluster.responses[&id].clone() else {
+            panic!("{:?}", cluster.responses[&id])
+        };
+        cluster.join(node, members);
+    }
+    let is_ready = |cluster: &Cluster, at| cluster.notes.contains(&(at, Note::Ready));
+    cluster.run(|cluster| (0..count).all(|at| is_ready(cluster, at)));
+}
+
+fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: usize) -> Response {
+    let (name, service, partition) = ("orders".into(), ServiceKind::Etcd, Partition::default());
+    let new =
+        NewKeyspace { name, service, shards, replicas: Some(replicas), partition, protocol: None };
+    cluster.answer(at, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))))
+}
+
+/// So many nodes in three zones, with a keyspace of six shards.
+fn cluster_of(count: usize) -> Cluster {
+    let mut cluster = Cluster::started(in_zones);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, count, false);
+    assert!(matches!(create(&mut cluster, count - 1, 6, 3), Response::Keyspaces(_)));
+    write_everywhere(&mut cluster);
+    cluster
+}
+
+/// Writes to `default` and to shards through every running node.
+fn write_everywhere(cluster: &mut Cluster) {
+    for at in (0..cluster.nodes.len()).filter(|at| cluster.nodes[*at].is_some()).collect::<Vec<_>>()
+    {
+        revision(&cluster.put(at, "k", "v"));
+        for key in 0..6 {
+            let put = Body::Write(Command::Put(pair(&format!("{at}/{key}"), "v")).into());
+            revision(&cluster.answer(at, about(KeyspaceId::named("orders"), put)));
+        }
+    }
+}
+
+fn wait(cluster: &mut Cluster, time: Duration) {
+    let until = cluster.now + time;
+    cluster.run(|cluster| cluster.now >= until);
+}
+
+/// The voters of a group, as its leader has them.
+fn voters(cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
+    let leader = cluster.nodes.iter().flatten().find(|it| it.lane.leads(group))?;
+    Some(leader.lane.members(group)?.voters())
+}
+
+/// Whether both groups have the voters that the metadata names, and no shard moves.
+fn is_settled(cluster: &Cluster) -> bool {
+    let wanted: Vec<NodeId> = metadata(cluster).with_role(Role::Voter).map(|it| it.id).collect();
+    [GroupId::METADATA, GroupId::DEFAULT]
+        .iter()
+        .all(|group| voters(cluster, *group).as_ref() == Some(&wanted))
+        && metadata(cluster).keyspaces().shards().all(|it| !it.moving)
+}
+
+fn steps(cluster: &Cluster) -> Vec<RepairStep> {
+    let step =
+        |(_, note): &(usize, Note)| if let Note::Repair(step) = note { Some(*step) } else { None };
+    cluster.notes.iter().filter_map(step).collect()
+}
+
+fn zones(cluster: &Cluster, nodes: impl Iterator<Item = NodeId>) -> usize {
+    nodes
+        .map(|it| metadata(cluster).member(it).unwrap().site.zone.clone())
+        .collect::<BTreeSet<_>>()
+        .len()
+}
+
+#[test]
+fn twenty_nodes_join_at_once_and_seven_vote() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    grow(&mut cluster, 23, false);
+    cluster.run(is_settled);
+    assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 7);
+    assert_eq!(
+        create(&mut cluster, 22, 1, 8),
+        Response::KeyspaceUnchanged(KeyspaceError::Replicas)
+    );
+    assert!(matches!(create(&mut cluster, 22, 2, 3), Response::Keyspaces(_)));
+    write_everywhere(&mut cluster);
+    wait(&mut cluster, Duration::from_secs(8));
+    let standbys = (0..23).filter(|at| !lane(&cluster, *at).holds(GroupId::DEFAULT));
+    let standbys: Vec<usize> = standbys.collect();
+    assert_eq!(standbys.len(), 16);
+    for at in standbys {
+        // The two leaders, and the others that hold its shards.
+        assert!(
+            lane(&cluster, at).neighbours() <= 2 + 2 * lane(&cluster, at).shards_here().count(),
+            "{at}"
+        );
+        assert_eq!(lane(&cluster, at).applied(GroupId::DEFAULT), Some(base::Index::ZERO));
+        assert!(cluster.status(at).leader.is_some());
+    }
+}
+
+#[test]
+fn a_lost_zone_is_replaced_and_removed_and_the_voters_never_get_fewer() {
+    let mut cluster = cluster_of(9);
+    assert!(
+        metadata(&cluster)
+            .keyspaces()
+            .shards()
+            .all(|it| zones(&cluster, it.nodes.iter().copied()) == 3)
+    );
+    let lost = [0, 3, 6].map(|at| id(&cluster, at));
+    [0, 3, 6].into_iter().for_each(|at| cluster.kill(at));
+    write_everywhere(&mut cluster);
+    cluster.run(|cluster| {
+        for group in [GroupId::METADATA, GroupId::DEFAULT] {
+            assert!(voters(cluster, group).is_none_or(|it| it.len() >= 3));
+        }
+        lost.iter().all(|it| !metadata(cluster).has(*it))
+    });
+    assert!(is_settled(&cluster));
+    assert!(metadata(&cluster).keyspaces().shards().all(|it| it.nodes.len() == 3));
+    let count = |is: fn(&RepairStep) -> bool| steps(&cluster).into_iter().filter(is).count();
+    assert_eq!(count(|it| matches!(it, RepairStep::Dead { .. })), 3);
+    assert_eq!(count(|it| matches!(it, RepairStep::Vote { .. })), 1);
+    assert_eq!(count(|it| matches!(it, RepairStep::Removed { .. })), 3);
+    // The others vote and hold, so one more can fail. Those that return are told.
+    cluster.kill(1);
+    write_everywhere(&mut cluster);
+    [0, 3].into_iter().for_each(|at| cluster.start(at));
+    cluster.run(|cluster| cluster.removed.len() == 2);
+}
+
+#[test]
+fn a_voter_that_returns_after_its_replacement_serves_nothing_from_its_old_state() {
+    let mut cluster = cluster_of(4);
+    let old = id(&cluster, 0);
+    cluster.kill(0);
+    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby) && is_settled(cluster));
+    let newest = revision(&cluster.put(1, "k", "new"));
+    cluster.start(0);
+    cluster.run(|cluster| metadata(cluster).member(old).unwrap().presence == Presence::Up);
+    wait(&mut cluster, Duration::from_secs(5));
+    assert!(!lane(&cluster, 0).holds(GroupId::DEFAULT));
+    assert_eq!(revision(&cluster.answer(0, get("k", Consistency::EVENTUAL))), newest);
+    // It gets the next vote.
+    cluster.kill(3);
+    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Voter) && is_settled(cluster));
+    cluster.kill(1);
+    assert_eq!(cluster.get(0, "k").as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
+fn a_successor_that_dies_passes_the_vote_on() {
+    let mut cluster = cluster_of(7);
+    let old = id(&cluster, 0);
+    cluster.kill(0);
+    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby));
+    let first =
+        (3..7).find(|at| metadata(&cluster).has_role(id(&cluster, *at), Role::Voter)).unwrap();
+    let successor = id(&cluster, first);
+    cluster.kill(first);
+    revision(&cluster.put(1, "k", "meanwhile"));
+    cluster
+        .run(|cluster| !metadata(cluster).has_role(successor, Role::Voter) && is_settled(cluster));
+    cluster.kill(1);
+    assert_eq!(cluster.get(2, "k").as_deref(), Some(&b"meanwhile"[..]));
+}
+
+#[test]
+fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
+    let mut cluster = cluster_of(3);
+    grow(&mut cluster, 4, true);
+    let (dead, learner) = (id(&cluster, 2), id(&cluster, 3));
+    cluster.kill(2);
+    wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
+    assert!(matches!(steps(&cluster)[..], [RepairStep::Dead { .. }]), "{:?}", steps(&cluster));
+    assert!(
+        metadata(&cluster).has_role(dead, Role::Voter)
+            && metadata(&cluster).has_role(learner, Role::Learner)
+    );
+}
+
+#[test]
+fn nothing_is_done_while_half_of_the_members_are_silent() {
+    let mut cluster = cluster_of(8);
+    let before: Vec<_> = metadata(&cluster).keyspaces().shards().cloned().collect();
+    (4..8).for_each(|at| cluster.kill(at));
+    wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
+    // They return one by one, and their earlier silence does not count.
+    for at in 4..8 {
+        cluster.start(at);
+        wait(&mut cluster, REPLACE_AFTER / 6);
+    }
+    wait(&mut cluster, REPLACE_AFTER);
+    assert_eq!(
+        steps(&cluster),
+        [RepairStep::Paused { silent: 4, members: 8 }, RepairStep::Resumed]
+    );
+    assert!(metadata(&cluster).keyspaces().shards().eq(&before));
+}
+
+#[test]
+fn an_offline_member_keeps_its_vote_and_its_shards() {
+    let mut cluster = cluster_of(6);
+    let (node, before) =
+        (id(&cluster, 0), metadata(&cluster).keyspaces().shards().cloned().collect::<Vec<_>>());
+    let offline = |on| plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on }));
+    assert!(matches!(cluster.answer(1, offline(true)), Response::Keyspaces(_)));
+    cluster.kill(0);
+    wait(&mut cluster, (REPLACE_AFTER + REMOVE_AFTER) * 2);
+    assert_eq!(steps(&cluster), []);
+    assert!(metadata(&cluster).keyspaces().shards().eq(&before));
+    assert!(matches!(cluster.answer(1, offline(false)), Response::Keyspaces(_)));
+    cluster.run(|cluster| !metadata(cluster).has(node));
+}
+
+/// The first three nodes share a zone, as if the others had been named later.
+#[test]
+fn votes_and_replicas_spread_when_zones_appear() {
+    let mut cluster = Cluster::started(|name, seed| {
+        let mut options = in_zones(name, seed);
+        if name <= "c" {
+            options.site.zone = "z0".into();
+        }
+        options
+    });
+    assert!(matches!(create(&mut cluster, 0, 6, 3), Response::Keyspaces(_)));
+    grow(&mut cluster, 6, false);
+    cluster.run(|cluster| {
+        let voters = metadata(cluster).with_role(Role::Voter).map(|it| it.id);
+        let mut shards = metadata(cluster).keyspaces().shards();
+        zones(cluster, voters) == 3
+            && shards.all(|it| zones(cluster, it.nodes.iter().copied()) == 3)
+            && is_settled(cluster)
+    });
+    (0..4).for_each(|at| cluster.kill(at));
+    write_everywhere(&mut cluster);
+}
+
+#[test]
+fn the_vote_of_a_removed_member_goes_to_a_standby() {
+    let mut cluster = cluster_of(5);
+    let remove = plain(Body::ChangeMembers(MemberChange::Remove(id(&cluster, 0))));
+    while !matches!(cluster.answer(4, remove.clone()), Response::Members(_)) {}
+    cluster.run(|cluster| cluster.removed == [0] && is_settled(cluster));
+    assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 3);
+}

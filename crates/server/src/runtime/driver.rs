@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::metrics::events::{describe_reason, describe_repair, list};
 use crate::os::clock;
 use crate::peer::PeerConnections;
-use base::{GroupId, RequestId, Time, WatchKey};
+use base::{RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
 use node::event::{Action, Event, Events, Note, Response, WatchEvent};
 use node::job::Job;

@@ -1,8 +1,8 @@
 //! Resolves flags and environment variables into the server configuration.
 
 pub(crate) mod quorums;
-pub(crate) mod scaling;
-mod security;
+mod scaling;
+pub(super) mod security;
 pub(crate) mod settings;
 pub(crate) mod urls;
 pub(crate) mod users;

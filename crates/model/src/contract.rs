@@ -5,7 +5,7 @@
 
 use crate::chunk::SnapshotError;
 use crate::codec::Codec;
-use crate::request::error::BadRequest;
+use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
 use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
@@ -30,8 +30,13 @@ pub trait Operation: Codec + Clone + Debug {
     fn has_large_response(&self, in_parts: bool) -> bool;
 
     /// The shards that it needs, of a keyspace with more than one ([`DataModel::SHARDED`]). A command needs exactly one.
-    fn route(&self, _shards: &Shards) -> Result<Route, BadRequest> {
-        Err(BadRequest::SeveralShards)
+    fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
+        Err(shards.refuse_keyspace())
+    }
+
+    /// Whether its caller may choose the shard. It then sees only the keys of that shard, so it must create none.
+    fn runs_in_any_shard(&self) -> bool {
+        false
     }
 }
 

@@ -23,7 +23,9 @@ pub mod tree;
 
 pub use base::consistency::Consistency;
 pub use request::envelope::{ClientId, Envelope};
-pub use request::error::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
+pub use request::error::{
+    BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome,
+};
 pub use request::key_range::KeyRange;
 pub use request::rights::{Access, Need};
 pub use request::shards::{Route, Shards};

@@ -2,7 +2,7 @@
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
-    NO_TERM, Queues, Response, Served, ShardStatus, Status, WatchEvent,
+    KeyspaceLoad, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;

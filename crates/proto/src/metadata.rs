@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// The metadata key for a call's keyspace. If it is absent, the keyspace is `default`.
+/// The metadata key for a call's keyspace. If it is absent, the keyspace is that of the listener.
 pub const KEYSPACE: &str = "trimaran-keyspace";
 
 /// The metadata key for a write's [`Number`]. A write retried with the same number takes effect once. The response
@@ -21,8 +21,8 @@ pub const AGE: &str = "trimaran-age-ms";
 /// `DeleteRange` or `Txn` that has this key has the token for the next call.
 pub const SESSION: &str = "trimaran-session";
 
-/// The metadata key for the group to snapshot; 0 is the metadata group. If it is absent, the keyspace `default` is
-/// used.
+/// The metadata key that names one shard by its group. A `Range`, `DeleteRange`, `Watch` or `Txn` without puts then
+/// sees only the keys of that shard. A `Snapshot` saves that group in place of `default`; 0 is the metadata group.
 pub const GROUP: &str = "trimaran-group";
 
 /// The metadata key that allows a snapshot of the member's local state if no quorum can confirm that it is complete.

@@ -12,7 +12,7 @@ use model::codec::{Codec, Read};
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
-pub use model::{BadRequest, Envelope, KeyRange, Need, Route, Shards};
+pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards};
 
 per_service! {
     /// A change to a service's state: the content of a log entry.
@@ -85,8 +85,12 @@ impl Operation for Command {
         each!(Command(it) = self => it.has_large_response(in_parts))
     }
 
-    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+    fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
         each!(Command(it) = self => it.route(shards))
+    }
+
+    fn runs_in_any_shard(&self) -> bool {
+        each!(Command(it) = self => it.runs_in_any_shard())
     }
 }
 
@@ -99,8 +103,12 @@ impl Operation for Query {
         each!(Query(it) = self => it.has_large_response(in_parts))
     }
 
-    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+    fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
         each!(Query(it) = self => it.route(shards))
+    }
+
+    fn runs_in_any_shard(&self) -> bool {
+        each!(Query(it) = self => it.runs_in_any_shard())
     }
 }
 

@@ -1,10 +1,13 @@
 //! Every error of the etcd API: its gRPC code and its exact text.
 
 use alloc::borrow::Cow;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use base::consistency::ConsistencyError;
 use base::mutant;
 use etcd::KvError;
-use model::{BadRequest, Forbidden, RequestError, Unavailable, UnknownOutcome};
+use model::{BadRequest, Forbidden, RequestError, SeveralShards, Unavailable, UnknownOutcome};
 
 /// The codes of gRPC, by their numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,17 +93,23 @@ statuses! {
     BAD_NUMBER = InvalidArgument, "trimaran-number is not CLIENT.SEQUENCE";
     /// The keyspace does not exist. Not in etcd.
     KEYSPACE_NOT_FOUND = NotFound, "requested keyspace not found";
-    /// The keys of a request span several shards. Not in etcd.
-    SEVERAL_SHARDS = FailedPrecondition,
-        "keys are in several shards of this keyspace, send one request for each shard";
+    /// A call names a keyspace at the listener of another one. Not in etcd.
+    OTHER_KEYSPACE = InvalidArgument,
+        "this port serves one keyspace, and the call names another one: name none, or connect to a \
+         port of --listen-client-urls";
+    /// The group in the metadata is malformed, or no shard of the keyspace. Not in etcd.
+    SHARD_NOT_FOUND = NotFound,
+        "trimaran-group is no shard of this keyspace, which may have been deleted and created again";
+    /// A call that may create keys names a shard. Not in etcd.
+    SHARD_CHOSEN = InvalidArgument, "a put goes to the shard of its key, send it without trimaran-group";
+    /// A snapshot of a keyspace other than `default`. Not in etcd.
+    SNAPSHOT_OF_SHARDS = FailedPrecondition,
+        "a snapshot has only the keyspace default: to save all shards of this one, run `trimaran \
+         snapshot save` at a port of --listen-client-urls";
     /// The request uses the placeholder revision of a multi-shard response. Not in etcd.
     REVISION_OF_SEVERAL = InvalidArgument,
         "this revision comes from a response of several shards, which share no revision: use \
          the revision of a response about this key alone";
-    /// The queue of a lock or election spans several shards. Not in etcd.
-    SCATTERED = FailedPrecondition,
-        "a lock or election needs all keys below its name in one shard: use a keyspace of one shard, \
-         or one made with --partition /";
     /// The client chose a lease id in a keyspace of several shards. Not in etcd.
     LEASE_ID = InvalidArgument, "this keyspace assigns lease IDs itself, request ID 0";
     /// The member does not hold the shard and cannot forward the request.
@@ -262,7 +271,7 @@ impl Status {
 
 impl From<ConsistencyError> for Status {
     fn from(why: ConsistencyError) -> Self {
-        Self { code: Code::InvalidArgument, text: alloc::format!("trimaran: {why}").into() }
+        Self { code: Code::InvalidArgument, text: format!("trimaran: {why}").into() }
     }
 }
 
@@ -285,6 +294,52 @@ impl Status {
 impl Status {
     const fn new(code: Code, text: &'static str) -> Self {
         Self { code, text: Cow::Borrowed(text) }
+    }
+}
+
+/// The shards and the way out are in the text, because clients show nothing else of an error.
+impl From<SeveralShards> for Status {
+    fn from(shards: SeveralShards) -> Self {
+        let way_out = match shards {
+            SeveralShards::Keys { .. } => {
+                "send one request for each shard, or keep related keys in one shard with `trimaran \
+                 keyspace create --partition`"
+            }
+            SeveralShards::Range(_) => {
+                "narrow the range to one partition, or ask each shard by itself with `trimaran del \
+                 --each-shard`, `trimaran watch --each-shard` or the metadata trimaran-group"
+            }
+            SeveralShards::Keyspace(_) => {
+                "use a keyspace of one shard for this call; shards compact their history by \
+                 themselves, and `trimaran shard ls` shows their state"
+            }
+        };
+        Self::of_shards(shards, way_out)
+    }
+}
+
+impl Status {
+    /// The refusal of a call that needs one order of these shards. Not in etcd.
+    pub(crate) fn of_shards(shards: SeveralShards, way_out: &str) -> Self {
+        let named = match shards {
+            SeveralShards::Keys { count, lowest } => {
+                let lowest = lowest.iter().take(count.into()).map(ToString::to_string);
+                let mut all: Vec<String> = lowest.collect();
+                let last = match usize::from(count) - all.len() {
+                    0 => all.pop().unwrap_or_default(),
+                    more => format!("{more} more"),
+                };
+                format!("{} and {last}", all.join(", "))
+            }
+            SeveralShards::Range(count) | SeveralShards::Keyspace(count) => {
+                format!("0 to {}", count.saturating_sub(1))
+            }
+        };
+        let text = format!(
+            "etcdserver: keys are in several shards of this keyspace (shards {named}), which have no \
+             common order: {way_out}"
+        );
+        Self { code: Code::FailedPrecondition, text: text.into() }
     }
 }
 
@@ -318,11 +373,13 @@ impl From<RequestError> for Status {
                 BadRequest::SessionFromFuture => Self::SESSION_FROM_FUTURE,
                 BadRequest::TooLarge => Self::TOO_LARGE,
                 BadRequest::NoSuchKeyspace => Self::KEYSPACE_NOT_FOUND,
-                BadRequest::SeveralShards => Self::SEVERAL_SHARDS,
+                BadRequest::NoSuchShard => Self::SHARD_NOT_FOUND,
+                BadRequest::ShardChosen => Self::SHARD_CHOSEN,
                 BadRequest::SessionIdChosen => Self::LEASE_ID,
                 BadRequest::BadTransferee => Self::BAD_TRANSFEREE,
                 BadRequest::FixedMembership => Self::NOT_CAPABLE,
             },
+            RequestError::SeveralShards(shards) => shards.into(),
             RequestError::Forbidden(why) => match why {
                 Forbidden::Unauthenticated => Self::USER_EMPTY,
                 Forbidden::Denied => Self::PERMISSION_DENIED,
@@ -357,7 +414,7 @@ mod tests {
     use super::*;
     use base::Revision;
 
-    fn seen(status: impl Into<Status>) -> (u8, alloc::string::String) {
+    fn seen(status: impl Into<Status>) -> (u8, String) {
         let status = status.into();
         (status.code as u8, status.text.into_owned())
     }
@@ -414,11 +471,6 @@ mod tests {
             (RequestError::Bad(BadRequest::TooLarge), 3, "etcdserver: request is too large"),
             (RequestError::Unknown(UnknownOutcome::Stopped), 14, "etcdserver: server stopped"),
             (
-                RequestError::Bad(BadRequest::SeveralShards),
-                9,
-                "etcdserver: keys are in several shards of this keyspace, send one request for each shard",
-            ),
-            (
                 RequestError::Bad(BadRequest::SessionIdChosen),
                 3,
                 "etcdserver: this keyspace assigns lease IDs itself, request ID 0",
@@ -450,6 +502,21 @@ mod tests {
         ];
         for (error, code, text) in table {
             assert_eq!(seen(error), (code, text.into()));
+        }
+    }
+
+    #[test]
+    fn a_refusal_over_shards_names_them_and_a_way_out() {
+        let keys = |count| SeveralShards::Keys { count, lowest: [1, 3, 7, 9] };
+        for (shards, named, way_out) in [
+            (keys(2), "(shards 1 and 3)", "--partition"),
+            (keys(4), "(shards 1, 3, 7 and 9)", "--partition"),
+            (keys(6), "(shards 1, 3, 7, 9 and 2 more)", "--partition"),
+            (SeveralShards::Range(12), "(shards 0 to 11)", "--each-shard"),
+            (SeveralShards::Keyspace(2), "(shards 0 to 1)", "a keyspace of one shard"),
+        ] {
+            let (code, text) = seen(RequestError::from(shards));
+            assert!(code == 9 && text.contains(named) && text.contains(way_out), "{text}");
         }
     }
 

@@ -10,7 +10,7 @@ use etcd::{
     Command, CompareWith, KeyRange, KeyValue, KvError, OpResult, Query, RangeResult, TxnOp,
     TxnResult,
 };
-use model::{BadRequest, RequestError, Unavailable, UnknownOutcome};
+use model::{RequestError, SeveralShards, Unavailable, UnknownOutcome};
 use proto::v3lockpb::LockRequest;
 
 const LEASE: i64 = 0x2a;
@@ -188,8 +188,7 @@ fn refusals_have_etcds_words_and_name_the_way_out() {
     let end = failed(claim.step(Outcome::Response(gone), true));
     assert_eq!(end, (Code::Unknown, "etcdserver: requested lease not found".into()));
     claim.begin();
-    let (code, text) =
-        failed(claim.step(Outcome::Error(RequestError::Bad(BadRequest::SeveralShards)), true));
+    let (code, text) = failed(claim.step(Outcome::Error(SeveralShards::Range(4).into()), true));
     assert!(code == Code::FailedPrecondition && text.contains("--partition /"), "{text}");
 }
 

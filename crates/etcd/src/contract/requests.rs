@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
 use model::session::{ALL_SESSIONS, SessionStatus};
-use model::{Access, BadRequest, Need, Route, Shards};
+use model::{Access, BadRequest, Need, Route, SeveralShards, Shards};
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
@@ -38,13 +38,19 @@ impl Operation for Command {
         }
     }
 
-    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+    fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
         match self {
             Self::LeaseGrant(LeaseGrant { id, .. }) | Self::LeaseRevoke { id } => {
                 Ok(Route::One(shards.of_session(*id)))
             }
             _ => shards.one(&self.ranges()).map(Route::One),
         }
+    }
+
+    fn runs_in_any_shard(&self) -> bool {
+        let mut has_put = false;
+        self.each_put(&mut |_| has_put = true);
+        matches!(self, Self::DeleteRange(_) | Self::Txn(_)) && !has_put
     }
 }
 
@@ -137,12 +143,12 @@ impl Operation for Query {
         }
     }
 
-    fn route(&self, shards: &Shards) -> Result<Route, BadRequest> {
+    fn route(&self, shards: &Shards) -> Result<Route, SeveralShards> {
         match self {
             Self::Range(query) => match shards.of_range(&query.range) {
                 Some(shard) => Ok(Route::One(shard)),
                 None if query.can_be_merged() => Ok(Route::Many((0..shards.count).collect())),
-                None => Err(BadRequest::SeveralShards),
+                None => Err(shards.refuse_range()),
             },
             Self::Txn(txn) => {
                 let mut ranges = Vec::new();
@@ -155,12 +161,16 @@ impl Operation for Query {
                 let others = (0..shards.count).filter(|shard| *shard != home);
                 Ok(Route::Many(core::iter::once(home).chain(others).collect()))
             }
-            Self::Leases => Ok(Route::Many((0..shards.count).collect())),
+            Self::Leases | Self::Alarms => Ok(Route::Many((0..shards.count).collect())),
             // These cannot be merged across shards.
-            Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::Alarms | Self::HashKv(_) => {
-                Err(BadRequest::SeveralShards)
+            Self::LeaseKeys(..) | Self::EndedLeases(_) | Self::HashKv(_) => {
+                Err(shards.refuse_keyspace())
             }
         }
+    }
+
+    fn runs_in_any_shard(&self) -> bool {
+        matches!(self, Self::Range(_) | Self::Txn(_))
     }
 }
 

@@ -58,6 +58,7 @@ impl Merge {
                 keys.extend(more);
             }
             (Some(OpResult::Leases(ids)), Ok(OpResult::Leases(more))) => ids.extend(more),
+            (Some(OpResult::Alarms(alarms)), Ok(OpResult::Alarms(more))) => alarms.extend(more),
             (_, result) => return Some(Response { result, ..response }),
         }
         None

@@ -9,6 +9,8 @@ use base::codec::{Reader, Writer};
 pub enum RequestError {
     /// The request is at fault. Repeating it does not help.
     Bad(BadRequest),
+    /// The request is at fault: it needs one order of several shards, and they have none.
+    SeveralShards(SeveralShards),
     /// The caller may not do this.
     Forbidden(Forbidden),
     /// The cluster cannot do it now. The request is safe to repeat, later or at another node.
@@ -16,6 +18,33 @@ pub enum RequestError {
     /// The request may have taken effect, or still may. Only a read or a numbered write is safe to repeat.
     Unknown(UnknownOutcome),
 }
+
+/// The shards that a refused request would have needed. The shards of a keyspace are numbered from 0 on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SeveralShards {
+    /// Its keys are in different shards.
+    Keys {
+        /// How many shards they are in; at least two.
+        count: u16,
+        /// The lowest numbers of these shards, ascending. Only the first `count` mean something.
+        lowest: [u16; 4],
+    },
+    /// It has a range of keys that may be in any of the keyspace's shards, of which there are so many.
+    Range(u16),
+    /// It concerns the whole keyspace, which has so many shards.
+    Keyspace(u16),
+}
+
+impl From<SeveralShards> for RequestError {
+    fn from(shards: SeveralShards) -> Self {
+        Self::SeveralShards(shards)
+    }
+}
+
+/// The codes of [`SeveralShards`] between nodes.
+const SEVERAL_KEYS: u8 = 128;
+const SEVERAL_RANGE: u8 = 129;
+const SEVERAL_KEYSPACE: u8 = 130;
 
 /// Declares one class of errors. A variant's number is its code between nodes.
 macro_rules! errors {
@@ -50,8 +79,10 @@ errors! {
         BadTransferee = 3,
         /// This cluster does not use majority quorums, so its membership cannot change.
         FixedMembership = 4,
-        /// The keys span several shards, which cannot execute the request atomically.
-        SeveralShards = 5,
+        /// It names a shard that its keyspace does not have.
+        NoSuchShard = 20,
+        /// It names a shard, but its keys or its session decide where it belongs.
+        ShardChosen = 21,
         /// It chooses the id of a session, which in a sharded keyspace the cluster assigns.
         SessionIdChosen = 6,
         /// An earlier request with this sequence number has taken effect, and its response is no longer cached.
@@ -116,9 +147,14 @@ errors! {
 }
 
 impl RequestError {
-    /// Every error.
+    /// Every error, with one example of each kind of [`SeveralShards`].
     pub fn all() -> impl Iterator<Item = Self> {
-        [BadRequest::ALL, Forbidden::ALL, Unavailable::ALL, UnknownOutcome::ALL]
+        const SEVERAL: &[RequestError] = &[
+            RequestError::SeveralShards(SeveralShards::Keys { count: 2, lowest: [3, 7, 0, 0] }),
+            RequestError::SeveralShards(SeveralShards::Range(12)),
+            RequestError::SeveralShards(SeveralShards::Keyspace(12)),
+        ];
+        [BadRequest::ALL, SEVERAL, Forbidden::ALL, Unavailable::ALL, UnknownOutcome::ALL]
             .into_iter()
             .flatten()
             .copied()
@@ -127,6 +163,9 @@ impl RequestError {
     const fn code(self) -> u8 {
         match self {
             Self::Bad(why) => why as u8,
+            Self::SeveralShards(SeveralShards::Keys { .. }) => SEVERAL_KEYS,
+            Self::SeveralShards(SeveralShards::Range(_)) => SEVERAL_RANGE,
+            Self::SeveralShards(SeveralShards::Keyspace(_)) => SEVERAL_KEYSPACE,
             Self::Forbidden(why) => why as u8,
             Self::Unavailable(why) => why as u8,
             Self::Unknown(why) => why as u8,
@@ -137,10 +176,30 @@ impl RequestError {
 impl Codec for RequestError {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u8(self.code());
+        match *self {
+            Self::SeveralShards(SeveralShards::Keys { count, lowest }) => {
+                [count].into_iter().chain(lowest).for_each(|number| out.put_u16(number));
+            }
+            Self::SeveralShards(SeveralShards::Range(count) | SeveralShards::Keyspace(count)) => {
+                out.put_u16(count);
+            }
+            _ => {}
+        }
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        let code = reader.u8()?;
-        Self::all().find(|it| it.code() == code).map_or_else(|| invalid("error code", code), Ok)
+        Ok(match reader.u8()? {
+            SEVERAL_KEYS => {
+                let count = reader.u16()?;
+                let lowest = [reader.u16()?, reader.u16()?, reader.u16()?, reader.u16()?];
+                SeveralShards::Keys { count, lowest }.into()
+            }
+            SEVERAL_RANGE => SeveralShards::Range(reader.u16()?).into(),
+            SEVERAL_KEYSPACE => SeveralShards::Keyspace(reader.u16()?).into(),
+            code => match Self::all().find(|it| it.code() == code) {
+                Some(why) => why,
+                None => return invalid("error code", code),
+            },
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! Finds the shards of keys and sessions.
 
-use super::error::BadRequest;
+use super::error::SeveralShards;
 use super::key_range::KeyRange;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use cluster::partition::{Partition, shard};
 
@@ -31,10 +32,31 @@ impl Shards {
     }
 
     /// The one shard that holds all these ranges.
-    pub fn one(&self, ranges: &[KeyRange]) -> Result<usize, BadRequest> {
+    pub fn one(&self, ranges: &[KeyRange]) -> Result<usize, SeveralShards> {
         let mut shards = ranges.iter().map(|range| self.of_range(range));
-        let first = shards.next().flatten();
-        first.filter(|_| shards.all(|shard| shard == first)).ok_or(BadRequest::SeveralShards)
+        let first = shards.next().ok_or(self.refuse_keyspace())?;
+        first.filter(|_| shards.all(|shard| shard == first)).ok_or_else(|| self.refuse(ranges))
+    }
+
+    /// Why a request for these ranges, which no single shard holds, is refused.
+    fn refuse(&self, ranges: &[KeyRange]) -> SeveralShards {
+        let all: Option<BTreeSet<usize>> = ranges.iter().map(|it| self.of_range(it)).collect();
+        let Some(all) = all else { return self.refuse_range() };
+        let mut numbers = all.iter().copied().map(small);
+        let lowest = core::array::from_fn(|_| numbers.next().unwrap_or_default());
+        SeveralShards::Keys { count: small(all.len()), lowest }
+    }
+
+    /// The refusal of a range whose keys may be in any shard.
+    #[must_use]
+    pub fn refuse_range(&self) -> SeveralShards {
+        SeveralShards::Range(small(self.count))
+    }
+
+    /// The refusal of a request that concerns the whole keyspace.
+    #[must_use]
+    pub fn refuse_keyspace(&self) -> SeveralShards {
+        SeveralShards::Keyspace(small(self.count))
     }
 
     /// The shard that has all keys of a range, if one has.
@@ -47,4 +69,9 @@ impl Shards {
         };
         Some(shard(part, self.count))
     }
+}
+
+/// A count or number of shards, of which a cluster has a few thousand at most.
+fn small(number: usize) -> u16 {
+    u16::try_from(number).unwrap_or(u16::MAX)
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod factory;
 pub(crate) mod groups;
+mod load;
 
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
@@ -11,6 +12,7 @@ use crate::disk::stall::Stall;
 use crate::event::{Action, Halt, Note, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
+use crate::host::load::LoadMeter;
 use crate::peer::addresses;
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
@@ -55,6 +57,7 @@ pub(crate) struct ReplicaHost {
     pub(crate) round_trips: RoundTrips,
     pub(crate) outgoing: Outgoing,
     pub(crate) requests: Requests,
+    pub(crate) meter: LoadMeter,
     pub(crate) votes: VoteProgress,
     pub(crate) prng: Prng,
     /// Set when the lane must stop.
@@ -86,6 +89,7 @@ impl ReplicaHost {
             round_trips: RoundTrips::new(prng.next()),
             outgoing: Outgoing::default(),
             requests: Requests::new(request_timeout),
+            meter: LoadMeter::default(),
             votes: VoteProgress::default(),
             prng,
             halt: None,

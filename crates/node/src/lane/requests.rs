@@ -2,7 +2,7 @@
 //! node or the lane itself has made it.
 
 use super::{Lane, diverged};
-use crate::event::{Action, NO_TERM, Response, Served, WatchEvent, WatchOpen};
+use crate::event::{Action, Load, NO_TERM, Response, Served, WatchEvent, WatchOpen};
 use crate::pipeline::authorizer::users_are_trusted;
 use crate::pipeline::execute;
 use crate::pipeline::execute::ExecuteResult;
@@ -63,6 +63,9 @@ impl Lane {
         // The rest of the request is still needed, so a body without data takes the place of the real one.
         let body = core::mem::replace(&mut request.body, Body::Status);
         let admitted = (id, &*request);
+        if matches!(body, Body::Read(StateQuery::Service(_))) {
+            host.count(now, request, Load { reads: 1, ..Load::default() });
+        }
         match body {
             Body::Write(command) => execute::write(host, now, admitted, command, out),
             Body::Fence(auth_revision) => execute::fence(host, now, admitted, auth_revision, out),
@@ -81,6 +84,7 @@ impl Lane {
                 )
             }
             Body::Shards => Ok(Some(execute::shards(host, now))),
+            Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
             Body::MoveLeader(to) => execute::move_leader(host, now, admitted, to, out),
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, admitted, change, out)

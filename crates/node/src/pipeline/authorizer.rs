@@ -351,6 +351,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         // Operators need these to find out why a node has no leader. They hold no keys and no users.
         Body::Status
         | Body::Shards
+        | Body::Load
         | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
         // It takes effect without a log entry, so nothing checks it again.
         Body::MoveLeader(_)

@@ -1,6 +1,6 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::event::{Action, NO_TERM, Queues, Response, ShardStatus, Status};
+use crate::event::{Action, Load, NO_TERM, Queues, Response, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
@@ -33,6 +33,7 @@ pub(crate) fn write(
 ) -> ExecuteResult {
     let (group, numbered) = (GroupId(request.keyspace.0), request.sequence.is_some());
     command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
+    let mut admitted_bytes = None;
     let started = host.with_replica(now, out, group, |replica, turn| {
         if replica.machine().kind() != Some(command.service()) {
             return Err(BadRequest::NoSuchKeyspace.into());
@@ -52,12 +53,16 @@ pub(crate) fn write(
         }
         check_disk_space(turn, replica, &body, command.needs_no_space())?;
         turn.requests.admit(now, (id, request), group, body.len() + command.copied_bytes())?;
+        admitted_bytes = Some(body.len() as u64);
         if command.waits_for_sweep() {
             replica.writes.wait_for_sweep(id);
         }
         replica.write(turn, WriteOrigin::Client(id), body);
         Ok(None)
     });
+    if let Some(written_bytes) = admitted_bytes {
+        host.count(now, request, Load { reads: 0, writes: 1, written_bytes });
+    }
     started.unwrap_or(Err(RequestError::Bad(BadRequest::NoSuchKeyspace)))
 }
 
@@ -309,6 +314,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             full: host.space.full_of(host.own.me, members),
             weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
             quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
+            load: host.meter.per_second(now, group),
         }
     };
     Response::Shards(

@@ -28,6 +28,8 @@ pub struct Request {
     pub caller: Caller,
     /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
+    /// The shard of that keyspace to which the caller restricts the request; `None` leaves the choice to its keys.
+    pub shard: Option<GroupId>,
     /// The consistency levels that a read accepts.
     pub consistency: Consistency,
     /// What the caller's session has seen; `None` is a new session.
@@ -73,6 +75,8 @@ pub enum Body {
     Status,
     /// List the shards that this node holds, from local state.
     Shards,
+    /// Report what this node has served of each keyspace, from local state.
+    Load,
 }
 
 /// What can be read from the state machine of a group.
@@ -131,6 +135,8 @@ pub struct WatchOpen {
     pub caller: Caller,
     /// The keyspace.
     pub keyspace: KeyspaceId,
+    /// The shard of that keyspace to which the caller restricts the watch; `None` leaves the choice to its keys.
+    pub shard: Option<GroupId>,
     /// Which changes.
     pub filter: Filter,
     /// The start revision; `None` starts at the next one.
@@ -152,6 +158,7 @@ impl Request {
             },
             caller,
             keyspace,
+            shard: None,
             consistency: Consistency::LINEARIZABLE,
             session: None,
             sequence: None,
@@ -201,7 +208,9 @@ impl Request {
     pub(crate) fn group(&self) -> GroupId {
         match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
-            (None, Body::Status | Body::Shards | Body::MoveLeader(_)) => GroupId::DEFAULT,
+            (None, Body::Status | Body::Shards | Body::Load | Body::MoveLeader(_)) => {
+                GroupId::DEFAULT
+            }
             (None, _) => GroupId::METADATA,
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 use base::consistency::{Freshness, Positions};
 use base::{GroupId, Index, NodeId, Revision, WatchKey};
@@ -70,6 +71,8 @@ pub enum Response {
     KeyspaceUnchanged(KeyspaceError),
     /// The shards that this node holds.
     Shards(Vec<ShardStatus>),
+    /// What this node has served of each keyspace, `default` first.
+    Load(Vec<KeyspaceLoad>),
     /// The drained members, in the order of their ids.
     Drained(Vec<NodeId>),
     /// The result of a change or query of users and roles.
@@ -174,6 +177,45 @@ pub struct ShardStatus {
     pub weights: Vec<(NodeId, u32)>,
     /// The total weight that elects a leader, and the one that commits a write.
     pub quorums: (u32, u32),
+    /// What this replica has lately served, per second.
+    pub load: Load,
+}
+
+/// Requests of clients, in total or per second. Each counts at the one replica that executes it, which need not lead.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Load {
+    /// Reads, with the renewals of sessions. A read of several shards counts in each.
+    pub reads: u64,
+    /// Writes that were admitted.
+    pub writes: u64,
+    /// The size of these writes in the log.
+    pub written_bytes: u64,
+}
+
+impl Load {
+    /// Combines each number with the same one of `other`.
+    pub(crate) fn combine(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
+        Self {
+            reads: combine(self.reads, other.reads),
+            writes: combine(self.writes, other.writes),
+            written_bytes: combine(self.written_bytes, other.written_bytes),
+        }
+    }
+}
+
+/// A node's part of one keyspace. The parts of all nodes add up to the whole.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct KeyspaceLoad {
+    /// The name of the keyspace.
+    pub name: String,
+    /// What this node has served since its start, also in shards that it no longer holds.
+    pub total: Load,
+    /// The keys of the shards that this node leads.
+    pub keys: u64,
+    /// Bytes that the states of these shards hold.
+    pub bytes: u64,
+    /// The shards that this node has lately served: the number of each, and its requests per second.
+    pub active: Vec<(usize, u64)>,
 }
 
 /// The lengths of a lane's queues.

@@ -147,6 +147,7 @@ fn watch(cluster: &mut Cluster, at: usize, from: u64) -> Vec<u64> {
     let open = WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range: KeyRange::One(Bytes::from_static(b"k")),
             no_put: false,

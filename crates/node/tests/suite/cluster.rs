@@ -110,6 +110,7 @@ fn a_watch_tells_the_past_then_the_present_and_never_more_than_there_is_room_for
     let open = WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range: KeyRange::One(Bytes::from_static(b"k")),
             no_put: false,

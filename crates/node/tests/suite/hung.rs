@@ -55,6 +55,7 @@ fn a_follower_whose_disk_hangs_serves_reads_and_watches() {
     let open = WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range: KeyRange::One("a".into()),
             no_put: false,

@@ -6,6 +6,7 @@ use crate::harness::pair;
 use crate::harness::plain;
 use base::{KeyspaceId, WatchKey};
 use bytes::Bytes;
+use cluster::partition::shard;
 use cluster::plan::PlanError;
 use consensus::kind::ProtocolKind;
 use etcd::{
@@ -18,7 +19,7 @@ use metadata::bootstrap::MemberSpec;
 use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
-use model::BadRequest;
+use model::{BadRequest, SeveralShards};
 use node::event::{
     Body, Caller, Consistency, Event, Filter, MemberChange, Request, RequestError, Response,
     ServiceResponse, StateQuery, WatchEvent, WatchOpen,
@@ -149,6 +150,7 @@ fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
     let open = |name| WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KeyspaceId::named(name),
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range: KeyRange::From("a".into()),
             no_put: false,
@@ -324,7 +326,7 @@ fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
         assert!(is_done(&cluster.answer(at, put(&keys[0]))));
         assert!(is_done(&cluster.answer(at, put("customer-0/city"))));
         let answer = cluster.answer(at, write(delete(KeyRange::From("customer-".into()))));
-        assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::SeveralShards)));
+        assert_eq!(answer, Response::Error(SeveralShards::Range(12).into()));
         // All keys of one customer are in one shard.
         let answer = cluster.answer(at, write(delete(of("customer-0/", "customer-00"))));
         let Response::Service(ServiceResponse::Etcd(etcd::Response {
@@ -352,7 +354,9 @@ fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
         };
         assert!(is_done(&cluster.answer(at, ops(["customer-1/a", "customer-1/b"]))));
         let answer = cluster.answer(at, ops(["customer-1/a", "customer-2/a"]));
-        assert_eq!(answer, Response::Error(RequestError::Bad(BadRequest::SeveralShards)));
+        let [one, two] = [b"customer-1/", b"customer-2/"].map(|it| shard(it, 12) as u16);
+        let shards = SeveralShards::Keys { count: 2, lowest: [one.min(two), one.max(two), 0, 0] };
+        assert_eq!(answer, Response::Error(shards.into()));
     }
 }
 

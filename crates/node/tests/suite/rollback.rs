@@ -341,6 +341,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
         let open = WatchOpen {
             caller: Caller::Anonymous,
             keyspace: KEYSPACE,
+            shard: None,
             filter,
             from: None,
             credit: 1,

@@ -60,6 +60,7 @@ fn a_counter_is_replicated_and_watched() {
     let open = WatchOpen {
         caller,
         keyspace,
+        shard: None,
         filter: Filter::Counter(service::counter::WatchFilter),
         from,
         credit: 9,

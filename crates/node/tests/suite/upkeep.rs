@@ -32,6 +32,7 @@ fn open(from: Option<u64>) -> WatchOpen {
     WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range: KeyRange::One(Bytes::from_static(b"k")),
             no_put: false,

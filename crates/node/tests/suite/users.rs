@@ -179,7 +179,7 @@ fn watch(cluster: &mut Cluster, at: usize, key: u64, caller: &Caller) {
     let range = KeyRange::One(Bytes::from_static(b"a1"));
     let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
     let (caller, keyspace, filter) = (caller.clone(), KEYSPACE, Filter::Etcd(filter));
-    let open = WatchOpen { caller, keyspace, filter, from: None, credit: 9 };
+    let open = WatchOpen { caller, keyspace, shard: None, filter, from: None, credit: 9 };
     cluster.step(at, Event::Watch { key: WatchKey(key), open });
 }
 

@@ -17,6 +17,7 @@ fn open(range: KeyRange, from: Option<u64>, credit: u32) -> WatchOpen {
     WatchOpen {
         caller: Caller::Anonymous,
         keyspace: KEYSPACE,
+        shard: None,
         filter: Filter::Etcd(WatchFilter {
             range,
             no_put: false,

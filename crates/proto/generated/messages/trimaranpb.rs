@@ -97,6 +97,9 @@ pub struct KeyspacesResponse {
     pub drained: ::prost::alloc::vec::Vec<u64>,
     #[prost(message, optional, tag = "4")]
     pub open_ports: ::core::option::Option<OpenPorts>,
+    /// The keyspace that this call is about, by its metadata or its listener; empty if it does not exist.
+    #[prost(string, tag = "10")]
+    pub current: ::prost::alloc::string::String,
 }
 /// How the responding member listens beyond loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -180,6 +183,20 @@ pub struct Held {
     /// Absent if majorities of equal votes decide.
     #[prost(message, optional, tag = "14")]
     pub quorums: ::core::option::Option<Quorums>,
+    /// What this replica has served per second in the last 5 to 10 s. Each request counts at one replica.
+    #[prost(message, optional, tag = "15")]
+    pub load: ::core::option::Option<Load>,
+}
+/// Requests of clients to one shard.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    #[prost(uint64, tag = "1")]
+    pub reads: u64,
+    #[prost(uint64, tag = "2")]
+    pub writes: u64,
+    /// The size of the writes in the log.
+    #[prost(uint64, tag = "3")]
+    pub written_bytes: u64,
 }
 /// The quorums of a Multi-Paxos group that was created with `--quorums` or `--votes`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

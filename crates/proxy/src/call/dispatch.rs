@@ -8,7 +8,7 @@ use crate::grpc::output::Output;
 use crate::grpc::peek::{self, Access};
 use crate::upstream::cluster::Placement;
 use crate::upstream::exchange::Reply;
-use crate::upstream::head::HAS_LEADER;
+use crate::upstream::head::{HAS_LEADER, KEYSPACE};
 use crate::upstream::retry::{Plan, Repeat};
 use crate::watch;
 use client::balance::PROXIED;
@@ -91,6 +91,16 @@ async fn forward(
     let method = method(path.path()).ok_or_else(|| Status::unimplemented("unknown method"))?;
     if WITHOUT_TOKEN.iter().any(|start| path.path().starts_with(start)) {
         client.has_left_session.store(true, Relaxed);
+    }
+    // A client that took the members for its endpoints would go on in `default` without noticing.
+    if path.path().ends_with("/MemberList")
+        && client.shared.keyspace.as_ref().is_some_and(|name| name != "default")
+        && !parts.headers.contains_key(KEYSPACE)
+    {
+        return Err(Status::failed_precondition(
+            "trimaran proxy: the members' addresses do not lead to this proxy's keyspace; turn off the \
+             synchronization of endpoints, or ask a member for the list",
+        ));
     }
     let mut head = client.head(path, parts.headers)?;
     // A member that is cut off from the others still answers the proxy. It must end what would wait there in silence.

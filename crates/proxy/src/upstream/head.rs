@@ -10,14 +10,15 @@ use std::sync::Arc;
 
 pub(crate) const KEYSPACE: HeaderName = HeaderName::from_static(proto::metadata::KEYSPACE);
 pub(crate) const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+const GROUP: HeaderName = HeaderName::from_static(proto::metadata::GROUP);
 const TOKEN: HeaderName = HeaderName::from_static("token");
 
 /// etcd ignores the certificate of a call that has this key, as a Trimaran server does for [`VIA`].
 pub(crate) const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
-/// The keys that decide who calls, and about which keyspace.
-const CALLER_KEYS: [HeaderName; 4] =
-    [TOKEN, AUTHORIZATION, HeaderName::from_static(CALLER_NAME), KEYSPACE];
+/// The keys that decide who calls, and about which keyspace and shard.
+const CALLER_KEYS: [HeaderName; 5] =
+    [TOKEN, AUTHORIZATION, HeaderName::from_static(CALLER_NAME), KEYSPACE, GROUP];
 
 /// A call without its messages.
 #[derive(Clone, Debug)]
@@ -28,9 +29,9 @@ pub(crate) struct Head {
     pub(crate) account: Arc<Account>,
 }
 
-/// The credentials and keyspace of a call. Calls with equal ones have the same rights.
+/// The credentials, keyspace and shard of a call. Calls with equal ones have the same rights, and see the same keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Caller([Option<HeaderValue>; 4]);
+pub(crate) struct Caller([Option<HeaderValue>; 5]);
 
 impl Head {
     pub(crate) fn caller(&self) -> Caller {

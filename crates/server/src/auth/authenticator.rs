@@ -147,7 +147,7 @@ impl Authenticator {
     ) -> Result<Call, Status> {
         let caller =
             self.caller_at(Moment::now, headers, origin.caller_name(headers).as_deref())?;
-        Ok(Call::new(caller, origin, headers))
+        Call::new(caller, origin, headers)
     }
 
     fn caller_at(

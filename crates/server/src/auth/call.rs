@@ -6,10 +6,10 @@ use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::KvRequest;
 use base::consistency::Positions;
-use base::{KeyspaceId, Revision};
+use base::{GroupId, KeyspaceId, Revision};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use node::event::{Body, Caller, Consistency, Filter, Request, StateQuery, WatchOpen};
-use proto::metadata::{KEYSPACE, NUMBER, Number};
+use proto::metadata::{GROUP, KEYSPACE, NUMBER, Number};
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ pub(crate) struct Call {
     caller: Caller,
     /// The one that the call names, or else that of its listener. The lane checks that it exists.
     pub(crate) keyspace: KeyspaceId,
+    /// The shard of that keyspace to which the call is restricted.
+    shard: Option<GroupId>,
     /// When the caller stops waiting.
     pub(crate) deadline: Option<Instant>,
     /// The source address and the listener's keyspace; `None` for the node's own calls.
@@ -34,17 +36,25 @@ pub(crate) struct Call {
 pub(crate) struct Authenticated<T>(T);
 
 impl Call {
-    /// A call of the caller that the authenticator has found.
-    pub(super) fn new(caller: Caller, origin: &Origin, headers: &HeaderMap) -> Self {
+    /// A call of the caller that the authenticator has found. The listener of a keyspace serves no other one.
+    pub(super) fn new(
+        caller: Caller,
+        origin: &Origin,
+        headers: &HeaderMap,
+    ) -> Result<Self, Status> {
         let name = headers.get(KEYSPACE).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let keyspace = name.map_or(origin.keyspace, |name| KeyspaceId::named(&name));
+        if keyspace != origin.keyspace && origin.keyspace != KeyspaceId::DEFAULT {
+            return Err(Status::OTHER_KEYSPACE);
+        }
         let origin = Some((origin.caller_address(headers), origin.keyspace));
-        Self { caller, keyspace, deadline: None, origin, number: None }
+        Ok(Self { caller, keyspace, shard: None, deadline: None, origin, number: None })
     }
 
     /// A call of the node itself, which has every right.
     pub(super) const fn of_node(keyspace: KeyspaceId) -> Self {
-        Self { caller: Caller::Node, keyspace, deadline: None, origin: None, number: None }
+        let caller = Caller::Node;
+        Self { caller, keyspace, shard: None, deadline: None, origin: None, number: None }
     }
 
     pub(crate) const fn caller(&self) -> &Caller {
@@ -60,9 +70,16 @@ impl Call {
         Self { keyspace, ..self.clone() }
     }
 
-    /// The same call about the keyspace of its listener.
-    pub(crate) fn about_listener(&self) -> Self {
-        self.about(self.origin.map_or(self.keyspace, |(_, keyspace)| keyspace))
+    /// The keyspace of its listener.
+    pub(crate) fn listener(&self) -> KeyspaceId {
+        self.origin.map_or(self.keyspace, |(_, keyspace)| keyspace)
+    }
+
+    /// Reads the shard that a call on keys or a watch stream names.
+    pub(crate) fn in_shard(self, headers: &HeaderMap) -> Result<Self, Status> {
+        let read = |text: &HeaderValue| text.to_str().ok()?.parse().ok().map(GroupId);
+        let shard = headers.get(GROUP).map(|text| read(text).ok_or(Status::SHARD_NOT_FOUND));
+        Ok(Self { shard: shard.transpose()?, ..self })
     }
 
     /// Replaces the deadline.
@@ -89,6 +106,7 @@ impl Call {
         let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
         Authenticated(Request {
+            shard: self.shard,
             sequence,
             wall_ms: clock::wall_ms(),
             from: self.address(),
@@ -120,8 +138,8 @@ impl Call {
         from: Option<Revision>,
         credit: u32,
     ) -> Authenticated<WatchOpen> {
-        let (caller, keyspace) = (self.caller.clone(), self.keyspace);
-        Authenticated(WatchOpen { caller, keyspace, filter, from, credit })
+        let (caller, keyspace, shard) = (self.caller.clone(), self.keyspace, self.shard);
+        Authenticated(WatchOpen { caller, keyspace, shard, filter, from, credit })
     }
 
     /// The header of a response without its own revision. Only the revision of `default` is cached, so other
@@ -174,14 +192,19 @@ mod tests {
 
     #[test]
     fn a_call_names_its_keyspace_or_means_that_of_its_listener() {
-        let origin = Origin::plain([127, 0, 0, 1].into(), KeyspaceId::named("orders"));
-        let of = |name: Option<&'static str>| {
+        let orders = KeyspaceId::named("orders");
+        let of = |listener, name: Option<&'static str>| {
+            let origin = Origin::plain([127, 0, 0, 1].into(), listener);
             let header =
                 name.map(|it| (HeaderName::from_static(KEYSPACE), HeaderValue::from_static(it)));
-            Call::new(Caller::Anonymous, &origin, &HeaderMap::from_iter(header)).keyspace
+            Call::new(Caller::Anonymous, &origin, &HeaderMap::from_iter(header))
+                .map(|call| call.keyspace)
         };
-        assert_eq!(of(None), origin.keyspace);
-        assert_eq!(of(Some("default")), KeyspaceId::DEFAULT);
-        assert_ne!(of(Some("")), KeyspaceId::DEFAULT, "no keyspace has an empty name");
+        assert_eq!(of(orders, None), Ok(orders));
+        assert_eq!(of(orders, Some("orders")), Ok(orders));
+        assert_eq!(of(orders, Some("default")), Err(Status::OTHER_KEYSPACE));
+        assert_eq!(of(KeyspaceId::DEFAULT, Some("orders")), Ok(orders));
+        let unnamed = of(KeyspaceId::DEFAULT, Some(""));
+        assert_ne!(unnamed, Ok(KeyspaceId::DEFAULT), "no keyspace has an empty name");
     }
 }

@@ -73,6 +73,8 @@ pub(crate) struct Dispatcher {
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
     open_ports: OpenPorts,
+    /// [`ServerConfig::published_urls`].
+    pub(crate) published_urls: Arc<[String]>,
 }
 
 /// Requests that are submitted together, so that the lane wakes once.
@@ -111,6 +113,7 @@ impl Dispatcher {
             logins: Arc::new(logins),
             audit: audit.transpose()?.map(Arc::new),
             open_ports: config.open_ports(),
+            published_urls: config.published_urls().into(),
             inbox,
             node_view,
             metrics,

@@ -1,12 +1,12 @@
 //! The questions that health checks and metrics ask as the node, because their callers have no user. No response
-//! contains a key, a value or a name.
+//! contains a key, a value or the name of a user.
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
 use base::KeyspaceId;
-use node::event::Status;
+use node::event::{Body, KeyspaceLoad, Response, Status};
 use proto::etcdserverpb::RangeRequest;
 
 /// The probes of one listener.
@@ -25,6 +25,15 @@ impl Probe {
     /// The status of this node's replica of the keyspace.
     pub(crate) async fn status(&self) -> Result<Status, String> {
         self.status_of(self.keyspace).await
+    }
+
+    /// What this node has served of each keyspace; nothing if it cannot tell.
+    pub(crate) async fn load(&self) -> Vec<KeyspaceLoad> {
+        let request = Call::of_node(KeyspaceId::DEFAULT).request(Body::Load);
+        match self.dispatcher.request(request).await {
+            Ok((Response::Load(all), _)) => all,
+            _ => Vec::new(),
+        }
     }
 
     async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {

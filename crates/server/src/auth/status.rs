@@ -20,6 +20,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Joined { .. }
         | Response::Keyspaces(_)
         | Response::Shards(_)
+        | Response::Load(_)
         | Response::Drained(_)
         | Response::Status(_)
         | Response::Snapshot(_)

@@ -3,10 +3,11 @@
 pub(crate) mod bounds;
 
 use crate::error::ServerError;
-pub use base::limits::VOTERS_MAX;
+pub use base::limits::{URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
 pub use metadata::bootstrap::QuorumSpec;
+pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;
 pub use node::event::Member;
 pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
@@ -42,6 +43,8 @@ pub struct ServerConfig {
     pub peer_names: PeerNames,
     /// The URLs advertised to clients.
     pub advertise_client_urls: Vec<String>,
+    /// The URLs advertised to the clients of keyspace listeners, each after the name of its keyspace.
+    pub advertise_keyspace_urls: Vec<(String, String)>,
     /// The URLs advertised to other nodes.
     pub initial_advertise_peer_urls: Vec<String>,
     /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
@@ -134,7 +137,8 @@ pub struct Listen {
     pub address: SocketAddr,
     /// Whether TLS is required.
     pub secure: bool,
-    /// The keyspace of calls that name none. Readiness and `Status` describe it. Peer listeners ignore it.
+    /// The keyspace of calls that name none; unless it is `default`, they may name no other. Readiness and `Status`
+    /// describe it. Peer listeners ignore it.
     pub keyspace: KeyspaceId,
 }
 
@@ -211,7 +215,25 @@ const REPLACE_AFTER: Duration = Duration::from_secs(600);
 /// A removed member cannot return with its data. A machine that is being repaired should have a day for that.
 const REMOVE_AFTER: Duration = Duration::from_secs(24 * 3600);
 
+/// Those of a member's [published URLs](ServerConfig::published_urls) that lead to listeners of `keyspace`.
+pub(crate) fn urls_of(keyspace: KeyspaceId, published: &[String]) -> Vec<String> {
+    let url = |text: &String| {
+        let named = text.split_once('=').filter(|(name, _)| is_keyspace_name(name));
+        let (name, url) = named.unwrap_or(("default", text));
+        (KeyspaceId::named(name) == keyspace).then(|| url.to_owned())
+    };
+    published.iter().filter_map(url).collect()
+}
+
 impl ServerConfig {
+    /// What this node tells the cluster of its client listeners: the client URLs, then `NAME=URL` for each listener of
+    /// a keyspace. The cluster takes at most [`URLS_MAX`], of [`URL_BYTES_MAX`] each.
+    #[must_use]
+    pub fn published_urls(&self) -> Vec<String> {
+        let named = self.advertise_keyspace_urls.iter().map(|(name, url)| format!("{name}={url}"));
+        self.advertise_client_urls.iter().cloned().chain(named).collect()
+    }
+
     /// How this node listens beyond loopback.
     pub(crate) fn open_ports(&self) -> OpenPorts {
         let is_remote = |listen: &&Listen| !listen.address.ip().is_loopback();
@@ -256,6 +278,7 @@ impl ServerConfig {
             peer_tls: None,
             peer_names: PeerNames::default(),
             advertise_client_urls: Vec::new(),
+            advertise_keyspace_urls: Vec::new(),
             initial_advertise_peer_urls: Vec::new(),
             initial_cluster: Vec::new(),
             joining: None,

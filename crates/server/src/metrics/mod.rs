@@ -9,7 +9,7 @@ mod scrape;
 use crate::config::ServerConfig;
 use crate::os::process::{DiskSampler, process};
 use base::NodeId;
-use node::event::Status;
+use node::event::{KeyspaceLoad, Status};
 use prometheus_client::encoding::{EncodeLabelSet, text};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -133,11 +133,17 @@ impl Metrics {
     }
 
     /// Renders all metrics in the Prometheus text format.
-    pub(crate) async fn text(&self, status: &Status, waits: InboxDepth) -> String {
+    pub(crate) async fn text(
+        &self,
+        status: &Status,
+        load: &[KeyspaceLoad],
+        waits: InboxDepth,
+    ) -> String {
         let disk = self.disk.sample().await;
         let mut scrape = Scrape::default();
         scrape.add_status(self.me, status, self.keep_history);
         scrape.add_queues(&status.queues, waits);
+        scrape.add_load(load);
         scrape.add_process(process(), disk);
         scrape.add_certificates(&self.certificates);
         let mut text = String::new();

@@ -5,13 +5,18 @@ use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use crate::os::process::{DiskUsage, ProcessStats};
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
-use node::event::{Class, Queues, Status};
+use node::event::{Class, KeyspaceLoad, Queues, Status};
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::Security;
+
+/// How many of the busiest shards have a series of their own.
+const HOT_SHARDS_MAX: usize = 10;
 
 /// The gauges of one scrape.
 #[derive(Debug, Default)]
@@ -111,6 +116,35 @@ impl Scrape {
         self.labelled("trimaran_inbox_frame_bytes", "Peer frames that wait for the lane", frames);
     }
 
+    /// A few series for each keyspace, and one for each of the busiest shards.
+    pub(super) fn add_load(&mut self, keyspaces: &[KeyspaceLoad]) {
+        let [reads, writes, written]: [Family<KeyspaceLabels, Counter>; 3] = Default::default();
+        let [keys, bytes, hot]: [Family<KeyspaceLabels, Gauge>; 3] = Default::default();
+        let mut active = Vec::new();
+        for load in keyspaces {
+            let labels = vec![("keyspace", load.name.clone())];
+            reads.get_or_create(&labels).inc_by(load.total.reads);
+            writes.get_or_create(&labels).inc_by(load.total.writes);
+            written.get_or_create(&labels).inc_by(load.total.written_bytes);
+            keys.get_or_create(&labels).set(load.keys.cast_signed());
+            bytes.get_or_create(&labels).set(load.bytes.cast_signed());
+            active.extend(
+                load.active.iter().map(|(shard, rate)| (Reverse(*rate), &load.name, shard)),
+            );
+        }
+        active.sort_unstable();
+        for (Reverse(rate), name, shard) in active.into_iter().take(HOT_SHARDS_MAX) {
+            let labels = vec![("keyspace", name.clone()), ("shard", shard.to_string())];
+            hot.get_or_create(&labels).set(rate.cast_signed());
+        }
+        self.0.register("trimaran_keyspace_reads", "Reads that this member has served", reads);
+        self.0.register("trimaran_keyspace_writes", "Writes that it has served", writes);
+        self.0.register("trimaran_keyspace_written_bytes", "Their size in the log", written);
+        self.0.register("trimaran_keyspace_keys", "Keys of the shards that it leads", keys);
+        self.0.register("trimaran_keyspace_bytes", "Bytes of those shards", bytes);
+        self.0.register("trimaran_hot_shard_requests_per_second", "Its busiest shards", hot);
+    }
+
     fn numbers<const N: usize>(&mut self, gauges: [(&str, &str, u64); N]) {
         for (name, help, value) in gauges {
             self.0.register(name, help, ConstGauge::new(value));
@@ -132,3 +166,4 @@ impl Scrape {
 }
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
+type KeyspaceLabels = Vec<(&'static str, String)>;

@@ -295,7 +295,7 @@ fn boot_options(config: &ServerConfig) -> BootOptions {
         protocol: config.protocol,
         quorums: config.quorums.clone(),
         joining: config.joining.clone(),
-        client_urls: config.advertise_client_urls.clone(),
+        client_urls: config.published_urls(),
         timing: Timing { heartbeat: config.heartbeat, election: config.election },
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,

@@ -8,7 +8,7 @@ use proto::etcdserverpb as wire;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request::RequestPut;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::metadata::KEYSPACE;
+use proto::metadata::{GROUP, KEYSPACE};
 use proto::trimaranpb::CreateKeyspaceRequest;
 use tokio_stream::Stream;
 use tonic::codec::CompressionEncoding;
@@ -153,4 +153,37 @@ fn who_watches_a_keyspace_that_is_not_there_hears_so() {
     });
     assert!(told.created && told.canceled, "{told:?}");
     assert_eq!(told.cancel_reason, "etcdserver: requested keyspace not found");
+}
+
+/// A key in a shard to which it does not hash could never be found again.
+#[test]
+fn a_call_that_names_a_shard_creates_no_key_and_reaches_no_other_keyspace() {
+    let world = world("named-shard", "orders", 2);
+    let mut kv = world.kv(0);
+    fn in_shard<T>(keyspace: &'static str, group: &'static str, message: T) -> Request<T> {
+        let mut request = about(keyspace, message);
+        request.metadata_mut().insert(GROUP, MetadataValue::from_static(group));
+        request
+    }
+    world.run(async {
+        let op = wire::RequestOp { request: Some(RequestPut(put("k", "v"))) };
+        let txn = wire::TxnRequest { failure: vec![op], ..Default::default() };
+        let puts = [
+            kv.put(in_shard("orders", "2", put("k", "v"))).await.unwrap_err(),
+            kv.txn(in_shard("orders", "2", txn)).await.unwrap_err(),
+        ];
+        assert!(puts.iter().all(|it| it.message().contains("without trimaran-group")), "{puts:?}");
+        kv.range(in_shard("orders", "3", range("k"))).await.unwrap();
+        for (keyspace, group) in
+            [("orders", "0"), ("orders", "1"), ("orders", "x"), ("default", "2")]
+        {
+            let refused = kv.range(in_shard(keyspace, group, range("k"))).await.unwrap_err();
+            assert_eq!(refused.code(), Code::NotFound, "{keyspace} {group}");
+            let mut watches = WatchClient::new(world.channel(0));
+            if let Ok(told) = watches.watch(in_shard(keyspace, group, watch("k", 0))).await {
+                let told = told.into_inner().message().await.unwrap().unwrap();
+                assert!(told.cancel_reason.contains("is no shard"), "{keyspace} {group}: {told:?}");
+            }
+        }
+    });
 }

@@ -14,7 +14,7 @@ use base::Revision;
 use base::limits::REQUEST_BYTES_MAX;
 use bytes::Bytes;
 use etcd::{Changes, KeyRange, KvError, OpResult, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp};
-use model::{BadRequest, Consistency, RequestError, Unavailable, UnknownOutcome};
+use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
 
 /// The maximum attempts per request during a leader change.
 const TRIES_MAX: u32 = 5;
@@ -135,7 +135,11 @@ pub(super) fn plain(status: Status) -> Status {
 #[must_use]
 pub fn refused(why: RequestError) -> Status {
     match why {
-        RequestError::Bad(BadRequest::SeveralShards) => Status::SCATTERED,
+        RequestError::SeveralShards(shards) => Status::of_shards(
+            shards,
+            "a lock or election needs all keys below its name in one shard; use a keyspace of one \
+             shard, or one made with --partition /",
+        ),
         why => why.into(),
     }
 }

@@ -66,6 +66,9 @@ impl Router {
         mut request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
         match request.target_keyspace() {
+            Some(KeyspaceId::DEFAULT) if request.shard.is_some_and(|it| it != GroupId::DEFAULT) => {
+                Err(BadRequest::NoSuchShard.into())
+            }
             Some(KeyspaceId::DEFAULT) if should_forward_default(host, now, &request) => {
                 base::sometimes!(DefaultElsewhere);
                 // The other node's state may be older than what this one has shown to its clients.
@@ -93,14 +96,20 @@ impl Router {
             subrequests.submit(list_keyspaces(), Continuation::Route { id, request });
             return Ok(None);
         };
-        let route = match &mut request.body {
+        let named = request.shard.map(|it| named_shard(host, request.keyspace, it)).transpose()?;
+        let route = match (&mut request.body, named) {
             _ if spread.count == 1 => Route::One(0),
-            Body::Write(command) => {
+            (Body::Write(it), Some(shard)) if it.runs_in_any_shard() => Route::One(shard),
+            (Body::Read(StateQuery::Service(it)), Some(shard)) if it.runs_in_any_shard() => {
+                Route::One(shard)
+            }
+            (_, Some(_)) => return Err(BadRequest::ShardChosen.into()),
+            (Body::Write(command), None) => {
                 command.complete_for_shards(&mut host.prng)?;
                 command.route(&spread)?
             }
-            Body::Read(StateQuery::Service(query)) => query.route(&spread)?,
-            _ => return Err(BadRequest::SeveralShards.into()),
+            (Body::Read(StateQuery::Service(query)), None) => query.route(&spread)?,
+            _ => return Err(spread.refuse_keyspace().into()),
         };
         let keyspace = host.keyspace(request.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
         match route {
@@ -140,9 +149,9 @@ impl Router {
         groups: Vec<GroupId>,
     ) -> Result<(), RequestError> {
         let Body::Read(StateQuery::Service(query)) = &request.body else {
-            return Err(BadRequest::SeveralShards.into());
+            return Err(BadRequest::NoSuchKeyspace.into());
         };
-        let merge = Merge::new(query.clone()).ok_or(BadRequest::SeveralShards)?;
+        let merge = Merge::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
         host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<Merge>())?;
         self.last_merge += 1;
         let (left, consistency) = (groups.len(), request.consistency);
@@ -214,7 +223,8 @@ pub(crate) const fn list_keyspaces() -> Request {
     Request::of_node(GroupId::METADATA, Body::Read(StateQuery::Keyspaces))
 }
 
-/// The shard that stands for a keyspace in this node's status: the first one that it holds.
+/// The shard that stands for a keyspace in this node's status: the first one that it holds. Without any, the metadata
+/// group, which has a leader and no keys.
 pub(crate) fn first_local_shard(
     host: &ReplicaHost,
     keyspace: KeyspaceId,
@@ -224,9 +234,18 @@ pub(crate) fn first_local_shard(
     }
     let shards = &host.keyspace(keyspace).ok_or(BadRequest::NoSuchKeyspace)?.shards;
     let mut groups = shards.iter().map(|shard| shard.group);
-    groups
-        .find(|group| host.groups.get(*group).is_some())
-        .ok_or(RequestError::Unavailable(Unavailable::Elsewhere))
+    Ok(groups.find(|group| host.groups.get(*group).is_some()).unwrap_or(GroupId::METADATA))
+}
+
+/// The number of the shard that a caller has named by its group. Groups are never used again, so one of a deleted
+/// keyspace is refused even if another keyspace has taken the name.
+fn named_shard(
+    host: &ReplicaHost,
+    keyspace: KeyspaceId,
+    group: GroupId,
+) -> Result<usize, BadRequest> {
+    let shards = host.keyspace(keyspace).map_or(&[][..], |it| &it.shards);
+    shards.iter().position(|shard| shard.group == group).ok_or(BadRequest::NoSuchShard)
 }
 
 /// The shard that holds all keys of a watch. Watches are not forwarded, so it must be on this node.
@@ -235,14 +254,16 @@ pub(crate) fn shard_of_watch(
     open: &WatchOpen,
 ) -> Result<GroupId, RequestError> {
     if open.keyspace.0 & NAMED == 0 {
-        return Ok(GroupId(open.keyspace.0));
+        let is_own = open.shard.is_none_or(|group| group.0 == open.keyspace.0);
+        return is_own.then_some(GroupId(open.keyspace.0)).ok_or(BadRequest::NoSuchShard.into());
     }
     let keyspace = host.keyspace(open.keyspace).ok_or(BadRequest::NoSuchKeyspace)?;
-    let shard = match keyspace.spread() {
-        spread if spread.count == 1 => Some(0),
-        spread => spread.of_range(&open.filter.keys()),
+    let shard = match (open.shard, keyspace.spread()) {
+        (Some(group), _) => named_shard(host, open.keyspace, group)?,
+        (None, spread) if spread.count == 1 => 0,
+        (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.refuse_range())?,
     };
-    let group = shard.and_then(|it| keyspace.group(it)).ok_or(BadRequest::SeveralShards)?;
+    let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
     let is_here = host.groups.get(group).is_some_and(Replica::is_caught_up);
     is_here.then_some(group).ok_or(RequestError::Unavailable(Unavailable::Elsewhere))
 }

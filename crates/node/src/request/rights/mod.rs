@@ -83,7 +83,7 @@ impl Rights {
             }
             Body::Fence(_) => need(Need::Node),
             Body::Read(query) => each_need_of_read(users, caller, query, need),
-            Body::Status | Body::Shards => need(Need::User),
+            Body::Status | Body::Shards | Body::Load => need(Need::User),
             Body::ChangeMembers(_)
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)

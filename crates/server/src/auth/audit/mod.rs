@@ -372,7 +372,9 @@ fn operation(body: &Body) -> (String, OperationKind) {
             (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
         }
         Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
-        Body::Read(_) | Body::Status | Body::Shards => ("Status".to_owned(), OperationKind::Read),
+        Body::Read(_) | Body::Status | Body::Shards | Body::Load => {
+            ("Status".to_owned(), OperationKind::Read)
+        }
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
         Body::ChangeMembers(change) => {
             (describe_member_change(change), OperationKind::Administration)
@@ -608,7 +610,7 @@ mod tests {
                 WatchFilter { range, no_put: false, no_delete: false, want_previous: false };
             let (caller, keyspace) = (Caller::Anonymous, KeyspaceId::DEFAULT);
             let filter = Filter::Etcd(filter);
-            let open = WatchOpen { caller, keyspace, filter, from: None, credit: 1 };
+            let open = WatchOpen { caller, keyspace, shard: None, filter, from: None, credit: 1 };
             let record = audit
                 .record_watch(&open, None)
                 .and_then(|mut it| it.record.take())

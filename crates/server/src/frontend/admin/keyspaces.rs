@@ -90,7 +90,7 @@ impl KeyspacesService {
         call: &Call,
         request: Authenticated<event::Request>,
     ) -> KeyspacesResult {
-        let keyspaces = match self.dispatcher.request(request).await?.0 {
+        let keyspaces: Vec<_> = match self.dispatcher.request(request).await?.0 {
             event::Response::Keyspaces(all) => all.into_iter().map(to_wire).collect(),
             event::Response::KeyspaceUnchanged(why) => return Err(refusal(keyspace_status(why))),
             _ => return Err(mismatch()),
@@ -107,7 +107,10 @@ impl KeyspacesService {
         let held = held.into_iter().map(held_to_wire).collect();
         let drained = drained.into_iter().map(|node| node.0).collect();
         let open_ports = Some(self.dispatcher.open_ports());
-        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained, open_ports }))
+        let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
+        let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
+        let current = current.unwrap_or_default().to_owned();
+        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained, open_ports, current }))
     }
 }
 
@@ -151,6 +154,7 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
     let (elect, commit) = held.quorums;
+    let event::Load { reads, writes, written_bytes } = held.load;
     let (members, weights) = held.weights.iter().map(|(node, weight)| (node.0, *weight)).unzip();
     let quorums =
         (!held.weights.is_empty()).then_some(wire::Quorums { elect, commit, members, weights });
@@ -169,5 +173,6 @@ fn held_to_wire(held: ShardStatus) -> wire::Held {
         behind: ids(held.behind),
         full: ids(held.full),
         quorums,
+        load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),
     }
 }

@@ -4,9 +4,10 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::member_status;
 use crate::auth::status::{mismatch, refusal};
+use crate::config::urls_of;
 use crate::frontend::grpc::call_of;
 use api::etcd::cluster as etcd_api;
-use base::NodeId;
+use base::{KeyspaceId, NodeId};
 use metadata::member::{Presence, Role};
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
@@ -65,7 +66,7 @@ impl Cluster for ClusterService {
         let members = call.read(StateQuery::Members).with(level);
         let (response, header) = self.dispatcher.request(members).await?;
         let event::Response::Members(members) = response else { return Err(mismatch()) };
-        let members = members.into_iter().map(to_wire).collect();
+        let members = self.for_listener(&call, members);
         Ok(Response::new(wire::MemberListResponse {
             header: Some(etcd_api::header(header)),
             members,
@@ -98,7 +99,21 @@ impl ClusterService {
             event::Response::Unchanged(why) => return Err(refusal(member_status(why))),
             _ => return Err(mismatch()),
         };
-        Ok((node, members.into_iter().map(to_wire).collect(), Some(etcd_api::header(header))))
+        Ok((node, self.for_listener(call, members), Some(etcd_api::header(header))))
+    }
+
+    /// Clients replace their endpoints with these client URLs, so they must lead to the keyspace of the call's
+    /// listener. A member without such a listener has none.
+    fn for_listener(&self, call: &Call, members: Vec<event::Member>) -> Vec<wire::Member> {
+        let (keyspace, me) = (call.listener(), self.dispatcher.header().member_id);
+        let member = |member: event::Member| {
+            // This node may not have published a new listener yet, and a client without any endpoint is lost.
+            let is_own = member.id == me && keyspace != KeyspaceId::DEFAULT;
+            let published =
+                if is_own { &self.dispatcher.published_urls[..] } else { &member.client_urls[..] };
+            wire::Member { client_urls: urls_of(keyspace, published), ..to_wire(member) }
+        };
+        members.into_iter().map(member).collect()
     }
 }
 

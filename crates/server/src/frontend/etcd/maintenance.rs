@@ -34,7 +34,8 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
-        let (status, header) = self.dispatcher.status(&call_of(&request)?.about_listener()).await?;
+        let call = call_of(&request)?;
+        let (status, header) = self.dispatcher.status(&call.about(call.listener())).await?;
         let mut response = Response::new(etcd_api::status(&to_api(&status), header));
         response.get_mut().errors.extend(self.dispatcher.metrics().counted.other_cluster.report());
         let protocol = MetadataValue::from_static(status.protocol.name());
@@ -94,10 +95,11 @@ impl Maintenance for MaintenanceService {
         let group = request.metadata().get(GROUP).map(|it| it.to_str().unwrap_or_default().parse());
         let mut call = call_of(&request)?;
         call.keyspace = match group {
-            Some(group) => KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?),
+            Some(group) if call.listener() == KeyspaceId::DEFAULT => {
+                KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?)
+            }
             None if call.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
-            // Its shards are saved one by one.
-            None => return Err(refusal(error::Status::NOT_CAPABLE)),
+            _ => return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS)),
         };
         snapshot::begin(&self.dispatcher, &call, partial).await.map(Response::new)
     }

@@ -63,7 +63,8 @@ async fn metrics(State(probe): State<Probe>) -> Response {
     let Ok(status) = probe.node_status().await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
     };
-    let text = probe.dispatcher.metrics().text(&status, probe.dispatcher.inbox_depth()).await;
+    let (load, inbox) = (probe.load().await, probe.dispatcher.inbox_depth());
+    let text = probe.dispatcher.metrics().text(&status, &load, inbox).await;
     ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()
 }
 

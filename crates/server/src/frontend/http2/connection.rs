@@ -293,6 +293,7 @@ impl Connection {
             return self.relay(call, share, Request::from_parts(parts, body), respond);
         };
         let parsed = call.numbered(headers).and_then(|call| {
+            let call = call.in_shard(headers)?;
             let rules = MessageRules::of(headers, share.message_bytes_max)?;
             let cluster = || self.shared.dispatcher.header().cluster_id;
             let consistency = ConsistencyMetadata::of(headers, cluster, call.keyspace)?;

@@ -141,6 +141,7 @@ impl Relay {
         let is_stream = kind != "unary" || WAITING.contains(&path);
         let _charge = charge(&self.share, is_stream, head_bytes(&parts))?;
         let mut input = if is_stream { &self.share.streams } else { &self.share.calls }.nothing();
+        let call = if path == watch::PATH { call.in_shard(&parts.headers)? } else { call };
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
         parts.extensions.insert(call.clone());

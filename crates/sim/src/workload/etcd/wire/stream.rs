@@ -62,6 +62,7 @@ impl WatchClient {
                 let open = WatchOpen {
                     caller: Caller::Anonymous,
                     keyspace,
+                    shard: None,
                     filter: Filter::Etcd(WatchFilter { range, no_put, no_delete, want_previous }),
                     from,
                     credit,

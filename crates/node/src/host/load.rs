@@ -1,0 +1,129 @@
+//! Counts the requests that this node serves for each shard. Nothing runs for a shard without requests: its rate is
+//! worked out when somebody asks.
+
+use super::ReplicaHost;
+use crate::event::{Caller, KeyspaceLoad, Load, Request};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::limits::GROUPS_MAX;
+use base::{GroupId, Time};
+
+/// Rates cover the current window and the one before it.
+const WINDOW_MS: u64 = 5_000;
+
+/// At this many entries, those of deleted shards are dropped.
+const COUNTERS_MAX: usize = 2 * GROUPS_MAX;
+
+/// The counters of all shards that this node has served. They outlive a replica that moves away, so that the totals
+/// of a keyspace never fall.
+#[derive(Debug, Default)]
+pub(crate) struct LoadMeter(BTreeMap<GroupId, LoadCounter>);
+
+#[derive(Debug, Default)]
+struct LoadCounter {
+    total: Load,
+    /// The window of the last request.
+    window: u64,
+    /// `total` at the start of that window, and of the one before it.
+    at_window: Load,
+    at_previous: Load,
+}
+
+impl LoadCounter {
+    fn add(&mut self, now: Time, load: Load) {
+        let window = now.millis_since(Time::ZERO) / WINDOW_MS;
+        if window != self.window {
+            self.at_previous = self.before(window);
+            (self.window, self.at_window) = (window, self.total);
+        }
+        self.total = self.total.combine(load, u64::saturating_add);
+    }
+
+    /// `total` at the start of the window before `window`.
+    const fn before(&self, window: u64) -> Load {
+        match window.saturating_sub(self.window) {
+            0 => self.at_previous,
+            1 => self.at_window,
+            _ => self.total,
+        }
+    }
+
+    /// Rounded up, so that only an idle shard shows zero.
+    fn per_second(&self, now: Time) -> Load {
+        let now_ms = now.millis_since(Time::ZERO);
+        let (before, span_ms) = (self.before(now_ms / WINDOW_MS), WINDOW_MS + now_ms % WINDOW_MS);
+        self.total.combine(before, |all, old| (all - old).saturating_mul(1_000).div_ceil(span_ms))
+    }
+}
+
+impl LoadMeter {
+    /// What this node has served of a shard in the last 5 to 10 s, per second.
+    pub(crate) fn per_second(&self, now: Time, group: GroupId) -> Load {
+        self.0.get(&group).map(|it| it.per_second(now)).unwrap_or_default()
+    }
+}
+
+impl ReplicaHost {
+    /// Counts a request that is addressed to a local replica, unless it is the cluster's own.
+    pub(crate) fn count(&mut self, now: Time, request: &Request, load: Load) {
+        if matches!(request.caller, Caller::Node) {
+            return;
+        }
+        self.meter.0.entry(GroupId(request.keyspace.0)).or_default().add(now, load);
+        if self.meter.0.len() >= COUNTERS_MAX {
+            let mut counters = core::mem::take(&mut self.meter.0);
+            counters.retain(|group, _| {
+                self.metadata().is_none_or(|it| !it.keyspaces().is_gone(*group))
+            });
+            self.meter.0 = counters;
+        }
+    }
+
+    /// This node's part of each keyspace, `default` first.
+    pub(crate) fn keyspace_loads(&self, now: Time) -> Vec<KeyspaceLoad> {
+        let default = self.keyspace_load(now, "default".into(), [GroupId::DEFAULT].into_iter());
+        let others = self.metadata().into_iter().flat_map(|it| it.keyspaces().all()).map(|it| {
+            self.keyspace_load(now, it.name.clone(), it.shards.iter().map(|shard| shard.group))
+        });
+        core::iter::once(default).chain(others).collect()
+    }
+
+    fn keyspace_load(
+        &self,
+        now: Time,
+        name: String,
+        groups: impl Iterator<Item = GroupId>,
+    ) -> KeyspaceLoad {
+        let mut load = KeyspaceLoad { name, ..KeyspaceLoad::default() };
+        for (number, group) in groups.enumerate() {
+            if let Some(leader) = self.groups.get(group).filter(|it| it.log.leads()) {
+                let state = leader.machine().summary();
+                (load.keys, load.bytes) = (load.keys + state.keys, load.bytes + state.bytes);
+            }
+            if let Some(counter) = self.meter.0.get(&group) {
+                load.total = load.total.combine(counter.total, u64::saturating_add);
+                let Load { reads, writes, .. } = counter.per_second(now);
+                load.active.extend((reads + writes > 0).then_some((number, reads + writes)));
+            }
+        }
+        load
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core::time::Duration;
+
+    #[test]
+    fn a_rate_follows_the_requests_and_falls_to_zero_without_any() {
+        let at = |ms| Time::ZERO + Duration::from_millis(ms);
+        let (mut counter, read) = (LoadCounter::default(), Load { reads: 1, ..Load::default() });
+        (100_000..112_000).step_by(10).for_each(|ms| counter.add(at(ms), read));
+        let rates = [112_000, 115_000, 119_999, 120_000].map(|ms| counter.per_second(at(ms)).reads);
+        assert_eq!(rates, [100, 40, 21, 0]);
+        counter.add(at(500_000), read);
+        assert_eq!((counter.per_second(at(500_000)).reads, counter.total.reads), (1, 1_201));
+    }
+}

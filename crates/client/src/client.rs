@@ -32,6 +32,17 @@ pub struct Client {
     pub(crate) policy: Option<Policy>,
     /// The levels of reads that name none.
     pub(crate) consistency: Consistency,
+    /// The shard to which calls on keys and watches are restricted.
+    pub(crate) shard: Option<NamedShard>,
+}
+
+/// One shard of a keyspace.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NamedShard {
+    /// Its position in the keyspace.
+    pub(crate) number: usize,
+    /// Its replication group, which no later shard will have.
+    pub(crate) group: u64,
 }
 
 /// The client's state for one keyspace and user.
@@ -51,8 +62,13 @@ impl Client {
         transport: Transport,
     ) -> Result<Self, Error> {
         let endpoints = Arc::new(Endpoints::new(endpoints, &timeouts, transport)?);
-        let (context, session, consistency) = Default::default();
-        Ok(Self { endpoints, timeouts, context, session, plain: false, policy: None, consistency })
+        let (context, session, plain, policy, consistency, shard) = Default::default();
+        Ok(Self { endpoints, timeouts, context, session, plain, policy, consistency, shard })
+    }
+
+    /// The metadata that names the keyspace and the shard.
+    pub(crate) fn shard_metadata(&self) -> CallMetadata {
+        self.context.metadata.clone().in_shard(self.shard.map(|shard| shard.group))
     }
 
     /// What this client and its clones have written and read; `None` before the first response, and from etcd. It

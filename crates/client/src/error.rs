@@ -91,6 +91,12 @@ pub enum Error {
     /// The keys of a lock or election span several shards, which have no common order. Nothing was queued.
     #[error("a lock or election needs all keys below its name in one shard")]
     Scattered,
+    /// A watch over shards cannot begin where it was told to. Nothing was watched.
+    #[error("cannot resume the watch: {why}")]
+    BadWatchToken {
+        /// What is wrong with the token.
+        why: &'static str,
+    },
     /// A watch asked for history that is no longer kept.
     #[error("etcdserver: mvcc: required revision has been compacted (kept from {oldest} on)")]
     Compacted {

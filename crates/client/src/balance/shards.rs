@@ -47,6 +47,11 @@ impl<M> ShardMap<M> {
     /// The shard of `key`; `None` if the keyspace does not exist.
     #[must_use]
     pub fn shard(&self, key: &[u8]) -> Option<&Shard<M>> {
-        self.shards.get(shard(self.partition.part(key), self.shards.len().max(1)))
+        self.numbered(shard(self.partition.part(key), self.shards.len().max(1)))
+    }
+
+    /// The shard at this position.
+    pub(crate) fn numbered(&self, number: usize) -> Option<&Shard<M>> {
+        self.shards.get(number)
     }
 }

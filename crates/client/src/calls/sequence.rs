@@ -44,7 +44,7 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<Writer>, Error> {
         let mut writer = Writer(Number { client: random(), sequence: 0 });
-        let metadata = self.context.metadata.numbered(writer.next());
+        let metadata = self.shard_metadata().numbered(writer.next());
         let request = no_op_write(key);
         let begin = |connection| {
             let request = require_leader(request.clone());

@@ -16,6 +16,9 @@ use tonic::{Code, Status, Streaming};
 /// The pause after every member has failed to open the watch.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 
+/// The same for the watch of one shard among many.
+const SHARD_REOPEN_PAUSE: Duration = Duration::from_millis(500);
+
 /// Consecutive logins after which a rejected watch fails.
 const LOGINS_MAX: u32 = 3;
 
@@ -85,6 +88,11 @@ impl WatchStream {
                 self.leave(&open.at).await;
             }
         }
+    }
+
+    /// The first revision that the responses so far do not cover.
+    pub(crate) const fn next_revision(&self) -> i64 {
+        self.request.start_revision
     }
 
     /// Requests a progress notification. The request is dropped if no stream is open.
@@ -166,7 +174,7 @@ impl WatchStream {
             if !self.created {
                 return Err(Error::Unreachable { tried: tried.join("; ") });
             }
-            sleep(REOPEN_PAUSE).await;
+            sleep(self.client.shard.map_or(REOPEN_PAUSE, |_| SHARD_REOPEN_PAUSE)).await;
         }
     }
 
@@ -183,7 +191,7 @@ impl WatchStream {
         let create = RequestUnion::CreateRequest(self.request.clone());
         // The channel is new, so it cannot be full.
         let _ = requests.try_send(WatchRequest { request_union: Some(create) });
-        let metadata = &self.client.context.metadata;
+        let metadata = self.client.shard_metadata();
         if let Err(status) = metadata.log_in(&channel).await {
             return if can_resume(&status) {
                 Ok(Err(status.message().to_owned()))

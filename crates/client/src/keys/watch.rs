@@ -12,8 +12,8 @@ use proto::mvccpb::{self, event::EventType};
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct WatchRequest {
-    client: Client,
-    request: WatchCreateRequest,
+    pub(crate) client: Client,
+    pub(crate) request: WatchCreateRequest,
 }
 
 /// The changes of some keys, in order, each exactly once. If a node fails, the watch resumes on another one. It ends
@@ -37,7 +37,7 @@ pub enum Event {
 
 impl Client {
     /// Watches a key, or with [`WatchRequest::prefix`] all keys that begin with it. In a keyspace with several shards,
-    /// the keys must be in one shard.
+    /// the keys must be in one shard, unless you ask for [`WatchRequest::each_shard`].
     pub fn watch(&self, key: impl AsRef<[u8]>) -> WatchRequest {
         let request = WatchCreateRequest { key: copy(key), ..WatchCreateRequest::default() };
         WatchRequest { client: self.clone(), request }
@@ -77,11 +77,17 @@ impl Watch {
                 self.events = self.stream.next().await?.events.into_iter();
                 continue;
             };
-            let (kind, entry) = (event.r#type(), event.kv.unwrap_or_default().into());
-            return Ok(match kind {
-                EventType::Put => Event::Put(entry),
-                EventType::Delete => Event::Delete(entry),
-            });
+            return Ok(event.into());
+        }
+    }
+}
+
+impl From<mvccpb::Event> for Event {
+    fn from(event: mvccpb::Event) -> Self {
+        let (kind, entry) = (event.r#type(), event.kv.unwrap_or_default().into());
+        match kind {
+            EventType::Put => Self::Put(entry),
+            EventType::Delete => Self::Delete(entry),
         }
     }
 }

@@ -51,7 +51,8 @@ impl Client {
         Put { client: self.clone(), request }
     }
 
-    /// Deletes a key, or with [`Delete::prefix`] all keys that begin with it. A missing key is not an error.
+    /// Deletes a key, or with [`Delete::prefix`] all keys that begin with it. A missing key is not an error. In a
+    /// keyspace with several shards, the keys must be in one shard, unless you ask for [`Delete::each_shard`].
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         let request = DeleteRangeRequest { key: copy(key), ..DeleteRangeRequest::default() };
         Delete { client: self.clone(), request }
@@ -90,7 +91,7 @@ impl Delete {
         self
     }
 
-    async fn send(self) -> Result<DeleteResponse, Error> {
+    pub(crate) async fn send(self) -> Result<DeleteResponse, Error> {
         let response = self.client.send_delete(self.request).await?;
         Ok(DeleteResponse {
             revision: revision(response.header),

@@ -4,6 +4,8 @@ use proto::client::auth_client::AuthClient;
 use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -11,11 +13,16 @@ use tonic::{Code, Status};
 /// The metadata key of the auth token.
 pub(crate) const TOKEN: &str = "token";
 
+/// How long a login waits for another one, whose member may hang.
+const TURN_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A user with a password.
 pub(crate) struct Login {
     name: String,
     password: String,
     state: Mutex<LoginState>,
+    /// When the last login succeeded. Locked during a login.
+    renewed: tokio::sync::Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -35,7 +42,7 @@ impl fmt::Debug for Login {
 
 impl Login {
     pub(crate) fn new(name: String, password: String) -> Self {
-        Self { name, password, state: Mutex::default() }
+        Self { name, password, state: Mutex::default(), renewed: tokio::sync::Mutex::default() }
     }
 
     pub(crate) fn token(&self) -> Option<MetadataValue<Ascii>> {
@@ -54,8 +61,21 @@ impl Login {
         if is_known { Ok(()) } else { self.renew(channel).await }
     }
 
-    /// Logs in and stores the new token.
+    /// Logs in and stores the new token. Calls that need one at the same time share a login: a member checks few
+    /// passwords a second, and the watches of a thousand shards resume together.
     pub(crate) async fn renew(&self, channel: &Channel) -> Result<(), Status> {
+        let needed = Instant::now();
+        let Ok(mut renewed) = timeout(TURN_TIMEOUT, self.renewed.lock()).await else {
+            return self.authenticate(channel).await;
+        };
+        if renewed.is_none_or(|at| at <= needed) {
+            self.authenticate(channel).await?;
+            *renewed = Some(Instant::now());
+        }
+        Ok(())
+    }
+
+    async fn authenticate(&self, channel: &Channel) -> Result<(), Status> {
         let request =
             AuthenticateRequest { name: self.name.clone(), password: self.password.clone() };
         let response = AuthClient::new(channel.clone()).authenticate(request).await;

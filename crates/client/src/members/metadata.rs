@@ -1,9 +1,9 @@
-//! Attaches gRPC metadata to calls: keyspace, sequence number, consistency, session and auth token.
+//! Attaches gRPC metadata to calls: keyspace, shard, sequence number, consistency, session and auth token.
 
 use crate::balance::SessionState;
 use crate::members::login::{Login, TOKEN};
 use base::consistency::{Consistency, Level};
-use proto::metadata::{CONSISTENCY, KEYSPACE, NUMBER, Number, SESSION};
+use proto::metadata::{CONSISTENCY, GROUP, KEYSPACE, NUMBER, Number, SESSION};
 use std::sync::Arc;
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -19,6 +19,7 @@ pub(crate) type MemberConnection = InterceptedService<Channel, CallMetadata>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallMetadata {
     keyspace: Option<MetadataValue<Ascii>>,
+    group: Option<MetadataValue<Ascii>>,
     number: Option<MetadataValue<Ascii>>,
     consistency: Option<MetadataValue<Ascii>>,
     session: Option<MetadataValue<Ascii>>,
@@ -35,6 +36,11 @@ impl CallMetadata {
     pub(crate) fn keyspace(&self, name: &str) -> Option<Self> {
         let keyspace = Some(name.parse().ok()?);
         Some(Self { keyspace, login: self.login.clone(), ..Self::default() })
+    }
+
+    /// Names the shard with this group, if any.
+    pub(crate) fn in_shard(self, group: Option<u64>) -> Self {
+        Self { group: group.map(MetadataValue::from), ..self }
     }
 
     /// A copy with these credentials.
@@ -107,6 +113,7 @@ impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         for (key, value) in [
             (KEYSPACE, &self.keyspace),
+            (GROUP, &self.group),
             (NUMBER, &self.number),
             (CONSISTENCY, &self.consistency),
             (SESSION, &self.session),

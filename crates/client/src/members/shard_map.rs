@@ -1,6 +1,6 @@
 //! Caches the shard map of a keyspace, so that calls go directly to the members of their shard.
 
-use crate::balance::ShardMap;
+use crate::balance::{Shard, ShardMap};
 use crate::members::pool::MemberSlot;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -38,10 +38,10 @@ struct CachedMap {
 }
 
 impl KeyRoute {
-    /// The route of `key`, without the members that do not respond.
-    pub(crate) fn of(map: &MemberMap, key: &[u8]) -> Self {
+    /// The route of a shard, without the members that do not respond.
+    pub(crate) fn of(shard: Option<&Shard<MemberSlot>>) -> Self {
         let responds = |slot: &&Arc<MemberSlot>| !slot.is_silent();
-        map.shard(key).map_or_else(Self::default, |shard| Self {
+        shard.map_or_else(Self::default, |shard| Self {
             shard: shard.number,
             leader: shard.leader.as_ref().filter(responds).cloned(),
             holders: shard.holders.iter().filter(responds).cloned().collect(),

@@ -1,4 +1,5 @@
-//! Leases, locks and elections, built from the calls for keys. Uses `keys`.
+//! What is built from several calls: leases, locks, elections, and work over shards. Uses `keys` and `calls`.
 
+pub(crate) mod each_shard;
 pub(crate) mod lease;
 pub(crate) mod lock;

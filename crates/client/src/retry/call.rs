@@ -107,7 +107,7 @@ impl Client {
 
     /// The metadata of calls on keys. Each adds to the session, or a later `session` read could miss a write.
     pub(super) fn key_metadata(&self) -> CallMetadata {
-        self.context.metadata.clone().in_session()
+        self.shard_metadata().in_session()
     }
 
     /// Sends a write at most once. It moves on to the next member only if the previous one was unreachable or

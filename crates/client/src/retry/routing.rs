@@ -82,11 +82,12 @@ impl Client {
     pub(crate) fn avoid(&self, target: &CallTarget) {
         match target.role {
             Role::Configured(number) => self.endpoints.avoid(number),
-            Role::Leader => {
+            // Of many calls that fail together, only the first has the map fetched again.
+            Role::Leader if !target.slot.is_silent() => {
                 target.slot.set_silent(true);
                 self.context.shard_map.invalidate();
             }
-            Role::Balanced | Role::Other => {}
+            Role::Leader | Role::Balanced | Role::Other => {}
         }
     }
 
@@ -98,12 +99,17 @@ impl Client {
     /// The route for a key, fetching the map if needed. Writes need the shard because sequence numbers are per shard;
     /// watches need it because only its replicas can serve them.
     pub(crate) async fn resolve_route(&self, key: &[u8]) -> Result<KeyRoute, Error> {
-        match self.cached_route(key) {
-            Some(route) => Ok(route),
+        let route = match self.cached_route(key) {
+            Some(route) => route,
             // The keyspace `default` has one shard.
-            None if self.plain || self.context.name.is_none() => Ok(KeyRoute::default()),
-            None => Ok(KeyRoute::of(&*self.fetch_map().await?, key)),
-        }
+            None if self.plain || self.context.name.is_none() => KeyRoute::default(),
+            None => self.route_in(&*self.fetch_map().await?, key),
+        };
+        Ok(KeyRoute { shard: self.shard.map_or(route.shard, |it| it.number), ..route })
+    }
+
+    fn route_in(&self, map: &MemberMap, key: &[u8]) -> KeyRoute {
+        KeyRoute::of(self.shard.map_or_else(|| map.shard(key), |it| map.numbered(it.number)))
     }
 
     fn cached_route(&self, key: &[u8]) -> Option<KeyRoute> {
@@ -115,7 +121,7 @@ impl Client {
             let client = self.clone();
             tokio::spawn(async move { client.fetch_map().await.map(drop) });
         }
-        map.map(|map| KeyRoute::of(&map, key))
+        map.map(|map| self.route_in(&map, key))
     }
 
     async fn fetch_map(&self) -> Result<Arc<MemberMap>, Error> {

@@ -1,0 +1,62 @@
+//! Records how far a watch has come in each shard.
+
+use crate::error::Error;
+use base::checksum::hash64;
+use std::fmt::{self, Write};
+use std::str::FromStr;
+
+/// The position of a [`ShardWatch`](crate::ShardWatch) in each shard. It converts to and from text with `to_string` and
+/// `parse`, and takes a few bytes for each shard. It is no secret and grants no right.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WatchToken {
+    /// A hash of the cluster's id and of the groups of the shards.
+    pub(super) keyspace: u64,
+    /// The first revision of each shard that was not delivered yet.
+    pub(super) next: Vec<i64>,
+}
+
+/// `KEYSPACE.REVISION.REVISION…-CHECKSUM`
+impl fmt::Display for WatchToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = format!("{:x}", self.keyspace);
+        self.next.iter().try_for_each(|revision| write!(text, ".{revision}"))?;
+        write!(f, "{text}-{}", checksum(&text))
+    }
+}
+
+impl FromStr for WatchToken {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let read = || {
+            let (text, _) = text.rsplit_once('-').filter(|(text, sum)| checksum(text) == *sum)?;
+            let mut parts = text.split('.');
+            let keyspace = u64::from_str_radix(parts.next()?, 16).ok()?;
+            // Revision 0 would mean "from now on".
+            let next = parts.map(|it| it.parse().ok().filter(|revision: &i64| *revision > 0));
+            Some(Self { keyspace, next: next.collect::<Option<_>>()? })
+        };
+        read().ok_or(Error::BadWatchToken { why: "this is no watch token, or a damaged one" })
+    }
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", hash64(text.as_bytes()) >> 32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_read_as_it_was_written_and_a_damaged_one_is_refused() {
+        let token = WatchToken { keyspace: 0xabc, next: vec![2, 170, i64::MAX] };
+        let text = token.to_string();
+        assert_eq!(text.parse().ok(), Some(token));
+        let cut = (0..text.len()).map(|end| text[..end].to_owned());
+        let from_now = WatchToken { keyspace: 1, next: vec![0] }.to_string();
+        for damaged in cut.chain([text.replace(".170", ".171"), from_now]) {
+            assert!(damaged.parse::<WatchToken>().is_err(), "{damaged}");
+        }
+    }
+}

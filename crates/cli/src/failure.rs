@@ -133,6 +133,9 @@ impl From<client::Error> for Failure {
             client::Error::ConsistencyNotMet { .. } => Self::error(format!(
                 "{text}\n  try: a longer limit, or a weaker level at the end of --consistency"
             )),
+            client::Error::BadWatchToken { .. } => Self::input(format!(
+                "{text}\n  try: a --resume-file that does not exist yet, to watch from now on"
+            )),
             client::Error::Scattered => Self::error(format!(
                 "{text}\n  try: a keyspace of one shard, or one created with --partition /"
             )),

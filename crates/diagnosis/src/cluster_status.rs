@@ -1,7 +1,7 @@
 //! Merges the shard status that the members report.
 
 use proto::etcdserverpb::Member;
-use proto::trimaranpb::{Held, Keyspace, OpenPorts};
+use proto::trimaranpb::{Held, Keyspace, Load, OpenPorts};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// All keyspaces other than `default`, and the status of their shards.
@@ -22,6 +22,8 @@ pub struct ClusterStatus {
     non_voting: BTreeSet<(u64, u64)>,
     /// The voters that each (member, group) reaches.
     reached: BTreeMap<(u64, u64), Vec<u64>>,
+    /// What the replicas of each group together serve per second.
+    loads: BTreeMap<u64, Load>,
 }
 
 impl ClusterStatus {
@@ -41,6 +43,7 @@ impl ClusterStatus {
             holders: BTreeSet::new(),
             non_voting: BTreeSet::new(),
             reached: BTreeMap::new(),
+            loads: BTreeMap::new(),
         }
     }
 
@@ -51,6 +54,13 @@ impl ClusterStatus {
             self.holders.extend(copy);
             self.non_voting.extend(copy.filter(|_| held.non_voting));
             self.reached.extend(copy.map(|copy| (copy, held.reached.clone())));
+            // A report from an unknown sender repeats that of a member.
+            if let Some(load) = held.load.filter(|_| member.is_some()) {
+                let sum = self.loads.entry(held.group).or_default();
+                sum.reads += load.reads;
+                sum.writes += load.writes;
+                sum.written_bytes += load.written_bytes;
+            }
             let leads = member == Some(held.leader);
             let better = self.held.get(&held.group).is_none_or(|known| {
                 (held.leader != 0, held.term, leads) > (known.leader != 0, known.term, false)
@@ -93,6 +103,16 @@ impl ClusterStatus {
     /// How many keys a keyspace has.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
         keyspace.shards.iter().filter_map(|shard| self.of(shard.group)).map(|held| held.keys).sum()
+    }
+
+    /// What the members that have reported serve of a group, per second.
+    pub fn load(&self, group: u64) -> Load {
+        self.loads.get(&group).copied().unwrap_or_default()
+    }
+
+    /// The reads and writes of that load.
+    pub fn requests(&self, group: u64) -> u64 {
+        self.load(group).reads + self.load(group).writes
     }
 
     fn is_led(&self, group: u64) -> bool {

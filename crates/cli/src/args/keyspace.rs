@@ -108,6 +108,9 @@ pub(crate) enum ShardCommand {
     Ls {
         /// List only the shards of this keyspace
         keyspace: Option<String>,
+        /// List the COUNT shards with the most requests in the last 5 to 10 s, including `default`
+        #[arg(long, value_name = "COUNT", num_args = 0..=1, default_missing_value = "10")]
+        top: Option<usize>,
     },
     /// Preview the moves that would balance the shards
     ///

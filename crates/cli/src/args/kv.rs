@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 /// `put`.
 #[derive(Args, Debug)]
@@ -73,6 +74,9 @@ pub(crate) struct DelArgs {
     /// Print the deleted keys and values
     #[arg(long)]
     pub(crate) prev_kv: bool,
+    /// Delete in each shard of the keyspace by itself, which is not atomic, and report each shard
+    #[arg(long, conflicts_with = "prev_kv")]
+    pub(crate) each_shard: bool,
 }
 
 /// `watch`.
@@ -97,6 +101,12 @@ pub(crate) struct WatchArgs {
     /// Periodically print the revision that the watch has reached
     #[arg(long)]
     pub(crate) progress_notify: bool,
+    /// Watch each shard of the keyspace by itself; changes in different shards have no order
+    #[arg(long, conflicts_with_all = ["rev", "interactive", "progress_notify"])]
+    pub(crate) each_shard: bool,
+    /// Keep the position of --each-shard in this file, and begin there if the file has one
+    #[arg(long, value_name = "FILE", requires = "each_shard")]
+    pub(crate) resume_file: Option<PathBuf>,
 }
 
 /// `txn`.

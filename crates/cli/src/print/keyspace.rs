@@ -4,22 +4,31 @@ use super::format::Format;
 use super::rows;
 use client::own::{Held, Keyspace, Partition, Shard};
 use client::wire::Member;
+use client::{Error, ShardDeletions};
 use diagnosis::cluster_status::ClusterStatus;
 use diagnosis::size::size;
 use server::rescue::Chosen;
+use std::cmp::Reverse;
 
-const KEYSPACE_TITLES: [&str; 6] =
-    ["Keyspace", "Shards", "Replicas", "Protocol", "Partition", "Keys"];
+/// The group of the keyspace `default`.
+const DEFAULT_GROUP: u64 = 1;
+
+const KEYSPACE_TITLES: [&str; 8] =
+    ["Keyspace", "Shards", "Replicas", "Protocol", "Partition", "Keys", "Size", "Requests/s"];
 const NODE_TITLES: [&str; 7] = ["Node", "Zone", "Weight", "Role", "Shards", "Leads", "State"];
 const SURVIVOR_TITLES: [&str; 7] =
     ["Keyspace", "Shard", "Newest", "Term", "Index", "Revision", "Keys"];
 const SHARD_TITLES: [&str; 8] =
     ["Keyspace", "Shard", "Group", "Leader", "Nodes", "Revision", "Keys", "Size"];
+const BUSIEST_TITLES: [&str; 8] =
+    ["Keyspace", "Shard", "Leader", "Reads/s", "Writes/s", "Written/s", "Keys", "Size"];
+const DELETION_TITLES: [&str; 3] = ["Shard", "Deleted", "Error"];
 
 /// One line for each keyspace.
 pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> {
     let row = |keyspace: &Keyspace| {
         let replicas = keyspace.shards.iter().map(|shard| shard.nodes.len()).min();
+        let groups = keyspace.shards.iter().map(|shard| shard.group);
         [
             keyspace.name.clone(),
             keyspace.shards.len().to_string(),
@@ -27,6 +36,8 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
             keyspace.protocol.clone(),
             partition(keyspace.partition.as_ref()),
             cluster_status.keys(keyspace).to_string(),
+            size(groups.clone().filter_map(|it| cluster_status.of(it)).map(|it| it.bytes).sum()),
+            groups.map(|it| cluster_status.requests(it)).sum::<u64>().to_string(),
         ]
     };
     let rows: Vec<_> = cluster_status.keyspaces.iter().map(row).collect();
@@ -93,6 +104,50 @@ pub(crate) fn shards(format: Format, cluster_status: &ClusterStatus) -> Vec<u8> 
         shards.map(move |(number, shard)| row(keyspace, number, shard))
     });
     rows::print(format, SHARD_TITLES, &all.collect::<Vec<_>>())
+}
+
+/// One line for each of the `count` shards with the most requests.
+pub(crate) fn busiest(
+    format: Format,
+    cluster_status: &ClusterStatus,
+    with_default: bool,
+    count: usize,
+) -> Vec<u8> {
+    let others = cluster_status.keyspaces.iter().flat_map(|keyspace| {
+        keyspace.shards.iter().zip(0..).map(|(it, number)| (&*keyspace.name, number, it.group))
+    });
+    let default = with_default.then_some(("default", 0, DEFAULT_GROUP));
+    let mut all: Vec<(&str, usize, u64)> = default.into_iter().chain(others).collect();
+    all.sort_by_key(|(.., group)| Reverse(cluster_status.requests(*group)));
+    let row = |(name, number, group): (&str, usize, u64)| {
+        let Held { leader, keys, bytes, .. } =
+            cluster_status.of(group).cloned().unwrap_or_default();
+        let load = cluster_status.load(group);
+        [
+            name.to_owned(),
+            number.to_string(),
+            if leader == 0 { "-".to_owned() } else { cluster_status.name(leader) },
+            load.reads.to_string(),
+            load.writes.to_string(),
+            size(load.written_bytes),
+            keys.to_string(),
+            size(bytes),
+        ]
+    };
+    rows::print(format, BUSIEST_TITLES, &all.into_iter().take(count).map(row).collect::<Vec<_>>())
+}
+
+/// One line for each shard of a deletion.
+pub(crate) fn deletions(format: Format, done: &ShardDeletions) -> Vec<u8> {
+    let rows = done.shards.iter().enumerate().map(|(number, result)| {
+        let (deleted, error) = match result {
+            Ok(response) => (response.deleted.to_string(), String::new()),
+            Err(error @ Error::UnknownOutcome { .. }) => ("unknown".to_owned(), error.to_string()),
+            Err(error) => ("0".to_owned(), error.to_string()),
+        };
+        [number.to_string(), deleted, error]
+    });
+    rows::print(format, DELETION_TITLES, &rows.collect::<Vec<_>>())
 }
 
 /// One line for each shard, with its newest surviving replica, if any.

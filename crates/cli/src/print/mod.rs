@@ -27,7 +27,7 @@ pub(crate) use etcdctl::snapshot::{SnapshotStatus, restored, status as snapshot_
 use etcdctl::{cluster, fields, json, lease, simple, txn};
 pub(crate) use events::{MemberEvent, events};
 pub(crate) use format::{Format, Lines};
-pub(crate) use keyspace::{keyspaces, nodes, shards, survivors};
+pub(crate) use keyspace::{busiest, deletions, keyspaces, nodes, shards, survivors};
 pub(crate) use status::{cluster_health, headline};
 
 /// Formats the responses that are not tabular.

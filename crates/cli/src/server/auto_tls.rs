@@ -45,7 +45,8 @@ fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
 
 /// The hosts of all advertised and listening client URLs.
 fn hosts(config: &ServerConfig) -> Vec<String> {
-    let advertised = config.advertise_client_urls.iter().map(|url| {
+    let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
+    let advertised = config.advertise_client_urls.iter().chain(of_keyspaces).map(|url| {
         let address = address_of(url);
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         host.trim_matches(['[', ']']).to_owned()

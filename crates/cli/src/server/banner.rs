@@ -13,12 +13,15 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let endpoints: Vec<&str> =
         config.advertise_client_urls.iter().map(|url| url.trim_start_matches("http://")).collect();
     let secured = secured(config);
+    let keyspaces = config.advertise_keyspace_urls.iter();
+    let keyspaces: String =
+        keyspaces.map(|(name, url)| format!("Keyspace   {url} ({name})\n  ")).collect();
     // Without the flag the protocol comes from the data directory, which is not open yet.
     let spoken = config.protocol.map_or_else(String::new, |kind| format!(" · {}", kind.name()));
     format!(
         "trimaran {}  node {:?}  {members}{spoken}\n  \
          Clients    {}\n  \
-         Peers      {}\n  \
+         {keyspaces}Peers      {}\n  \
          Data       {}\n  \
          etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
          {secured}   Ctrl-C stops\n",

@@ -12,9 +12,11 @@ mod damage;
 mod dev;
 mod directories;
 mod doctor;
+mod each_shard;
 mod flags;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod keyspace_ports;
 mod levels;
 mod library;
 mod locks;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 /// A proxy on a free port, and its URL.
-fn proxy(flags: &[String]) -> (Running, String) {
+pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
     let mut program = command();
     program.args(["proxy", "--listen=127.0.0.1:0"]).args(flags);
     let mut running = Running::start(program);

@@ -152,9 +152,17 @@ pub(super) async fn shard(
 ) -> Result<(), Failure> {
     let all = cluster_status(context).await?;
     match command {
-        ShardCommand::Ls { keyspace: None } => write(out, print::shards(context.format, &all)),
-        ShardCommand::Ls { keyspace: Some(name) } => {
-            write(out, print::shards(context.format, &only(all, name)?))
+        ShardCommand::Ls { keyspace, top } => {
+            let shown = match keyspace {
+                Some(name) => only(all, name)?,
+                None => all,
+            };
+            match top {
+                Some(count) => {
+                    write(out, print::busiest(context.format, &shown, keyspace.is_none(), *count))
+                }
+                None => write(out, print::shards(context.format, &shown)),
+            }
         }
         ShardCommand::Rebalance { without, .. } => {
             let mut drained = all.drained.clone();

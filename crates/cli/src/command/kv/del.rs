@@ -5,6 +5,7 @@ use crate::args::key_range::{KeyRange, RangeFlags};
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, write};
+use crate::print;
 use client::wire::DeleteRangeRequest;
 
 pub(crate) async fn run(
@@ -12,9 +13,33 @@ pub(crate) async fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
+    if args.each_shard {
+        return each_shard(request(args)?, context, out).await;
+    }
     let printer = context.printer()?;
     let response = context.client.send_delete(request(args)?).await?;
     write(out, printer.delete(&response))
+}
+
+/// Reports every shard, and fails unless all have deleted their keys.
+async fn each_shard(
+    DeleteRangeRequest { key, range_end, .. }: DeleteRangeRequest,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let delete = context.client.delete(key);
+    let delete = if range_end.is_empty() { delete } else { delete.up_to(range_end) };
+    let done = delete.each_shard().await?;
+    write(out, print::deletions(context.format, &done))?;
+    let (failed, all) = (done.shards.iter().filter(|it| it.is_err()).count(), done.shards.len());
+    if failed == 0 {
+        return Ok(());
+    }
+    Err(Failure::error(format!(
+        "{failed} of {all} shards may still have such keys; keys deleted in the others: {}\n  \
+         try: the same command again, once the cause is gone",
+        done.deleted()
+    )))
 }
 
 /// Builds the request.

@@ -1,5 +1,6 @@
 //! Resolves flags and environment variables into the server configuration.
 
+mod keyspaces;
 pub(crate) mod quorums;
 mod scaling;
 pub(super) mod security;
@@ -97,6 +98,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     config.initial_advertise_peer_urls = peers.urls;
     config.listen_client = clients.places;
     config.listen_peer = peers.places;
+    keyspaces::resolve(&mut config, args, settings)?;
     if let Some(text) = settings.of(&args.listen_metrics_urls, "listen-metrics-urls") {
         let parsed = urls::parse("listen-metrics-urls", &text)?;
         let places = parsed.iter().map(|url| urls::listen("listen-metrics-urls", url));
@@ -151,7 +153,9 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
     let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
-    require_loopback("listen-client-urls", &config.listen_client, clients)?;
+    for listen in &config.listen_client {
+        require_loopback(keyspaces::flag_of(listen), &[*listen], clients)?;
+    }
     require_loopback("listen-peer-urls", &config.listen_peer, verifies(config.peer_tls.as_ref()))
 }
 
@@ -212,10 +216,11 @@ fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), Str
         return Ok(());
     };
     let (port, scheme) = (address.port(), if *secure { "https" } else { "http" });
+    let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
     Err(format!(
         "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
          who can reach it has full access\n  \
-         try: --{flag} {scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
+         try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
          (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if the network is trusted"
     ))
 }
@@ -351,6 +356,36 @@ mod tests {
         resolve(&args, &FakeEnv::of(variables))
             .map(|resolved| resolved.config)
             .map_err(|failure| failure.words())
+    }
+
+    #[test]
+    fn keyspace_listeners_follow_the_rules_of_client_listeners() {
+        let listen = |urls: &[&str]| {
+            let flags: Vec<&str> =
+                urls.iter().flat_map(|it| ["--listen-keyspace-urls", it]).collect();
+            resolved(&flags, &[])
+        };
+        let config = listen(&["a=http://127.0.0.1:1,b=http://127.0.0.1:2", "a=http://[::1]:1"]);
+        let published = config.expect("all are on this machine").published_urls();
+        assert_eq!(
+            published[1..],
+            ["a=http://127.0.0.1:1", "a=http://[::1]:1", "b=http://127.0.0.1:2"]
+        );
+        let many: Vec<String> = (1..=16).map(|n| format!("k{n}=http://127.0.0.1:{n}")).collect();
+        for (urls, part) in [
+            ("a=http://10.0.0.1:1", "--listen-keyspace-urls: http://10.0.0.1:1 can be reached"),
+            ("a=https://127.0.0.1:1", "--listen-keyspace-urls has an https URL"),
+            ("a=http://0.0.0.0:1", "--advertise-keyspace-urls is needed"),
+            ("http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            ("default=http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            ("Big=http://127.0.0.1:1", "expected KEYSPACE=URL"),
+            (&many.join(","), "at most 16"),
+        ] {
+            let error = listen(&[urls]).err().unwrap_or_default();
+            assert!(error.contains(part), "{urls}: {error}");
+        }
+        let stray = resolved(&["--advertise-keyspace-urls", "a=http://a:1"], &[]);
+        assert!(stray.is_err_and(|error| error.contains("has no listener")));
     }
 
     #[test]

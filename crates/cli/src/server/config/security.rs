@@ -1,8 +1,9 @@
 //! Resolves and validates the TLS flags.
 
+use super::keyspaces::flag_of;
 use super::settings::Settings;
 use crate::server::flags::tls::ServerTlsArgs;
-use server::config::{Listen, PeerNames, ServerConfig};
+use server::config::{PeerNames, ServerConfig};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use tls::{Files, KeyPair, Options, Role, Rules};
@@ -91,11 +92,11 @@ fn client(
                 .into(),
         );
     }
-    let secure = |listen: &[Listen]| listen.iter().any(|listen| listen.secure);
     if own.is_none() {
-        return match secure(&config.listen_client) || secure(&config.listen_metrics) {
-            true => Err(missing("listen-client-urls", "--cert-file and --key-file, or --auto-tls")),
-            false => Ok(None),
+        let secure = config.listen_client.iter().chain(&config.listen_metrics).find(|it| it.secure);
+        return match secure {
+            Some(it) => Err(missing(flag_of(it), "--cert-file and --key-file, or --auto-tls")),
+            None => Ok(None),
         };
     }
     let revoked = settings.of(&args.client_crl_file, "client-crl-file").map(PathBuf::from);

@@ -12,6 +12,37 @@ pub(crate) struct Listening {
     pub(crate) places: Vec<Listen>,
 }
 
+impl Listening {
+    /// From the URLs of the flag `name`.
+    pub(crate) fn of(name: &str, urls: Vec<String>) -> Result<Self, String> {
+        let mut listen = Self { urls: Vec::new(), places: Vec::new() };
+        for url in urls {
+            let place = urls::listen(name, &url)?;
+            // `localhost` and 127.0.0.1 are the same address, which can be bound only once.
+            if !listen.places.contains(&place) {
+                listen.urls.push(url);
+                listen.places.push(place);
+            }
+        }
+        Ok(listen)
+    }
+
+    /// The URLs to advertise without the flag `name`: the listen URLs, unless one is a wildcard. Loopback URLs are
+    /// useless to other machines, so they are used only if there are no others.
+    pub(crate) fn advertised(&self, name: &str) -> Result<Vec<String>, String> {
+        if self.places.iter().any(|place| place.address.ip().is_unspecified()) {
+            return Err(format!(
+                "--{name} is needed, because this node listens on all interfaces and cannot tell which address to \
+                 advertise"
+            ));
+        }
+        let all = self.urls.iter().zip(&self.places);
+        let outside = all.filter(|(_, place)| !place.address.ip().is_loopback());
+        let outside: Vec<String> = outside.map(|(url, _)| url.clone()).collect();
+        Ok(if outside.is_empty() { self.urls.clone() } else { outside })
+    }
+}
+
 /// Looks up settings in the flags, then in the environment.
 pub(crate) struct Settings<'a> {
     pub(crate) environment: &'a dyn Environment,
@@ -42,39 +73,17 @@ impl Settings<'_> {
         port: u16,
     ) -> Result<Listening, String> {
         let text = self.text(flag, name, &format!("http://localhost:{port}"));
-        let mut listen = Listening { urls: Vec::new(), places: Vec::new() };
-        for url in urls::parse(name, &text)? {
-            let place = urls::listen(name, &url)?;
-            // `localhost` and 127.0.0.1 are the same address, which can be bound only once.
-            if !listen.places.contains(&place) {
-                listen.urls.push(url);
-                listen.places.push(place);
-            }
-        }
-        Ok(listen)
+        Listening::of(name, urls::parse(name, &text)?)
     }
 
-    /// The URLs to advertise. They default to the listen URLs, unless one is a wildcard. Loopback URLs are useless to
-    /// other machines, so they are used only if there are no others.
+    /// The URLs to advertise; by default those that follow from the listen URLs.
     pub(crate) fn advertise(
         &self,
         flag: &Option<String>,
         name: &str,
         listen: &Listening,
     ) -> Result<Vec<String>, String> {
-        if let Some(text) = self.of(flag, name) {
-            return urls::parse(name, &text);
-        }
-        if listen.places.iter().any(|place| place.address.ip().is_unspecified()) {
-            return Err(format!(
-                "--{name} is needed, because this node listens on all interfaces and cannot tell which address to \
-                 advertise"
-            ));
-        }
-        let all = listen.urls.iter().zip(&listen.places);
-        let outside = all.filter(|(_, place)| !place.address.ip().is_loopback());
-        let outside: Vec<String> = outside.map(|(url, _)| url.clone()).collect();
-        Ok(if outside.is_empty() { listen.urls.clone() } else { outside })
+        self.of(flag, name).map_or_else(|| listen.advertised(name), |text| urls::parse(name, &text))
     }
 
     pub(crate) fn milliseconds(

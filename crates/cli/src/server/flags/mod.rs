@@ -31,6 +31,12 @@ pub(crate) struct ServerArgs {
     /// Client URLs to advertise [default: the listen URLs]
     #[arg(long, value_name = "URL,…")]
     pub(crate) advertise_client_urls: Option<String>,
+    /// Listen for clients of this one keyspace, who then need no metadata; may be repeated
+    #[arg(long, value_name = "KEYSPACE=URL,…")]
+    pub(crate) listen_keyspace_urls: Vec<String>,
+    /// URLs to advertise to those clients; may be repeated [default: the listen URLs]
+    #[arg(long, value_name = "KEYSPACE=URL,…")]
+    pub(crate) advertise_keyspace_urls: Vec<String>,
     /// URLs to listen on for other nodes [default: http://localhost:2380]
     #[arg(long, value_name = "URL,…")]
     pub(crate) listen_peer_urls: Option<String>,

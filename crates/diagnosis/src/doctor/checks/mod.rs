@@ -42,6 +42,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("voters", votes::count),
     ("learners", votes::learners),
     ("leader-balance", shards::leader_skew),
+    ("hot-shard", shards::hot),
     ("clocks", skew::clocks),
     ("versions", skew::versions),
     ("certificates", access::certificates),

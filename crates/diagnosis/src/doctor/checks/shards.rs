@@ -150,6 +150,33 @@ pub(super) fn leader_skew(cluster: &ClusterFacts) -> Found {
     Some(findings.collect())
 }
 
+/// A hot shard has at least this many requests per second, and this many times the average of the other shards.
+const HOT_REQUESTS_MIN: u64 = 1_000;
+const HOT_FACTOR: u64 = 4;
+
+/// The busiest shard of each keyspace, if it has far more than its share of the requests.
+pub(super) fn hot(cluster: &ClusterFacts) -> Found {
+    let cluster_status = cluster.health.cluster_status.as_ref()?;
+    let finding = |Keyspace { name, shards, .. }: &Keyspace| {
+        let requests = shards.iter().map(|shard| cluster_status.requests(shard.group));
+        let all: u64 = requests.clone().sum();
+        let (most, number) = requests.zip(0..).max()?;
+        let others = (all - most).checked_div(shards.len() as u64 - 1)?;
+        (most >= HOT_REQUESTS_MIN.max(HOT_FACTOR * others)).then(|| {
+            let problem = format!(
+                "shard {number} of {name} is hot: it gets {most} of the keyspace's {all} requests per second"
+            );
+            let impact = "one shard limits the keyspace, however many nodes there are";
+            let remedy = format!(
+                "spread the busiest keys over more partitions, or read them at a weaker level; see: trimaran \
+                 shard ls {name} --top"
+            );
+            Finding::new(Severity::Notice, problem, impact, remedy)
+        })
+    };
+    Some(cluster_status.keyspaces.iter().filter_map(finding).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -206,6 +233,30 @@ mod tests {
         assert_eq!(problem(hosts(&made(some.clone(), &[(1, &[1, 3, 4])]))), NONE);
         some.truncate(2);
         assert_eq!(problem(hosts(&made(some, &[(1, &[1, 2])]))), NONE, "there is no other");
+    }
+
+    #[test]
+    fn a_shard_with_far_more_than_its_share_of_many_requests_is_reported() {
+        use proto::trimaranpb::{Held, Load};
+        // Two members serve these reads each.
+        let found = |reads: &[u64]| {
+            let mut status = cluster_status(&nodes(3), &vec![(1, &[1, 2, 3][..]); reads.len()]);
+            for member in [None, Some(1), Some(2)] {
+                let held = reads.iter().zip(2..).map(|(reads, group)| Held {
+                    group,
+                    load: Some(Load { reads: *reads, ..Load::default() }),
+                    ..Held::default()
+                });
+                status.add(held.collect(), member);
+            }
+            problem(hot(&holding(nodes(3), status)))
+        };
+        let named =
+            "shard 1 of orders is hot: it gets 1200 of the keyspace's 1600 requests per second";
+        assert_eq!(found(&[100, 600, 100]), [named]);
+        assert_eq!(found(&[400, 600, 400]), NONE, "all are busy");
+        assert_eq!(found(&[0, 400, 0]), NONE, "that is little");
+        assert_eq!(found(&[9_000]), NONE, "it is the only one");
     }
 
     #[test]

@@ -45,6 +45,11 @@ pub(super) fn parse(line: &str) -> Result<RequestOp, Failure> {
             return Err(Failure::arguments(text));
         }
         LineCommand::Get(args) => Request::RequestRange(get::request(&args)?),
+        LineCommand::Del(args) if args.each_shard => {
+            return Err(Failure::arguments(
+                "a transaction runs in one shard, and takes no --each-shard",
+            ));
+        }
         LineCommand::Del(args) => Request::RequestDeleteRange(del::request(&args)?),
     };
     Ok(RequestOp { request: Some(request) })

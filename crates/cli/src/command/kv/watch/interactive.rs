@@ -90,6 +90,9 @@ async fn start(
     progress: &broadcast::Sender<()>,
     updates: &mpsc::Sender<WatchUpdate>,
 ) -> Result<(), Failure> {
+    if args.each_shard {
+        return Err(Failure::arguments("watch -i takes no --each-shard"));
+    }
     let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
     tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));

@@ -2,6 +2,7 @@
 
 mod command;
 mod interactive;
+mod resume_file;
 
 use crate::args::WatchArgs;
 use crate::args::env::{Environment, ProcessEnv};
@@ -31,11 +32,33 @@ pub(crate) async fn run(
         }
         (false, _) => (),
     }
+    if args.each_shard {
+        return each_shard(args, context, out).await;
+    }
     let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     loop {
         let response = watch.next().await.map_err(ended)?;
         write(out, text(&response, printer))?;
         command::run_for(&response, &args.command)?;
+    }
+}
+
+/// The position is saved after a change is handled, so a watch that is killed in between repeats that change.
+async fn each_shard(
+    args: &WatchArgs,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let (printer, file) = (context.printer()?, args.resume_file.as_deref());
+    let (request, token) = (request(args, &ProcessEnv)?, file.map_or(Ok(None), resume_file::read)?);
+    let mut watch = context.client.send_watch_each_shard(request, token).await?;
+    loop {
+        file.map_or(Ok(()), |file| resume_file::write(file, watch.token()))?;
+        let (_, response) = watch.next_response().await.map_err(ended)?;
+        if !response.events.is_empty() {
+            write(out, printer.watch(&response))?;
+            command::run_for(&response, &args.command)?;
+        }
     }
 }
 

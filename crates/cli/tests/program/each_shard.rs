@@ -1,0 +1,213 @@
+//! Deletions and watches over all shards of a keyspace, and the load of shards.
+
+use crate::connections::page;
+use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
+use crate::proxy::proxy;
+use client::{Client, Code, Error, Event, ShardWatch};
+use std::collections::BTreeMap;
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+
+fn call(endpoints: &[String], line: &str) -> Output {
+    let all = endpoints.join(",");
+    let first = ["--endpoints", &all, "--command-timeout=60s"];
+    run(&Vec::from_iter(first.into_iter().chain(line.split(' '))))
+}
+
+fn client(endpoints: &[String], keyspace: &str) -> Client {
+    Client::builder(endpoints).keyspace(keyspace).timeout(PATIENCE).build().expect("a client")
+}
+
+/// Writes the keys `k0` to `k39`.
+async fn write(client: &Client, value: &str) {
+    for number in 0..40 {
+        client.put(format!("k{number}"), value).await.expect("it is written");
+    }
+}
+
+/// The values of the next `count` changes, by key; `-` for a deletion. Each shard's revisions must not fall.
+async fn changes(watch: &mut ShardWatch, count: usize) -> BTreeMap<String, String> {
+    let (mut all, mut newest, mut seen) = (BTreeMap::<_, String>::new(), BTreeMap::new(), 0);
+    while seen < count {
+        let next = timeout(PATIENCE, watch.next()).await.expect("a change").expect("no error");
+        for event in next.events {
+            let (entry, text) =
+                (event.entry(), |it: &[u8]| String::from_utf8_lossy(it).into_owned());
+            assert!(newest.insert(next.shard, entry.mod_revision) <= Some(entry.mod_revision));
+            let value =
+                if matches!(event, Event::Put(_)) { text(&entry.value) } else { "-".into() };
+            *all.entry(text(&entry.key)).or_default() += &value;
+            seen += 1;
+        }
+    }
+    all
+}
+
+fn each(values: &str) -> BTreeMap<String, String> {
+    (0..40).map(|number| (format!("k{number}"), values.to_owned())).collect()
+}
+
+#[test]
+fn a_watch_over_shards_misses_and_repeats_nothing_and_its_token_fits_only_its_keyspace() {
+    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-shard", 3));
+    let all = cluster.endpoints();
+    call(&all, "keyspace create orders --shards 8").ok();
+    call(&all, "keyspace create carts --shards 8").ok();
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", all.join(","))]);
+    runtime.block_on(async {
+        let (orders, proxied) = (client(&all, "orders"), client(&[url], "orders"));
+        let open = |client: &Client| client.watch("k").prefix().each_shard();
+        write(&orders, "0").await;
+        let mut watch = open(&orders).await.expect("it opens");
+        orders.put("other", "x").await.expect("it is written");
+        write(&orders, "a").await;
+        cluster.dev(&["kill", "n1"]).ok();
+        write(&orders, "b").await;
+        assert_eq!(changes(&mut watch, 80).await, each("ab"));
+        let token = || watch.token().to_string().parse().expect("a token");
+
+        write(&orders, "c").await;
+        let done = proxied.delete("k").prefix().each_shard().await.expect("it is sent");
+        assert_eq!((done.is_complete(), done.deleted(), done.shards.len()), (true, 40, 8));
+        assert!(orders.get("other").await.expect("it is read").entries.len() == 1);
+        for client in [&orders, &proxied] {
+            let mut resumed = open(client).resume(token()).await.expect("it resumes");
+            assert_eq!(changes(&mut resumed, 80).await, each("c-"));
+        }
+
+        cluster.dev(&["start", "n1"]).ok();
+        let mut lost = open(&orders).await.expect("it opens");
+        call(&all, "keyspace rm orders --force").ok();
+        let end = timeout(PATIENCE, lost.next()).await.expect("it ends");
+        assert!(matches!(end, Err(Error::Rejected { .. })), "{end:?}");
+        wait_until("the name is free", || {
+            call(&all, "keyspace create orders --shards 8").code == Some(0)
+        });
+        for name in ["orders", "carts", "default"] {
+            let refused = open(&client(&all, name)).resume(token()).await;
+            assert!(matches!(refused, Err(Error::BadWatchToken { .. })), "{name}: {refused:?}");
+        }
+    });
+}
+
+#[test]
+fn a_deletion_over_shards_says_which_shards_failed() {
+    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-fails", 3));
+    let all = cluster.endpoints();
+    call(&all, "keyspace create orders --shards 6 --replicas 1").ok();
+    runtime.block_on(async { write(&client(&all, "orders"), "v").await });
+    let placed = call(&all, "shard ls").ok();
+    cluster.dev(&["kill", "n3"]).ok();
+    wait_until("the others have a leader", || call(&all[..2], "put k v").code == Some(0));
+    let line = "--keyspace orders del --prefix k --each-shard";
+    let partial = call(&all[..2], &format!("{line} --command-timeout=3s"));
+    assert!(partial.code == Some(1) && partial.err.contains("2 of 6 shards may"), "{partial:?}");
+    cluster.dev(&["start", "n3"]).ok();
+    let rest = call(&all, line).ok();
+    let column = |table: &str, at| -> Vec<String> {
+        let cell = |row: &str| row.split_whitespace().nth(at).unwrap_or_default().to_owned();
+        table.lines().skip(1).map(cell).collect()
+    };
+    let (nodes, keys) = (column(&placed, 4), column(&placed, 6));
+    let only = |at_n3: bool| -> Vec<&str> {
+        let shards = nodes.iter().zip(&keys);
+        shards
+            .map(|(node, keys)| if (node == "n3") == at_n3 { keys.as_str() } else { "0" })
+            .collect()
+    };
+    assert_eq!(column(&partial.out, 1), only(false), "{placed}{partial:?}");
+    assert_eq!(column(&rest, 1), only(true), "{placed}{rest}");
+}
+
+#[test]
+fn a_thousand_shards_are_watched_and_deleted_with_the_rights_of_their_keyspace() {
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::up_with("each-thousand", 1, &["--with", "bcrypt-cost=4"]);
+    let all = cluster.endpoints();
+    call(&all, "keyspace create orders --shards 1000").ok();
+    for line in
+        ["user add root:pw", "user add ann:pw", "role add clerk", "user grant-role ann clerk"]
+    {
+        call(&all, line).ok();
+    }
+    call(&all, "--keyspace orders role grant-permission clerk readwrite k --prefix").ok();
+    call(&all, "role grant-permission clerk readwrite other --prefix").ok();
+    call(&all, "auth enable").ok();
+    let file = cluster.dir.join("token");
+    let watch = || {
+        let mut watch = command();
+        watch.args([
+            "--endpoints",
+            &all[0],
+            "--user=ann:pw",
+            "--keyspace=orders",
+            "--command-timeout=60s",
+        ]);
+        watch.args(["watch", "--prefix", "k", "--each-shard", "--resume-file", text(&file)]);
+        Running::start(watch)
+    };
+    let first = watch();
+    wait_until("the watch has a position", || file.exists());
+    drop(first);
+    runtime.block_on(async {
+        let ann = Client::builder(&all).keyspace("orders").user("ann", "pw").timeout(PATIENCE);
+        let ann = ann.build().expect("a client");
+        write(&ann, "v").await;
+        let done = ann.delete("k").prefix().each_shard().await.expect("it is sent");
+        assert_eq!((done.is_complete(), done.deleted(), done.shards.len()), (true, 40, 1_000));
+        let is_denied =
+            |error: &Error| matches!(error, Error::Rejected { code: Code::PermissionDenied, .. });
+        let denied = ann.delete("other").prefix().each_shard().await.expect("it is sent");
+        assert!(denied.shards.iter().all(|it| it.as_ref().is_err_and(is_denied)), "{denied:?}");
+        let token = std::fs::read_to_string(&file).expect("it is there").trim().parse();
+        let other = ann.watch("other").prefix().each_shard();
+        assert!(other.clone().await.is_err_and(|it| is_denied(&it)));
+        let mut resumed = other.resume(token.expect("a token")).await.expect("the token fits");
+        assert!(resumed.next().await.is_err_and(|it| it.to_string().contains("permission denied")));
+    });
+    let mut resumed = watch();
+    let lines: Vec<String> = (0..40).flat_map(|_| resumed.until("DELETE")).collect();
+    assert_eq!(lines.iter().filter(|line| *line == "PUT").count(), 40);
+}
+
+#[test]
+fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
+    let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("busiest", 3));
+    let all = cluster.endpoints();
+    call(&all, "keyspace create orders --shards 40 --replicas 2").ok();
+    let _entered = runtime.enter();
+    let clients: Vec<Client> = all.chunks(1).map(|it| client(it, "orders").plain()).collect();
+    let sum = |series: &str| -> u64 {
+        let pages = all.iter().map(|it| page(it.trim_start_matches("http://"), "/metrics"));
+        let of = |page: String| {
+            let start = format!("trimaran_keyspace_{series}{{keyspace=\"orders\"}} ");
+            page.lines().find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok())
+        };
+        pages.map(|page| of(page).expect("the series")).sum()
+    };
+    let read_hot = || {
+        for client in clients.iter().cycle().take(60) {
+            runtime.block_on(client.get("k7").into_future()).expect("it is read");
+        }
+    };
+    runtime.block_on(write(&clients[0], "value"));
+    read_hot();
+    assert_eq!((sum("writes_total"), sum("reads_total")), (40, 60));
+    assert!(sum("written_bytes_total") > 40 * 5);
+    wait_until("the leaders have all keys", || sum("keys") == 40 && sum("bytes") > 0);
+
+    // The read of all shards makes each active.
+    wait_until("one shard is hot, and ten have a series", || {
+        read_hot();
+        runtime.block_on(clients[0].get("").prefix().into_future()).expect("it is read");
+        let top = call(&all, "shard ls --top 3").ok();
+        let row: Vec<&str> = top.lines().nth(1).expect("a row").split_whitespace().collect();
+        let shard = cluster::partition::shard(b"k7", 40).to_string();
+        let pages = all.iter().map(|it| page(it.trim_start_matches("http://"), "/metrics"));
+        let pages: Vec<String> = pages.collect();
+        let hot = "trimaran_hot_shard_requests_per_second{keyspace=\"orders\",shard=\"";
+        (top.lines().count(), &row[..2]) == (4, &["orders", &shard][..])
+            && pages.iter().any(|page| page.contains(&format!("{hot}{shard}\"")))
+            && pages.iter().map(|page| page.matches(hot).count()).max() == Some(10)
+    });
+}

@@ -3,6 +3,7 @@
 use crate::connections::page;
 use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
 use crate::proxy::proxy;
+use client::wire::AuthUserChangePasswordRequest;
 use client::{Client, Code, Error, Event, ShardWatch};
 use std::collections::BTreeMap;
 use tokio::runtime::Runtime;
@@ -168,6 +169,21 @@ fn a_thousand_shards_are_watched_and_deleted_with_the_rights_of_their_keyspace()
     let mut resumed = watch();
     let lines: Vec<String> = (0..40).flat_map(|_| resumed.until("DELETE")).collect();
     assert_eq!(lines.iter().filter(|line| *line == "PUT").count(), 40);
+
+    // A new password voids the token of all streams at once. They must not each log in.
+    runtime.block_on(async {
+        let root = Client::builder(&all).keyspace("orders").user("root", "pw").timeout(PATIENCE);
+        let root = root.build().expect("a client");
+        let (name, password) = ("ann".to_owned(), "pw".to_owned());
+        let change = AuthUserChangePasswordRequest { name, password, ..Default::default() };
+        root.user_change_password(change).await.expect("it is changed");
+        write(&root, "again").await;
+    });
+    (0..40).for_each(|_| drop(resumed.until("again")));
+    let metrics = page(all[0].trim_start_matches("http://"), "/metrics");
+    let logins = metrics.lines().filter(|line| line.contains("\"Authenticate\""));
+    let logins: u64 = logins.filter_map(|it| it.rsplit(' ').next()?.parse::<u64>().ok()).sum();
+    assert!((2..300).contains(&logins), "{logins}");
 }
 
 #[test]

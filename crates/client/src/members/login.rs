@@ -4,17 +4,13 @@ use proto::client::auth_client::AuthClient;
 use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// The metadata key of the auth token.
 pub(crate) const TOKEN: &str = "token";
-
-/// How long a login waits for another one, whose member may hang.
-const TURN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A user with a password.
 pub(crate) struct Login {
@@ -65,9 +61,7 @@ impl Login {
     /// passwords a second, and the watches of a thousand shards resume together.
     pub(crate) async fn renew(&self, channel: &Channel) -> Result<(), Status> {
         let needed = Instant::now();
-        let Ok(mut renewed) = timeout(TURN_TIMEOUT, self.renewed.lock()).await else {
-            return self.authenticate(channel).await;
-        };
+        let mut renewed = self.renewed.lock().await;
         if renewed.is_none_or(|at| at <= needed) {
             self.authenticate(channel).await?;
             *renewed = Some(Instant::now());

@@ -1,6 +1,7 @@
 //! Attaches gRPC metadata to calls: keyspace, shard, sequence number, consistency, session and auth token.
 
 use crate::balance::SessionState;
+use crate::error::try_elsewhere;
 use crate::members::login::{Login, TOKEN};
 use base::consistency::{Consistency, Level};
 use proto::metadata::{CONSISTENCY, GROUP, KEYSPACE, NUMBER, Number, SESSION};
@@ -59,7 +60,11 @@ impl CallMetadata {
     /// Renews the token if that may fix `status`. Returns whether to retry the call.
     pub(crate) async fn log_in_again(&self, channel: &Channel, status: &Status) -> bool {
         match &self.login {
-            Some(login) => login.should_renew(status) && login.renew(channel).await.is_ok(),
+            // A member that fails during the login says nothing about the password.
+            Some(login) if login.should_renew(status) => {
+                login.renew(channel).await.err().is_none_or(|why| try_elsewhere(&why))
+            }
+            Some(_) => false,
             // The node's auth state was behind that of its shard.
             None => status.message().ends_with("revision of auth store is old"),
         }

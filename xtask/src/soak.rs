@@ -25,6 +25,8 @@ Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
   chaos      N minutes with five nodes and twelve shards. Nodes are killed, frozen, restarted,
              drained, replaced, added and removed while clients increment their own keys and
              check every read (60). TRIMARAN_SOAK_SEED selects the faults
+  growth     a cluster in three zones grows to N processes under checked load, loses a zone
+             for good, repairs itself and shrinks to five (30)
   outage     N kills and N freezes of a node that leads a third of twelve shards; measures how
              long each shard is unavailable (30)
   stutter    N minutes in which every process is repeatedly frozen for 80 ms. No shard may
@@ -33,7 +35,7 @@ Usage: cargo xtask soak --minutes N [--protocol raft|paxos|zab]
 
 const SWARM_HELP: &str = "\
 Usage: cargo xtask swarm --minutes M | --seeds A..B [--jobs N] [--from SEED] [--results FILE]
-                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency]
+                         [--protocol raft|paxos|zab] [--theme shards|users|far|wan|consistency|repair]
                          [--network tcp|lossy]
 
   --minutes  runs the simulator for this long, starting at seed 1000000 (--from), two seeds
@@ -58,7 +60,8 @@ const TESTS: &[(&str, &str, &str, &str)] = &[
     ("failover", "TRIMARAN_SOAK_TIMES", "20", "failover"),
     ("stop", "TRIMARAN_SOAK_STOP", "20", "torture frozen_leader"),
     ("torture", "TRIMARAN_SOAK_TORTURE", "200", "torture promised"),
-    ("chaos", "TRIMARAN_SOAK_CHAOS", "60", "chaos"),
+    ("chaos", "TRIMARAN_SOAK_CHAOS", "60", "chaos everything"),
+    ("growth", "TRIMARAN_SOAK_NODES", "30", "chaos growth"),
     ("outage", "TRIMARAN_SOAK_OUTAGE", "30", "outage every_shard"),
     ("stutter", "TRIMARAN_SOAK_STUTTER", "10", "outage stutters"),
 ];

@@ -276,7 +276,12 @@ impl Run {
             _ => {
                 let members = self.world.replica(leader).roster().newest();
                 let learner = (1..=all).map(NodeId).find(|id| members.learns(*id));
-                Change::Promote(learner.unwrap_or(any))
+                let new = learner.unwrap_or(any);
+                if members.votes(any) && any.0.is_multiple_of(2) {
+                    Change::Replace { old: any, new }
+                } else {
+                    Change::Promote(new)
+                }
             }
         };
         let id = self.world.ask();

@@ -238,6 +238,13 @@ pub enum Note {
     DefaultLeader(Option<NodeId>),
     /// This node, as the metadata leader, has taken a step to keep the cluster whole.
     Repair(RepairStep),
+    /// Another node is no longer a member, and the metadata forgets its name.
+    Departed {
+        /// Its id.
+        node: NodeId,
+        /// Its name.
+        name: String,
+    },
     /// The members of a group changed.
     Members {
         /// The group.
@@ -420,7 +427,7 @@ pub enum RepairStep {
     Removed {
         /// The member.
         node: NodeId,
-        /// How long it has been silent.
+        /// How long it has been silent since it was declared dead.
         silent_for: Duration,
     },
     /// Half of the members or more are silent. The cluster takes no step until more answer.

@@ -118,7 +118,7 @@ impl Members {
     /// Whether this node is a learner.
     #[must_use]
     pub fn learns(&self, id: NodeId) -> bool {
-        self.learners.contains(&id)
+        self.learners.binary_search(&id).is_ok()
     }
 
     /// Whether each voter set is strictly ascending and within the size limit.

@@ -51,9 +51,9 @@ impl Replicate for Paxos {
         }
     }
 
-    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+    fn send_ticks(leader: &mut Leader, core: &Core, to: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let (round, commit) = (leader.rounds.newest(), core.log.commit());
-        for peer in leader.peers.keys() {
+        for peer in leader.peers.keys().filter(|peer| to(**peer)) {
             core.send(*peer, Content::Learn { commit, round }, core.promise_lsn, out);
         }
     }

@@ -42,9 +42,9 @@ impl Replicate for Raft {
         }
     }
 
-    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
+    fn send_ticks(leader: &mut Leader, core: &Core, to: impl Fn(NodeId) -> bool, out: &mut Outbox) {
         let round = leader.rounds.newest();
-        for (peer, progress) in leader.peers.iter() {
+        for (peer, progress) in leader.peers.iter().filter(|(peer, _)| to(**peer)) {
             let committed = core.log.commit();
             let commit = mutant!(HeartbeatCommitsAll, committed.min(progress.matched()), committed);
             core.send(*peer, Content::Heartbeat { commit, round }, core.promise_lsn, out);

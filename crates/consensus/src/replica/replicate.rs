@@ -20,7 +20,12 @@ pub(crate) trait Replicate: Roles {
     /// A leader adds an entry to its log.
     fn append(&mut self, now: Time, kind: EntryKind, body: Bytes, out: &mut Outbox);
     /// A leader sends heartbeats with its current round.
-    fn send_ticks(leader: &mut Leader<Self::Peer>, core: &Core<Self::State>, out: &mut Outbox);
+    fn send_ticks(
+        leader: &mut Leader<Self::Peer>,
+        core: &Core<Self::State>,
+        to: impl Fn(NodeId) -> bool,
+        out: &mut Outbox,
+    );
     /// A leader sends the others what they lack.
     fn send_entries(leader: &mut Leader<Self::Peer>, core: &Core<Self::State>, out: &mut Outbox);
 
@@ -113,7 +118,8 @@ pub(crate) trait Replicate: Roles {
         match self.parts() {
             (RoleView::Leader(leader), core) => {
                 if leader.begin_round(now, core, out) {
-                    Self::send_ticks(leader, core, out);
+                    // Only voters can confirm a round, and there may be a thousand learners that each ask for one.
+                    Self::send_ticks(leader, core, |peer| !core.members().learns(peer), out);
                 }
                 Self::send_entries(leader, core, out);
                 leader.end_turn(now, core, out);
@@ -131,7 +137,7 @@ pub(crate) trait Replicate: Roles {
         match self.parts() {
             (RoleView::Leader(leader), core) => {
                 leader.peers.values_mut().for_each(|peer| peer.on_tick(now, core.timing));
-                Self::send_ticks(leader, core, out);
+                Self::send_ticks(leader, core, |_| true, out);
                 out.behind.extend(leader.peers.behind(now, core.timing));
                 handover::retry_on_tick(&mut leader.transfer);
             }

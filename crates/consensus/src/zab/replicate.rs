@@ -52,9 +52,9 @@ impl Replicate for Zab {
         }
     }
 
-    fn send_ticks(leader: &mut Leader, core: &Core, out: &mut Outbox) {
-        for to in core.peers() {
-            leader.send_tick(to, core, out);
+    fn send_ticks(leader: &mut Leader, core: &Core, to: impl Fn(NodeId) -> bool, out: &mut Outbox) {
+        for peer in core.peers().into_iter().filter(|peer| to(*peer)) {
+            leader.send_tick(peer, core, out);
         }
     }
 

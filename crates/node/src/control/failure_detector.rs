@@ -170,7 +170,11 @@ fn monitor_peers(host: &mut ReplicaHost, now: Time, with_quiescent: bool) {
     let voters = log.members().voters();
     let leaders = log.leader().filter(|it| host.reaches(now, *it)).zip(host.default_leader(now));
     let mut peers: Vec<NodeId> = match leaders {
-        _ if log.leads() || voters.is_empty() => host.peers.ids().collect(),
+        _ if log.leads() => host.peers.ids().collect(),
+        // The voters that this node knows may all have been replaced while it was away.
+        None if voters.iter().all(|it| *it == log.me || host.connectivity.is_silent(now, *it)) => {
+            host.peers.ids().collect()
+        }
         Some((metadata, (default, _))) if !voters.contains(&log.me) => {
             Vec::from([metadata, default])
         }

@@ -106,6 +106,12 @@ impl MembershipReconciler {
         }
         known.remove(&host.own.me);
         if !host.peers.are(&known) {
+            let peers = host.peers.ids().filter_map(|id| host.peers.get(id));
+            let departed = peers.filter(|it| !it.name.is_empty() && metadata.gone(it.id).is_some());
+            out.extend(
+                departed
+                    .map(|it| Action::Note(Note::Departed { node: it.id, name: it.name.clone() })),
+            );
             let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
             out.extend(host.peers.replace(known).map(Action::Peers));
         }
@@ -141,12 +147,23 @@ impl MembershipReconciler {
         }
     }
 
-    /// Notifies former members of the groups that have removed them. A follower sends its leader's address instead.
+    /// Notifies former members of the groups that have removed them. A follower that cannot tell sends its leader's
+    /// address instead.
     pub(super) fn send_removal_notices(&mut self, host: &mut ReplicaHost) {
         for (node, nonce) in core::mem::take(&mut self.former_members) {
-            for (_, Replica { log, .. }) in host.groups.iter() {
+            for (group, Replica { log, .. }) in host.groups.iter() {
                 let leader = log.leader().and_then(|leader| host.peers.get(leader));
-                if log.protocol().status().serves && !log.participants().contains(&node) {
+                // The node believes only members that it knows, and all leaders may have joined after it.
+                let is_current = |it: &Metadata| {
+                    group == GroupId::METADATA
+                        || group == GroupId::DEFAULT
+                            && host.holds(group)
+                            && is_settled(log)
+                            && log.members().by() >= it.roles_changed().0
+                };
+                let knows =
+                    log.protocol().status().serves || host.metadata().is_some_and(is_current);
+                if knows && !log.participants().contains(&node) {
                     host.outgoing.send(log.sender, node, PeerMessage::RemovalNotice { nonce });
                 } else if let Some(Peer { id, urls, .. }) = leader.filter(|it| it.id != node) {
                     let address = PeerMessage::MemberAddress { node: *id, urls: urls.clone() };
@@ -167,8 +184,9 @@ impl MembershipReconciler {
         out: &mut Vec<Action>,
     ) {
         let known = host.metadata().is_some_and(|it| it.gone(host.own.me).is_some());
+        // Also after a verified notice: the remaining groups may not hear this node.
+        self.removal_claimed |= self.nonce != Some(nonce);
         if !known && self.nonce != Some(nonce) {
-            self.removal_claimed = true;
             return;
         }
         self.removed_from.insert(group);

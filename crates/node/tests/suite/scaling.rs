@@ -262,6 +262,8 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
     assert_eq!(steps(&cluster), []);
     assert!(metadata(&cluster).keyspaces().shards().eq(&before));
     assert!(matches!(cluster.answer(1, offline(false)), Response::Keyspaces(_)));
+    wait(&mut cluster, REPLACE_AFTER / 2);
+    assert_eq!(steps(&cluster), [], "it has its time to start");
     cluster.run(|cluster| !metadata(cluster).has(node));
 }
 

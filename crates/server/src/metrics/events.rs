@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 /// How many events of shards are kept, and how many others; older ones are in the log.
 const KEPT: usize = 1024;
 
-/// One event. The text refers to nodes and groups by id.
+/// One event. The text refers to groups and current members by id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RecordedEvent {
     pub(crate) at_ms: u64,
@@ -24,6 +24,13 @@ pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 2]>);
 impl Events {
     /// Records a note if it is of interest to operators.
     pub(crate) fn note(&self, note: &Note) {
+        if let Note::Departed { node, name } = note {
+            // Readers look up the names of current members themselves.
+            let (id, mut kept) =
+                (node.to_string(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+            let named = kept.iter_mut().flatten().filter(|event| event.text.contains(&id));
+            named.for_each(|event| event.text = event.text.replace(&id, name));
+        }
         let Some((code, text)) = describe(note) else { return };
         let [of_node, of_shards] = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = match note {
@@ -115,7 +122,10 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::Ready => ("ready", "ready to serve".into()),
         Note::Repair(step) => describe_repair(*step),
-        Note::Dropped { .. } | Note::Checkpoint { .. } | Note::DefaultLeader(_) => return None,
+        Note::Dropped { .. }
+        | Note::Checkpoint { .. }
+        | Note::DefaultLeader(_)
+        | Note::Departed { .. } => return None,
     })
 }
 
@@ -138,7 +148,7 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
         RepairStep::Removed { node, silent_for } => (
             "removed",
             format!(
-                "{node} is removed: it has been silent for {} s, and has no vote and no shards",
+                "{node} is removed: it has been dead for {} s, and has no vote and no shards",
                 silent_for.as_secs()
             ),
         ),

@@ -9,30 +9,31 @@
 //! Only the metadata leader judges, and only while it hears more than half of the members. If it hears fewer, the
 //! network is the likely cause, and copying everything to the remaining nodes would overload them for nothing.
 
-use super::{Planner, PlannerStep, PlannerView};
+use super::{Planner, PlannerStep, PlannerView, RepairPolicy};
 use crate::event::{Member, Note, RepairStep};
 use crate::replica::log::pending_changes::pending_changes;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::Time;
+use base::{NodeId, Time};
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
 
 /// Whether the metadata leader may judge other members.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) enum Liveness {
     /// This node does not lead.
     #[default]
     Following,
     /// It has heard at most half of the members since this time.
     Outage { since: Time, is_reported: bool },
-    /// It has heard more than half since this time. Earlier silence does not count.
-    Judging { since: Time },
+    /// It hears more than half, and has seen each member's presence since this time. Earlier silence does not count.
+    Judging(BTreeMap<NodeId, (Presence, Time)>),
 }
 
 impl Liveness {
     /// Whether the cluster may change anything by itself.
-    pub(super) const fn may_act(self) -> bool {
-        matches!(self, Self::Judging { .. })
+    pub(super) const fn may_act(&self) -> bool {
+        matches!(self, Self::Judging(_))
     }
 }
 
@@ -43,7 +44,7 @@ impl Planner {
         let (members, silent) =
             (started().count(), started().filter(|it| !view.is_reachable(it.id)).count());
         let mut report = |step| steps.push(PlannerStep::Note(Note::Repair(step)));
-        self.liveness = match (self.liveness, 2 * silent >= members) {
+        self.liveness = match (core::mem::take(&mut self.liveness), 2 * silent >= members) {
             // A new leader needs a moment to hear the members that it did not monitor before.
             (Liveness::Outage { since, is_reported: false }, true)
                 if since + view.host.election_timeout() <= view.now =>
@@ -53,19 +54,24 @@ impl Planner {
             }
             (Liveness::Outage { is_reported: true, .. }, false) => {
                 report(RepairStep::Resumed);
-                Liveness::Judging { since: view.now }
+                Liveness::Judging(BTreeMap::new())
             }
-            (Liveness::Outage { .. }, true) | (Liveness::Judging { .. }, false) => self.liveness,
+            (same @ Liveness::Outage { .. }, true) | (same @ Liveness::Judging(_), false) => same,
             (_, true) => Liveness::Outage { since: view.now, is_reported: false },
-            (_, false) => Liveness::Judging { since: view.now },
+            (_, false) => Liveness::Judging(BTreeMap::new()),
         };
-        let Liveness::Judging { since } = self.liveness else { return };
+        let Liveness::Judging(seen) = &mut self.liveness else { return };
+        seen.retain(|node, (presence, _)| {
+            view.metadata.member(*node).is_some_and(|it| it.presence == *presence)
+        });
         if pending_changes(log, view.metadata.applied())
             .any(|it| matches!(it, Change::Dead { .. } | Change::Remove { .. }))
         {
             return;
         }
-        for (change, step) in started().filter_map(|member| self.judge(view, since, member)) {
+        for member in started() {
+            let (_, since) = *seen.entry(member.id).or_insert((member.presence, view.now));
+            let Some((change, step)) = judge(view, self.policy, since, member) else { continue };
             let is_removal = matches!(change, Change::Remove { .. });
             steps.extend([
                 PlannerStep::Note(Note::Repair(step)),
@@ -78,37 +84,34 @@ impl Planner {
             }
         }
     }
+}
 
-    /// The next step for a member, if one is due.
-    fn judge(
-        &self,
-        view: &PlannerView<'_>,
-        since: Time,
-        member: &Member,
-    ) -> Option<(Change, RepairStep)> {
-        let node = member.id;
-        let silent_for = view.host.connectivity.silence(view.now, node).min(view.now.since(since));
-        match member.presence {
-            Presence::Offline => None,
-            Presence::Up => (silent_for >= self.policy.replace_after?).then_some((
-                Change::Dead { node, on: true },
-                RepairStep::Dead { node, silent_for },
-            )),
-            Presence::Dead if view.host.reaches(view.now, node) => {
-                Some((Change::Dead { node, on: false }, RepairStep::Returned(node)))
-            }
-            Presence::Dead => {
-                let is_due = silent_for
-                    >= self.policy.replace_after?.saturating_add(self.policy.remove_after?);
-                let log = view.led_log().filter(|_| is_due && member.role != Role::Voter)?;
-                let is_spare = view.host.votes.moving(log, view.metadata)?.is_empty()
-                    && !view.metadata.keyspaces().has_holder(node)
-                    && log.protocol().roster().since() <= log.protocol().status().commit;
-                is_spare.then_some((
-                    Change::Remove { node, dead: false },
-                    RepairStep::Removed { node, silent_for },
-                ))
-            }
+/// The next step for a member, if one is due.
+fn judge(
+    view: &PlannerView<'_>,
+    policy: RepairPolicy,
+    since: Time,
+    member: &Member,
+) -> Option<(Change, RepairStep)> {
+    let node = member.id;
+    let silent_for = view.host.connectivity.silence(view.now, node).min(view.now.since(since));
+    match member.presence {
+        Presence::Offline => None,
+        Presence::Up => (silent_for >= policy.replace_after?)
+            .then_some((Change::Dead { node, on: true }, RepairStep::Dead { node, silent_for })),
+        Presence::Dead if view.host.reaches(view.now, node) => {
+            Some((Change::Dead { node, on: false }, RepairStep::Returned(node)))
+        }
+        Presence::Dead => {
+            let is_due = silent_for >= policy.remove_after?;
+            let log = view.led_log().filter(|_| is_due && member.role != Role::Voter)?;
+            let is_spare = view.host.votes.moving(log, view.metadata)?.is_empty()
+                && !view.metadata.keyspaces().has_holder(node)
+                && log.protocol().roster().since() <= log.protocol().status().commit;
+            is_spare.then_some((
+                Change::Remove { node, dead: false },
+                RepairStep::Removed { node, silent_for },
+            ))
         }
     }
 }

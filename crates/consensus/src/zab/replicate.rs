@@ -48,7 +48,7 @@ impl Replicate for Zab {
             sometimes!(CommitWithoutOwnDisk);
         }
         if news {
-            Self::send_ticks(leader, core, out);
+            Self::send_ticks(leader, core, |_| true, out);
         }
     }
 

@@ -478,7 +478,7 @@ mod tests {
             unchanged(Change::Remove { node: NodeId(8), dead: true }),
             Some(MemberError::Unknown)
         );
-        assert_eq!(unchanged(Change::Remove { node: me, dead: true }), None);
+        assert_eq!(unchanged(Change::Remove { node: NodeId(9), dead: true }), None);
         let alone = changed(vec![Change::Remove { node: me, dead: true }]).1.pop().flatten();
         assert_eq!(alone, Some(ChangeOutcome::Members(Err(MemberError::LastVoter))));
         let many = (2..=MEMBERS_MAX as u64 + 1).map(|id| Change::Join(joiner(id, false)));

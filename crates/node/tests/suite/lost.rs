@@ -132,9 +132,12 @@ fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
     pass(&mut cluster, 400 * MS);
     assert_eq!(cluster.get(learner, "k").as_deref(), Some(b"before".as_slice()));
     cluster.links = Some(Links::new(200 * MS, 12_500_000));
+    // The sudden delay looks like silence for a moment.
+    pass(&mut cluster, 3_000 * MS);
+    let before = [0, 1, 2].map(|at| bulk(&cluster, learner, at));
     let answer = cluster.answer(learner, get("k", Consistency::LINEARIZABLE));
     revision(&answer);
-    let asked = (0..3).filter(|at| bulk(&cluster, learner, *at) > 0).count();
+    let asked = (0..3).filter(|at| bulk(&cluster, learner, *at) > before[*at]).count();
     assert_eq!(asked, 1);
 }
 

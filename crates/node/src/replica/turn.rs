@@ -6,10 +6,9 @@ use crate::disk::stall::Stall;
 use crate::event::{Action, Halt};
 use crate::peer::connectivity::Connectivity;
 use crate::peer::outgoing::Outgoing;
-use crate::replica::log::pending_changes::VoteProgress;
 use crate::request::admission::Requests;
 use alloc::vec::Vec;
-use base::{Lsn, Time};
+use base::{Index, Lsn, NodeId, Time};
 use journal::wal::Wal;
 use metadata::state::LocalNode;
 
@@ -33,4 +32,13 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) halt: &'a mut Option<Halt>,
     /// The actions for the driver.
     pub(crate) out: &'a mut Vec<Action>,
+}
+
+/// How far the metadata group and `default` have followed the voters that the metadata names.
+#[derive(Debug, Default)]
+pub(crate) struct VoteProgress {
+    /// The applied index of the metadata at which they were last compared.
+    pub(crate) compared: Index,
+    /// The nodes that had a vote to gain or to lose in one of the two groups.
+    pub(crate) moving: Vec<NodeId>,
 }

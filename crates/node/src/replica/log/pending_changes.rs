@@ -2,8 +2,7 @@
 
 use super::ReplicatedLog;
 use crate::peer::wire::NotProposed;
-use crate::replica::turn::TurnContext;
-use alloc::vec::Vec;
+use crate::replica::turn::{TurnContext, VoteProgress};
 use base::{Index, NodeId};
 use bytes::Bytes;
 use consensus::entry::EntryKind;
@@ -19,15 +18,6 @@ pub(crate) fn pending_changes(log: &ReplicatedLog, applied: Index) -> impl Itera
     let entries = indexes.filter_map(|index| protocol.entry(Index(index)));
     let commands = entries.filter(|entry| entry.kind == EntryKind::Command);
     commands.filter_map(|entry| Change::decode(&entry.body).ok())
-}
-
-/// How far the metadata group and `default` have followed the voters that the metadata names.
-#[derive(Debug, Default)]
-pub(crate) struct VoteProgress {
-    /// The applied index of the metadata at which they were last compared.
-    pub(crate) compared: Index,
-    /// The nodes that had a vote to gain or to lose in one of the two groups.
-    pub(crate) moving: Vec<NodeId>,
 }
 
 impl VoteProgress {

@@ -32,6 +32,8 @@ enum Command {
     Watch(watch::Args),
     /// Measure event latency with many watches of different keys
     Events(events::Args),
+    /// Compare event latency at a member without the shard and at members with it
+    Relay(events::RelayArgs),
     /// Measure memory, checkpoints and restart time with a million keys
     Restart(restart::Args),
     /// Count system calls, syncs, bytes and instructions per operation
@@ -58,6 +60,7 @@ fn main() -> ExitCode {
         Command::Links(args) => links::run(&setup, args),
         Command::Watch(args) => watch::run(&setup, args),
         Command::Events(args) => events::run(&setup, args),
+        Command::Relay(args) => events::relay(&setup, args),
         Command::Restart(args) => restart::run(&setup, args),
         Command::Cost(args) => cost::run(&setup, args),
         Command::Protocols(args) => protocols::run(&setup, args),

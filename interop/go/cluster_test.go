@@ -32,13 +32,19 @@ func up(t *testing.T, nodes string) *cluster {
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "dev")}
 	c.dev("-d", "--ports", "auto", "-n", nodes)
 	t.Cleanup(func() { c.dev("stop") })
-	for _, line := range strings.Split(strings.TrimSpace(c.dev("ps")), "\n")[1:] {
-		c.endpoints = append(c.endpoints, strings.Fields(line)[3])
-	}
+	c.endpoints = c.members()
 	if os.Getenv("INTEROP_PROXY") != "" {
 		c.endpoints = []string{c.proxy()}
 	}
 	return c
+}
+
+// members are the endpoints of all nodes.
+func (c *cluster) members() (endpoints []string) {
+	for _, line := range strings.Split(strings.TrimSpace(c.dev("ps")), "\n")[1:] {
+		endpoints = append(endpoints, strings.Fields(line)[3])
+	}
+	return endpoints
 }
 
 // proxy starts a proxy for the nodes, and returns its address.

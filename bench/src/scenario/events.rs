@@ -1,9 +1,11 @@
 //! Measures how long an event takes when every watch has keys of its own, for Trimaran and etcd.
 //!
-//! Each workload runs on a fresh cluster of three nodes, with the writer and the watches at the leader.
+//! Each workload runs on a fresh cluster of three nodes, with the writer and the watches at the leader. `relay` compares
+//! watches at a member that does not hold their shard with watches at members that do.
 
-use crate::harness::cluster::{Cluster, System};
-use crate::harness::results::{median, rotated};
+use crate::harness::cluster::{self, Cluster, System};
+use crate::harness::dev::Dev;
+use crate::harness::results::{Target, median, rotated};
 use crate::harness::setup::Setup;
 use crate::load::run::block_on;
 use crate::load::stats::cpu;
@@ -47,6 +49,19 @@ pub(crate) struct Args {
     seconds: u64,
 }
 
+#[derive(clap::Args)]
+pub(crate) struct RelayArgs {
+    /// Number of watches, each on a key of its own
+    #[arg(long, default_value_t = 10_000)]
+    watches: usize,
+    /// Number of runs at each member
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Duration of each run
+    #[arg(long, default_value_t = 6)]
+    seconds: u64,
+}
+
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq)]
 enum Workload {
     Keys,
@@ -86,12 +101,59 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     Ok(())
 }
 
+/// Four members, three of which hold the one shard. The puts go to its leader.
+pub(crate) fn relay(setup: &Setup, args: &RelayArgs) -> Result {
+    const KEYSPACE: &str = "watched";
+    let dev = Dev::start(setup, "relay", "--direct -n 4")?;
+    let nodes = dev.nodes()?;
+    let any = &nodes.first().ok_or("no node runs")?.endpoint;
+    cluster::client(&dev.trimaran, any, &format!("keyspace create {KEYSPACE} --shards 1"))?;
+    let shards = cluster::client(&dev.trimaran, any, &format!("shard ls {KEYSPACE} -w json"))?;
+    let is_in = |field: &str, name: &str| {
+        let value = shards.split(&format!("\"{field}\":\"")).nth(1);
+        value.and_then(|it| it.split('"').next()).is_some_and(|it| it.contains(name))
+    };
+    let member = |role| {
+        let node =
+            nodes.iter().find(|it| (is_in("nodes", &it.name), is_in("leader", &it.name)) == role);
+        node.map(|it| &*it.endpoint).ok_or_else(|| format!("no such member in {shards}"))
+    };
+    let (leader, pids) = (member((true, true))?, nodes.iter().map(|it| it.pid).collect::<Vec<_>>());
+    let members = [
+        ("leader", leader),
+        ("follower", member((true, false))?),
+        ("relay", member((false, false))?),
+    ];
+    let mut runs: BTreeMap<(&str, &str), Vec<f64>> = BTreeMap::new();
+    for round in 0..args.rounds {
+        for &(role, endpoint) in rotated(&members, round) {
+            let figures = block_on(async {
+                let client = Client::new([leader])?.in_keyspace(KEYSPACE)?.plain();
+                keys(&client, (endpoint, Some(KEYSPACE)), args.watches, &pids, args.seconds).await
+            })?;
+            println!("  {} of {}, at the {role}: {figures:.2?}", round + 1, args.rounds);
+            figures
+                .into_iter()
+                .for_each(|(name, it)| runs.entry((name, role)).or_default().push(it));
+        }
+    }
+    for name in ["p50", "p99"] {
+        let [leader, follower, relay] =
+            members.map(|(role, _)| median(runs.remove(&(name, role)).unwrap_or_default()));
+        println!(
+            "median {name}: leader {leader:.2} ms, follower {follower:.2} ms, relay {relay:.2} ms"
+        );
+        println!("  relay / leader: {}", Target::AtMost(2.0).verdict(relay / leader));
+    }
+    Ok(())
+}
+
 fn measure(cluster: &Cluster, workload: Workload, seconds: u64) -> Result<Figures> {
     let endpoint = &cluster.leader()?.endpoint;
     block_on(async {
         let client = Client::new([endpoint])?.plain();
         match workload {
-            Workload::Keys => keys(&client, endpoint, &cluster.pids(), seconds).await,
+            Workload::Keys => keys(&client, (endpoint, None), KEYS, &cluster.pids(), seconds).await,
             Workload::Prefixes => prefixes(&client, endpoint).await,
             Workload::History => history(&client, endpoint).await,
         }
@@ -99,10 +161,16 @@ fn measure(cluster: &Cluster, workload: Workload, seconds: u64) -> Result<Figure
 }
 
 /// An open loop: a put starts on time whether or not the last event has come.
-async fn keys(client: &Client, endpoint: &str, pids: &[u32], seconds: u64) -> Result<Figures> {
+async fn keys(
+    client: &Client,
+    (endpoint, keyspace): (&str, Option<&str>),
+    keys: usize,
+    pids: &[u32],
+    seconds: u64,
+) -> Result<Figures> {
     let watches =
-        (0..KEYS).map(|at| WatchCreateRequest { key: key(at).into(), ..Default::default() });
-    let mut events = Events::open(endpoint, watches.collect()).await?;
+        (0..keys).map(|at| WatchCreateRequest { key: key(at).into(), ..Default::default() });
+    let mut events = Events::open(endpoint, keyspace, watches.collect()).await?;
     events.confirmed(client).await?;
     let (count, before) = (seconds * PUTS_PER_SECOND, cpu::used(pids)?);
     let (begun, mut puts) = (tokio::time::Instant::now(), JoinSet::new());
@@ -110,7 +178,7 @@ async fn keys(client: &Client, endpoint: &str, pids: &[u32], seconds: u64) -> Re
         sleep_until(begun + Duration::from_millis(at * 1000 / PUTS_PER_SECOND)).await;
         let (client, sent) = (client.clone(), Instant::now());
         puts.spawn_local(
-            async move { Ok((put(&client, key(spread(at as usize, KEYS))).await?, sent)) },
+            async move { Ok((put(&client, key(spread(at as usize, keys))).await?, sent)) },
         );
     }
     let mut sent = puts.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
@@ -129,7 +197,7 @@ async fn keys(client: &Client, endpoint: &str, pids: &[u32], seconds: u64) -> Re
 
 async fn prefixes(client: &Client, endpoint: &str) -> Result<Figures> {
     let watches = (0..PREFIXES).map(|at| prefix(format!("{}/", key(at)).as_bytes()));
-    let mut events = Events::open(endpoint, watches.collect()).await?;
+    let mut events = Events::open(endpoint, None, watches.collect()).await?;
     events.confirmed(client).await?;
     let mut times = Vec::new();
     for at in 0..PREFIX_PUTS {
@@ -161,7 +229,8 @@ async fn history(client: &Client, endpoint: &str) -> Result<Figures> {
     let watch =
         |at| WatchCreateRequest { key: key(at).into(), start_revision, ..Default::default() };
     let begun = Instant::now();
-    let mut events = Events::open(endpoint, (0..HISTORY_WATCHES).map(watch).collect()).await?;
+    let mut events =
+        Events::open(endpoint, None, (0..HISTORY_WATCHES).map(watch).collect()).await?;
     events.take(HISTORY_WATCHES * REVISIONS / HISTORY_KEYS).await?;
     Ok(vec![("time until the last event", millis(begun.elapsed()))])
 }
@@ -175,11 +244,15 @@ struct Events {
 }
 
 impl Events {
-    async fn open(endpoint: &str, watches: Vec<WatchCreateRequest>) -> Result<Self> {
+    async fn open(
+        endpoint: &str,
+        keyspace: Option<&str>,
+        watches: Vec<WatchCreateRequest>,
+    ) -> Result<Self> {
         let (on_created, created) = mpsc::unbounded_channel();
         let (on_event, received) = mpsc::unbounded_channel();
         for share in watches.chunks(watches.len().div_ceil(STREAMS)) {
-            let mut stream = WatchStream::create(endpoint, None, share.to_vec()).await?;
+            let mut stream = WatchStream::create(endpoint, keyspace, share.to_vec()).await?;
             let (on_created, on_event) = (on_created.clone(), on_event.clone());
             spawn_local(async move {
                 while let Some(response) = stream.next().await.ok().filter(|it| !it.canceled) {

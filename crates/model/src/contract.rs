@@ -75,9 +75,9 @@ pub trait Query: Operation {
     /// What it is answered with.
     type Response;
 
-    /// Whether a node other than the one that received it may answer it.
-    fn can_be_forwarded(&self) -> bool {
-        true
+    /// Whether it is about the replica of the node that received it. Another node answers only if there is none.
+    fn is_about_replica(&self) -> bool {
+        false
     }
 
     /// What the leader must answer first, from its timers.
@@ -109,7 +109,7 @@ pub trait Response: Codec + Clone + Debug {
 }
 
 /// One change of the state, as watches see it. A clone shares its keys and values.
-pub trait Change: Clone + Debug {
+pub trait Change: Codec + Clone + Debug {
     /// The key by which watches find it; see [`Filter::keys`].
     fn key(&self) -> &[u8];
 
@@ -121,7 +121,7 @@ pub trait Change: Clone + Debug {
 }
 
 /// Selects the changes that a watch receives. Watches with equal filters share their work.
-pub trait Filter: Clone + Ord + Debug {
+pub trait Filter: Codec + Clone + Ord + Debug {
     /// What it selects from.
     type Change: 'static;
     /// A batch of whole revisions, which all watches that receive it share.
@@ -135,6 +135,14 @@ pub trait Filter: Clone + Ord + Debug {
 
     /// Makes a batch of those `changes` that the watch wants. They are whole revisions, in order.
     fn select<'a>(&self, changes: impl Iterator<Item = &'a Self::Change>) -> Self::Events;
+
+    /// The changes of a batch, in order.
+    fn changes(events: &Self::Events) -> Vec<Self::Change>;
+
+    /// A filter that selects all that this one and `other` select, in as much detail. A node that relays several
+    /// watches asks for that.
+    #[must_use]
+    fn cover(&self, other: &Self) -> Self;
 }
 
 /// A page of history, filtered for one watch.

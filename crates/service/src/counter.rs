@@ -241,6 +241,22 @@ impl contract::Filter for WatchFilter {
     fn select<'a>(&self, changes: impl Iterator<Item = &'a Count>) -> Events {
         changes.copied().collect()
     }
+
+    fn changes(events: &Events) -> Vec<Count> {
+        events.to_vec()
+    }
+
+    fn cover(&self, _: &Self) -> Self {
+        Self
+    }
+}
+
+impl Codec for WatchFilter {
+    fn put(&self, _: &mut Vec<u8>) {}
+
+    fn take(_: &mut Reader) -> Read<Self> {
+        Ok(Self)
+    }
 }
 
 impl Codec for Command {

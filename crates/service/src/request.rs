@@ -66,7 +66,7 @@ macro_rules! codec {
     )*};
 }
 
-codec!(Command: Command, Query: Query, ServiceResponse: Response);
+codec!(Command: Command, Query: Query, ServiceResponse: Response, Filter: WatchFilter, Change: Change);
 
 impl Command {
     /// The body of the log entry.
@@ -153,8 +153,8 @@ impl Query {
 impl contract::Query for Query {
     type Response = ServiceResponse;
 
-    fn can_be_forwarded(&self) -> bool {
-        each!(Query(it) = self => it.can_be_forwarded())
+    fn is_about_replica(&self) -> bool {
+        each!(Query(it) = self => it.is_about_replica())
     }
 
     fn session(&self) -> Option<SessionQuery> {
@@ -216,6 +216,14 @@ impl contract::Filter for Filter {
 
     fn select<'a>(&self, changes: impl Iterator<Item = &'a Change>) -> Events {
         each!(Filter(it) = self => it.select(changes.filter_map(|change| change.try_into().ok())).into())
+    }
+
+    fn changes(events: &Events) -> Vec<Change> {
+        each!(Events(it) = events => own::WatchFilter::changes(it).into_iter().map(Change::from).collect())
+    }
+
+    fn cover(&self, other: &Self) -> Self {
+        each!(Filter(it) = self, Filter(other) = other => it.cover(other).into(), else self.clone())
     }
 }
 

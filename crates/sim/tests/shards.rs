@@ -74,6 +74,7 @@ fn moving_shards_keep_their_guarantees() {
     let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
     assert!(missed.is_empty(), "never reached: {missed:?}");
     assert!(report.counts.reassigned > 100, "shards were hardly moved");
+    assert!(report.counts.relayed > 100, "watches were hardly relayed");
 }
 
 #[test]

@@ -112,8 +112,8 @@ statuses! {
          the revision of a response about this key alone";
     /// The client chose a lease id in a keyspace of several shards. Not in etcd.
     LEASE_ID = InvalidArgument, "this keyspace assigns lease IDs itself, request ID 0";
-    /// The member does not hold the shard and cannot forward the request.
-    ELSEWHERE = Unavailable, "shard is held by other members, connect to one of them";
+    /// No member that holds the shard has answered in time.
+    ELSEWHERE = Unavailable, "no member that holds the shard is reachable";
     /// Too many requests are in flight. (etcd's server sends this text as `Unknown`; its clients expect this code.)
     TOO_MANY_REQUESTS = ResourceExhausted, "too many requests";
     /// No leader is known.
@@ -478,7 +478,7 @@ mod tests {
             (
                 RequestError::Unavailable(Unavailable::Elsewhere),
                 14,
-                "etcdserver: shard is held by other members, connect to one of them",
+                "etcdserver: no member that holds the shard is reachable",
             ),
             (
                 RequestError::Bad(BadRequest::NoSuchKeyspace),

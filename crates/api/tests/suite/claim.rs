@@ -193,16 +193,6 @@ fn refusals_have_etcds_words_and_name_the_way_out() {
 }
 
 #[test]
-fn a_member_that_cannot_watch_a_shard_looks_now_and_then() {
-    let mut claim = waiting(LEASE);
-    assert_eq!(
-        claim.step(Outcome::Error(RequestError::Unavailable(Unavailable::Elsewhere)), true),
-        Next::Pause
-    );
-    assert!(matches!(claim.step(Outcome::Lost, true), Next::Send(KvRequest::Read { .. })));
-}
-
-#[test]
 fn what_does_not_fit_in_the_log_does_not_queue() {
     let value = Bytes::from(vec![0; 2 << 20]);
     let request = proto::v3electionpb::CampaignRequest { value, ..Default::default() };

@@ -94,10 +94,6 @@ fn what_history_does_not_know_any_more_is_not_told_twice() {
     let compacted = Err(KvError::Compacted { oldest: Revision(30) });
     let compacted = etcd::Response { revision: Revision(31), result: compacted };
     assert_eq!(looks(observer.step(Outcome::Response(compacted), &mut seen)), None);
-    // Whoever cannot watch it here goes to another member.
-    let end =
-        observer.step(Outcome::Error(RequestError::Unavailable(Unavailable::Elsewhere)), &mut seen);
-    assert_eq!(end, Next::End(Err(Status::ELSEWHERE)));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Watches on real processes.
 
-use crate::harness::{Cluster, send};
-use client::wire::{CompactionRequest, PutRequest, WatchCreateRequest};
+use crate::harness::{Cluster, PATIENCE, run, send};
+use client::wire::{CompactionRequest, PutRequest, RangeRequest, WatchCreateRequest};
 use client::{Client, WatchStream};
 use rustix::process::Signal;
 use tokio::runtime::Runtime;
@@ -53,5 +53,49 @@ fn a_watch_at_a_paused_follower_survives_a_compaction() {
             send(pid, Signal::CONT);
             assert_eq!(events(&mut watch, 2).await, written);
         }
+    });
+}
+
+/// Such a watch ended its whole stream, so a client with only this endpoint heard nothing and got no error.
+#[test]
+fn a_member_without_the_shard_serves_watches_and_large_ranges_while_the_holder_freezes() {
+    let cluster = Cluster::up("watch-relay", 4);
+    let (nodes, all) = (cluster.ps(), cluster.endpoints().join(","));
+    let trimaran = |words: &[&str]| run(&[&["--endpoints", &all], words].concat()).ok();
+    trimaran(&["keyspace", "create", "orders", "--shards", "1"]);
+    let shards = trimaran(&["shard", "ls", "orders", "-w", "json"]);
+    let field = |name: &str| {
+        let value =
+            shards.split(&format!("\"{name}\":\"")).nth(1).and_then(|it| it.split('"').next());
+        value.expect("the shard is listed").to_owned()
+    };
+    let relay = nodes.iter().find(|it| !field("nodes").contains(&it.name)).expect("three hold it");
+    let leader = cluster.node(&field("leader")).pid.expect("it runs");
+    Runtime::new().expect("a runtime").block_on(async {
+        let client = Client::builder([&relay.endpoint]).timeout(PATIENCE).build();
+        let client = client.and_then(|it| it.in_keyspace("orders")).expect("a client").plain();
+        put(&client, "k").await;
+        let create = WatchCreateRequest { key: "k".into(), prev_kv: true, ..Default::default() };
+        let mut watch = client.send_watch(create);
+        assert!(watch.next().await.expect("it is created").created);
+        let mut written = vec![put(&client, "k").await];
+        for at in 0..9 {
+            let (key, value) = (format!("large/{at}").into(), vec![at; 1 << 20].into());
+            client.send_put(PutRequest { key, value, ..Default::default() }).await.expect("a put");
+        }
+        let (key, range_end) = ("large/".into(), "large0".into());
+        let range = client.send_range(RangeRequest { key, range_end, ..Default::default() }).await;
+        assert_eq!(range.expect("it is read").kvs.len(), 9);
+        send(leader, Signal::STOP);
+        // A read is sent to another holder, and returns when there is a new leader.
+        let read = RangeRequest { key: "k".into(), ..Default::default() };
+        client.send_range(read).await.expect("it is read");
+        written.push(put(&client, "k").await);
+        let received = events(&mut watch, 2).await;
+        send(leader, Signal::CONT);
+        assert_eq!(received, written);
+        trimaran(&["keyspace", "rm", "orders", "--force"]);
+        let end = watch.next().await.expect_err("the watch ends").to_string();
+        assert!(end.contains("keyspace"), "{end}");
     });
 }

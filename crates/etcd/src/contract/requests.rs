@@ -177,8 +177,8 @@ impl Operation for Query {
 impl contract::Query for Query {
     type Response = Response;
 
-    fn can_be_forwarded(&self) -> bool {
-        !matches!(self, Self::HashKv(_))
+    fn is_about_replica(&self) -> bool {
+        matches!(self, Self::HashKv(_))
     }
 
     fn session(&self) -> Option<LeaseQuery> {

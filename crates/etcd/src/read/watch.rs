@@ -1,11 +1,14 @@
 //! Reads filtered pages of history for watches.
 
+use crate::request::encode::{read_range, write_range};
 use crate::store::{Change, Changes, Store};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
+use base::codec::{Reader, Writer};
 use base::limits::WATCH_BATCH_BYTES_MAX;
+use model::codec::{Codec, Read, read_flags};
 use model::contract::{Change as _, Filter, NotRetained, Page};
 use model::{Access, KeyRange, Need};
 
@@ -81,6 +84,34 @@ impl Filter for WatchFilter {
             Some(Changes { revision: changes.first()?.revision(), changes: changes.into() })
         };
         wanted.chunk_by(|a, b| a.revision() == b.revision()).filter_map(batch).collect()
+    }
+
+    fn changes(events: &Events) -> Vec<Change> {
+        events.iter().flat_map(|it| it.changes.iter().cloned()).collect()
+    }
+
+    fn cover(&self, other: &Self) -> Self {
+        Self {
+            range: self.range.cover(&other.range),
+            no_put: self.no_put && other.no_put,
+            no_delete: self.no_delete && other.no_delete,
+            want_previous: self.want_previous || other.want_previous,
+        }
+    }
+}
+
+/// The range, and a byte of flags: 1 no puts, 2 no deletions, 4 previous pairs.
+impl Codec for WatchFilter {
+    fn put(&self, out: &mut Vec<u8>) {
+        write_range(out, &self.range);
+        let Self { no_put, no_delete, want_previous, .. } = *self;
+        out.put_u8(u8::from(no_put) | u8::from(no_delete) << 1 | u8::from(want_previous) << 2);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let (range, flags) = (read_range(reader)?, read_flags(reader, 0b111, "watch flags")?);
+        let [no_put, no_delete, want_previous] = [1, 2, 4].map(|bit| flags & bit != 0);
+        Ok(Self { range, no_put, no_delete, want_previous })
     }
 }
 

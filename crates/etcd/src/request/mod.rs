@@ -2,7 +2,7 @@
 //! It uses no other folder.
 
 pub(crate) mod check;
-mod encode;
+pub(crate) mod encode;
 pub(crate) mod keys;
 pub(crate) mod quota;
 

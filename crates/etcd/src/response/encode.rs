@@ -1,4 +1,4 @@
-//! The encoding of responses that are cached for retries or sent to another node.
+//! The encoding of responses that are cached for retries or sent to another node, and of changes for relayed watches.
 //!
 //! ```text
 //! response  revision v | 0 and why u8, number v? | 1 and a result
@@ -12,13 +12,15 @@
 //!           13 alarms: n v, n alarms | 14 hash: u64, revision v, compacted + 1 v
 //! pair      key b | create v | modified v | version v | lease i64 | value b | extension b
 //! alarm     member v | kind u8
+//! change    flags u8: 1 deleted, 2 the pair before follows | pair | pair?
 //! ```
 
 use super::{OpResult, Response, TxnResult};
 use crate::error::KvError;
 use crate::read::range::RangeResult;
 use crate::request::LeaseStatus;
-use crate::store::pair::KeyValue;
+use crate::store::Change;
+use crate::store::pair::{KeyValue, Pair};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
@@ -44,6 +46,23 @@ impl Codec for Response {
             _ => Ok(read_result(reader, TXN_DEPTH_MAX + 1)?),
         };
         Ok(Self { revision, result })
+    }
+}
+
+impl Codec for Change {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u8(u8::from(self.deleted) | u8::from(self.previous.is_some()) << 1);
+        for pair in core::iter::once(&self.kv).chain(&self.previous) {
+            write_pair(out, &pair.clone().into());
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let (flags, kv) = (read_flags(reader, 0b11, "flags of a change")?, read_pair(reader)?);
+        let deleted = flags & 1 != 0;
+        let kv = if deleted { Pair::deletion(&kv.key, kv.modified, 0) } else { kv.into() };
+        let previous = (flags & 2 != 0).then(|| read_pair(reader)).transpose()?;
+        Ok(Self { kv, deleted, previous: previous.map(Pair::from) })
     }
 }
 

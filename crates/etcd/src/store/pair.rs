@@ -209,6 +209,12 @@ impl Pair {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// The memory that dropping this reference would free, in bytes.
+    #[must_use]
+    pub fn unshared_bytes(&self) -> usize {
+        if Arc::strong_count(&self.0) == 1 { self.0.len() } else { 0 }
+    }
+
     fn flags(&self) -> u8 {
         self.0.first().copied().unwrap_or_default()
     }

@@ -121,7 +121,7 @@ errors! {
         AtRisk = 68,
         /// The learner does not have enough of the log yet.
         LearnerBehind = 69,
-        /// This node does not hold the shard and cannot forward the request.
+        /// No node that holds the shard has answered. Between nodes: the sender cannot serve the shard.
         Elsewhere = 70,
         /// Permissions were revoked after the caller was authorized. A retry is authorized again.
         RightsChanged = 71,

@@ -53,6 +53,24 @@ impl KeyRange {
         }
     }
 
+    /// The smallest range that holds the keys of both.
+    #[must_use]
+    pub fn cover(&self, other: &Self) -> Self {
+        if self == other {
+            return self.clone();
+        }
+        let end = |range: &Self| match range {
+            Self::One(key) => Some(Bytes::from([key, &[0][..]].concat())),
+            Self::Span { end, .. } => Some(end.clone()),
+            Self::From(_) => None,
+        };
+        let start = self.start().min(other.start()).clone();
+        match end(self).zip(end(other)) {
+            Some((one, other)) => Self::Span { start, end: one.max(other) },
+            None => Self::From(start),
+        }
+    }
+
     /// The bounds for an ordered map. Maps may panic on inverted bounds, so an empty range yields empty bounds at its
     /// start.
     #[must_use]
@@ -87,7 +105,12 @@ mod tests {
             (KeyRange::From(b(b"b")), "bc"),
             (KeyRange::From(b(b"\0")), "abc"),
         ];
-        for (range, wanted) in table {
+        for (range, wanted) in table.clone() {
+            for (other, _) in &table {
+                let (both, cover) = ([&range, other], range.cover(other));
+                let mut inside = keys.iter().filter(|key| both.iter().any(|it| it.contains(key)));
+                assert!(inside.all(|key| cover.contains(key)), "{both:?}");
+            }
             let filtered: Vec<_> = keys.iter().filter(|key| range.contains(key)).collect();
             let ranged: Vec<_> = keys.range::<[u8], _>(range.bounds()).collect();
             assert_eq!(

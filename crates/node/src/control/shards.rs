@@ -23,7 +23,7 @@ use journal::checkpoint::{Contents, Slot};
 use journal::record::{Record, RecordKind};
 use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
-use model::UnknownOutcome;
+use model::{BadRequest, UnknownOutcome};
 
 /// How many replicas are created, or removed, at one time.
 const AT_ONCE: usize = 32;
@@ -212,8 +212,8 @@ impl ShardReconciler {
         }
     }
 
-    /// Removes a replica unless it is busy with a checkpoint. Its clients get an error that makes them retry: the
-    /// shard has moved, or a new keyspace may have the same name.
+    /// Removes a replica unless it is busy with a checkpoint. Its requests get an error that makes clients retry:
+    /// the shard has moved, or a new keyspace may have the same name. Its watches follow a shard that has moved.
     fn maybe_remove(
         &mut self,
         host: &mut ReplicaHost,
@@ -224,12 +224,17 @@ impl ShardReconciler {
         if host.groups.get(group).is_none_or(|replica| !replica.checkpoints.is_idle()) {
             return false;
         }
-        let Some(replica) = host.groups.remove(group) else { return false };
+        let Some(mut replica) = host.groups.remove(group) else { return false };
         let why = RequestError::Unknown(UnknownOutcome::LeaderChanged);
         for id in host.requests.of(group) {
             host.requests.fail(id, why);
         }
-        watches.fail(|it| it == group, replica.log.term(), why, out);
+        if host.metadata().is_some_and(|it| it.keyspaces().is_gone(group)) {
+            let why = BadRequest::NoSuchKeyspace.into();
+            watches.fail(|it| it == group, replica.log.term(), why, out);
+        } else {
+            watches.relay(group, &mut replica.watches);
+        }
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);
         self.clearing.insert(group);

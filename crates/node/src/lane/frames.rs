@@ -92,6 +92,12 @@ impl Lane {
             PeerMessage::RemoteResponse { call_id, body } => {
                 router.remote.on_response(host, now, from, call_id, body)?;
             }
+            PeerMessage::ResponsePart { call_id, part, is_last, body } => {
+                router.remote.on_part(host, now, (from, call_id), (part, is_last), &body)?;
+            }
+            PeerMessage::ResponsePartRequest { call_id, part } => {
+                router.remote.on_part_request(host, (from, call_id), group, part);
+            }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {
                 control.repair.on_you_are(host, from, asked, known, out)

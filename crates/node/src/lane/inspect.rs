@@ -66,6 +66,12 @@ impl Lane {
         self.host.connectivity.neighbours().count()
     }
 
+    /// Whether watches at this node get the changes of a group from other nodes.
+    #[must_use]
+    pub fn is_relaying(&self, group: GroupId) -> bool {
+        self.watches.is_relaying(group)
+    }
+
     /// Bytes of the log that are not durable yet.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {

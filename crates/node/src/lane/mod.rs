@@ -134,12 +134,10 @@ impl Lane {
             Event::Greeted { peer } => self.detector.redial.on_greeted(now, peer),
             Event::Capacity { peer, class, free } => on_capacity(host, now, peer, class, free, out),
             Event::Watch { key, open } => self.on_watch(now, key, open, out),
-            Event::Progress { key, all } => {
-                watches.update(host, now, key, |it| it.progress(key, all))
-            }
+            Event::Progress { key, all } => watches.progress(host, now, key, all),
             Event::Credit { keys, batches } => {
                 for key in keys {
-                    watches.update(host, now, key, |it| it.credit(key, batches));
+                    watches.credit(host, now, key, batches);
                 }
             }
             Event::Unwatch { key } => {
@@ -175,6 +173,7 @@ impl Lane {
             space.deadline(),
             groups.deadline(),
             self.control.deadline(),
+            self.watches.deadline(),
         ]
         .into_iter()
         .fold(Some(connectivity.deadline()), earliest)
@@ -185,6 +184,7 @@ impl Lane {
         if is_tick {
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
+            self.watches.tick(&mut self.host, now, out);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
         }
@@ -223,13 +223,15 @@ impl Lane {
         self.host.flush_wal(now, out);
         // Before the flush, so that responses to other nodes leave in the same frames.
         self.deliver_responses(now, out);
+        self.flush_frames(out);
+        let Self { host, watches, authorizer, router, subrequests, .. } = self;
+        watches.end_turn(host, (authorizer, router, subrequests), now, out);
+        // Polls and their responses leave after the messages of the logs.
+        self.run_subrequests(now, out);
+        self.deliver_responses(now, out);
+        self.flush_frames(out);
         let host = &mut self.host;
         host.requests.forget_finished();
-        if self.control.repair.divergence().is_some() {
-            host.outgoing.flush(&mut Vec::new());
-        }
-        host.outgoing.flush(out);
-        self.watches.end_turn(host, &mut self.authorizer, now, out);
         host.quiesce_replicas(now, out);
         self.authorizer.publish_identity(host, out);
         host.groups.end_turn(now);
@@ -252,6 +254,13 @@ impl Lane {
             |it: &Metadata| !it.has_role(host.own.me, Role::Standby) || it.has_free_vote();
         let is_placed = self.default_leader.is_some() && !host.metadata().is_some_and(awaits_vote);
         host.groups.iter().all(|(group, it)| if host.holds(group) { is_led(it) } else { is_placed })
+    }
+
+    fn flush_frames(&mut self, out: &mut Vec<Action>) {
+        if self.has_diverged() {
+            self.host.outgoing.flush(&mut Vec::new());
+        }
+        self.host.outgoing.flush(out);
     }
 
     /// Stops for good. Every waiting request and watch gets an error.

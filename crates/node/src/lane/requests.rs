@@ -44,6 +44,11 @@ impl Lane {
         let group = request.group();
         let response = match self.execute(now, id, group, &mut request, out) {
             Ok(None) => return,
+            Ok(Some(Response::Status(mut status))) => {
+                self.watches.count(&mut status.queues);
+                status.queues.part_bytes = self.router.remote.part_bytes();
+                Response::Status(status)
+            }
             Ok(Some(response)) => response,
             Err(why) => Response::Error(why),
         };
@@ -59,7 +64,7 @@ impl Lane {
         request: &mut Request,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
-        let Self { host, control, subrequests, .. } = self;
+        let Self { host, control, subrequests, watches, .. } = self;
         // The rest of the request is still needed, so a body without data takes the place of the real one.
         let body = core::mem::replace(&mut request.body, Body::Status);
         let admitted = (id, &*request);
@@ -69,6 +74,7 @@ impl Lane {
         match body {
             Body::Write(command) => execute::write(host, now, admitted, command, out),
             Body::Fence(auth_revision) => execute::fence(host, now, admitted, auth_revision, out),
+            Body::Poll(poll) => watches.poll(host, now, admitted, *poll),
             Body::Read(StateQuery::Service(query)) if query.session().is_some() => {
                 execute::query_leader(host, now, admitted, group, query, out)
             }
@@ -168,7 +174,7 @@ impl Lane {
         let Self { host, authorizer, router, revocations, subrequests, watches, .. } = self;
         match continuation {
             Continuation::Peer { to, group, call_id } => {
-                router.remote.respond(host, (to, call_id), group, (served.as_ref(), &response));
+                router.remote.respond(host, now, (to, call_id), group, (served.as_ref(), response));
             }
             Continuation::Part(number) => router.gather(host, number, (served, response)),
             Continuation::Reference { id, request, missing } => {
@@ -201,6 +207,9 @@ impl Lane {
                 }
                 _ => watches.open(host, authorizer, now, key, open, out),
             },
+            Continuation::Poll(group, number) => {
+                watches.on_polled(host, (group, number), (served, response), out);
+            }
             Continuation::Ignore => {}
         }
     }

@@ -78,6 +78,9 @@ impl Outgoing {
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,
             PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,
             PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteResponse { .. } => Class::Bulk,
+            PeerMessage::ResponsePart { .. } | PeerMessage::ResponsePartRequest { .. } => {
+                Class::Bulk
+            }
             PeerMessage::Part { .. } => Class::Checkpoints,
         };
         self.send_over(class, sender, to, message);

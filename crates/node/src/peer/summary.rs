@@ -103,9 +103,10 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }
         | PeerMessage::RemovalNotice { .. } => What::Membership,
-        PeerMessage::RemoteRequest { body, .. } | PeerMessage::RemoteResponse { body, .. } => {
-            What::RemoteRequest { bytes: body.len() }
-        }
+        PeerMessage::ResponsePartRequest { .. } => What::RemoteRequest { bytes: 0 },
+        PeerMessage::RemoteRequest { body, .. }
+        | PeerMessage::RemoteResponse { body, .. }
+        | PeerMessage::ResponsePart { body, .. } => What::RemoteRequest { bytes: body.len() },
     }
 }
 

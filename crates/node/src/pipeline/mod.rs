@@ -3,6 +3,7 @@
 
 pub(crate) mod authorizer;
 pub(crate) mod execute;
+mod relays;
 pub(crate) mod revocations;
 pub(crate) mod router;
 pub(crate) mod subrequests;

@@ -34,6 +34,8 @@ pub(crate) enum Continuation {
     Route { id: RequestId, request: Box<Request> },
     /// The same for a watch.
     Watch { key: WatchKey, open: WatchOpen },
+    /// It has changes for the relayed watches of this shard. The number identifies the poll.
+    Poll(GroupId, u64),
     /// It is dropped. The sender retries by itself.
     Ignore,
 }

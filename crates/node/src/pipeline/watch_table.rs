@@ -1,21 +1,33 @@
-//! The open watches of a lane: which group serves each, and whether its caller still has the right to it.
+//! The open watches of a lane: which replica or relay serves each, and whether its caller still has the right to it.
 
-use crate::event::{Action, NO_TERM, RequestError, WatchEvent, WatchOpen};
+use crate::event::{
+    Action, NO_TERM, Queues, Request, RequestError, Response, Served, WatchEvent, WatchOpen,
+};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::pipeline::authorizer::{Authorizer, users_are_fresh, users_are_trusted};
-use crate::pipeline::router::shard_of_watch;
+use crate::pipeline::execute::ExecuteResult;
+use crate::pipeline::relays::Relays;
+use crate::pipeline::router::{Router, shard_of_watch};
+use crate::pipeline::subrequests::Subrequests;
 use crate::replica::Replica;
 use crate::replica::watch::Watches;
+use crate::replica::watch::polls::{Answer, read_history};
+use crate::replica::watch::relay::Relay;
+use crate::request::admission::Requests;
+use crate::request::poll::{Poll, PollMode};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use base::consistency::Freshness;
 use base::limits::WATCHES_MAX;
-use base::{GroupId, Time, WatchKey, mutant};
+use base::{GroupId, RequestId, Time, WatchKey, mutant};
 use core::ops::Bound;
+use core::time::Duration;
 use metadata::users::Users;
-use model::contract::NotRetained;
+use model::contract::{Filter as _, NotRetained};
 use model::{BadRequest, Forbidden, Unavailable};
+use service::ServiceKind;
 
 /// How many watches one turn authorizes again: all of them in less than a second.
 const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
@@ -24,6 +36,9 @@ const CHECKS_PER_TURN: usize = WATCHES_MAX / 8;
 #[derive(Debug, Default)]
 pub(crate) struct WatchTable {
     all: BTreeMap<WatchKey, WatchEntry>,
+    relays: Relays,
+    /// The local replicas that may have watches, or polls of other nodes.
+    watched: BTreeSet<GroupId>,
     /// The revision of the users against which all watches are authorized.
     checked: u64,
     /// The revision against which they are being authorized, and the last watch that was.
@@ -33,8 +48,16 @@ pub(crate) struct WatchTable {
 #[derive(Debug)]
 struct WatchEntry {
     group: GroupId,
+    /// A relay serves it, not the local replica.
+    is_relayed: bool,
     /// Its caller and keys; `None` if it was opened while authentication was disabled.
     request: Option<Box<WatchOpen>>,
+}
+
+/// What serves a watch.
+enum Source<'a> {
+    Local(&'a mut Watches),
+    Relayed(&'a mut Relay),
 }
 
 impl WatchTable {
@@ -74,12 +97,22 @@ impl WatchTable {
             request = Some(Box::new(open.clone()));
         }
         let group = shard_of_watch(host, &open)?;
-        if host.groups.get(group).is_some_and(|it| has_unknown_fence(host.users(), it)) {
+        let fence = host.groups.get(group).map_or(0, |it| it.state.fence());
+        if is_unknown_fence(host.users(), fence) {
             return Err(Unavailable::RightsUnconfirmed.into());
         }
         if self.all.len() >= WATCHES_MAX {
             return Err(Unavailable::TooManyRequests.into());
         }
+        if let Some(service) = relayed_service(host, group, &open) {
+            if service != open.filter.service() {
+                return Err(BadRequest::NoSuchKeyspace.into());
+            }
+            self.relays.open(group, key, open.into(), now + host.requests.timeout());
+            self.all.insert(key, WatchEntry { group, is_relayed: true, request });
+            return Ok(());
+        }
+        self.watched.insert(group);
         let replica = host.wake(now, group).ok_or(BadRequest::NoSuchKeyspace)?;
         let machine = replica.machine();
         if machine.kind() != Some(open.filter.service()) {
@@ -88,14 +121,14 @@ impl WatchTable {
         let (revision, term) = (machine.revision(), replica.log.term());
         out.push(Action::Watch { key, term, event: WatchEvent::Opened { revision } });
         let opened = match replica.state.service() {
-            Some(state) => replica.watches.open(key, open, state),
+            Some(state) => replica.watches.open(key, open.into(), state),
             None => {
-                replica.watches.open_unchecked(key, open, revision);
+                replica.watches.open_unchecked(key, open.into(), revision);
                 Ok(())
             }
         };
         match opened {
-            Ok(()) => drop(self.all.insert(key, WatchEntry { group, request })),
+            Ok(()) => drop(self.all.insert(key, WatchEntry { group, is_relayed: false, request })),
             Err(NotRetained { oldest }) => {
                 out.push(Action::Watch { key, term, event: WatchEvent::NotRetained { oldest } });
             }
@@ -104,35 +137,167 @@ impl WatchTable {
         Ok(())
     }
 
-    /// Runs `update` on the watches of the group that serves `key`.
-    pub(crate) fn update(
-        &self,
+    /// Grants a watch credit for more batches.
+    pub(crate) fn credit(
+        &mut self,
         host: &mut ReplicaHost,
         now: Time,
         key: WatchKey,
-        update: impl FnOnce(&mut Watches),
+        batches: u32,
     ) {
-        if let Some(replica) = self.all.get(&key).and_then(|it| host.wake(now, it.group)) {
-            replica.log.dirty = true;
-            update(&mut replica.watches);
+        match self.source(host, now, key) {
+            Some(Source::Local(watches)) => watches.credit(key, batches),
+            Some(Source::Relayed(relay)) => relay.credit(key, batches),
+            None => {}
         }
     }
 
-    /// Closes a watch. Returns its group if it was open.
+    /// Has `key` notified if all of these watches are up to date.
+    pub(crate) fn progress(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        key: WatchKey,
+        all: Vec<WatchKey>,
+    ) {
+        match self.source(host, now, key) {
+            Some(Source::Local(watches)) => watches.progress(key, all),
+            Some(Source::Relayed(relay)) => relay.progress(key, all),
+            None => {}
+        }
+    }
+
+    /// Closes a watch. Returns the term of its group if it was open.
     pub(crate) fn close(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
         key: WatchKey,
-    ) -> Option<GroupId> {
-        let WatchEntry { group, .. } = self.all.remove(&key)?;
-        if let Some(replica) = host.wake(now, group) {
-            replica.watches.close(key);
+    ) -> Option<u64> {
+        let mut term = None;
+        match self.source(host, now, key) {
+            Some(Source::Local(watches)) => watches.close(key),
+            Some(Source::Relayed(relay)) => {
+                relay.close(key);
+                term = Some(relay.term());
+            }
+            None => {}
         }
-        Some(group)
+        let WatchEntry { group, .. } = self.all.remove(&key)?;
+        Some(term.or_else(|| Some(host.served_locally(group)?.term)).unwrap_or(NO_TERM))
     }
 
-    /// Ends the watches of groups whose replicas no longer run.
+    /// What serves a watch. It gets its part of the end of the turn.
+    fn source<'a>(
+        &'a mut self,
+        host: &'a mut ReplicaHost,
+        now: Time,
+        key: WatchKey,
+    ) -> Option<Source<'a>> {
+        let WatchEntry { group, is_relayed, .. } = self.all.get(&key)?;
+        if *is_relayed {
+            return self.relays.touch(*group).map(Source::Relayed);
+        }
+        let replica = host.wake(now, *group)?;
+        replica.log.dirty = true;
+        Some(Source::Local(&mut replica.watches))
+    }
+
+    /// Continues the watches of a replica that gets no more entries through a relay.
+    pub(crate) fn relay(&mut self, group: GroupId, local: &mut Watches) {
+        for key in self.relays.take_over(group, local) {
+            self.all.entry(key).and_modify(|watch| watch.is_relayed = true);
+        }
+    }
+
+    /// Whether watches of this group are relayed.
+    pub(crate) fn is_relaying(&self, group: GroupId) -> bool {
+        self.relays.get(group).is_some()
+    }
+
+    /// Adds the relayed watches to the counts of a node.
+    pub(crate) fn count(&self, queues: &mut Queues) {
+        self.relays.count(queues);
+    }
+
+    /// When relayed watches need the next turn.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.relays.deadline()
+    }
+
+    /// Starts the poll of a node that relays changes of a local replica.
+    pub(crate) fn poll(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        (id, request): (RequestId, &Request),
+        poll: Poll,
+    ) -> ExecuteResult {
+        let group = GroupId(request.keyspace.0);
+        let conditions = poll_conditions(host, group);
+        let replica = host.groups.get_mut(group).ok_or(Unavailable::Elsewhere)?;
+        let state = replica.state.service().ok_or(Unavailable::Elsewhere)?;
+        if poll.mode == PollMode::History {
+            let response = read_history(&poll, state).ok_or(Unavailable::Elsewhere)?;
+            return Ok(Some(Response::Changes(Box::new(response))));
+        }
+        let bytes = size_of::<Poll>() + 2 * poll.filter.keys().start().len();
+        host.requests.admit(now, (id, request), group, bytes)?;
+        self.watched.insert(group);
+        let replaced = replica.watches.add_poll(now, (id, poll), state);
+        let answers = replica.watches.polls.answer(now, Some(state), conditions);
+        respond(&mut host.requests, replica, replaced.into_iter().chain(answers));
+        Ok(None)
+    }
+
+    /// Handles the response to a poll of a relay.
+    pub(crate) fn on_polled(
+        &mut self,
+        host: &ReplicaHost,
+        (group, number): (GroupId, u64),
+        (served, response): (Option<Served>, Response),
+        out: &mut Vec<Action>,
+    ) {
+        let bytes_max = self.relays.backlog_share();
+        let Some(relay) = self.relays.touch(group).filter(|it| it.awaits(number)) else { return };
+        let why = match (served, response) {
+            (_, Response::Changes(changes)) if is_unknown_fence(host.users(), changes.fence) => {
+                Unavailable::RightsUnconfirmed.into()
+            }
+            (Some(served), Response::Changes(changes)) => {
+                return relay.on_response(number, Some((*changes, served.term)), bytes_max, out);
+            }
+            (_, Response::Error(why @ RequestError::Bad(BadRequest::TooLarge))) => why,
+            _ => return relay.on_response(number, None, bytes_max, out),
+        };
+        let term = relay.term();
+        self.relays.remove(|it| it == group);
+        self.end(|watch| watch.is_relayed && watch.group == group, term, why, out);
+    }
+
+    /// Runs once per heartbeat interval: follows shards that have moved or were deleted, and ends long waits.
+    pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        for group in core::mem::take(&mut self.watched) {
+            let (is_held, conditions) = (host.holds(group), poll_conditions(host, group));
+            let Some(replica) = host.groups.get_mut(group) else { continue };
+            if !is_held {
+                self.relay(group, &mut replica.watches);
+            }
+            let answers = replica.watches.polls.answer(now, replica.state.service(), conditions);
+            respond(&mut host.requests, replica, answers);
+            replica.watches.polls.expire(now, host.requests.timeout());
+            if !(replica.watches.is_empty() && replica.watches.polls.is_empty()) {
+                self.watched.insert(group);
+            }
+        }
+        let is_gone = |group| host.metadata().is_some_and(|it| it.keyspaces().is_gone(group));
+        if self.relays.groups().any(is_gone) {
+            self.fail(is_gone, NO_TERM, BadRequest::NoSuchKeyspace.into(), out);
+        }
+        self.relays.tick(now, out).iter().for_each(|key| drop(self.all.remove(key)));
+    }
+
+    /// Ends the watches of these groups.
     pub(crate) fn fail(
         &mut self,
         is_gone: impl Fn(GroupId) -> bool,
@@ -140,27 +305,37 @@ impl WatchTable {
         why: RequestError,
         out: &mut Vec<Action>,
     ) {
-        self.all.retain(|key, watch| {
-            let gone = is_gone(watch.group);
-            out.extend(gone.then(|| Action::Watch {
-                key: *key,
-                term,
-                event: WatchEvent::Error(why),
-            }));
-            !gone
+        self.relays.remove(&is_gone);
+        self.end(|watch| is_gone(watch.group), term, why, out);
+    }
+
+    /// Ends watches whose replica or relay does not serve them any more.
+    fn end(
+        &mut self,
+        ends: impl Fn(&WatchEntry) -> bool,
+        term: u64,
+        why: RequestError,
+        out: &mut Vec<Action>,
+    ) {
+        self.all.retain(|&key, watch| {
+            let event = WatchEvent::Error(why);
+            out.extend(ends(watch).then(|| Action::Watch { key, term, event }));
+            !ends(watch)
         });
     }
 
-    /// Ends the watches that have lost their right, and sends new events to the others.
+    /// Ends the watches that have lost their right, and sends new events to the others. Answers the polls of other
+    /// nodes, and queues those of this one.
     pub(crate) fn end_turn(
         &mut self,
         host: &mut ReplicaHost,
-        authorizer: &mut Authorizer,
+        (authorizer, router, subrequests): (&mut Authorizer, &Router, &mut Subrequests),
         now: Time,
         out: &mut Vec<Action>,
     ) {
         let mut unauthorized = self.find_unauthorized(host, authorizer, now);
-        for replica in host.groups.touched().filter(|it| has_unknown_fence(host.users(), it)) {
+        let is_fenced = |it: &&Replica| is_unknown_fence(host.users(), it.state.fence());
+        for replica in host.groups.touched().filter(is_fenced) {
             let watches = self.all.iter().filter(|(_, it)| it.group == replica.log.sender.group);
             unauthorized.extend(
                 watches.map(|(key, _)| {
@@ -169,22 +344,25 @@ impl WatchTable {
             );
         }
         for (key, why) in unauthorized {
-            let term = self
-                .close(host, now, key)
-                .map_or(1, |group| host.served_locally(group).map_or(NO_TERM, |it| it.term));
+            let term = self.close(host, now, key).unwrap_or(NO_TERM);
             out.push(Action::Watch { key, term, event: WatchEvent::Error(why) });
         }
-        host.for_replicas(
-            Selection::Touched,
-            now,
-            out,
-            |Replica { watches, state, log, .. }, turn| {
-                let Some(service) = state.service() else { return };
-                for closed in watches.fill(turn.group_time, service, log.term(), turn.out) {
-                    self.all.remove(&closed);
-                }
-            },
-        );
+        let conditions = (true, host.requests.timeout());
+        host.for_replicas(Selection::Touched, now, out, |replica, turn| {
+            let Replica { watches, state, log, .. } = replica;
+            let Some(service) = state.service() else { return };
+            for closed in watches.fill(turn.group_time, service, log.term(), turn.out) {
+                self.all.remove(&closed);
+            }
+            if !watches.polls.is_empty() {
+                let answers = watches.polls.answer(now, Some(service), conditions);
+                respond(turn.requests, replica, answers);
+            }
+        });
+        let served = |group| router.remote.served_index(group);
+        for closed in self.relays.end_turn(subrequests, now, (host.own.me, &served), out) {
+            self.all.remove(&closed);
+        }
     }
 
     /// Authorizes the next watches again if the users have changed. Returns those that must end.
@@ -226,7 +404,33 @@ impl WatchTable {
     }
 }
 
-/// Whether a shard shows that authentication was enabled, while this node's copy of the users does not say so yet.
-fn has_unknown_fence(users: Option<&Users>, replica: &Replica) -> bool {
-    users.is_none_or(|users| !users.enabled() && users.revision() < replica.state.fence())
+/// The service of a shard if a new watch of it must be relayed. A shard's replica that is catching up is no source.
+fn relayed_service(host: &ReplicaHost, group: GroupId, open: &WatchOpen) -> Option<ServiceKind> {
+    if group == GroupId::DEFAULT {
+        return (!host.holds(group)).then(ServiceKind::default);
+    }
+    let is_here = host.holds(group) && host.groups.get(group).is_some_and(Replica::is_caught_up);
+    host.keyspace(open.keyspace).filter(|_| !is_here).map(|it| it.service)
+}
+
+/// Whether the local replica of a group can expect more entries, and how long a poll may wait for them. A replica that
+/// is cut off from its group has no leader, so it sends polls to the others.
+fn poll_conditions(host: &ReplicaHost, group: GroupId) -> (bool, Duration) {
+    let is_led = host.groups.get(group).is_some_and(|it| it.log.leader().is_some());
+    (is_led && host.can_serve(group), host.requests.timeout() / 2)
+}
+
+fn respond(requests: &mut Requests, replica: &Replica, answers: impl IntoIterator<Item = Answer>) {
+    for (id, answer) in answers {
+        let served = replica.log.served(replica.machine().applied(), Freshness::UNKNOWN);
+        let declined = Response::Error(Unavailable::Elsewhere.into());
+        let response = answer.map_or(declined, |it| Response::Changes(Box::new(it)));
+        requests.complete(id, Some(served), response);
+    }
+}
+
+/// Whether the fence of a shard shows that authentication was enabled, while this node's copy of the users does not
+/// say so yet.
+fn is_unknown_fence(users: Option<&Users>, fence: u64) -> bool {
+    users.is_none_or(|users| !users.enabled() && users.revision() < fence)
 }

@@ -101,6 +101,8 @@ impl Replica {
             | PeerMessage::Lost { .. }
             | PeerMessage::RemoteRequest { .. }
             | PeerMessage::RemoteResponse { .. }
+            | PeerMessage::ResponsePart { .. }
+            | PeerMessage::ResponsePartRequest { .. }
             | PeerMessage::VerifyRemoval { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }

@@ -1,32 +1,36 @@
 //! Encodes the client requests that are forwarded to a node that holds the shard, and their responses.
 
+use super::poll::{Poll, PollResponse};
 use super::response::{Response, Served};
+use super::snapshot::Snapshot;
 use super::{Body, Request, StateQuery};
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::consistency::{Freshness, Positions};
-use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX};
+use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use metadata::users::Caller;
 use model::codec::{Codec, Read, invalid, read_flags};
 use model::contract::Query as _;
-use model::{BadRequest, Consistency, Envelope, RequestError, Unavailable};
+use model::{Consistency, Envelope, RequestError, Unavailable};
 use service::{Command, Query, ServiceResponse};
-
-/// A response and its header must fit into a frame together with other messages.
-const RESPONSE_BYTES_MAX: usize = FRAME_BYTES_MAX / 2;
 
 /// Kinds of requests.
 const WRITE: u8 = 1;
 const FENCE: u8 = 2;
 const READ: u8 = 3;
+const POLL: u8 = 4;
+const READ_SNAPSHOT: u8 = 5;
 
 /// Kinds of responses.
 const ERROR: u8 = 0;
 const DONE: u8 = 1;
 const SERVICE: u8 = 2;
+const CHANGES: u8 = 3;
+const SNAPSHOT: u8 = 4;
 
 /// The caller name of a node's own requests. It is not a valid user name.
 const NODE: &[u8] = &[0];
@@ -40,12 +44,12 @@ pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     }
 }
 
-/// Whether this request can be forwarded.
-pub(crate) fn is_remote_request(request: &Request) -> bool {
+/// Whether a request is about this node's replica, so that it is forwarded only if the node does not hold the shard.
+pub(crate) fn is_about_replica(request: &Request) -> bool {
     match &request.body {
-        Body::Write(_) | Body::Fence(_) => true,
-        Body::Read(StateQuery::Service(query)) => query.can_be_forwarded(),
-        _ => false,
+        Body::Write(_) | Body::Fence(_) | Body::Poll(_) => false,
+        Body::Read(StateQuery::Service(query)) => query.is_about_replica(),
+        _ => true,
     }
 }
 
@@ -69,9 +73,16 @@ pub(crate) fn encode_request(request: &Request, now: Time) -> Option<Bytes> {
             bytes.put_u8(FENCE);
             bytes.put_varint(*auth_revision);
         }
-        Body::Read(StateQuery::Service(query)) if query.can_be_forwarded() => {
+        Body::Read(StateQuery::Service(query)) => {
             bytes.put_u8(READ);
             query.put(&mut bytes);
+        }
+        Body::Poll(poll) => {
+            bytes.put_u8(POLL);
+            poll.put(&mut bytes);
+        }
+        Body::Read(StateQuery::Snapshot { partial }) => {
+            bytes.extend([READ_SNAPSHOT, u8::from(*partial)]);
         }
         _ => return None,
     }
@@ -97,7 +108,8 @@ fn decode_caller(caller: Bytes) -> Caller {
 
 /// The inverse of [`encode_request`].
 pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
-    if body.len() > ENTRY_BYTES_MAX {
+    // The filter of a poll may have its bounds from two requests.
+    if body.len() > 2 * ENTRY_BYTES_MAX {
         return invalid("length of a forwarded request", body.len() as u64);
     }
     let mut reader = Reader::new(body.clone());
@@ -118,6 +130,11 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         WRITE => Body::Write(Command::take(&mut reader)?),
         FENCE => Body::Fence(reader.varint()?),
         READ => Body::Read(Query::take(&mut reader)?.into()),
+        POLL => Body::Poll(Box::new(Poll::take(&mut reader)?)),
+        READ_SNAPSHOT => {
+            let partial = read_flags(&mut reader, 1, "mark of a partial snapshot")? != 0;
+            Body::Read(StateQuery::Snapshot { partial })
+        }
         other => return invalid("kind of forwarded request", other),
     };
     reader.finish()?;
@@ -136,52 +153,62 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     })
 }
 
-/// Encodes the response to a forwarded request, which one shard has served.
+/// Encodes the response to a forwarded request, which one shard has served. Of a snapshot it encodes only the head.
 pub(crate) fn encode_response(served: Option<&Served>, response: &Response) -> Bytes {
     let error = |why: RequestError| {
         let mut bytes = Vec::from([ERROR]);
         why.put(&mut bytes);
-        bytes.into()
+        bytes
     };
-    let (served, response) = match (served, response) {
-        (_, Response::Error(why)) => return error(*why),
-        (Some(served), Response::Done) => (served, None),
-        (Some(served), Response::Service(response)) => (served, Some(response)),
-        _ => return error(Unavailable::Elsewhere.into()),
+    let begin = |kind: u8, served: &Served, put: &dyn Fn(&mut Vec<u8>)| {
+        let mut bytes = Vec::from([kind]);
+        let position = [served.group.0, served.index.0, served.term];
+        position.into_iter().for_each(|it| bytes.put_varint(it));
+        served.freshness.put(&mut bytes);
+        put(&mut bytes);
+        bytes
     };
-    let mut bytes = Vec::from([response.map_or(DONE, |_| SERVICE)]);
-    [served.group.0, served.index.0, served.term].into_iter().for_each(|it| bytes.put_varint(it));
-    served.freshness.put(&mut bytes);
-    response.into_iter().for_each(|it| it.put(&mut bytes));
-    if bytes.len() > RESPONSE_BYTES_MAX { error(BadRequest::TooLarge.into()) } else { bytes.into() }
+    Bytes::from(match (served, response) {
+        (_, Response::Error(why)) => error(*why),
+        (Some(served), Response::Done) => begin(DONE, served, &|_| {}),
+        (Some(served), Response::Service(it)) => begin(SERVICE, served, &|out| it.put(out)),
+        (Some(served), Response::Changes(it)) => begin(CHANGES, served, &|out| it.put(out)),
+        (Some(served), Response::Snapshot(it)) => begin(SNAPSHOT, served, &|out| it.put_head(out)),
+        _ => error(Unavailable::Elsewhere.into()),
+    })
 }
 
 /// The inverse of [`encode_response`].
 pub(crate) fn decode_response(body: Bytes) -> Read<(Option<Served>, Response)> {
     let mut reader = Reader::new(body);
-    let both = match reader.u8()? {
-        ERROR => (None, Response::Error(RequestError::take(&mut reader)?)),
-        kind @ (DONE | SERVICE) => {
-            let (group, index, term) =
-                (GroupId(reader.varint()?), Index(reader.varint()?), reader.varint()?);
-            let (freshness, other_shards) = (Freshness::take(&mut reader)?, Vec::new());
-            let response =
-                (kind == SERVICE).then(|| ServiceResponse::take(&mut reader)).transpose()?;
-            let served = Served { group, index, term, freshness, other_shards };
-            (Some(served), response.map_or(Response::Done, Response::Service))
-        }
+    let kind = reader.u8()?;
+    let served = (kind != ERROR).then(|| take_served(&mut reader)).transpose()?;
+    let response = match kind {
+        ERROR => Response::Error(RequestError::take(&mut reader)?),
+        DONE => Response::Done,
+        SERVICE => Response::Service(ServiceResponse::take(&mut reader)?),
+        CHANGES => Response::Changes(Box::new(PollResponse::take(&mut reader)?)),
+        SNAPSHOT => Response::Snapshot(Snapshot::take(&mut reader)?),
         other => return invalid("kind of response", other),
     };
-    reader.finish().map(|()| both)
+    reader.finish().map(|()| (served, response))
+}
+
+fn take_served(reader: &mut Reader) -> Read<Served> {
+    let (group, index, term) =
+        (GroupId(reader.varint()?), Index(reader.varint()?), reader.varint()?);
+    Ok(Served { group, index, term, freshness: Freshness::take(reader)?, other_shards: Vec::new() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{KeyspaceId, Revision};
+    use crate::request::poll::PollMode;
+    use base::{KeyspaceId, NodeId, Revision};
     use etcd::{
         Alarm, AlarmKind, KeyRange, LeaseQuery, LeaseStatus, OpResult, Put, RangeQuery, Txn, TxnOp,
     };
+    use model::contract::NotRetained;
 
     #[test]
     fn requests_are_read_back() {
@@ -208,7 +235,17 @@ mod tests {
         };
         let (mut seen, now) = (Positions::default(), Time(70));
         seen.advance(GroupId(5), Index(300));
+        let poll = |from, mode| {
+            let (range, no_put, no_delete) = (KeyRange::One("k".into()), true, false);
+            let filter = etcd::WatchFilter { range, no_put, no_delete, want_previous: true }.into();
+            new(Body::Poll(Box::new(Poll { node: NodeId(3), filter, from, mode })))
+        };
         for request in [
+            poll(None, PollMode::Current(Index(300))),
+            poll(Some(Revision::ZERO), PollMode::History),
+            poll(Some(Revision(7)), PollMode::Wait),
+            new(Body::Read(StateQuery::Snapshot { partial: true })),
+            read(etcd::Query::HashKv(None)),
             Request { sequence: Some((7, 8)), user_since: 2, wall_ms: 9, ..write.clone() },
             Request { caller: Caller::Anonymous, session_keys: Some(4), ..write },
             Request { caller: Caller::Node, ..new(Body::Fence(6)) },
@@ -223,16 +260,13 @@ mod tests {
             weak("eventual", Positions::OVERFLOWED),
             weak("linearizable<20ms,session<5ms,bounded=2s", seen),
         ] {
-            assert!(is_remote_request(&request));
             let body = encode_request(&request, now).unwrap();
             assert_eq!(decode_request(&body, now), Ok(request));
             for cut in 0..body.len() {
                 assert!(decode_request(&body.slice(..cut), now).is_err(), "cut at {cut}");
             }
         }
-        for local in [new(Body::Status), read(etcd::Query::HashKv(None))] {
-            assert_eq!((encode_request(&local, now), is_remote_request(&local)), (None, false));
-        }
+        assert_eq!(encode_request(&new(Body::Status), now), None);
     }
 
     #[test]
@@ -250,8 +284,15 @@ mod tests {
         .map(|result| {
             Response::Service(etcd::Response { revision: Revision(9), result: Ok(result) }.into())
         });
-        let responses =
-            responses.into_iter().chain([Response::Done]).map(|it| (Some(served.clone()), it));
+        let (create, modified, extension) = (Revision(2), Revision(8), Bytes::new());
+        let (key, value) = ("k".into(), "v".into());
+        let kv = etcd::KeyValue { key, create, modified, version: 2, lease: 4, value, extension };
+        let change = etcd::Change { kv: (&kv).into(), deleted: false, previous: Some(kv.into()) };
+        let polled = [Ok((vec![change.into()], Revision(9))), Err(NotRetained { oldest: create })]
+            .map(|changes| PollResponse { revision: Revision(9), fence: 3, changes })
+            .map(|it| Response::Changes(Box::new(it)));
+        let responses = responses.into_iter().chain(polled).chain([Response::Done]);
+        let responses = responses.map(|it| (Some(served.clone()), it));
         for both in responses.chain(RequestError::all().map(|why| (None, Response::Error(why)))) {
             let body = encode_response(both.0.as_ref(), &both.1);
             assert_eq!(decode_response(body.clone()), Ok(both));

@@ -3,6 +3,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod forwarding;
+pub mod poll;
 pub mod response;
 pub(crate) mod rights;
 pub mod snapshot;
@@ -19,6 +20,7 @@ use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Caller, UsersChange, UsersQuery};
 use model::contract::Operation;
 use model::{Consistency, Envelope};
+use poll::Poll;
 use service::{Command, Filter, Query};
 
 /// A request. It keeps this shape from the API to the replica, here or at another node.
@@ -61,6 +63,8 @@ pub enum Body {
     Write(Command),
     /// Make a shard reject all requests that were authorized before this auth revision. Only nodes send it.
     Fence(u64),
+    /// Get the changes of a shard for the watches of another node. Only nodes send it.
+    Poll(Box<Poll>),
     /// Read the state of the keyspace, or of the metadata group.
     Read(StateQuery),
     /// Change the cluster membership.
@@ -194,7 +198,7 @@ impl Request {
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
         let of_cluster = match &self.body {
-            Body::Write(_) | Body::Fence(_) => false,
+            Body::Write(_) | Body::Fence(_) | Body::Poll(_) => false,
             Body::Read(query) => match query {
                 Service(_) | Snapshot { .. } => false,
                 Members | Keyspaces | Drained | Users(_) => true,

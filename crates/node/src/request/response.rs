@@ -1,5 +1,6 @@
 //! Defines responses and watch events.
 
+use crate::request::poll::PollResponse;
 use crate::request::snapshot::Snapshot;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -81,6 +82,8 @@ pub enum Response {
     Status(Box<Status>),
     /// A whole state.
     Snapshot(Snapshot),
+    /// Changes for the watches of another node.
+    Changes(Box<PollResponse>),
     /// The request succeeded and has no data to return.
     Done,
     /// The request failed, or its outcome is unknown.
@@ -237,6 +240,10 @@ pub struct Queues {
     pub messages: usize,
     /// Watches that are open.
     pub watches: usize,
+    /// Watches whose changes come from other nodes, in any keyspace.
+    pub watches_relayed: usize,
+    /// Bytes of responses that are being sent to or received from other nodes in parts.
+    pub part_bytes: usize,
     /// Watches that have run out of credit.
     pub watches_stalled: usize,
     /// How often a watch has run out of credit since the lane started.

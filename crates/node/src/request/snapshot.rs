@@ -1,10 +1,14 @@
 //! An immutable snapshot of a group's state, for a checkpoint or a streamed backup.
 
 use alloc::boxed::Box;
-use base::Revision;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use base::codec::{Reader, Writer};
+use base::{Ballot, Index, NodeId, Revision};
 use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::kind::ProtocolKind;
+use model::codec::{Read, invalid, read_flags};
 use service::{ServiceKind, StateSnapshot};
 
 /// The state of a keyspace at one log position. Chunks are encoded lazily, preferably on a separate thread.
@@ -63,18 +67,50 @@ impl Snapshot {
     /// The keyspace's newest revision.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        self.source.state().map_or(Revision::ZERO, |it| it.summary().revision)
+        self.source.size().0
     }
 
     /// How many keys exist.
     #[must_use]
     pub fn keys(&self) -> u64 {
-        self.source.state().map_or(0, |it| it.summary().keys)
+        self.source.size().1
     }
 
     /// The next chunk in canonical order, identical to that of a checkpoint at this position.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.source.next_chunk()
+    }
+
+    /// Encodes all but the chunks of a service's snapshot, for another node. Each chunk follows with its length.
+    pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
+        let Place { ballot, index } = self.place;
+        [ballot.round, ballot.node.0, index.0, self.log_time, self.revision().0, self.keys()]
+            .into_iter()
+            .for_each(|number| out.put_varint(number));
+        let service = self.service().map_or(0, |it| it as u8);
+        out.extend([service, self.protocol as u8, u8::from(self.partial)]);
+    }
+
+    /// Decodes a head and the chunks after it, to the end of the input.
+    pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
+        let ballot = Ballot { round: reader.varint()?, node: NodeId(reader.varint()?) };
+        let (place, log_time) =
+            (Place { ballot, index: Index(reader.varint()?) }, reader.varint()?);
+        let size = (Revision(reader.varint()?), reader.varint()?);
+        let (service, protocol) = (reader.u8()?, reader.u8()?);
+        let Some(service) = ServiceKind::from_u8(service) else {
+            return invalid("service", service);
+        };
+        let Some(protocol) = ProtocolKind::ALL.iter().find(|it| **it as u8 == protocol) else {
+            return invalid("protocol", protocol);
+        };
+        let partial = read_flags(reader, 1, "mark of a partial snapshot")? != 0;
+        let mut chunks = VecDeque::new();
+        while reader.left() > 0 {
+            chunks.push_back(reader.bytes()?);
+        }
+        let source = Source::Received { service, size, chunks };
+        Ok(Self::new(place, log_time, *protocol, partial, source))
     }
 }
 
@@ -94,19 +130,34 @@ pub enum Source {
     Metadata(Option<Bytes>),
     /// A service.
     Service(Box<StateSnapshot>),
+    /// A service, as another node has sent it.
+    Received {
+        /// Its data model.
+        service: ServiceKind,
+        /// Its newest revision, and how many keys it has.
+        size: (Revision, u64),
+        /// The chunks that are not taken yet.
+        chunks: VecDeque<Bytes>,
+    },
 }
 
 impl Source {
     /// The data model; `None` for the metadata.
     #[must_use]
     pub fn service(&self) -> Option<ServiceKind> {
-        self.state().map(StateSnapshot::service)
-    }
-
-    fn state(&self) -> Option<&StateSnapshot> {
         match self {
             Self::Metadata(_) => None,
-            Self::Service(frozen) => Some(frozen),
+            Self::Service(frozen) => Some(frozen.service()),
+            Self::Received { service, .. } => Some(*service),
+        }
+    }
+
+    /// The newest revision, and how many keys exist.
+    fn size(&self) -> (Revision, u64) {
+        match self {
+            Self::Metadata(_) => (Revision::ZERO, 0),
+            Self::Service(frozen) => (frozen.summary().revision, frozen.summary().keys),
+            Self::Received { size, .. } => *size,
         }
     }
 
@@ -115,6 +166,7 @@ impl Source {
         match self {
             Self::Metadata(chunk) => chunk.take(),
             Self::Service(frozen) => frozen.next_chunk(),
+            Self::Received { chunks, .. } => chunks.pop_front(),
         }
     }
 }

@@ -30,6 +30,7 @@ mod lost;
 mod members;
 mod moves;
 mod positions;
+mod relay;
 mod removal;
 mod rest;
 mod returns;

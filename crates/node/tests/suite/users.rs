@@ -17,7 +17,7 @@ use node::event::{
 };
 use std::time::Duration;
 
-fn user(name: &'static str) -> Caller {
+pub(crate) fn user(name: &'static str) -> Caller {
     Caller::User { name: name.into(), since: u64::MAX }
 }
 
@@ -25,12 +25,12 @@ fn of(caller: &Caller, request: Request) -> Request {
     Request { caller: caller.clone(), ..request }
 }
 
-fn change(cluster: &mut Cluster, at: usize, change: UsersChange) {
+pub(crate) fn change(cluster: &mut Cluster, at: usize, change: UsersChange) {
     let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(change)));
     assert_eq!(cluster.answer(at, request), Response::Users(Ok(UsersResponse::Done)));
 }
 
-fn permission(keyspace: KeyspaceId) -> Permission {
+pub(crate) fn permission(keyspace: KeyspaceId) -> Permission {
     let scope = Scope { keyspace, key: "a".into(), range_end: "b".into() };
     Permission { scope, access: Access::ReadWrite }
 }
@@ -44,7 +44,7 @@ fn secured() -> Cluster {
 }
 
 /// Adds those users and enables authentication, through these nodes in turn.
-fn secure(cluster: &mut Cluster, nodes: &[usize]) {
+pub(crate) fn secure(cluster: &mut Cluster, nodes: &[usize]) {
     let add = |name: &'static str| UsersChange::AddUser { name: name.into(), password: None };
     let grant = |user: &'static str, role: &'static str| UsersChange::GrantRole {
         user: user.into(),
@@ -66,7 +66,7 @@ fn secure(cluster: &mut Cluster, nodes: &[usize]) {
     }
 }
 
-fn revoke() -> UsersChange {
+pub(crate) fn revoke() -> UsersChange {
     UsersChange::RevokeRole { user: "ann".into(), role: "a".into() }
 }
 

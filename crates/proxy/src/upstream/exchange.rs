@@ -17,12 +17,8 @@ pub(crate) const UNREACHABLE: &str = "trimaran proxy: no member is reachable";
 pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 
 /// The starts of the errors with which a member declines a call that another member may serve.
-const DECLINED: [&str; 4] = [
-    NO_LEADER,
-    "etcdserver: shard is held by other members",
-    "etcdserver: member cannot confirm permissions",
-    "trimaran: consistency not met",
-];
+const DECLINED: [&str; 3] =
+    [NO_LEADER, "etcdserver: member cannot confirm permissions", "trimaran: consistency not met"];
 
 /// Why an attempt failed.
 #[derive(Debug)]

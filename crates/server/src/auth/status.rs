@@ -22,6 +22,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Shards(_)
         | Response::Load(_)
         | Response::Drained(_)
+        | Response::Changes(_)
         | Response::Status(_)
         | Response::Snapshot(_)
         | Response::Done => None,

@@ -1,7 +1,7 @@
 //! Shares a batch of changes among the watches that receive it. The first connection that needs it encodes it.
 
 use api::etcd::watch::encoded_events::EncodedEvents;
-use etcd::Changes;
+use etcd::{Change, Changes};
 use std::sync::{Arc, OnceLock};
 
 /// Changes and their lazily computed encoding.
@@ -16,7 +16,13 @@ pub(crate) struct EventBatch {
 impl EventBatch {
     fn new(batches: Arc<[Changes]>) -> Self {
         let own = batches.iter().filter(|it| Arc::strong_count(&it.changes) == 1);
-        let own_bytes = own.fold(size_of_val(&*batches), |sum, it| sum + size_of_val(&*it.changes));
+        // No history has the pairs of a relayed watch.
+        let change_bytes = |change: &Change| {
+            let pairs = std::iter::once(&change.kv).chain(&change.previous);
+            size_of::<Change>() + pairs.map(|pair| pair.unshared_bytes()).sum::<usize>()
+        };
+        let changes = own.flat_map(|it| it.changes.iter());
+        let own_bytes = size_of_val(&*batches) + changes.map(change_bytes).sum::<usize>();
         Self { batches, encoded: OnceLock::new(), own_bytes }
     }
 
@@ -56,6 +62,20 @@ impl LastBatch {
 mod tests {
     use super::*;
     use base::Revision;
+
+    #[test]
+    fn a_value_counts_unless_a_history_has_it_too() {
+        let (create, modified, value) = (Revision(2), Revision(2), vec![0; 5000].into());
+        let (key, extension) = Default::default();
+        let kv = etcd::KeyValue { key, create, modified, version: 1, lease: 0, value, extension };
+        let own_bytes = |change: Change| {
+            EventBatch::new([Changes { revision: modified, changes: [change].into() }].into())
+                .own_bytes
+        };
+        let change = Change { kv: kv.into(), deleted: false, previous: None };
+        assert!(own_bytes(change.clone()) < 5000);
+        assert!(own_bytes(change) > 5000);
+    }
 
     #[test]
     fn those_that_are_told_the_same_share_one_page() {

@@ -172,6 +172,8 @@ counts! {
     pipelined "pipelined requests",
     /// Event batches delivered to watchers.
     batches "watch batches",
+    /// Event batches of a shard that came through a node without a replica of it.
+    relayed "relayed watch batches",
     /// Terms that had a leader.
     elections "elections",
     /// States that were compared.

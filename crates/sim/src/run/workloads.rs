@@ -15,6 +15,7 @@ use crate::workload::operator::Operator;
 use crate::workload::permissions::PermissionWorkload;
 use crate::workload::progress::ProgressMonitor;
 use crate::workload::shards::ShardWorkload;
+use crate::workload::shards::watchers::ShardWatchWorkload;
 use crate::world::World;
 use crate::world::script::Step;
 use base::Time;
@@ -61,6 +62,9 @@ pub(super) fn create(
     }
     if params.theme == Theme::Consistency {
         all.push(Box::new(ConsistencyWorkload::new(prng.fork(), is_scenario, world)));
+    }
+    if matches!(params.theme, Theme::Shards | Theme::Repair) {
+        all.push(Box::new(ShardWatchWorkload::new(prng.fork(), world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));

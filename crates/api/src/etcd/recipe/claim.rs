@@ -28,7 +28,7 @@ use etcd::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, KeyValue, LeaseGrant,
     OpResult, Put, RangeQuery, Txn, TxnOp,
 };
-use model::{RequestError, Unavailable};
+use model::RequestError;
 
 /// The TTL in seconds of the lease granted for a request without one. It is never renewed.
 const TTL_S: u64 = 60;
@@ -207,12 +207,6 @@ impl Claim {
     }
 
     fn on_error(&mut self, why: RequestError) -> Next<Won> {
-        // Only replicas of a shard can watch it; other members poll.
-        if why == RequestError::Unavailable(Unavailable::Elsewhere)
-            && matches!(self.step, ClaimStep::Check)
-        {
-            return Next::Pause;
-        }
         self.request.retry(why).unwrap_or_else(|| self.leave(recipe::refused(why)))
     }
 

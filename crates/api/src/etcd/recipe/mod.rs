@@ -28,8 +28,6 @@ pub enum Next<T> {
     Watch(Watch),
     /// Wait for the next event of the open watch.
     Listen,
-    /// Report [`Outcome::Lost`] after a pause, because this member cannot serve the watch.
-    Pause,
     /// Finish with this result.
     End(Result<T, Status>),
 }

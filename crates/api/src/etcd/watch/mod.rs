@@ -100,19 +100,13 @@ pub enum WatchEvent {
 /// reopen all their watches on another member.
 #[must_use]
 pub fn end_of_stream(why: RequestError) -> Option<Status> {
-    // A shard must be watched on a member that holds it.
-    let moves_on = matches!(
-        why,
-        RequestError::Unavailable(Unavailable::Elsewhere)
-            | RequestError::Unknown(UnknownOutcome::LeaderChanged)
-    );
     let of_node = matches!(
         why,
         RequestError::Unavailable(Unavailable::NoLeader)
             | RequestError::Unknown(UnknownOutcome::Stopped)
             | RequestError::Unavailable(Unavailable::RightsUnconfirmed)
     );
-    (moves_on || of_node).then(|| why.into())
+    of_node.then(|| why.into())
 }
 
 /// One Watch stream of one client.

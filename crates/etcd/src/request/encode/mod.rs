@@ -32,6 +32,8 @@ use super::{Command, Query};
 use alloc::vec::Vec;
 use base::codec::Reader;
 use model::codec::{Codec, Read};
+pub(crate) use read::read_range;
+pub(crate) use write::write_range;
 
 impl Codec for Command {
     fn put(&self, out: &mut Vec<u8>) {

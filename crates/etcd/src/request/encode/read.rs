@@ -135,7 +135,7 @@ fn read_compare(reader: &mut Reader) -> Read<Compare> {
     })
 }
 
-fn read_range(reader: &mut Reader) -> Read<KeyRange> {
+pub(crate) fn read_range(reader: &mut Reader) -> Read<KeyRange> {
     Ok(match reader.u8()? {
         span::ONE => KeyRange::One(reader.bytes()?),
         span::SPAN => KeyRange::Span { start: reader.bytes()?, end: reader.bytes()? },

@@ -139,7 +139,7 @@ fn write_compare(out: &mut Vec<u8>, compare: &Compare) {
     out.put_u64(number.cast_unsigned());
 }
 
-fn write_range(out: &mut Vec<u8>, range: &KeyRange) {
+pub(crate) fn write_range(out: &mut Vec<u8>, range: &KeyRange) {
     out.put_u8(match range {
         KeyRange::One(_) => span::ONE,
         KeyRange::Span { .. } => span::SPAN,

@@ -169,6 +169,33 @@ pub(crate) enum PeerMessage {
         /// The answer.
         body: Bytes,
     },
+    /// A part of a response that is too large for one message. The receiver requests each part after the first.
+    ResponsePart {
+        /// Which remote request it answers.
+        call_id: CallId,
+        /// Which part.
+        part: PartId,
+        /// Whether the response ends with it.
+        is_last: bool,
+        /// Its bytes.
+        body: Bytes,
+    },
+    /// Requests the next part of a response.
+    ResponsePartRequest {
+        /// The remote request.
+        call_id: CallId,
+        /// Which part.
+        part: PartId,
+    },
+}
+
+/// Identifies a part of a response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PartId {
+    /// Drawn at random for each response. A read that is executed twice has two, whose parts must not be mixed.
+    pub(crate) response: u64,
+    /// Counts the parts from 0.
+    pub(crate) number: u64,
 }
 
 /// What a follower has acknowledged to its leader.

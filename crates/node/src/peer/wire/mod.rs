@@ -18,7 +18,7 @@ use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
-pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PeerMessage};
+pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerMessage};
 use metadata::codec::{put_strings, take_strings};
 use model::codec::Codec;
 use service::Query;
@@ -43,6 +43,8 @@ const KIND_MEMBER_ADDRESS: u8 = 18;
 const KIND_REMOVAL_NOTICE: u8 = 19;
 const KIND_REMOTE_REQUEST: u8 = 20;
 const KIND_REMOTE_RESPONSE: u8 = 21;
+const KIND_RESPONSE_PART: u8 = 32;
+const KIND_RESPONSE_PART_REQUEST: u8 = 33;
 const KIND_VERIFY_REMOVAL: u8 = 22;
 const KIND_LOST: u8 = 23;
 const KIND_STAMP: u8 = 24;
@@ -143,6 +145,15 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_call_id(frame, *call_id);
             put_bytes(frame, body, KIND_REMOTE_RESPONSE)
         }
+        PeerMessage::ResponsePart { call_id, part, is_last, body } => {
+            put_part_id(frame, *call_id, *part);
+            frame.put_u8(u8::from(*is_last));
+            put_bytes(frame, body, KIND_RESPONSE_PART)
+        }
+        PeerMessage::ResponsePartRequest { call_id, part } => {
+            put_part_id(frame, *call_id, *part);
+            KIND_RESPONSE_PART_REQUEST
+        }
     }
 }
 
@@ -167,6 +178,16 @@ fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: 
     put_call_id(frame, call_id);
     frame.put_u64(process);
     put_bytes(frame, body, KIND_REMOTE_REQUEST)
+}
+
+fn put_part_id(frame: &mut Vec<u8>, call_id: CallId, part: PartId) {
+    put_call_id(frame, call_id);
+    frame.put_u64(part.response);
+    frame.put_varint(part.number);
+}
+
+fn take_part_id(body: &mut Reader) -> Result<(CallId, PartId), CodecError> {
+    Ok((take_call_id(body)?, PartId { response: body.u64()?, number: body.varint()? }))
 }
 
 fn put_bytes(frame: &mut Vec<u8>, bytes: &[u8], kind: u8) -> u8 {
@@ -368,6 +389,14 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         }
         KIND_REMOTE_RESPONSE => {
             PeerMessage::RemoteResponse { call_id: take_call_id(body)?, body: body.rest() }
+        }
+        KIND_RESPONSE_PART => {
+            let ((call_id, part), is_last) = (take_part_id(body)?, body.u8()? != 0);
+            PeerMessage::ResponsePart { call_id, part, is_last, body: body.rest() }
+        }
+        KIND_RESPONSE_PART_REQUEST => {
+            let (call_id, part) = take_part_id(body)?;
+            PeerMessage::ResponsePartRequest { call_id, part }
         }
         KIND_LOST => {
             PeerMessage::Lost { class: Class::decode(body.u8()?).unwrap_or(Class::Urgent) }

@@ -6,6 +6,7 @@
 //!             +-- the keys span several       --> a subrequest for each, and one merged response
 //! ```
 
+mod parts;
 pub(crate) mod references;
 mod remote;
 
@@ -13,7 +14,7 @@ use crate::event::{Consistency, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
-use crate::request::forwarding::is_remote_request;
+use crate::request::forwarding::is_about_replica;
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -199,7 +200,10 @@ impl Router {
 /// keep them waiting.
 fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> bool {
     let group = GroupId::DEFAULT;
-    if host.can_serve(group) || !is_remote_request(request) {
+    if !host.holds(group) {
+        return true;
+    }
+    if host.can_serve(group) || is_about_replica(request) {
         return false;
     }
     // The entries that a stalled disk has not taken are in memory.
@@ -210,7 +214,7 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
             .iter()
             .all(|node| !host.connectivity.reaches(now, *node))
     };
-    !(request.consistency.is_weak() && host.holds(group) && (is_current || is_isolated()))
+    !(request.consistency.is_weak() && (is_current || is_isolated()))
 }
 
 /// Whether this node must catch up with the metadata to know if the keyspace exists.
@@ -248,7 +252,7 @@ fn named_shard(
     shards.iter().position(|shard| shard.group == group).ok_or(BadRequest::NoSuchShard)
 }
 
-/// The shard that holds all keys of a watch. Watches are not forwarded, so it must be on this node.
+/// The shard that holds all keys of a watch.
 pub(crate) fn shard_of_watch(
     host: &ReplicaHost,
     open: &WatchOpen,
@@ -263,7 +267,5 @@ pub(crate) fn shard_of_watch(
         (None, spread) if spread.count == 1 => 0,
         (None, spread) => spread.of_range(&open.filter.keys()).ok_or(spread.refuse_range())?,
     };
-    let group = keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace)?;
-    let is_here = host.groups.get(group).is_some_and(Replica::is_caught_up);
-    is_here.then_some(group).ok_or(RequestError::Unavailable(Unavailable::Elsewhere))
+    keyspace.group(shard).ok_or(BadRequest::NoSuchKeyspace.into())
 }

@@ -1,9 +1,10 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
-use crate::event::{RequestError, Response, Served};
+use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, PeerCall, Received};
+use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
 use crate::peer::duplicates::ReceivedCalls;
-use crate::peer::wire::{CallId, PeerMessage};
+use crate::peer::wire::{CallId, PartId, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::request::Request;
 use crate::request::forwarding::{
@@ -12,10 +13,10 @@ use crate::request::forwarding::{
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::{GroupId, NodeId, RequestId, Time};
+use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use metadata::member::Role;
-use model::{Unavailable, UnknownOutcome};
+use model::{BadRequest, Unavailable, UnknownOutcome};
 
 /// The calls between this node and others that have no response yet.
 #[derive(Debug)]
@@ -24,10 +25,13 @@ pub(crate) struct RemoteCalls {
     last: CallId,
     /// Calls to other nodes. Each is an admitted request.
     sent: BTreeMap<CallId, RemoteCall>,
-    /// Calls from other nodes that are being executed.
-    executing: BTreeSet<(NodeId, CallId)>,
+    /// Calls from other nodes that are being executed, and whether each is a write.
+    executing: BTreeMap<PeerCall, bool>,
     /// I149: calls from other nodes that are not idempotent, and were executed or rejected.
     taken: ReceivedCalls,
+    parts: Parts,
+    /// The highest index at which other nodes have served each group lately, and when.
+    served: BTreeMap<GroupId, (Index, Time)>,
 }
 
 /// A request that another node is to execute.
@@ -39,6 +43,7 @@ struct RemoteCall {
     deadline: Time,
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
+    is_write: bool,
     /// The node that was asked; `None` while no node is available.
     to: Option<NodeId>,
     /// The process of that node.
@@ -77,6 +82,10 @@ impl RemoteCall {
         host.outgoing.send(host.factory.sender(self.group), to, message);
     }
 
+    fn was_sent_to(&self, node: NodeId) -> bool {
+        self.to == Some(node) || self.earlier.contains(&node)
+    }
+
     fn complete(&self, host: &mut ReplicaHost, served: Option<Served>, response: Response) {
         if host.requests.has(self.id)
             && let Some((replica, served)) = host.groups.get_mut(self.group).zip(served.as_ref())
@@ -89,8 +98,18 @@ impl RemoteCall {
 
 impl RemoteCalls {
     pub(super) fn new(process: u64) -> Self {
-        let (sent, executing, taken) = Default::default();
-        Self { last: CallId { process, number: 0 }, sent, executing, taken }
+        let (sent, executing, taken, parts, served) = Default::default();
+        Self { last: CallId { process, number: 0 }, sent, executing, taken, parts, served }
+    }
+
+    /// The highest index of a group that this node's clients may have seen in recent responses of other nodes.
+    pub(crate) fn served_index(&self, group: GroupId) -> Index {
+        self.served.get(&group).map_or(Index::ZERO, |(index, _)| *index)
+    }
+
+    /// The accounted bytes of the responses that are on their way in parts.
+    pub(crate) fn part_bytes(&self) -> usize {
+        self.parts.bytes()
     }
 
     /// Admits a request and forwards it to a node that holds `group`.
@@ -112,6 +131,7 @@ impl RemoteCalls {
             body,
             deadline: request.deadline,
             idempotent,
+            is_write: matches!(request.body, Body::Write(_)),
             to,
             process,
             earlier,
@@ -130,7 +150,10 @@ impl RemoteCalls {
     /// Sends the calls to a peer again under their old ids, after a connection was replaced.
     pub(crate) fn resend(&self, host: &mut ReplicaHost, peer: NodeId) {
         for (call_id, call) in self.sent.iter().filter(|(_, call)| call.to == Some(peer)) {
-            call.send(host, peer, *call_id);
+            match self.parts.wanted((peer, *call_id)) {
+                Some(part) => request_part(host, (peer, *call_id), call.group, part),
+                None => call.send(host, peer, *call_id),
+            }
         }
     }
 
@@ -142,6 +165,8 @@ impl RemoteCalls {
         subrequests: &mut Subrequests,
         now: Time,
     ) {
+        self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
+        self.served.retain(|_, (_, at)| now.since(*at) < host.requests.timeout());
         self.sent.retain(|call_id, call| {
             if call.to.is_none() && host.can_serve(call.group) {
                 // The shard has moved to this node meanwhile.
@@ -175,8 +200,7 @@ impl RemoteCalls {
         call_id: CallId,
         body: Bytes,
     ) -> Result<(), &'static str> {
-        let was_asked = |call: &RemoteCall| call.to == Some(from) || call.earlier.contains(&from);
-        if !self.sent.get(&call_id).is_some_and(was_asked) {
+        if !self.sent.get(&call_id).is_some_and(|call| call.was_sent_to(from)) {
             return Ok(());
         }
         let (served, response) =
@@ -188,9 +212,51 @@ impl RemoteCalls {
             call.declined.push(from);
             self.start(host, now, call);
         } else {
+            if let Some(served) =
+                served.as_ref().filter(|it| it.index >= self.served_index(it.group))
+            {
+                self.served.insert(served.group, (served.index, now));
+            }
             call.complete(host, served, response);
         }
         Ok(())
+    }
+
+    /// Handles a part of the response to a call. Fails if the whole response cannot be decoded.
+    pub(crate) fn on_part(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        (from, call_id): PeerCall,
+        part: (PartId, bool),
+        body: &Bytes,
+    ) -> Result<(), &'static str> {
+        let Some(call) = self.sent.get(&call_id).filter(|it| it.was_sent_to(from)) else {
+            return Ok(());
+        };
+        match self.parts.receive((from, call_id), part, body) {
+            Received::Ignored => {}
+            Received::More(part) => request_part(host, (from, call_id), call.group, part),
+            Received::Whole(body) => return self.on_response(host, now, from, call_id, body),
+            Received::Dropped { is_alone } => {
+                host.requests.fail(call.id, no_room(call.is_write, is_alone));
+                self.sent.remove(&call_id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the next part of a response to another node.
+    pub(crate) fn on_part_request(
+        &mut self,
+        host: &mut ReplicaHost,
+        call: PeerCall,
+        group: GroupId,
+        part: PartId,
+    ) {
+        let message = self.parts.part(call, part);
+        let lost = || error_message(call.1, UnknownOutcome::OutcomeLost.into());
+        host.outgoing.send(host.factory.sender(group), call.0, message.unwrap_or_else(lost));
     }
 
     /// The link to a peer is down. Idempotent calls go to another node; the outcome of the others is unknown.
@@ -233,7 +299,8 @@ impl RemoteCalls {
         body: &Bytes,
     ) -> Result<(), &'static str> {
         let request = decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
-        if !self.executing.insert((from, call_id)) {
+        let is_write = matches!(request.body, Body::Write(_));
+        if self.executing.insert((from, call_id), is_write).is_some() {
             base::sometimes!(RemoteRequestTwice);
             return Ok(());
         }
@@ -241,7 +308,7 @@ impl RemoteCalls {
         if !(is_idempotent(group, &request) || meant && self.taken.take(from, call_id)) {
             // It was answered before, or an earlier process may have executed it.
             let unknown = Response::Error(RequestError::Unknown(UnknownOutcome::OutcomeLost));
-            self.respond(host, (from, call_id), group, (None, &unknown));
+            self.respond(host, now, (from, call_id), group, (None, unknown));
             return Ok(());
         }
         let id = subrequests.register(Continuation::Peer { to: from, group, call_id });
@@ -258,14 +325,42 @@ impl RemoteCalls {
     pub(crate) fn respond(
         &mut self,
         host: &mut ReplicaHost,
-        (to, call_id): (NodeId, CallId),
+        now: Time,
+        call: PeerCall,
         group: GroupId,
-        (served, response): (Option<&Served>, &Response),
+        (served, response): (Option<&Served>, Response),
     ) {
-        self.executing.remove(&(to, call_id));
-        let message =
-            PeerMessage::RemoteResponse { call_id, body: encode_response(served, response) };
-        host.outgoing.send(host.factory.sender(group), to, message);
+        let is_write = self.executing.remove(&call) == Some(true);
+        let body = encode_response(served, &response);
+        let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
+        let message = if body.len() <= PART_BYTES_MAX && snapshot.is_none() {
+            PeerMessage::RemoteResponse { call_id: call.1, body }
+        } else {
+            let why = no_room(is_write, body.len() > PARTED_BYTES_MAX);
+            let transfer = (host.prng.next(), now + host.requests.timeout());
+            let first = self.parts.send(call, transfer, body, snapshot);
+            first.unwrap_or_else(|| error_message(call.1, why))
+        };
+        host.outgoing.send(host.factory.sender(group), call.0, message);
+    }
+}
+
+fn request_part(host: &mut ReplicaHost, (to, call_id): PeerCall, group: GroupId, part: PartId) {
+    let message = PeerMessage::ResponsePartRequest { call_id, part };
+    host.outgoing.send(host.factory.sender(group), to, message);
+}
+
+fn error_message(call_id: CallId, why: RequestError) -> PeerMessage {
+    PeerMessage::RemoteResponse { call_id, body: encode_response(None, &Response::Error(why)) }
+}
+
+/// The error for a response that is too large to be passed on, `is_alone` or beside others. A write has had its
+/// effect, and must not appear rejected.
+fn no_room(is_write: bool, is_alone: bool) -> RequestError {
+    match (is_write, is_alone) {
+        (true, _) => UnknownOutcome::OutcomeLost.into(),
+        (false, true) => BadRequest::TooLarge.into(),
+        (false, false) => Unavailable::TooManyRequests.into(),
     }
 }
 

@@ -13,15 +13,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{WATCH_BATCH_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
+use core::borrow::Borrow;
 use core::ops::Range;
-use model::contract::{Change as _, Filter as _, NotRetained, Page};
-use service::{Change, Events, Filter, State};
+use model::contract::{Change as _, Filter as _, Page};
+use service::{Change, Events, Filter};
 
 /// Names a feed; never used twice.
 pub(super) type FeedId = u64;
 
 /// The accounted bytes of a change in any backlog, beside its keys and values; and of each backlog's reference to it.
-const CHANGE_COST: u64 = 128;
+pub(super) const CHANGE_COST: u64 = 128;
 const REFERENCE_COST: u64 = 16;
 
 /// Where the watches stand.
@@ -66,6 +67,9 @@ pub(super) struct Feeds {
     bytes: u64,
     /// The newest revision whose changes have been matched.
     pub(super) seen: Revision,
+    /// The history is on other nodes. A feed then keeps its backlog for watches that are behind: by the time a page has
+    /// come there are newer changes, so without the backlog they would never catch up.
+    pub(super) is_relayed: bool,
     last: FeedId,
 }
 
@@ -107,13 +111,18 @@ impl Feeds {
         self.all.get(&id).filter(covers)
     }
 
+    /// Records that all changes before `next` have been matched.
+    pub(super) fn advance(&mut self, next: Revision) {
+        self.seen = next.prev();
+        while let Some((from, id)) = self.starts.first().copied().filter(|it| it.0 <= next) {
+            self.set_state(id, FeedState::Live(from));
+        }
+    }
+
     /// Adds the next change to the backlogs of the feeds that match it, and puts these into `matched`.
     pub(super) fn on_change(&mut self, change: Change, matched: &mut Vec<FeedId>) {
         let revision = change.revision();
-        self.seen = revision.prev();
-        while let Some((from, id)) = self.starts.first().copied().filter(|it| it.0 <= revision) {
-            self.set_state(id, FeedState::Live(from));
-        }
+        self.advance(revision);
         matched.clear();
         self.index.find(change.key(), &mut |id| matched.push(id));
         if matched.is_empty() {
@@ -159,7 +168,9 @@ impl Feeds {
         let Some(feed) = self.all.get(&id) else { return };
         let present = self.seen.next();
         let from = if let FeedState::Live(from) = feed.state { from } else { present };
-        match cursors.first(id, from) {
+        let is_awaited =
+            self.is_relayed && cursors.first(id, Revision::ZERO).is_some_and(|it| it < from);
+        match if is_awaited { Some(from) } else { cursors.first(id, from) } {
             Some(first) if first <= present => {
                 self.set_state(id, FeedState::Live(from));
                 self.drop_before(id, first);
@@ -211,39 +222,52 @@ impl Feeds {
         base::invariant!(I112, !self.oldest.is_empty() || self.bytes == 0, "{}", self.bytes);
     }
 
-    /// The next batch for a watch whose next revision is `from`.
-    pub(super) fn read(
-        &self,
-        id: FeedId,
-        from: Revision,
-        state: &State,
-    ) -> Option<Result<Page<Events>, NotRetained>> {
-        if let Some(feed) = base::mutant!(CompactionOvertakesWatch, self.live(id, from), None) {
-            return Some(Ok(feed.page(from, self.seen.next())));
-        }
+    /// The filters of all feeds.
+    pub(super) fn filters(&self) -> impl Iterator<Item = &Filter> {
+        self.ids.keys().map(|filter| &**filter)
+    }
+
+    /// The next batch for a watch whose next revision is `from`, if the backlog has it.
+    pub(super) fn read(&self, id: FeedId, from: Revision) -> Option<Page<Events>> {
+        let feed = base::mutant!(CompactionOvertakesWatch, self.live(id, from), None)?;
+        Some(page(&feed.backlog, &feed.filter, from..self.seen.next(), WATCH_BATCH_REVISIONS_MAX))
+    }
+
+    /// What a watch whose next revision is `next` needs of the history: its filter, and the first revision that may
+    /// have a change for it.
+    pub(super) fn unread(&self, id: FeedId, next: Revision) -> Option<(&Filter, Revision)> {
         let feed = self.all.get(&id)?;
-        let from = if feed.quiet.contains(&from) { feed.quiet.end } else { from };
-        Some(state.changes(&feed.filter, from, WATCH_BATCH_REVISIONS_MAX))
+        let from = match base::mutant!(CompactionOvertakesWatch, self.live(id, next), None) {
+            Some(_) => {
+                let first = feed.backlog.partition_point(|change| change.revision() < next);
+                feed.backlog.get(first).map_or(self.seen.next().max(next), |it| it.revision())
+            }
+            None if feed.quiet.contains(&next) => feed.quiet.end,
+            None => next,
+        };
+        Some((&feed.filter, from))
     }
 }
 
-impl Feed {
-    /// The first whole revisions of the backlog from `from` on. The backlog is complete up to `end`.
-    fn page(&self, from: Revision, end: Revision) -> Page<Events> {
-        let start = self.backlog.partition_point(|change| change.revision() < from);
-        let changes = || self.backlog.range(start..).map(|change| &**change);
-        let (mut next, mut last, mut revisions, mut bytes) = (end, None, 0, 0);
-        for change in changes() {
-            let revision = change.revision();
-            revisions += usize::from(last.replace(revision) != Some(revision));
-            bytes += change.bytes();
-            let is_full = revisions > WATCH_BATCH_REVISIONS_MAX || bytes > WATCH_BATCH_BYTES_MAX;
-            if is_full && revisions > 1 {
-                next = revision;
-                break;
-            }
+/// Filters the first whole `revisions` of a backlog that has all changes in them, at most `revisions_max`.
+pub(super) fn page(
+    backlog: &VecDeque<impl Borrow<Change>>,
+    filter: &Filter,
+    revisions: Range<Revision>,
+    revisions_max: usize,
+) -> Page<Events> {
+    let start = backlog.partition_point(|change| change.borrow().revision() < revisions.start);
+    let changes = || backlog.range(start..).map(Borrow::<Change>::borrow);
+    let (mut next, mut last, mut count, mut bytes) = (revisions.end, None, 0, 0);
+    for change in changes() {
+        let revision = change.revision();
+        count += usize::from(last.replace(revision) != Some(revision));
+        bytes += change.bytes();
+        if (count > revisions_max || bytes > WATCH_BATCH_BYTES_MAX) && count > 1 {
+            next = revision;
+            break;
         }
-        let page = || changes().take_while(|change| change.revision() < next);
-        Page { events: self.filter.select(page()), next, visited: page().count() }
     }
+    let page = || changes().take_while(|change| change.revision() < next);
+    Page { events: filter.select(page()), next, visited: page().count() }
 }

@@ -5,7 +5,7 @@ use base::Time;
 
 /// The work limit per turn, which bounds the delay for a write. One unit is a notification or an equally expensive
 /// history read.
-const WORK_PER_TURN: usize = 256;
+pub(super) const WORK_PER_TURN: usize = 256;
 
 /// The refill interval for one work unit. A unit takes about a tenth of this time.
 const NANOS_PER_WORK: u64 = 16_000;

@@ -5,22 +5,28 @@
 //! cohort, whose events are read once and shared, even across turns. Notifications have the lowest priority, and are
 //! bounded per turn and rate-limited. Cohorts are served round-robin, and one that had to wait gets a larger batch. So
 //! a put never waits for ten thousand watchers.
+//!
+//! The changes come from the local replica, or through a [`relay`] from the [`polls`] of a replica on another node.
 
 mod cohorts;
 mod feeds;
 mod index;
 mod limiter;
+pub(crate) mod polls;
+pub(crate) mod relay;
 
 use crate::event::{Action, Queues, WatchEvent, WatchOpen};
+use crate::request::poll::Poll;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use base::limits::WATCH_BACKLOG_BYTES_MAX;
-use base::{Revision, Time, WatchKey, sometimes};
+use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
+use base::{RequestId, Revision, Time, WatchKey, sometimes};
 use cohorts::{CohortBatch, CohortId, Cohorts, WatchCursor};
-use feeds::Feeds;
+use feeds::{FeedId, Feeds};
 use limiter::RateLimiter;
 use model::contract::{Change as _, NotRetained, Page};
-use service::State;
+use polls::{Answer, Polls};
+use service::{Change, Events, Filter, State};
 
 /// Visiting this many changes costs as much as notifying one watch.
 const VISITS_PER_WORK: usize = 16;
@@ -40,9 +46,32 @@ enum WatchPosition {
     Stalled(WatchCursor),
 }
 
+/// A page of history, or why there is none.
+type HistoryPage = Result<Page<Events>, NotRetained>;
+
+/// Reads a page of history for a cohort; `None` if it comes later, through [`Watches::on_page`].
+type ReadHistory<'a> = &'a mut dyn FnMut(CohortId, &Filter, Revision) -> Option<HistoryPage>;
+
+/// What a watch wants: enough to open it, or to continue it from another source.
+#[derive(Debug)]
+pub(crate) struct WatchStart {
+    filter: Filter,
+    /// `None` starts after the newest revision.
+    from: Option<Revision>,
+    credit: u32,
+}
+
+impl From<WatchOpen> for WatchStart {
+    fn from(WatchOpen { filter, from, credit, .. }: WatchOpen) -> Self {
+        Self { filter, from, credit }
+    }
+}
+
 /// The watches of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
+    /// The polls for the watches of other nodes.
+    pub(crate) polls: Polls,
     open: BTreeMap<WatchKey, Watch>,
     cohorts: Cohorts,
     feeds: Feeds,
@@ -61,7 +90,7 @@ impl Watches {
     pub(crate) fn open(
         &mut self,
         key: WatchKey,
-        open: WatchOpen,
+        open: WatchStart,
         state: &State,
     ) -> Result<(), NotRetained> {
         self.on_changed(state);
@@ -75,9 +104,9 @@ impl Watches {
 
     /// Opens a watch of a state at `revision`, whose data may be unloaded. If the watch starts at a discarded revision,
     /// it ends when its history is read.
-    pub(crate) fn open_unchecked(&mut self, key: WatchKey, open: WatchOpen, revision: Revision) {
+    pub(crate) fn open_unchecked(&mut self, key: WatchKey, open: WatchStart, revision: Revision) {
         self.feeds.seen = self.feeds.seen.max(revision);
-        let WatchOpen { filter, from, credit, .. } = open;
+        let WatchStart { filter, from, credit } = open;
         let next = from.unwrap_or(revision.next());
         let cursor = (self.feeds.of(filter), next);
         self.cohorts.stall(cursor);
@@ -116,35 +145,77 @@ impl Watches {
         self.feeds.update(feed, &self.cohorts);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Closes all watches, and returns where each is to continue.
+    fn take_all(&mut self) -> Vec<(WatchKey, WatchStart)> {
+        let start = |(key, watch): (&WatchKey, &Watch)| {
+            let (feed, next) = self.cursor(*key)?;
+            let (filter, from) = self.feeds.unread(feed, next)?;
+            Some((
+                *key,
+                WatchStart { filter: filter.clone(), from: Some(from), credit: watch.credit },
+            ))
+        };
+        let all: Vec<_> = self.open.iter().filter_map(start).collect();
+        all.iter().for_each(|(key, _)| self.close(*key));
+        all
+    }
+
+    /// Lets the poll of another node wait for changes. Returns the response to the poll that it replaces.
+    pub(crate) fn add_poll(
+        &mut self,
+        now: Time,
+        (id, poll): (RequestId, Poll),
+        state: &State,
+    ) -> Option<Answer> {
+        self.on_changed(state);
+        self.polls.add(now, id, poll, state)
+    }
+
     /// Counts the open and the stalled watches.
     pub(crate) fn queues(&self) -> Queues {
         Queues {
             watches: self.open.len(),
             watches_stalled: self.stalled,
             watch_stalls: self.stalls,
-            watch_backlog_bytes: self.feeds.bytes(),
+            watch_backlog_bytes: self.feeds.bytes() + self.polls.bytes(),
             ..Queues::default()
         }
     }
 
     /// Takes the new changes of the state for the watches of their keys. Must be called after each applied entry.
     pub(crate) fn on_changed(&mut self, state: &State) {
-        let Self { cohorts, feeds, .. } = self;
-        let (from, newest) = (feeds.seen.next(), state.revision());
-        if from <= newest && feeds.any_waits() {
+        let (from, newest) = (self.feeds.seen.next(), state.revision());
+        if from <= newest && (self.feeds.any_waits() || !self.polls.is_empty()) {
             let mut matched = Vec::new();
             let read = state.each_change(from, |change| {
-                let revision = change.revision();
-                feeds.on_change(change, &mut matched);
-                matched.iter().for_each(|feed| cohorts.wake(*feed, revision));
-                feeds.shrink_to(WATCH_BACKLOG_BYTES_MAX, cohorts);
+                self.polls.on_change(&change);
+                self.on_change(change, WATCH_BACKLOG_BYTES_MAX, &mut matched);
             });
             if read.is_err() {
-                feeds.skip_to(newest, cohorts);
-                cohorts.wake_all(feeds);
+                self.skip_to(newest);
             }
         }
-        feeds.seen = feeds.seen.max(newest);
+        self.feeds.seen = self.feeds.seen.max(newest);
+    }
+
+    /// Wakes the watches of the next change, and keeps it for them in backlogs of at most `bytes_max`.
+    fn on_change(&mut self, change: Change, bytes_max: u64, matched: &mut Vec<FeedId>) {
+        let Self { cohorts, feeds, .. } = self;
+        let revision = change.revision();
+        feeds.on_change(change, matched);
+        matched.iter().for_each(|feed| cohorts.wake(*feed, revision));
+        feeds.shrink_to(bytes_max, cohorts);
+    }
+
+    /// The changes up to `revision` are not to be had. The watches that lack them must ask the history.
+    fn skip_to(&mut self, revision: Revision) {
+        self.polls.skip_to(revision.next());
+        self.feeds.skip_to(revision, &self.cohorts);
+        self.cohorts.wake_all(&self.feeds);
     }
 
     /// The state was replaced by a checkpoint. The watches continue if its history reaches back far enough.
@@ -171,35 +242,56 @@ impl Watches {
         term: u64,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
+        let history = &mut |_, filter: &Filter, from| {
+            Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
+        };
+        self.fill_from(now, history, (state.revision(), term), out)
+    }
+
+    /// The same with any history, whose newest revision is `revision`.
+    fn fill_from(
+        &mut self,
+        now: Time,
+        history: ReadHistory<'_>,
+        (revision, term): (Revision, u64),
+        out: &mut Vec<Action>,
+    ) -> Vec<WatchKey> {
         let budget = self.limiter.budget(now);
         let mut work = budget;
         while work > 0
             && let Some(cohort) = self.cohorts.turn()
-            && let Some(cursor) = self.cohorts.cursor(cohort)
+            && let Some((feed, next)) = self.cohorts.cursor(cohort)
         {
-            match self.cohorts.page(cohort, self.feeds.seen) {
-                Some(page) => self.notify(cohort, &page, term, &mut work, out),
-                None => self.read(cohort, state, term, &mut work, out),
+            if let Some(page) = self.cohorts.page(cohort, self.feeds.seen) {
+                self.notify(cohort, &page, term, &mut work, out);
+                self.feeds.update(feed, &self.cohorts);
+                continue;
             }
-            self.feeds.update(cursor.0, &self.cohorts);
+            let page = self.feeds.read(feed, next).map(Ok).or_else(|| {
+                let (filter, from) = self.feeds.unread(feed, next)?;
+                history(cohort, filter, from)
+            });
+            match page {
+                Some(page) => self.on_page(cohort, page, (revision, term), &mut work, out),
+                None => work -= 1,
+            }
         }
         self.limiter.spend(now, budget - work);
-        self.notify_progress(state.revision(), term, out);
+        self.notify_progress(revision, term, out);
         core::mem::take(&mut self.ended)
     }
 
-    /// Reads a cohort's next batch, and delivers it or advances the cursor.
-    fn read(
+    /// Delivers a dequeued cohort's next batch, or advances its cursor.
+    fn on_page(
         &mut self,
         cohort: CohortId,
-        state: &State,
-        term: u64,
+        page: HistoryPage,
+        (revision, term): (Revision, u64),
         work: &mut usize,
         out: &mut Vec<Action>,
     ) {
         let Some((feed, from)) = self.cohorts.cursor(cohort) else { return };
-        let Some(read) = self.feeds.read(feed, from, state) else { return };
-        match read {
+        match page {
             Err(NotRetained { oldest }) => {
                 self.end(cohort, &WatchEvent::NotRetained { oldest }, term, work, out);
             }
@@ -213,13 +305,14 @@ impl Watches {
                             .for_each(|key| self.set_position(*key, WatchPosition::InCohort(to)));
                     }
                 } else {
-                    let page = CohortBatch { changes, next, full: next <= state.revision() };
+                    let page = CohortBatch { changes, next, full: next <= revision };
                     self.cohorts.keep(cohort, page.clone());
                     self.notify(cohort, &page, term, work, out);
                 }
                 *work = work.saturating_sub(visited / VISITS_PER_WORK);
             }
         }
+        self.feeds.update(feed, &self.cohorts);
     }
 
     /// Delivers a batch to a cohort. Members left over when the budget runs out get it in a later turn.
@@ -232,7 +325,8 @@ impl Watches {
         out: &mut Vec<Action>,
     ) {
         let Some((feed, _)) = self.cohorts.cursor(cohort) else { return };
-        let (cursor, revision) = ((feed, page.next), self.feeds.seen);
+        // History from another node may be ahead of the changes that have come from it.
+        let (cursor, revision) = ((feed, page.next), self.feeds.seen.max(page.next.prev()));
         while let Some(key) = (*work > 0).then(|| self.cohorts.pop(cohort)).flatten() {
             *work -= 1;
             let Some(watch) = self.open.get_mut(&key) else { continue };

@@ -81,7 +81,7 @@ impl Rights {
                 need(Need::User);
                 command.each_need(need);
             }
-            Body::Fence(_) => need(Need::Node),
+            Body::Fence(_) | Body::Poll(_) => need(Need::Node),
             Body::Read(query) => each_need_of_read(users, caller, query, need),
             Body::Status | Body::Shards | Body::Load => need(Need::User),
             Body::ChangeMembers(_)

@@ -361,6 +361,7 @@ fn operation(body: &Body) -> (String, OperationKind) {
     match body {
         Body::Write(command) => (describe_command(command), OperationKind::Write),
         Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
+        Body::Poll(_) => ("Poll".to_owned(), OperationKind::Administration),
         Body::Read(StateQuery::Service(_)) => ("Read".to_owned(), OperationKind::Read),
         Body::Read(StateQuery::Snapshot { .. }) => {
             ("Snapshot".to_owned(), OperationKind::Administration)

@@ -76,8 +76,8 @@ pub(crate) fn serve(
 struct WatchBody {
     dispatcher: Dispatcher,
     call: Call,
-    /// Audit records of watches that are being opened.
-    opening: BTreeMap<WatchKey, PendingAudit>,
+    /// The watches whose creation the client has no response to, oldest first.
+    opening: BTreeMap<WatchKey, Opening>,
     stream: WatchStream,
     /// `None` once the client has closed its side. It may still receive events.
     requests: Option<MessageStream>,
@@ -92,6 +92,14 @@ struct WatchBody {
     /// Watches that are each due credit for one batch.
     taken: Vec<WatchKey>,
     progress_requested_at: Option<Instant>,
+}
+
+/// A watch that is being opened. Clients match creations with their responses by order, and the lane opens a relayed
+/// watch later than a local one that was requested after it.
+struct Opening {
+    record: Option<PendingAudit>,
+    /// Its updates wait for the older creations. Its credit bounds them.
+    held: Vec<WatchUpdate>,
 }
 
 impl HttpBody for WatchBody {
@@ -156,10 +164,13 @@ impl WatchBody {
                     let audit = self.dispatcher.audit();
                     let record =
                         audit.and_then(|audit| audit.record_watch(&open, self.call.address()));
-                    self.opening.extend(record.map(|record| (key, record)));
+                    self.opening.insert(key, Opening { record, held: Vec::new() });
                     self.dispatcher.open(key, open, self.events.clone());
                 }
-                StreamOut::Close { key } => self.dispatcher.close(key),
+                StreamOut::Close { key } => {
+                    self.opening.remove(&key);
+                    self.dispatcher.close(key);
+                }
                 StreamOut::Progress { keys } => self.request_progress(keys),
                 StreamOut::Send(response) => self.responses.push_back(response.into()),
             }
@@ -184,8 +195,17 @@ impl WatchBody {
             if !self.outgoing.has_capacity() {
                 return;
             }
+            if let Some(oldest) = self.opening.first_entry().filter(|it| !it.get().held.is_empty())
+            {
+                let opening = oldest.remove();
+                self.on_opened(opening);
+                continue;
+            }
             match self.updates.poll_recv(context) {
-                Poll::Ready(Some(update)) => self.on_update(update),
+                Poll::Ready(Some(update)) => match self.opening.get_mut(&update.key) {
+                    Some(opening) => opening.held.push(update),
+                    None => self.on_update(update),
+                },
                 // The channel cannot close: `self` holds a sender.
                 Poll::Ready(None) | Poll::Pending => break,
             }
@@ -193,14 +213,20 @@ impl WatchBody {
         self.dispatcher.credit(mem::take(&mut self.taken));
     }
 
-    fn on_update(&mut self, WatchUpdate { key, term, payload, .. }: WatchUpdate) {
-        if let Some(mut record) = self.opening.remove(&key) {
-            let refused = match &payload {
-                WatchPayload::Event(event::WatchEvent::Error(why)) => Some(Status::from(*why).text),
-                _ => None,
-            };
+    fn on_opened(&mut self, Opening { record, held }: Opening) {
+        let refused = match held.first().map(|it| &it.payload) {
+            Some(WatchPayload::Event(event::WatchEvent::Error(why))) => {
+                Some(Status::from(*why).text)
+            }
+            _ => None,
+        };
+        if let Some(mut record) = record {
             record.end(refused.as_deref().map_or(Ok(()), Err));
         }
+        held.into_iter().for_each(|update| self.on_update(update));
+    }
+
+    fn on_update(&mut self, WatchUpdate { key, term, payload, .. }: WatchUpdate) {
         let event = match payload {
             WatchPayload::Changes(revision, event_batch) => {
                 self.taken.push(key);

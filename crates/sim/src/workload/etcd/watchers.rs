@@ -8,7 +8,7 @@ use crate::workload::etcd::wire::stream::{WatchClient, WatchMessage};
 use crate::workload::generate;
 use crate::world::{Message, World};
 use base::prng::Prng;
-use base::{Revision, WatchKey};
+use base::{GroupId, Revision, WatchKey};
 use core::time::Duration;
 use etcd::KeyRange;
 use node::event::{Event, WatchEvent, WatchOpen};
@@ -188,7 +188,9 @@ impl Watchers {
                 watch_history.progress.push((revision, watch_history.batches.len()))
             }
             WatchMessage::Compacted(oldest) => {
-                if open.caught_up {
+                // A relay that has turned to another replica needs that replica's history.
+                let lane = world.host(open.node).lane.as_ref();
+                if open.caught_up && !lane.is_some_and(|it| it.is_relaying(GroupId::DEFAULT)) {
                     let what =
                         format!("watcher {watcher} was caught up, and compacted at {oldest}");
                     world.violations.push(Violation::new("watch", what));

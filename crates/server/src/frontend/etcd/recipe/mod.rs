@@ -21,16 +21,11 @@ use model::UnknownOutcome;
 use node::event::{Events, Filter, RequestError, Response, ServiceResponse, WatchEvent};
 use prost::Message;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::sleep;
 use tonic::Request;
 
 /// Event batches that may be in flight to a recipe.
 const CREDIT: u32 = 1;
-
-/// How long a recipe pauses when this node cannot serve its watch.
-const PAUSE: Duration = Duration::from_millis(500);
 
 /// Performs the steps of one recipe.
 #[derive(Debug)]
@@ -74,10 +69,6 @@ impl RecipeRunner {
                 Ok(self.listen().await)
             }
             Next::Listen => Ok(self.listen().await),
-            Next::Pause => {
-                sleep(PAUSE).await;
-                Ok(Outcome::Lost)
-            }
             Next::End(end) => Err(end),
         }
     }

@@ -8,6 +8,8 @@
 //! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
 //! and must take effect exactly once.
 
+pub(crate) mod watchers;
+
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
 use crate::record::Violation;
@@ -264,7 +266,7 @@ impl ShardWorkload {
                 service: ServiceKind::Etcd,
                 shards: self.prng.between(2, 5) as usize,
                 replicas: Some(self.prng.between(1, most) as usize),
-                partition: Partition::default(),
+                partition: Partition { delimiter: b'/', depth: 1 },
                 protocol: Some(self.protocol),
             };
             return (ShardRequest::Create, change(KeyspaceChange::Create(new)));

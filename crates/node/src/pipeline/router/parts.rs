@@ -1,0 +1,215 @@
+//! Cuts responses that are too large for one message into parts, and joins them again.
+//!
+//! The receiver requests each part when it has the one before, so a large response does not fill the connection that
+//! it shares with the entries of the logs.
+
+use crate::peer::wire::{CallId, PartId, PeerMessage};
+use crate::request::snapshot::Snapshot;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::codec::Writer;
+use base::limits::{CHUNK_BYTES_MAX, ENTRY_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
+use base::{NodeId, Time};
+use bytes::Bytes;
+
+/// The most bytes of a response in one message.
+pub(super) const PART_BYTES_MAX: usize = 2 << 20;
+
+/// Bytes of the responses that a node sends in parts at one time, and of those that it receives.
+pub(super) const PARTED_BYTES_MAX: usize = 1 << 30;
+
+/// What a snapshot counts towards that. Its chunks are encoded as they are requested, but it keeps an old state.
+const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
+
+const _: () = assert!(CHUNK_BYTES_MAX < PART_BYTES_MAX, "a part holds a chunk");
+const _: () =
+    assert!(PART_BYTES_MAX < PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX, "a frame has room");
+
+/// A call, and the node at its other end.
+pub(super) type PeerCall = (NodeId, CallId);
+
+/// The responses that are on their way in parts.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    sending: BTreeMap<PeerCall, Sending>,
+    receiving: BTreeMap<CallId, Receiving>,
+}
+
+#[derive(Debug)]
+struct Sending {
+    /// The newest part, which may have to be sent again.
+    part: (PartId, Bytes),
+    rest: Bytes,
+    /// Its chunks follow `rest`.
+    snapshot: Option<Snapshot>,
+    bytes: usize,
+    /// The receiver has given up by then.
+    deadline: Time,
+}
+
+#[derive(Debug)]
+struct Receiving {
+    from: NodeId,
+    next: PartId,
+    bytes: Vec<u8>,
+}
+
+/// What follows from a part that has arrived.
+#[derive(Debug)]
+pub(super) enum Received {
+    /// It is a repetition, or belongs to a response that was replaced.
+    Ignored,
+    /// The next part must be requested.
+    More(PartId),
+    Whole(Bytes),
+    /// The response is dropped, because it is too large by itself or together with the others.
+    Dropped {
+        is_alone: bool,
+    },
+}
+
+impl Parts {
+    /// The accounted bytes in both directions.
+    pub(super) fn bytes(&self) -> usize {
+        self.sending_bytes() + self.receiving_bytes()
+    }
+
+    fn sending_bytes(&self) -> usize {
+        self.sending.values().map(|it| it.bytes).sum()
+    }
+
+    fn receiving_bytes(&self) -> usize {
+        self.receiving.values().map(|it| it.bytes.len()).sum()
+    }
+
+    /// Begins to send a response under a new random id. Returns its first part, or `None` if there is no room.
+    pub(super) fn send(
+        &mut self,
+        call: PeerCall,
+        (response, deadline): (u64, Time),
+        mut rest: Bytes,
+        snapshot: Option<Snapshot>,
+    ) -> Option<PeerMessage> {
+        let bytes = if snapshot.is_some() { SNAPSHOT_BYTES } else { rest.len() };
+        self.sending.remove(&call);
+        if self.sending_bytes() + bytes > PARTED_BYTES_MAX {
+            return None;
+        }
+        let id = PartId { response, number: 0 };
+        let part = (id, rest.split_to(rest.len().min(PART_BYTES_MAX)));
+        self.sending.insert(call, Sending { part, rest, snapshot, bytes, deadline });
+        self.part(call, id)
+    }
+
+    /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.
+    pub(super) fn part(&mut self, call: PeerCall, wanted: PartId) -> Option<PeerMessage> {
+        let Sending { part: (part, body), rest, snapshot, .. } = self.sending.get_mut(&call)?;
+        if wanted == (PartId { number: part.number + 1, ..*part }) {
+            if rest.is_empty() {
+                *rest = next_chunks(snapshot);
+            }
+            (*part, *body) = (wanted, rest.split_to(rest.len().min(PART_BYTES_MAX)));
+        }
+        let (part, body, is_last) = (*part, body.clone(), rest.is_empty() && snapshot.is_none());
+        if is_last {
+            self.sending.remove(&call);
+        }
+        Some(PeerMessage::ResponsePart { call_id: call.1, part, is_last, body })
+    }
+
+    /// Drops the responses whose receivers have stopped asking.
+    pub(super) fn expire(&mut self, now: Time, is_pending: impl Fn(CallId) -> bool) {
+        self.sending.retain(|_, it| now < it.deadline);
+        self.receiving.retain(|call_id, _| is_pending(*call_id));
+    }
+
+    /// Adds a part to its response. A first part replaces what has come of another response.
+    pub(super) fn receive(
+        &mut self,
+        (from, call_id): PeerCall,
+        (part, is_last): (PartId, bool),
+        body: &[u8],
+    ) -> Received {
+        if part.number == 0
+            && self.receiving.get(&call_id).is_none_or(|it| it.next.response != part.response)
+        {
+            self.receiving.insert(call_id, Receiving { from, next: part, bytes: Vec::new() });
+        }
+        if self.wanted((from, call_id)) != Some(part) {
+            return Received::Ignored;
+        }
+        let Some(mut receiving) = self.receiving.remove(&call_id) else { return Received::Ignored };
+        let bytes = receiving.bytes.len() + body.len();
+        if self.receiving_bytes() + bytes > PARTED_BYTES_MAX {
+            return Received::Dropped { is_alone: bytes > PARTED_BYTES_MAX };
+        }
+        receiving.bytes.extend_from_slice(body);
+        if is_last {
+            return Received::Whole(receiving.bytes.into());
+        }
+        let next = PartId { number: part.number + 1, ..part };
+        self.receiving.insert(call_id, Receiving { next, ..receiving });
+        Received::More(next)
+    }
+
+    /// The next part, if this node has begun to send its response.
+    pub(super) fn wanted(&self, (from, call_id): PeerCall) -> Option<PartId> {
+        self.receiving.get(&call_id).filter(|it| it.from == from).map(|it| it.next)
+    }
+}
+
+/// Encodes some chunks of a snapshot, each with its length. The snapshot is dropped after its last one.
+fn next_chunks(snapshot: &mut Option<Snapshot>) -> Bytes {
+    let mut bytes = Vec::new();
+    while bytes.len() < PART_BYTES_MAX / 4
+        && let Some(source) = snapshot
+    {
+        match source.next_chunk() {
+            Some(chunk) => bytes.put_bytes(&chunk),
+            None => *snapshot = None,
+        }
+    }
+    bytes.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CALL: PeerCall = (NodeId(1), CallId { process: 7, number: 1 });
+
+    fn receive(parts: &mut Parts, message: Option<PeerMessage>) -> Received {
+        let Some(PeerMessage::ResponsePart { part, is_last, body, .. }) = message else {
+            panic!("{message:?}")
+        };
+        parts.receive(CALL, (part, is_last), &body)
+    }
+
+    #[test]
+    fn the_parts_of_two_executions_are_not_mixed_and_a_repeated_part_counts_once() {
+        let (mut sender, mut receiver) = (Parts::default(), Parts::default());
+        let response = |byte| Bytes::from(vec![byte; 2 * PART_BYTES_MAX + 1]);
+        let first = sender.send(CALL, (1, Time(9)), response(1), None);
+        let Received::More(old) = receive(&mut receiver, first) else { panic!() };
+        // The request comes again, and the first part of the new response is lost.
+        sender.send(CALL, (2, Time(9)), response(2), None);
+        let Received::More(next) = receive(&mut receiver, sender.part(CALL, old)) else { panic!() };
+        let Received::More(last) = receive(&mut receiver, sender.part(CALL, next)) else {
+            panic!()
+        };
+        assert!(matches!(receive(&mut receiver, sender.part(CALL, next)), Received::Ignored));
+        let whole = receive(&mut receiver, sender.part(CALL, last));
+        assert!(matches!(whole, Received::Whole(bytes) if bytes == response(2)));
+        assert_eq!((sender.bytes(), receiver.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn responses_that_nobody_fetches_take_bounded_room_for_a_bounded_time() {
+        let (mut parts, response) = (Parts::default(), Bytes::from(vec![0; PARTED_BYTES_MAX / 64]));
+        let mut send =
+            |node| parts.send((NodeId(node), CALL.1), (1, Time(9)), response.clone(), None);
+        assert_eq!((0..100).filter_map(&mut send).count(), 64);
+        parts.expire(Time(9), |_| true);
+        assert_eq!(parts.bytes(), 0);
+    }
+}

@@ -1,0 +1,183 @@
+//! Answers the polls of other nodes that relay this group's changes to their watches.
+//!
+//! Each such node has one poll here, which waits for the next change. The changes since each node's last poll are kept,
+//! so a compaction takes nothing from a node that keeps up. A poll does not wake a quiescent group.
+
+use super::feeds::{CHANGE_COST, page};
+use crate::request::poll::{Poll, PollMode, PollResponse};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use base::limits::{WATCH_BACKLOG_BYTES_MAX, WATCH_BATCH_REVISIONS_MAX};
+use base::{NodeId, RequestId, Revision, Time};
+use core::time::Duration;
+use model::contract::{Change as _, Filter as _, NotRetained, Page};
+use service::{Change, Events, Filter, State};
+
+/// Revisions in one response to a node that follows the changes. It gets one response per round trip.
+const POLL_REVISIONS_MAX: usize = 16 * WATCH_BATCH_REVISIONS_MAX;
+
+/// A poll that has passed over changes of other keys is answered after this time, so that its node could continue at
+/// another replica without old history.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The response to a poll; `None` sends the poll to another replica.
+pub(crate) type Answer = (RequestId, Option<PollResponse>);
+
+/// The nodes that follow the changes of one group.
+#[derive(Debug, Default)]
+pub(crate) struct Polls {
+    /// At most one for each member.
+    nodes: BTreeMap<NodeId, Subscriber>,
+    /// All changes from `complete_from` on, while there are nodes.
+    recent: VecDeque<Change>,
+    complete_from: Revision,
+    /// The accounted bytes of `recent`, at most [`WATCH_BACKLOG_BYTES_MAX`].
+    bytes: u64,
+}
+
+#[derive(Debug)]
+struct Subscriber {
+    /// The first revision of its last poll, and when that came.
+    from: Revision,
+    since: Time,
+    waiting: Option<WaitingPoll>,
+}
+
+/// An admitted request.
+#[derive(Debug)]
+struct WaitingPoll {
+    id: RequestId,
+    filter: Filter,
+    mode: PollMode,
+    /// No earlier revision has a change for it.
+    next: Revision,
+}
+
+impl Polls {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Lets a poll wait for [`Polls::answer`]. Returns the response to the earlier poll of its node, if that waits.
+    pub(super) fn add(
+        &mut self,
+        now: Time,
+        id: RequestId,
+        Poll { node, filter, from, mode }: Poll,
+        state: &State,
+    ) -> Option<Answer> {
+        let present = state.revision().next();
+        if self.nodes.is_empty() {
+            self.complete_from = present;
+        }
+        let from = from.unwrap_or(present);
+        let waiting = Some(WaitingPoll { id, filter, mode, next: from });
+        let earlier = self.nodes.insert(node, Subscriber { from, since: now, waiting });
+        let earlier = earlier.and_then(|it| it.waiting);
+        let answer = earlier.map(|it| (it.id, it.is_due(state).then(|| self.read(&it, state))));
+        self.trim();
+        answer.map(|(id, page)| (id, page.map(|page| response(state, page))))
+    }
+
+    /// Keeps a new change.
+    pub(super) fn on_change(&mut self, change: &Change) {
+        if !self.nodes.is_empty() {
+            self.bytes += CHANGE_COST + change.bytes();
+            self.recent.push_back(change.clone());
+            self.drop_before(Revision::ZERO);
+        }
+    }
+
+    /// The state has skipped the changes before `next`.
+    pub(super) fn skip_to(&mut self, next: Revision) {
+        self.drop_before(next);
+        self.complete_from = next;
+    }
+
+    /// Drops the changes that no node will ask for again.
+    fn trim(&mut self) {
+        self.drop_before(self.nodes.values().map(|it| it.from).min().unwrap_or(Revision(u64::MAX)));
+    }
+
+    /// Drops the changes before `end`, and further ones while there are too many.
+    fn drop_before(&mut self, end: Revision) {
+        while let Some(first) = self.recent.front()
+            && (first.revision() < end || self.bytes > WATCH_BACKLOG_BYTES_MAX)
+        {
+            self.bytes -= CHANGE_COST + first.bytes();
+            self.complete_from = first.revision().next();
+            self.recent.pop_front();
+        }
+    }
+
+    /// Takes the polls that need not wait any longer, at the end of a turn. None waits longer than `wait_max`, and one
+    /// that the replica cannot answer does not wait unless more entries can be expected (`is_fed`).
+    pub(crate) fn answer(
+        &mut self,
+        now: Time,
+        state: Option<&State>,
+        (is_fed, wait_max): (bool, Duration),
+    ) -> Vec<Answer> {
+        let (mut nodes, mut answers) = (core::mem::take(&mut self.nodes), Vec::new());
+        for Subscriber { from, since, waiting } in nodes.values_mut() {
+            let Some(mut poll) = waiting.take() else { continue };
+            let waited = now.since(*since);
+            if let Some(state) = state.filter(|state| poll.is_due(state)) {
+                let page = self.read(&poll, state);
+                let is_idle =
+                    |it: &&Page<Events>| it.events.is_empty() && it.next > state.revision();
+                let idle = page.as_ref().ok().filter(is_idle).map(|it| it.next);
+                poll.next = idle.unwrap_or(poll.next);
+                let limit = if poll.next > *from { PROGRESS_INTERVAL } else { wait_max };
+                if idle.is_none() || poll.mode != PollMode::Wait || is_fed && waited >= limit {
+                    answers.push((poll.id, Some(response(state, page))));
+                    continue;
+                }
+            }
+            if is_fed && waited < wait_max {
+                *waiting = Some(poll);
+            } else {
+                answers.push((poll.id, None));
+            }
+        }
+        self.nodes = nodes;
+        answers
+    }
+
+    /// Forgets the nodes that have not polled for `timeout`.
+    pub(crate) fn expire(&mut self, now: Time, timeout: Duration) {
+        self.nodes.retain(|_, it| it.waiting.is_some() || now.since(it.since) < timeout);
+        self.trim();
+        self.recent.shrink_to(2 * self.recent.len());
+    }
+
+    fn read(&self, poll: &WaitingPoll, state: &State) -> Result<Page<Events>, NotRetained> {
+        if poll.next < self.complete_from {
+            return state.changes(&poll.filter, poll.next, POLL_REVISIONS_MAX);
+        }
+        Ok(page(&self.recent, &poll.filter, poll.next..state.revision().next(), POLL_REVISIONS_MAX))
+    }
+}
+
+impl WaitingPoll {
+    /// Whether this state has all that the poll's node has seen.
+    fn is_due(&self, state: &State) -> bool {
+        self.next <= state.revision().next()
+            && !matches!(self.mode, PollMode::Current(index) if state.applied() < index)
+    }
+}
+
+/// Answers a poll for history; `None` if the state has not reached its revision.
+pub(crate) fn read_history(poll: &Poll, state: &State) -> Option<PollResponse> {
+    let from = poll.from.filter(|from| *from <= state.revision())?;
+    Some(response(state, state.changes(&poll.filter, from, WATCH_BATCH_REVISIONS_MAX)))
+}
+
+fn response(state: &State, page: Result<Page<Events>, NotRetained>) -> PollResponse {
+    let changes = page.map(|page| (Filter::changes(&page.events), page.next));
+    PollResponse { revision: state.revision(), fence: state.fence(), changes }
+}

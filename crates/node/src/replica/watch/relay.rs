@@ -1,0 +1,350 @@
+//! Serves the watches of a shard that is on other nodes (docs/decisions/0055-relayed-watches.md).
+//!
+//! ```text
+//!   holder <-- one poll, for the keys of all watches -------- relay --> feeds --> cohorts --> watches
+//!          <-- a few reads of history, for those behind ----
+//! ```
+//!
+//! Each poll names the revision at which the last response ended, so any replica can answer it, and a poll that is lost
+//! or repeated causes no gap and no repetition. A watch opens, and a progress request is answered, with the response to
+//! a poll that was sent after it came and does not wait.
+
+use super::cohorts::CohortId;
+use super::limiter::WORK_PER_TURN;
+use super::{HistoryPage, WatchStart, Watches};
+use crate::event::{Action, NO_TERM, Queues, RequestError, WatchEvent};
+use crate::request::poll::{Poll, PollMode, PollResponse};
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use base::{Index, NodeId, Revision, Time, WatchKey};
+use model::Unavailable;
+use model::contract::{Change as _, Filter as _, NotRetained, Page};
+use service::Filter;
+
+/// Reads of history that the relay of one shard has in flight.
+const HISTORY_READS_MAX: usize = 16;
+
+/// The relayed watches of one shard.
+#[derive(Debug)]
+pub(crate) struct Relay {
+    watches: Watches,
+    /// Whether `watches` knows a revision of the shard.
+    has_begun: bool,
+    term: u64,
+    /// Covers the filters of all watches. It is computed anew when more have closed since then than are left.
+    filter: Filter,
+    closed: usize,
+    /// The number of the poll for the next changes, and whether it may wait for them.
+    poll: Option<(u64, bool)>,
+    /// The number of the last such poll. A request that came after it waits for a later one.
+    last_poll: u64,
+    /// The watches that are not in `watches` yet.
+    joining: BTreeMap<WatchKey, Joining>,
+    /// The newest progress request for each watch, with `last_poll` as it was then.
+    progress: BTreeMap<WatchKey, (u64, Vec<WatchKey>)>,
+    /// The cohorts that need history: not requested yet, requested by the poll of that number, and ready.
+    behind: VecDeque<CohortId>,
+    reading: BTreeMap<u64, (CohortId, Revision)>,
+    pages: Vec<(CohortId, HistoryPage)>,
+    /// A poll has failed. No other is sent before the next tick.
+    pub(crate) is_paused: bool,
+}
+
+#[derive(Debug)]
+struct Joining {
+    start: WatchStart,
+    after_poll: u64,
+    /// Until when its client waits to hear that it is open; `None` if it has heard.
+    deadline: Option<Time>,
+}
+
+/// What the polls of a relay need from their node.
+#[derive(Debug)]
+pub(crate) struct PollContext<'a> {
+    pub(crate) me: NodeId,
+    /// The index that the node's clients may have seen.
+    pub(crate) served: Index,
+    /// The number of the node's last poll. None is used twice.
+    pub(crate) last_number: &'a mut u64,
+    /// How many more reads of history the node may start.
+    pub(crate) reads_left: &'a mut usize,
+}
+
+impl Relay {
+    /// A relay without watches, whose first will have this filter.
+    pub(crate) fn new(start: &WatchStart) -> Self {
+        let mut watches = Watches::default();
+        watches.feeds.is_relayed = true;
+        Self {
+            watches,
+            has_begun: false,
+            term: NO_TERM,
+            filter: start.filter.clone(),
+            closed: 0,
+            poll: None,
+            last_poll: 0,
+            joining: BTreeMap::new(),
+            progress: BTreeMap::new(),
+            behind: VecDeque::new(),
+            reading: BTreeMap::new(),
+            pages: Vec::new(),
+            is_paused: false,
+        }
+    }
+
+    /// Continues the watches of a local replica in `relay`, which is created if need be. Returns their keys.
+    pub(crate) fn take_over(relay: &mut Option<Self>, local: &mut Watches) -> Vec<WatchKey> {
+        let mut keys = Vec::new();
+        for (key, start) in local.take_all() {
+            let relay = relay.get_or_insert_with(|| Self::new(&start));
+            if !relay.has_begun {
+                // The watches that were up to date then need no history.
+                (relay.has_begun, relay.poll) = (true, None);
+                relay.watches.feeds.seen = local.feeds.seen;
+            }
+            relay.open(key, start, None);
+            keys.push(key);
+        }
+        keys
+    }
+
+    /// Begins to open a watch. If it has a `deadline`, its client is told when it is open.
+    pub(crate) fn open(&mut self, key: WatchKey, start: WatchStart, deadline: Option<Time>) {
+        self.filter = self.filter.cover(&start.filter);
+        self.joining.insert(key, Joining { start, after_poll: self.last_poll, deadline });
+    }
+
+    pub(crate) fn close(&mut self, key: WatchKey) {
+        self.joining.remove(&key);
+        self.progress.remove(&key);
+        self.watches.close(key);
+        self.closed += 1;
+    }
+
+    pub(crate) fn credit(&mut self, key: WatchKey, batches: u32) {
+        match self.joining.get_mut(&key) {
+            Some(Joining { start, .. }) => start.credit = start.credit.saturating_add(batches),
+            None => self.watches.credit(key, batches),
+        }
+    }
+
+    /// Asks whether all of these watches are up to date, once the shard's newest revision is known.
+    pub(crate) fn progress(&mut self, key: WatchKey, all: Vec<WatchKey>) {
+        // A periodic notification for one watch must not displace the request of its whole stream.
+        if self.progress.get(&key).is_none_or(|(_, earlier)| all.len() > 1 || earlier.len() == 1) {
+            self.progress.insert(key, (self.last_poll, all));
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.watches.open.len() + self.joining.len()
+    }
+
+    pub(crate) const fn term(&self) -> u64 {
+        self.term
+    }
+
+    pub(crate) fn queues(&self) -> Queues {
+        Queues { watches: self.len(), ..self.watches.queues() }
+    }
+
+    /// How many reads of history are in flight or not delivered.
+    pub(crate) fn reads(&self) -> usize {
+        self.reading.len() + self.pages.len()
+    }
+
+    /// Whether it needs history that it has not requested yet.
+    pub(crate) fn is_behind(&self) -> bool {
+        !self.behind.is_empty()
+    }
+
+    /// When pending events can be delivered.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.watches.deadline()
+    }
+
+    /// Stops waiting to open the watches for which no holder has answered. One with a start revision needs nothing from
+    /// a holder to be open, and goes on waiting for its events. Returns those that are refused.
+    pub(crate) fn expire(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
+        let (mut refused, revision, term) = (Vec::new(), self.watches.feeds.seen, self.term);
+        for (&key, joining) in &mut self.joining {
+            if joining.deadline.take_if(|it| *it <= now).is_some() {
+                let event = match joining.start.from {
+                    Some(_) => WatchEvent::Opened { revision },
+                    None => WatchEvent::Error(RequestError::Unavailable(Unavailable::Elsewhere)),
+                };
+                refused.extend(joining.start.from.is_none().then_some(key));
+                out.push(Action::Watch { key, term, event });
+            }
+        }
+        refused.iter().for_each(|key| self.close(*key));
+        refused
+    }
+
+    /// The polls to send now, each with its number.
+    pub(crate) fn polls(&mut self, context: &mut PollContext<'_>) -> Vec<(u64, Poll)> {
+        let mut polls = Vec::new();
+        if self.is_paused || self.len() == 0 {
+            return polls;
+        }
+        let (node, last_number) = (context.me, &mut *context.last_number);
+        let mut add = |filter: &Filter, from, mode| {
+            *last_number += 1;
+            polls.push((*last_number, Poll { node, filter: filter.clone(), from, mode }));
+            *last_number
+        };
+        let may_wait = self.joining.is_empty() && self.progress.is_empty();
+        // A poll that does not wait is never replaced, so new watches cannot starve the old ones.
+        if self.poll.is_none_or(|(_, waits)| waits && !may_wait) {
+            self.narrow_filter();
+            let mode = if may_wait { PollMode::Wait } else { PollMode::Current(context.served) };
+            let from = self.has_begun.then(|| self.watches.feeds.seen.next());
+            self.last_poll = add(&self.filter, from, mode);
+            self.poll = Some((self.last_poll, may_wait));
+        }
+        while *context.reads_left > 0
+            && self.reads() < HISTORY_READS_MAX
+            && let Some(cohort) = self.behind.pop_front()
+        {
+            let Watches { cohorts, feeds, .. } = &self.watches;
+            let unread = cohorts.cursor(cohort).and_then(|(feed, next)| feeds.unread(feed, next));
+            if let Some((filter, from)) = unread {
+                self.reading.insert(add(filter, Some(from), PollMode::History), (cohort, from));
+                *context.reads_left -= 1;
+            }
+        }
+        polls
+    }
+
+    fn narrow_filter(&mut self) {
+        if self.closed > self.len() {
+            let joining = self.joining.values().map(|it| &it.start.filter);
+            let all = self.watches.feeds.filters().chain(joining).cloned();
+            self.filter = all.reduce(|all, it| all.cover(&it)).unwrap_or(self.filter.clone());
+            self.closed = 0;
+        }
+    }
+
+    /// Whether the poll of this number is still awaited.
+    pub(crate) fn awaits(&self, number: u64) -> bool {
+        self.poll.is_some_and(|it| it.0 == number) || self.reading.contains_key(&number)
+    }
+
+    /// Handles the response to an awaited poll, with its term; `None` if the poll has failed. The backlogs may then
+    /// have `bytes_max`.
+    pub(crate) fn on_response(
+        &mut self,
+        number: u64,
+        response: Option<(PollResponse, u64)>,
+        bytes_max: u64,
+        out: &mut Vec<Action>,
+    ) {
+        self.term = self.term.max(response.as_ref().map_or(NO_TERM, |it| it.1));
+        let response = response.map(|it| it.0);
+        if let Some((cohort, from)) = self.reading.remove(&number) {
+            let moves_on = |it: &PollResponse| continues(it, from) && next_of(it) > from;
+            return self.on_history(cohort, response.filter(moves_on));
+        }
+        self.poll = None;
+        if let Some(PollResponse { revision, .. }) = response.as_ref().filter(|_| !self.has_begun) {
+            (self.has_begun, self.watches.feeds.seen) = (true, *revision);
+            return self.on_current(number, *revision, out);
+        }
+        match response.filter(|it| continues(it, self.watches.feeds.seen.next())) {
+            None => self.is_paused = true,
+            Some(PollResponse { changes: Err(NotRetained { oldest }), .. }) => {
+                self.watches.skip_to(oldest.prev());
+            }
+            Some(PollResponse { changes: Ok((changes, next)), revision, .. }) => {
+                self.on_current(number, revision, out);
+                if !changes.is_empty() {
+                    base::sometimes!(WatchRelayed);
+                }
+                let (watches, mut matched) = (&mut self.watches, Vec::new());
+                changes.into_iter().for_each(|it| watches.on_change(it, bytes_max, &mut matched));
+                watches.feeds.advance(next);
+                watches.feeds.shrink_to(bytes_max, &watches.cohorts);
+            }
+        }
+    }
+
+    /// Serves the requests that came before the poll of this number, which has found the shard at `revision`.
+    fn on_current(&mut self, number: u64, revision: Revision, out: &mut Vec<Action>) {
+        let Self { watches, term, .. } = self;
+        for (key, joining) in core::mem::take(&mut self.joining) {
+            if joining.after_poll >= number {
+                self.joining.insert(key, joining);
+                continue;
+            }
+            if joining.deadline.is_some() {
+                out.push(Action::Watch {
+                    key,
+                    term: *term,
+                    event: WatchEvent::Opened { revision },
+                });
+            }
+            let from = joining.start.from.or(Some(revision.next()));
+            watches.open_unchecked(key, WatchStart { from, ..joining.start }, watches.feeds.seen);
+        }
+        self.progress.retain(|key, (after_poll, all)| {
+            if *after_poll < number {
+                watches.progress(*key, core::mem::take(all));
+            }
+            *after_poll >= number
+        });
+    }
+
+    fn on_history(&mut self, cohort: CohortId, response: Option<PollResponse>) {
+        let Some(PollResponse { changes, .. }) = response else {
+            self.is_paused = true;
+            return self.behind.push_back(cohort);
+        };
+        let Watches { cohorts, feeds, .. } = &self.watches;
+        let unread = cohorts.cursor(cohort).and_then(|(feed, next)| feeds.unread(feed, next));
+        let Some((filter, _)) = unread else { return };
+        let select = |(changes, next): (Vec<_>, _)| Page {
+            events: filter.select(changes.iter()),
+            next,
+            visited: changes.len(),
+        };
+        self.pages.push((cohort, changes.map(select)));
+    }
+
+    /// Notifies as many watches as the turn's budget allows. Returns those that ended.
+    pub(crate) fn fill(&mut self, now: Time, out: &mut Vec<Action>) -> Vec<WatchKey> {
+        let Self { watches, behind, pages, .. } = self;
+        let position = (watches.feeds.seen, self.term);
+        for (cohort, page) in pages.drain(..) {
+            watches.on_page(cohort, page, position, &mut { WORK_PER_TURN }, out);
+        }
+        let history = &mut |cohort, _: &Filter, _| {
+            behind.push_back(cohort);
+            None
+        };
+        let ended = watches.fill_from(now, history, position, out);
+        // Watches that open and close while no holder answers leave their cohorts here.
+        if behind.len() > 2 * watches.open.len() {
+            behind.retain(|cohort| watches.cohorts.cursor(*cohort).is_some());
+        }
+        ended.iter().for_each(|key| self.close(*key));
+        ended
+    }
+}
+
+/// The revision at which the next poll begins after this response.
+fn next_of(response: &PollResponse) -> Revision {
+    response.changes.as_ref().map_or_else(|it| it.oldest, |(_, next)| *next)
+}
+
+/// Whether a response can be that to a poll from this revision. It comes from another node, and is input.
+fn continues(response: &PollResponse, from: Revision) -> bool {
+    match &response.changes {
+        Err(NotRetained { oldest }) => *oldest > from,
+        Ok((changes, next)) => {
+            let revisions = changes.iter().map(|change| change.revision());
+            *next >= from
+                && revisions.clone().is_sorted()
+                && revisions.clone().all(|it| (from..*next).contains(&it))
+        }
+    }
+}

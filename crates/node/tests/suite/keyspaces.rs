@@ -170,6 +170,7 @@ fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
     let until = cluster.now + std::time::Duration::from_secs(1);
     cluster.run(|cluster| cluster.now >= until);
     let nowhere = WatchEvent::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
+    cluster.watched.sort_by_key(|(key, _)| *key);
     let [(WatchKey(0), opened), (WatchKey(1), refused)] = &cluster.watched[..] else {
         panic!("{:?}", cluster.watched)
     };

@@ -1,7 +1,7 @@
 //! Watches and large responses at a node that does not hold their shard.
 
 use crate::harness::{Cluster, about, pair, plain, result, revision};
-use crate::users;
+use crate::{scaling, users};
 use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, Revision, WatchKey};
 use etcd::{
@@ -11,7 +11,7 @@ use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use metadata::users::UsersChange;
 use node::event::{
     BadRequest, Body, Caller, Event, Events, Forbidden, MemberChange, Request, Response,
-    Unavailable, WatchEvent, WatchOpen,
+    StateQuery, Unavailable, WatchEvent, WatchOpen,
 };
 use node::lane::Lane;
 use std::time::Duration;
@@ -22,6 +22,7 @@ const PLENTY: u32 = 10_000;
 /// A cluster with a keyspace of one shard.
 struct Scene {
     cluster: Cluster,
+    keyspace: KeyspaceId,
     group: GroupId,
     /// The shard's leader, and a node without a replica.
     holder: usize,
@@ -53,7 +54,8 @@ impl Scene {
         let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
         let Response::Keyspaces(keyspaces) = made else { panic!("{made:?}") };
         let group = keyspaces[0].shards[0].group;
-        let mut scene = Self { cluster, group, holder: 0, relay: 0, caller: Caller::Anonymous };
+        let (keyspace, caller) = (KeyspaceId::named(ORDERS), Caller::Anonymous);
+        let mut scene = Self { cluster, keyspace, group, holder: 0, relay: 0, caller };
         scene.put("first");
         scene.pass(2);
         let find = |is: &dyn Fn(&Lane) -> bool| {
@@ -64,8 +66,17 @@ impl Scene {
         Self { holder, relay, ..scene }
     }
 
+    /// The keyspace `default` of three voters and a standby.
+    fn with_standby() -> Self {
+        let (cluster, group) = (scaling::cluster_of(4), GroupId::DEFAULT);
+        let holder = (0..4).find(|at| lane(&cluster, *at).leads(group)).unwrap();
+        let relay = (0..4).find(|at| !lane(&cluster, *at).holds(group)).unwrap();
+        let (keyspace, caller) = (KeyspaceId::DEFAULT, Caller::Anonymous);
+        Self { cluster, keyspace, group, holder, relay, caller }
+    }
+
     fn ask(&mut self, at: usize, body: Body) -> Response {
-        let request = about(KeyspaceId::named(ORDERS), body);
+        let request = about(self.keyspace, body);
         self.cluster.answer(at, Request { caller: self.caller.clone(), ..request })
     }
 
@@ -104,7 +115,7 @@ impl Scene {
         credit: u32,
     ) {
         let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: true };
-        let (caller, keyspace) = (self.caller.clone(), KeyspaceId::named(ORDERS));
+        let (caller, keyspace) = (self.caller.clone(), self.keyspace);
         let open =
             WatchOpen { caller, keyspace, filter: filter.into(), from: from.map(Revision), credit };
         self.cluster.step(at, Event::Watch { key: WatchKey(key), open });
@@ -336,6 +347,46 @@ fn a_range_and_a_revision_may_be_larger_than_a_frame() {
     let hash = Body::Read(Query::HashKv(None).into());
     assert_eq!(scene.ask(scene.relay, hash.clone()), scene.ask(scene.holder, hash));
     assert!(matches!(scene.ask(scene.relay, Body::Status), Response::Status(_)));
+}
+
+#[test]
+fn a_standby_serves_the_hash_and_the_snapshot_of_a_voter() {
+    let mut scene = Scene::with_standby();
+    let newest = (0..5).map(|at| scene.put_mebibyte(&format!("k{at}"))).last();
+    let hash = Body::Read(Query::HashKv(None).into());
+    assert_eq!(scene.ask(scene.relay, hash.clone()), scene.ask(scene.holder, hash));
+    let [relayed, own] = [scene.relay, scene.holder].map(|at| {
+        let response = scene.ask(at, Body::Read(StateQuery::Snapshot { partial: false }));
+        let Response::Snapshot(mut it) = response else { panic!("{response:?}") };
+        let chunks: Vec<_> = std::iter::from_fn(|| it.next_chunk()).collect();
+        ((it.revision(), it.keys(), it.place(), it.log_time(), it.service(), it.protocol()), chunks)
+    });
+    assert_eq!((Some(relayed.0.0.0), &relayed.0), (newest, &own.0));
+    assert!(relayed.1 == own.1);
+}
+
+#[test]
+fn watches_of_default_continue_when_a_voter_and_a_standby_change_places() {
+    let mut scene = Scene::with_standby();
+    let (group, standby) = (scene.group, scene.relay);
+    let voter = (0..4).find(|at| ![scene.holder, standby].contains(at)).unwrap();
+    scene.watch(1, "a", None);
+    scene.request_watch(voter, 2, one("a"), None, PLENTY);
+    let mut written = vec![scene.put("a")];
+    scene.expect(1, &written);
+    scene.cluster.cut = Some(voter);
+    scene.cluster.run(|it| lane(it, standby).holds(group));
+    scene.pass(1);
+    written.push(scene.put("a"));
+    scene.cluster.cut = None;
+    for other in (0..4).filter(|at| *at != voter) {
+        scene.cluster.reconnect(other, voter);
+        scene.cluster.reconnect(voter, other);
+    }
+    scene.cluster.run(|it| !lane(it, voter).holds(group));
+    written.push(scene.put("a"));
+    [1, 2].into_iter().for_each(|key| scene.expect(key, &written));
+    assert!(lane(&scene.cluster, voter).is_relaying(group));
 }
 
 #[test]

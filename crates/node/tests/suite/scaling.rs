@@ -68,7 +68,7 @@ fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: usize) -> R
 }
 
 /// So many nodes in three zones, with a keyspace of six shards.
-fn cluster_of(count: usize) -> Cluster {
+pub(crate) fn cluster_of(count: usize) -> Cluster {
     let mut cluster = Cluster::started(in_zones);
     cluster.run(Cluster::led);
     grow(&mut cluster, count, false);

@@ -116,8 +116,14 @@ impl Scene {
     ) {
         let filter = WatchFilter { range, no_put: false, no_delete: false, want_previous: true };
         let (caller, keyspace) = (self.caller.clone(), self.keyspace);
-        let open =
-            WatchOpen { caller, keyspace, filter: filter.into(), from: from.map(Revision), credit };
+        let open = WatchOpen {
+            caller,
+            keyspace,
+            shard: None,
+            filter: filter.into(),
+            from: from.map(Revision),
+            credit,
+        };
         self.cluster.step(at, Event::Watch { key: WatchKey(key), open });
     }
 

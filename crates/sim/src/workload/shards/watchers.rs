@@ -176,7 +176,8 @@ impl Watcher {
             WatchFilter { range: self.history.range.clone(), no_put, no_delete, want_previous };
         let (key, credit) = (WatchKey(world.number()), prng.between(1, 4) as u32);
         let (caller, from) = (world.default_caller(), self.history.resume());
-        let open = WatchOpen { caller, keyspace: id(), filter: filter.into(), from, credit };
+        let open =
+            WatchOpen { caller, keyspace: id(), shard: None, filter: filter.into(), from, credit };
         world.deliver(node, Event::Watch { key, open });
         (self.open, self.credit, self.owed) = (Some((node, key)), credit, 0);
     }

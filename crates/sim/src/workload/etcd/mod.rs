@@ -11,6 +11,7 @@ use crate::check::etcd::evidence::Evidence;
 use crate::check::etcd::lease::{self, ExpiryBounds};
 use crate::check::etcd::linear::Housekeeping;
 use crate::check::etcd::replay::Replay;
+use crate::check::etcd::watch;
 use crate::check::live::{self, NodeRecovery, RecoveryTimes};
 use crate::hardware::host::{Host, local};
 use crate::record::history::History;
@@ -284,8 +285,34 @@ impl EtcdWorkload {
         while driver.step(self, end) {}
         // What a node itself proposed just now is on its way to the others.
         driver.run_until(self, end + limit, |_, world| world.all_caught_up());
+        // A standby needs round trips for its watches, and its holder may change.
+        let end = driver.world.now() + limit;
+        while driver.world.now() < end
+            && self.any_lags(
+                complete.iter().copied().chain(self.watchers.still_open(&open)),
+                &driver.world,
+            )
+        {
+            let until = driver.world.now() + election;
+            while driver.step(self, until) {}
+            if !driver.run_until(self, end, |_, world| world.now() > until && world.all_caught_up())
+            {
+                break;
+            }
+        }
         complete.extend(self.watchers.still_open(&open));
         complete
+    }
+
+    /// Whether watches are relayed, and one of these watch histories lacks events.
+    fn any_lags(&self, indexes: impl Iterator<Item = usize>, world: &World) -> bool {
+        let mut lanes = world.hosts.iter().filter_map(|host| host.lane.as_ref());
+        if !world.violations.is_empty() || !lanes.any(|it| it.is_relaying(GroupId::DEFAULT)) {
+            return false;
+        }
+        let mut histories = indexes.filter_map(|index| self.history.watch_histories.get(index));
+        let replay = Replay::new(world.invariants.logs.of(GroupId::DEFAULT));
+        replay.is_ok_and(|replay| histories.any(|it| watch::whole(it, &replay).is_some()))
     }
 }
 

@@ -464,6 +464,7 @@ fn sectors_of(op: &DiskOp) -> u64 {
         DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. } => 1,
         // A crash may leave any of them.
         DiskOp::Remove { files } => files.len() as u64,
+        DiskOp::CreateAll { files } => files.len() as u64,
         DiskOp::Write { offset, parts, .. } => {
             let bytes: usize = parts.iter().map(Bytes::len).sum();
             (offset + bytes as u64).div_ceil(SECTOR_BYTES) - offset / SECTOR_BYTES
@@ -634,7 +635,7 @@ const fn name(op: &DiskOp) -> &'static str {
     match op {
         DiskOp::List { .. } => "list",
         DiskOp::Read { .. } => "read",
-        DiskOp::Create { .. } => "create",
+        DiskOp::Create { .. } | DiskOp::CreateAll { .. } => "create",
         DiskOp::Write { .. } => "write",
         DiskOp::Replace { .. } => "replace",
         DiskOp::Remove { .. } => "remove",

@@ -34,13 +34,23 @@ pub(super) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
 /// already be durable.
 #[must_use]
 pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp {
+    let (file, content) = manifest_file(owner, slot, contents);
+    DiskOp::Replace { file, content }
+}
+
+/// Returns the operation that writes the first checkpoints of new replicas to slot A. They have no chunks.
+#[must_use]
+pub fn write_first_manifests(owner: &Owner, all: &[Contents]) -> DiskOp {
+    DiskOp::CreateAll { files: all.iter().map(|it| manifest_file(owner, Slot::A, it)).collect() }
+}
+
+fn manifest_file(owner: &Owner, slot: Slot, contents: &Contents) -> (String, Bytes) {
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
     out.extend_from_slice(&contents.encode());
     out.put_u32(crc32c(&out));
     invariant!(I38, out.len() <= DISK_FILE_BYTES_MAX, "{} chunks", contents.chunks.len());
-    let file = manifest_name(contents.group, slot);
-    DiskOp::Replace { file, content: out.into() }
+    (manifest_name(contents.group, slot), out.into())
 }
 
 /// Decodes a manifest file. Never panics.

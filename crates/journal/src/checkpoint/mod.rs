@@ -20,5 +20,5 @@ pub(crate) use find::group_of;
 pub use find::{
     CheckpointError, FileDefect, FoundCheckpoint, find, forget, leftovers, list, list_all, remove,
 };
-pub use manifest::{manifest_name, write_manifest};
+pub use manifest::{manifest_name, write_first_manifests, write_manifest};
 pub use slot::Slot;

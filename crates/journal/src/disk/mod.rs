@@ -54,6 +54,12 @@ pub enum DiskOp {
         /// Its whole content, at most [`base::limits::DISK_FILE_BYTES_MAX`].
         content: Bytes,
     },
+    /// Creates small files that do not exist yet, each atomically, with one directory sync. A crash may leave any
+    /// subset; a full disk leaves none.
+    CreateAll {
+        /// The names and whole contents. All are open at the same time.
+        files: Vec<(String, Bytes)>,
+    },
     /// Removes files durably, with one directory sync; a crash may leave any subset. A missing file is not an error.
     Remove {
         /// The files.
@@ -86,8 +92,7 @@ pub enum DiskDone {
     Listed(Vec<(String, u64)>),
     /// What `Read` found.
     Read(Bytes),
-    /// `Create`, `Write`, `Replace`, `Remove` or `Rename` is done and survives a
-    /// power loss.
+    /// Any other operation is done and survives a power loss.
     Synced,
     /// The operation failed. Unless the disk was full ([`DiskError::full`]), the state on disk is unknown: the
     /// operation is never retried on the same descriptor, and the lane stops.

@@ -59,6 +59,9 @@ impl<'a> DiskView<'a> {
             DiskOp::Replace { file, content } => {
                 self.changed.insert(file, Some(content.to_vec()));
             }
+            DiskOp::CreateAll { files } => {
+                self.changed.extend(files.into_iter().map(|(file, it)| (file, Some(it.to_vec()))));
+            }
             DiskOp::Write { file, offset, parts } => {
                 let mut bytes = self.take(&file)?;
                 let mut at = usize::try_from(offset).unwrap_or(usize::MAX);

@@ -51,6 +51,13 @@ pub(super) fn apply(files: &mut FileMap, op: &DiskOp, fate: &mut dyn FnMut(u64) 
                 files.insert(file.clone(), FileContent::Shared(content.clone()));
             }
         }
+        DiskOp::CreateAll { files: new } => {
+            for ((file, content), place) in new.iter().zip(0..) {
+                if fate(place) == SectorFate::Kept {
+                    files.insert(file.clone(), FileContent::Shared(content.clone()));
+                }
+            }
+        }
         DiskOp::Write { file, offset, parts } => {
             if let Some(content) = files.get_mut(file) {
                 write(content, *offset, &parts.concat(), fate);
@@ -93,14 +100,15 @@ fn write(file: &mut FileContent, offset: u64, new: &[u8], fate: &mut dyn FnMut(u
 /// The names of the files that `op` changes.
 pub(super) fn names(op: &DiskOp) -> impl Iterator<Item = &String> {
     let (some, other): (&[String], _) = match op {
-        DiskOp::List { .. } | DiskOp::Read { .. } => (&[], None),
+        DiskOp::List { .. } | DiskOp::Read { .. } | DiskOp::CreateAll { .. } => (&[], None),
         DiskOp::Create { file, .. } | DiskOp::Write { file, .. } | DiskOp::Replace { file, .. } => {
             (slice::from_ref(file), None)
         }
         DiskOp::Remove { files } => (files, None),
         DiskOp::Rename { from, to } => (slice::from_ref(from), Some(to)),
     };
-    some.iter().chain(other)
+    let new = if let DiskOp::CreateAll { files } = op { files.as_slice() } else { &[] };
+    some.iter().chain(other).chain(new.iter().map(|(file, _)| file))
 }
 
 /// Makes `files` the same as `others` where `op` changes something.

@@ -104,6 +104,7 @@ impl MemoryDisk {
         let needed = match op {
             DiskOp::Create { size, .. } => *size,
             DiskOp::Replace { content, .. } => content.len() as u64,
+            DiskOp::CreateAll { files } => files.iter().map(|(_, it)| it.len() as u64).sum(),
             _ => return true,
         };
         self.capacity.is_none_or(|capacity| self.used() + needed <= capacity)
@@ -129,8 +130,8 @@ impl MemoryDisk {
                 self.sync(file, op_id);
                 self.settle(&op)
             }
-            DiskOp::Remove { files } => {
-                files.iter().for_each(|file| self.sync(file, op_id));
+            DiskOp::CreateAll { .. } | DiskOp::Remove { .. } => {
+                names(&op).for_each(|file| self.sync(file, op_id));
                 self.settle(&op)
             }
             // Stronger than a real disk, where the content needs its own sync.
@@ -203,7 +204,7 @@ impl MemoryDisk {
     /// Simulates a power loss. `fate` decides for each sector of each unsynced
     /// operation, both counted from 0. The first sector decides for a whole
     /// `Replace` or `Rename`, and for a `Create` (`Zeroed`: the file is there, half as
-    /// long). Each file of a `Remove` counts as a sector.
+    /// long). Each file of a `CreateAll` or `Remove` counts as a sector.
     pub fn crash_with(&mut self, fate: &mut dyn FnMut(usize, u64) -> SectorFate) {
         let unsynced = core::mem::take(&mut self.unsynced);
         for (place, (_, op)) in unsynced.iter().enumerate() {
@@ -316,6 +317,7 @@ fn describe(op: &DiskOp) -> String {
         DiskOp::Create { file, .. } => ("create", file.as_str()),
         DiskOp::Write { file, .. } => ("write", file.as_str()),
         DiskOp::Replace { file, .. } => ("replace", file.as_str()),
+        DiskOp::CreateAll { files } => ("create", files.first().map_or("", |it| it.0.as_str())),
         DiskOp::Remove { files } => ("remove", files.first().map_or("", String::as_str)),
         DiskOp::Rename { from, .. } => ("rename", from.as_str()),
     };

@@ -2,10 +2,11 @@
 //! makes are ever removed.
 
 use crate::error::ServerError;
+use bytes::Bytes;
 use node::lane::boot::{IDENTITY_FILE, is_own_file};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, DirBuilder, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -244,8 +245,9 @@ impl Directory {
         fill: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
         let target = self.path.join(validate_name(name)?);
-        let staging_path = self.path.join(format!("{HIDDEN}{name}{TEMPORARY}"));
-        match make(&staging_path, fill).and_then(|()| fs::rename(&staging_path, &target)) {
+        let staging_path = self.staging_path(name);
+        let made = make(&staging_path, fill).and_then(|file| file.sync_all());
+        match made.and_then(|()| fs::rename(&staging_path, &target)) {
             Ok(()) => self.sync_names(),
             Err(why) => {
                 // The file may not exist; the original error is what matters.
@@ -253,6 +255,34 @@ impl Directory {
                 Err(why)
             }
         }
+    }
+
+    /// Creates files that do not exist yet, each atomically, or none of them on failure.
+    pub(crate) fn create_all(&self, files: &[(String, Bytes)]) -> io::Result<()> {
+        files.iter().try_for_each(|(name, _)| validate_name(name).map(drop))?;
+        let Err(why) = self.stage_and_rename(files) else { return self.sync_names() };
+        for (name, _) in files {
+            // The file may not exist; the original error is what matters.
+            let _ = fs::remove_file(self.staging_path(name));
+        }
+        let names: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
+        // Some may be left after this fails, so that error must not pass for a full disk.
+        self.remove(&names).map_err(|next| io::Error::other(format!("{why}, then {next}")))?;
+        Err(why)
+    }
+
+    /// Writes all files before it syncs the first, so that the file system commits them together.
+    fn stage_and_rename(&self, files: &[(String, Bytes)]) -> io::Result<()> {
+        let stage = |(name, content): &(String, Bytes)| {
+            make(&self.staging_path(name), |mut file| file.write_all(content))
+        };
+        let staged = files.iter().map(stage).collect::<io::Result<Vec<File>>>()?;
+        staged.iter().try_for_each(File::sync_all)?;
+        files.iter().try_for_each(|(it, _)| fs::rename(self.staging_path(it), self.path.join(it)))
+    }
+
+    fn staging_path(&self, name: &str) -> PathBuf {
+        self.path.join(format!("{HIDDEN}{name}{TEMPORARY}"))
     }
 
     /// Removes those of these files that are there, with one sync for all.
@@ -283,11 +313,11 @@ impl Directory {
     }
 }
 
-fn make(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+fn make(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<File> {
     let file = new_file(path)?;
     file.set_len(0)?;
     fill(&file)?;
-    file.sync_all()
+    Ok(file)
 }
 
 fn new_file(path: &Path) -> io::Result<File> {

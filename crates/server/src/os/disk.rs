@@ -60,6 +60,9 @@ impl RealDisk {
             DiskOp::Replace { file, content } => {
                 self.create_atomically(file, |mut new| new.write_all(content))
             }
+            DiskOp::CreateAll { files } => {
+                self.directory.create_all(files).map(|()| DiskDone::Synced)
+            }
             DiskOp::Remove { files } => {
                 files.iter().for_each(|file| self.close(file));
                 self.directory.remove(files).map(|()| DiskDone::Synced)
@@ -121,7 +124,13 @@ impl Disk for RealDisk {
 /// Whether the operation has no effect if it fails before its final sync. An error from that sync is never reported
 /// as a full disk.
 const fn makes_names(op: &DiskOp) -> bool {
-    matches!(op, DiskOp::Create { .. } | DiskOp::Replace { .. } | DiskOp::Rename { .. })
+    matches!(
+        op,
+        DiskOp::Create { .. }
+            | DiskOp::CreateAll { .. }
+            | DiskOp::Replace { .. }
+            | DiskOp::Rename { .. }
+    )
 }
 
 fn is_full(why: &io::Error) -> bool {
@@ -181,6 +190,10 @@ fn describe(op: &DiskOp) -> String {
         DiskOp::Create { file, size } => format!("create {file} of {size} bytes"),
         DiskOp::Write { file, offset, .. } => format!("write {file} at {offset}"),
         DiskOp::Replace { file, .. } => format!("replace {file}"),
+        DiskOp::CreateAll { files } => match files.as_slice() {
+            [(file, _)] => format!("create {file}"),
+            _ => format!("create {} files", files.len()),
+        },
         DiskOp::Remove { files } => format!("remove {}", files.join(", ")),
         DiskOp::Rename { from, to } => format!("rename {from} to {to}"),
     }

@@ -55,6 +55,20 @@ fn same(name: &str, ops: &[DiskOp]) {
 }
 
 #[test]
+fn several_files_are_created_together_or_not_at_all() {
+    let all = |names: &[&str]| DiskOp::CreateAll {
+        files: names.iter().map(|it| ((*it).into(), Bytes::from(it.repeat(3)))).collect(),
+    };
+    same("together", &[all(&["a", "b"]), all(&[]), all(&["c"]), read("b", 0, 9)]);
+    // A directory is in the way of the second one's temporary file.
+    let path = place("not-at-all");
+    let mut real = RealDisk::open(&path).unwrap();
+    fs::create_dir(path.join(".b.new")).unwrap();
+    assert!(matches!(real.perform(all(&["a", "b"])), DiskDone::Failed(_)));
+    assert!(!path.join("a").exists() && !path.join(".a.new").exists());
+}
+
+#[test]
 fn a_file_is_zeros_where_it_was_not_written() {
     let ops = [
         DiskOp::LIST,

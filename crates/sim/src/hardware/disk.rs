@@ -154,11 +154,20 @@ impl SimDisk {
     }
 
     fn note_switch(&mut self, op: &DiskOp) -> bool {
-        let DiskOp::Replace { file, .. } = op else { return false };
+        match op {
+            DiskOp::Replace { file, .. } => self.note_manifest(file),
+            DiskOp::CreateAll { files } => {
+                files.iter().filter(|(file, _)| self.note_manifest(file)).count() > 0
+            }
+            _ => false,
+        }
+    }
+
+    fn note_manifest(&mut self, file: &str) -> bool {
         let name = file.strip_suffix(".manifest").and_then(|it| it.rsplit_once('-'));
         if let Some((group, _)) = name {
             let number = self.switched.get(group).map_or(0, |switch| switch.number) + 1;
-            self.switched.insert(group.into(), CheckpointSwitch { file: file.clone(), number });
+            self.switched.insert(group.into(), CheckpointSwitch { file: file.into(), number });
         }
         name.is_some()
     }

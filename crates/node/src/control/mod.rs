@@ -20,7 +20,7 @@ pub(crate) mod shards;
 use crate::event::{Action, Member, MemberChange, Note, Request};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
-use crate::job::{Job, StoredCheckpoint};
+use crate::job::Job;
 use crate::pipeline::execute::{ExecuteResult, write_metadata};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -33,6 +33,7 @@ use base::{GroupId, NodeId, RequestId, Time};
 use bytes::Bytes;
 use cluster::place::Placed;
 use cluster::plan::PlanError;
+use journal::checkpoint::Contents;
 use membership::MembershipReconciler;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace};
 use metadata::member::Role;
@@ -176,19 +177,23 @@ impl ControlPlane {
         self.plan(host, now, out, |planner, view, steps| planner.on_balanced(view, changes, steps));
     }
 
-    /// The first checkpoint of a new shard is on disk.
-    pub(crate) fn on_shard_created(
+    /// The first checkpoints of new replicas are on disk.
+    pub(crate) fn on_shards_created(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        kept: StoredCheckpoint,
+        all: Vec<Contents>,
         out: &mut Vec<Action>,
     ) {
-        let group = kept.contents.group;
-        // A node that may have lost a disk does not know how it has voted.
-        self.shards.start_replica(host, now, kept, !self.repair.may_vote());
-        self.repair.on_new_replica(host, now, group, out);
+        for contents in all {
+            let group = contents.group;
+            host.space.on_checkpoint(group);
+            // A node that may have lost a disk does not know how it has voted.
+            self.shards.start_replica(host, now, contents, !self.repair.may_vote(), out);
+            self.repair.on_new_replica(host, now, group, out);
+        }
         self.membership.on_new_replica();
+        self.shards.write_first_checkpoints(host, out);
     }
 
     /// Shows the node to the planner, and runs the steps that it returns.

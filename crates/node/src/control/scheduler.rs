@@ -88,12 +88,9 @@ impl JobScheduler {
             Outcome::Checkpoint(kept) => {
                 let group = kept.contents.group;
                 host.space.on_checkpoint(group);
-                if control.shards.is_creating(group) {
-                    control.on_shard_created(host, now, kept, out);
-                } else {
-                    host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept));
-                }
+                host.with_replica(now, out, group, |it, turn| it.on_checkpoint(turn, kept));
             }
+            Outcome::Created(all) => control.on_shards_created(host, now, all, out),
             Outcome::Cancelled(group) => {
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
             }

@@ -4,7 +4,7 @@ use crate::disk::restore::restored;
 use crate::event::{Action, RequestError};
 use crate::host::ReplicaHost;
 use crate::host::factory::NewReplica;
-use crate::job::{self, Job, StoredCheckpoint};
+use crate::job::{Job, StoredCheckpoint};
 use crate::pipeline::watch_table::WatchTable;
 use crate::replica::Replica;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -14,7 +14,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{Ballot, GroupId, Incarnation, Index, Lsn, NodeId, Time};
 use bytes::Bytes;
-use consensus::contract::Stable;
+use consensus::contract::{Input, Stable};
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use consensus::protocol::Protocol;
@@ -25,7 +25,7 @@ use metadata::keyspace::{ServiceKind, Shard};
 use metadata::state::Metadata;
 use model::{BadRequest, UnknownOutcome};
 
-/// How many replicas are created, or removed, at one time.
+/// How many first checkpoints are written together, and how many replicas are removed at one time.
 const AT_ONCE: usize = 32;
 
 /// The replicas that are being created or removed, and what remains of removed ones.
@@ -50,6 +50,26 @@ struct Creation {
     retained: RetainedVote,
     /// The record that must be durable before the checkpoint; `None` once the checkpoint has begun.
     waits_for: Option<Lsn>,
+}
+
+impl Creation {
+    const fn is_writing(&self) -> bool {
+        self.waits_for.is_none()
+    }
+
+    /// A checkpoint without chunks stands for the empty state.
+    fn first_checkpoint(&self, group: GroupId) -> Contents {
+        let members = match self.founders.as_slice() {
+            [] => Bytes::new(),
+            founders => {
+                let voters = Voters::majority(founders.iter().copied());
+                Members::new(voters).since(self.retained.incarnation.0).encode()
+            }
+        };
+        let (service, protocol) = (self.service as u8, self.protocol as u8);
+        let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
+        Contents { group, index, ballot, log_time: 0, chunks, service, protocol, members }
+    }
 }
 
 impl ShardReconciler {
@@ -99,7 +119,7 @@ impl ShardReconciler {
         self.clearing.iter().chain(self.creating.keys()).copied()
     }
 
-    pub(crate) fn is_creating(&self, group: GroupId) -> bool {
+    fn is_creating(&self, group: GroupId) -> bool {
         self.creating.contains_key(&group)
     }
 
@@ -137,8 +157,7 @@ impl ShardReconciler {
             let keyspace = keyspaces.of_shard(shard.group)?;
             Some((shard.group, keyspace.service, keyspace.protocol, founders, Incarnation(since.0)))
         };
-        let count = AT_ONCE.saturating_sub(self.creating.len());
-        let missing: Vec<_> = keyspaces.shards().filter_map(missing).take(count).collect();
+        let missing: Vec<_> = keyspaces.shards().filter_map(missing).collect();
         for (group, service, protocol, founders, incarnation) in missing {
             // The first record of a new incarnation voids those of earlier ones, so it must repeat their vote.
             let old = self.retained_votes.remove(&group).and_then(|retained| retained.promise);
@@ -161,33 +180,28 @@ impl ShardReconciler {
         }
     }
 
-    /// A new replica begins with an empty checkpoint, so that its members are known after a crash.
-    fn write_first_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
-        for (&group, creation) in &mut self.creating {
-            if creation.waits_for.take_if(|lsn| *lsn <= host.durable()).is_none() {
-                continue;
-            }
-            let members = match creation.founders.as_slice() {
-                [] => Bytes::new(),
-                founders => {
-                    let voters = Voters::majority(founders.iter().copied());
-                    Members::new(voters).since(creation.retained.incarnation.0).encode()
-                }
-            };
-            let (service, protocol) = (creation.service as u8, creation.protocol as u8);
-            let (index, ballot, chunks) = (Index::ZERO, Ballot::ZERO, Vec::new());
-            let contents =
-                Contents { group, index, ballot, log_time: 0, chunks, service, protocol, members };
-            let source = GroupMachine::new(group, creation.service).freeze();
-            let job = job::Checkpoint::new(host.own.owner, (Slot::A, None), contents, source);
-            out.push(Action::Job(Job::checkpoint(job)));
+    /// A new replica begins with an empty checkpoint, so that its members are known after a crash. One batch is
+    /// written at a time, so the files of the log never wait for more than one.
+    pub(super) fn write_first_checkpoints(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
+        if self.creating.values().any(Creation::is_writing) {
+            return;
+        }
+        let begin = |(group, creation): (&GroupId, &mut Creation)| {
+            creation.waits_for.take_if(|lsn| *lsn <= host.durable())?;
+            Some(creation.first_checkpoint(*group))
+        };
+        let batch: Vec<_> = self.creating.iter_mut().filter_map(begin).take(AT_ONCE).collect();
+        if !batch.is_empty() {
+            out.push(Action::Job(Job::create(&host.own.owner, batch)));
         }
     }
 
-    /// The disk has no space for the first checkpoint. The replica is created again later, with the same vote.
+    /// The disk has no space for a checkpoint of `group`. If that was its first one, the replicas of its batch are
+    /// created again later, with the same votes.
     pub(crate) fn cancel_creation(&mut self, group: GroupId) {
-        if let Some(Creation { retained, .. }) = self.creating.remove(&group) {
-            self.retained_votes.insert(group, retained);
+        if self.is_creating(group) {
+            let batch = self.creating.extract_if(.., |_, it| it.is_writing());
+            self.retained_votes.extend(batch.map(|(group, it)| (group, it.retained)));
         }
     }
 
@@ -196,11 +210,15 @@ impl ShardReconciler {
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
-        kept: StoredCheckpoint,
+        contents: Contents,
         non_voting: bool,
+        out: &mut Vec<Action>,
     ) {
-        let group = kept.contents.group;
-        let Some(Creation { retained, service, .. }) = self.creating.remove(&group) else { return };
+        let (group, kept) = (contents.group, StoredCheckpoint { contents, slot: Slot::A });
+        let Some(Creation { retained, service, founders, .. }) = self.creating.remove(&group)
+        else {
+            return;
+        };
         let first = Members::new(Voters::majority([]));
         let state = restored(GroupMachine::new(group, service), kept, None, Vec::new());
         let vote = retained.promise.as_ref().map(|(_, body)| body.clone());
@@ -209,6 +227,11 @@ impl ShardReconciler {
         match host.factory.replica(new, &mut host.prng, now) {
             Ok(replica) => host.groups.insert(group, replica),
             Err(why) => base::invariant!(I148, false, "{group} is new and cannot begin: {why}"),
+        }
+        // The preferred leader campaigns before the timers of the others expire, which saves a transfer.
+        let shard = host.metadata().and_then(|it| it.keyspaces().shard(group));
+        if !founders.is_empty() && shard.is_some_and(|it| it.leader == host.own.me) {
+            host.with_replica(now, out, group, |it, turn| it.step(turn, Input::Campaign));
         }
     }
 

@@ -161,5 +161,12 @@ fn read(
         let number = contents.protocol;
         return Ok(Err(format!("{}: a newer version wrote it, protocol {number}", name())));
     }
+    // The first checkpoint of a shard's replica has no chunks.
+    if contents.index == Index::ZERO
+        && contents.chunks.is_empty()
+        && let Some(service) = ServiceKind::from_u8(contents.service)
+    {
+        return Ok(Ok(GroupMachine::new(contents.group, service)));
+    }
     Ok(restoring.finish(contents.index).map_err(|why| format!("{}: {why}", name())))
 }

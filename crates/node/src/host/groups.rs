@@ -3,6 +3,7 @@
 
 use crate::peer::heartbeat::Activity;
 use crate::replica::Replica;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -12,7 +13,8 @@ use core::ops::RangeFrom;
 /// The replicas of a lane.
 #[derive(Debug)]
 pub(crate) struct Groups {
-    all: BTreeMap<GroupId, Replica>,
+    /// Boxed, so that a lookup reads a few compact nodes and not a page for each.
+    all: BTreeMap<GroupId, Box<Replica>>,
     /// The replicas that are not quiescent, each with its timer on the node's clock. A timer may be early, but never
     /// late.
     awake: BTreeMap<GroupId, Option<Time>>,
@@ -48,13 +50,14 @@ impl Groups {
         let touched = all.keys().copied().collect();
         let (writing, quiescent, unannounced) = (BTreeSet::new(), BTreeMap::new(), BTreeSet::new());
         let due = BTreeSet::new();
+        let all = all.into_iter().map(|(group, replica)| (group, Box::new(replica))).collect();
         let mut groups = Self { all, awake, due, touched, writing, quiescent, unannounced };
         groups.end_turn(Time::ZERO);
         groups
     }
 
     pub(crate) fn get(&self, group: GroupId) -> Option<&Replica> {
-        self.all.get(&group)
+        self.all.get(&group).map(Box::as_ref)
     }
 
     /// Accesses a replica without waking it, for changes that create no work.
@@ -62,7 +65,7 @@ impl Groups {
         if self.awake.contains_key(&group) {
             self.touch(group);
         }
-        self.all.get_mut(&group)
+        self.all.get_mut(&group).map(Box::as_mut)
     }
 
     /// Marks an awake replica as touched.
@@ -82,7 +85,7 @@ impl Groups {
     /// Accesses all replicas without waking them.
     pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Replica> {
         self.touch_all();
-        self.all.values_mut()
+        self.all.values_mut().map(Box::as_mut)
     }
 
     pub(crate) fn has(&self, group: GroupId) -> bool {
@@ -90,23 +93,23 @@ impl Groups {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (GroupId, &Replica)> {
-        self.all.iter().map(|(group, replica)| (*group, replica))
+        self.all.iter().map(|(group, replica)| (*group, &**replica))
     }
 
     pub(crate) fn range(
         &self,
         from: RangeFrom<GroupId>,
     ) -> impl Iterator<Item = (GroupId, &Replica)> {
-        self.all.range(from).map(|(group, replica)| (*group, replica))
+        self.all.range(from).map(|(group, replica)| (*group, &**replica))
     }
 
     pub(crate) fn awake(&self) -> impl Iterator<Item = &Replica> {
-        self.awake.keys().filter_map(|group| self.all.get(group))
+        self.awake.keys().filter_map(|group| self.get(*group))
     }
 
     /// The replicas touched in this turn.
     pub(crate) fn touched(&self) -> impl Iterator<Item = &Replica> {
-        self.touched.iter().filter_map(|group| self.all.get(group))
+        self.touched.iter().filter_map(|group| self.get(*group))
     }
 
     /// Calls `work` on each selected replica.
@@ -130,7 +133,7 @@ impl Groups {
         }
         let Self { all, touched, .. } = self;
         for group in touched.iter() {
-            all.get_mut(group).into_iter().for_each(&mut work);
+            all.get_mut(group).into_iter().for_each(|replica| work(replica));
         }
     }
 
@@ -162,7 +165,7 @@ impl Groups {
 
     pub(crate) fn insert(&mut self, group: GroupId, replica: Replica) {
         self.unschedule(group);
-        self.all.insert(group, replica);
+        self.all.insert(group, Box::new(replica));
         self.awake.insert(group, None);
         self.touch(group);
     }
@@ -170,7 +173,7 @@ impl Groups {
     pub(crate) fn remove(&mut self, group: GroupId) -> Option<Replica> {
         self.unschedule(group);
         self.quiescent.remove(&group);
-        self.all.remove(&group)
+        self.all.remove(&group).map(|replica| *replica)
     }
 
     /// Wakes and touches a replica. `heard` returns the time of a node's last heartbeat.
@@ -181,11 +184,11 @@ impl Groups {
         heard: impl Fn(NodeId) -> Option<Time>,
     ) -> Option<&mut Replica> {
         if self.touched.binary_search(&group).is_ok() {
-            return self.all.get_mut(&group);
+            return self.all.get_mut(&group).map(Box::as_mut);
         }
         if self.quiescent.remove(&group).is_some() {
             base::sometimes!(Woken);
-            let Replica { log, quiescence, .. } = self.all.get_mut(&group)?;
+            let Replica { log, quiescence, .. } = &mut **self.all.get_mut(&group)?;
             quiescence.wake(now, log.leader().filter(|_| !log.leads()).and_then(heard));
             self.awake.insert(group, None);
         }
@@ -200,7 +203,7 @@ impl Groups {
         wakes: impl Fn(&Replica) -> bool,
     ) {
         let due = |(group, until): (&GroupId, &Time)| {
-            let wakes = *until <= now || self.all.get(group).is_some_and(&wakes);
+            let wakes = *until <= now || self.get(*group).is_some_and(&wakes);
             wakes.then_some(*group)
         };
         let due: Vec<GroupId> = self.quiescent.iter().filter_map(due).collect();
@@ -238,7 +241,9 @@ impl Groups {
         heartbeat: &Heartbeat,
     ) -> bool {
         let is_quiescent = self.quiescent.contains_key(&group);
-        let Some(Replica { log, .. }) = self.all.get(&group).filter(|_| is_quiescent) else {
+        let Some(Replica { log, .. }) =
+            self.all.get(&group).map(Box::as_ref).filter(|_| is_quiescent)
+        else {
             return false;
         };
         let position = (log.protocol().status().ballot, log.protocol().last());
@@ -255,6 +260,6 @@ impl Groups {
     pub(crate) fn take_unannounced(&mut self) -> impl Iterator<Item = &Replica> {
         let unannounced = core::mem::take(&mut self.unannounced);
         let quiescent = unannounced.into_iter().filter(|group| self.quiescent.contains_key(group));
-        quiescent.filter_map(|group| self.all.get(&group))
+        quiescent.filter_map(|group| self.get(group))
     }
 }

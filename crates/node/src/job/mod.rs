@@ -25,8 +25,9 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::GroupId;
-use journal::checkpoint as kept;
+use journal::checkpoint::{self as kept, Contents};
 use journal::disk::{DiskDone, DiskError, DiskOp};
+use journal::record::Owner;
 use journal::{identity, lost};
 
 /// A background job.
@@ -42,6 +43,8 @@ enum JobKind {
     Maintenance(VecDeque<DiskOp>),
     /// Writes a group's state as chunks and a manifest.
     Checkpoint(Box<Checkpoint>),
+    /// Writes the first checkpoints of new replicas.
+    Create(Vec<Contents>, Option<DiskOp>),
     /// Reads a chunk for another node.
     Load(Load),
     /// Finds the chunks that must be fetched.
@@ -79,6 +82,11 @@ impl Job {
 
     pub(crate) fn checkpoint(job: Checkpoint) -> Self {
         Self::new(JobKind::Checkpoint(Box::new(job)))
+    }
+
+    pub(crate) fn create(owner: &Owner, all: Vec<Contents>) -> Self {
+        let op = kept::write_first_manifests(owner, &all);
+        Self::new(JobKind::Create(all, Some(op)))
     }
 
     pub(crate) const fn load(job: Load) -> Self {
@@ -134,7 +142,7 @@ impl Job {
             JobKind::ChunkSearch(job) => job.next(),
             JobKind::Save(job) => job.next(),
             JobKind::Install(job) => job.next(),
-            JobKind::RegainVote(op) | JobKind::Mark(op) => op.take(),
+            JobKind::Create(_, op) | JobKind::RegainVote(op) | JobKind::Mark(op) => op.take(),
             JobKind::Healed(None) => Some(DiskOp::LIST),
             JobKind::Clear(_, None) => Some(kept::list_all()),
             JobKind::Healed(Some(ops)) | JobKind::Clear(_, Some(ops)) => ops.pop_front(),
@@ -176,6 +184,7 @@ impl Job {
         JobDone(Ok(match self.kind {
             JobKind::Maintenance(_) => Outcome::Maintenance,
             JobKind::Checkpoint(job) => job.finish(),
+            JobKind::Create(all, _) => Outcome::Created(all),
             JobKind::Load(job) => job.finish(),
             JobKind::ChunkSearch(job) => job.finish(),
             JobKind::Save(job) => job.finish(),
@@ -203,8 +212,9 @@ impl JobKind {
     }
 
     /// The write that this job performs, if the node can continue without it when the disk is full.
-    const fn wanted(&self) -> Option<FailedWrite> {
+    fn wanted(&self) -> Option<FailedWrite> {
         match self {
+            Self::Create(all, _) => all.first().map(|it| FailedWrite::Checkpoint(it.group)),
             Self::Maintenance(_) => Some(FailedWrite::Maintenance),
             Self::Mark(_) => Some(FailedWrite::Marker),
             Self::Save(job) => Some(FailedWrite::Save(job.group)),

@@ -21,6 +21,8 @@ pub(crate) enum Outcome {
     Maintenance,
     /// A checkpoint is on disk and current.
     Checkpoint(StoredCheckpoint),
+    /// The first checkpoints of these new replicas are on disk.
+    Created(Vec<Contents>),
     /// A checkpoint of this group was not needed any more.
     Cancelled(GroupId),
     /// A chunk for `to`; nothing if it cannot be read any more.

@@ -6,6 +6,7 @@ use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
 use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerMessage};
+use crate::pipeline::router::quiescent;
 use crate::replica::rollback::Rollback;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -97,6 +98,13 @@ impl Lane {
             }
             PeerMessage::ResponsePartRequest { call_id, part } => {
                 router.remote.on_part_request(host, (from, call_id), group, part);
+            }
+            PeerMessage::QuiescenceQuery { call_id, groups } => {
+                quiescent::on_query(host, (from, call_id), &groups);
+            }
+            PeerMessage::QuiescenceResponse { call_id, groups } => {
+                router.on_quiescence_response(host, subrequests, now, (from, call_id), groups);
+                self.run_subrequests(now, out);
             }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {

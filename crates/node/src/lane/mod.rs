@@ -229,6 +229,7 @@ impl Lane {
         // Polls and their responses leave after the messages of the logs.
         self.run_subrequests(now, out);
         self.deliver_responses(now, out);
+        self.router.quiescent.end_turn(&mut self.host, now);
         self.flush_frames(out);
         let host = &mut self.host;
         host.requests.forget_finished();

@@ -64,13 +64,16 @@ impl Lane {
         request: &mut Request,
         out: &mut Vec<Action>,
     ) -> ExecuteResult {
-        let Self { host, control, subrequests, watches, .. } = self;
+        let Self { host, control, router, subrequests, watches, .. } = self;
         // The rest of the request is still needed, so a body without data takes the place of the real one.
         let body = core::mem::replace(&mut request.body, Body::Status);
         let admitted = (id, &*request);
         if matches!(body, Body::Read(StateQuery::Service(_))) {
             host.count(now, request, Load { reads: 1, ..Load::default() });
         }
+        let Some(body) = router.read_quiescent(host, now, admitted, (group, body))? else {
+            return Ok(None);
+        };
         match body {
             Body::Write(command) => execute::write(host, now, admitted, command, out),
             Body::Fence(auth_revision) => execute::fence(host, now, admitted, auth_revision, out),
@@ -145,6 +148,7 @@ impl Lane {
     pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
         let Self { host, router, revocations, subrequests, .. } = self;
         router.remote.tick(host, subrequests, now);
+        router.retry_quiescent_reads(host, subrequests, now);
         router.references.verify(host, subrequests, now);
         revocations.send_fences(host, subrequests);
         self.run_subrequests(now, out);

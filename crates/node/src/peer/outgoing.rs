@@ -60,6 +60,9 @@ impl Outgoing {
             PeerMessage::ProtocolMessage(message) if !message.is_bulk() => Class::Urgent,
             PeerMessage::Forwarded { .. } | PeerMessage::NotProposed { .. } => Class::Urgent,
             PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => Class::Urgent,
+            PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {
+                Class::Urgent
+            }
             PeerMessage::Offer(_) | PeerMessage::ChunkRequest { .. } | PeerMessage::Gone { .. } => {
                 Class::Urgent
             }

@@ -34,6 +34,8 @@ pub enum What {
     NotProposed,
     /// A question about a lease, or its answer.
     Lease,
+    /// A question whether groups are still quiescent, or its answer.
+    QuiescentRead,
     /// An offer of a checkpoint at this index to a lagging replica.
     Offer(Index),
     /// A request for part of a checkpoint.
@@ -86,6 +88,9 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::Forwarded { place, .. } => What::Forwarded(place.map(|(index, _)| index)),
         PeerMessage::NotProposed { .. } => What::NotProposed,
         PeerMessage::LeaderQuery { .. } | PeerMessage::LeaderResponse { .. } => What::Lease,
+        PeerMessage::QuiescenceQuery { .. } | PeerMessage::QuiescenceResponse { .. } => {
+            What::QuiescentRead
+        }
         PeerMessage::Offer(offer) => What::Offer(offer.index),
         PeerMessage::ChunkRequest { .. } => What::Want,
         PeerMessage::Part { plain, .. } => What::Part { bytes: plain.len() },

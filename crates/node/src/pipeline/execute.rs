@@ -1,15 +1,16 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::event::{Action, Load, NO_TERM, Queues, Response, ShardStatus, Status};
+use crate::event::{Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
 use crate::replica::turn::TurnContext;
 use crate::replica::write::pending::WriteOrigin;
-use crate::request::{Request, StateQuery};
+use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use base::consistency::Freshness;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
 use consensus::members::quorum::Quorum;
@@ -180,6 +181,43 @@ fn read_weakly(
         reads.refresh(log);
     }
     Ok(None)
+}
+
+/// Answers a weak read of one shard if that needs neither a wait nor a refresh.
+pub(crate) fn read_if_fresh(
+    host: &ReplicaHost,
+    now: Time,
+    request: &Request,
+) -> Option<(Option<Served>, Response)> {
+    let (Body::Read(query), consistency) = (&request.body, request.consistency) else {
+        return None;
+    };
+    let replica = host.groups.get(request.group())?;
+    let Replica { reads, state, .. } = replica;
+    if consistency == Consistency::LINEARIZABLE || is_refresh_due(&reads.pending, now, consistency)
+    {
+        return None;
+    }
+    let start = ReadStart::new(&reads.pending, now, request.session_floor());
+    let freshness = reads.progress(state).freshness(start)?;
+    let auth_revision = request.auth_revision.unwrap_or_default();
+    freshness
+        .meets(consistency.first().level)
+        .then(|| read_state(replica, auth_revision, query, freshness))
+}
+
+/// Answers a query from the state of a shard, which is known to have this freshness.
+pub(crate) fn read_state(
+    replica: &Replica,
+    auth_revision: u64,
+    query: &StateQuery,
+    freshness: Freshness,
+) -> (Option<Served>, Response) {
+    if auth_revision < replica.state.fence() {
+        return (None, Response::Error(Unavailable::RightsChanged.into()));
+    }
+    let machine = replica.machine();
+    (Some(replica.log.served(machine.applied(), freshness)), machine.query(query))
 }
 
 /// Rejects a request that was authorized before the replica's fence.

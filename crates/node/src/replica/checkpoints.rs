@@ -40,10 +40,10 @@ impl Checkpointer {
     /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest
     /// one: a restart reads all of that anyway, and writing it again is expensive.
     pub(crate) fn is_due(&self) -> bool {
-        let newest = self.stored.newest().map_or(0, |kept| kept.contents.bytes());
+        let newest = || self.stored.newest().map_or(0, |kept| kept.contents.bytes());
         self.needed_by_follower
             || self.stored.is_damaged()
-            || self.stored.since() > self.interval_bytes.max(newest / 2)
+            || self.stored.since() > self.interval_bytes && self.stored.since() > newest() / 2
     }
 
     /// Whether another checkpoint would change anything.

@@ -93,6 +93,8 @@ impl Replica {
             PeerMessage::Acknowledged(_)
             | PeerMessage::RolledBack { .. }
             | PeerMessage::Timeline(_)
+            | PeerMessage::QuiescenceQuery { .. }
+            | PeerMessage::QuiescenceResponse { .. }
             | PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }

@@ -10,7 +10,7 @@
 //!
 //! A replica is *idle* when its whole log is committed and applied and no request is pending. It reports that in its
 //! heartbeats. When all members are idle at the same ballot and log position, the leader announces quiescence and
-//! stops ticking, and idle followers do the same. Any request wakes a replica, and so does a heartbeat from an awake
+//! stops ticking, and idle followers do the same. A write wakes a replica, and so does a heartbeat from an awake
 //! one, so the group wakes together.
 //!
 //! Failure detection is not delayed. Node heartbeats continue, and when a node falls silent, all groups with that
@@ -100,6 +100,11 @@ impl Quiescence {
     /// Quiesces at the end of the turn, unless work arrives first.
     pub(crate) const fn schedule(&mut self) {
         self.idle = true;
+    }
+
+    /// Whether the replica is quiescent.
+    pub(crate) const fn has_begun(&self) -> bool {
+        self.since.is_some()
     }
 
     /// Whether quiescence is scheduled.

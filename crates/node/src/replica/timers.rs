@@ -6,7 +6,7 @@ use crate::replica::quiescence::{IdlePosition, QUIESCENCE_MAX};
 use crate::replica::turn::TurnContext;
 use alloc::vec::Vec;
 use base::time::earliest;
-use base::{NodeId, Time};
+use base::{Ballot, Index, NodeId, Time};
 use consensus::contract::{Input, Status};
 use consensus::coordinator::Heartbeat;
 use core::time::Duration;
@@ -158,6 +158,21 @@ impl Replica {
             && state.is_idle()
             && (self.non_voting || state.machine.housekeeping(turn.own, log.leads()).is_none());
         idle.then(|| (ballot, log.protocol().last()))
+    }
+
+    /// The ballot and the last index of a quiescent replica that counts towards quorums. It has applied its whole
+    /// log, and has promised and accepted nothing since the leader of that ballot announced that its log ended there.
+    /// A dormant replica has stopped its clock without such an announcement.
+    pub(crate) fn quiescent_position(&self) -> Option<(Ballot, Index)> {
+        let counts = || {
+            !self.non_voting
+                && self.contradicted.is_empty()
+                && self.log.members().votes(self.log.me)
+        };
+        (self.quiescence.has_begun() && !self.is_dormant && counts()).then(|| {
+            let Status { ballot, last, .. } = self.log.protocol().status();
+            (ballot, last)
+        })
     }
 
     /// A leader quiesces once it and all other members have been idle at the same position.

@@ -27,6 +27,7 @@ mod isolation;
 mod keyspaces;
 mod leases;
 mod lost;
+mod many_shards;
 mod members;
 mod moves;
 mod positions;

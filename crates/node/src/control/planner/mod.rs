@@ -5,6 +5,7 @@
 
 pub(crate) mod keyspaces;
 mod liveness;
+mod move_budget;
 mod placement;
 mod removal;
 mod voters;

@@ -9,6 +9,7 @@
 //!
 //! Every step is a log entry, so a new leader resumes after a crash.
 
+use super::move_budget::MoveBudget;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
@@ -16,13 +17,15 @@ use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use base::limits::MOVES_MAX;
 use base::{GroupId, Index, NodeId, Time};
 use cluster::place::{Node, Placed, domains};
 use metadata::keyspace::Shard;
 use metadata::member::Presence;
 use metadata::state::change::Change;
 use metadata::state::{Keyspaces, Metadata};
+
+/// How many leaderships a node hands over to their preferred leaders in one heartbeat interval.
+const HANDOVERS_MAX: usize = 32;
 
 /// The state of shard rebalancing.
 #[derive(Debug, Default)]
@@ -33,7 +36,9 @@ pub(super) struct Placement {
     planned_for: Option<(Index, Vec<Node>)>,
     /// When to plan again with the same input, because the resulting proposals may have been lost.
     plan_again: Option<Time>,
-    /// When the leaders of shards may write to the metadata group again.
+    /// The moves that this node has reported as complete, each with the index of its assignment.
+    reported: BTreeSet<(GroupId, Index)>,
+    /// When those reports are repeated.
     next_report: Time,
     /// When leader placement is checked next.
     next_leader_check: Time,
@@ -52,12 +57,12 @@ impl Planner {
             return;
         }
         let nodes = holders(view.metadata, |presence| presence == Presence::Up);
-        if keyspaces.shards().filter(|shard| move_can_finish(shard, &nodes)).count() >= MOVES_MAX {
-            return;
-        }
         let state = (view.metadata.applied(), nodes);
         let again = self.placement.plan_again.is_some_and(|at| at <= view.now);
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
+            return;
+        }
+        if MoveBudget::new(view, |shard| move_can_finish(shard, &state.1)).is_spent() {
             return;
         }
         let wanted = PlanScope::Existing(by_replicas(keyspaces));
@@ -77,15 +82,14 @@ impl Planner {
         let keyspaces = view.metadata.keyspaces();
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
-        let moving = keyspaces.shards().filter(|shard| move_can_finish(shard, nodes)).count();
-        let mut moves_left = MOVES_MAX.saturating_sub(moving);
+        let mut budget = MoveBudget::new(view, |shard| move_can_finish(shard, nodes));
         let (mut assigned, mut is_waiting) = (Vec::new(), false);
         let is_maintenance = view.metadata.all().any(|it| it.presence == Presence::Offline);
         for (group, Placed { replicas: mut to, leader }) in changes {
             to.sort_unstable();
             let Some(shard) = keyspaces.shard(group) else { continue };
             let moves = shard.nodes != to;
-            if moves && (moves_left == 0 || move_can_finish(shard, nodes)) {
+            if moves && move_can_finish(shard, nodes) {
                 continue;
             }
             let why = reason(view.metadata, shard, &to);
@@ -105,7 +109,9 @@ impl Planner {
                 is_waiting = true;
                 continue;
             }
-            moves_left -= usize::from(moves);
+            if moves && !budget.take(group) {
+                continue;
+            }
             let leader = leader.or(to.first().copied()).unwrap_or_default();
             let (from, nodes) = (shard.nodes.clone(), to.clone());
             steps.push(PlannerStep::Note(Note::Assigned { group, from, to, leader, why }));
@@ -128,13 +134,14 @@ impl Planner {
             let leader = view.metadata.keyspaces().shard(group)?.leader;
             let fit = leader != me && view.host.connectivity.hears(now, leader);
             let fit = fit && !view.host.space.is_full(leader) && !view.host.stall.has(me, leader);
-            // A non-voter cannot lead, and must not block the transfer of the next shard.
+            // A non-voter cannot lead, and must not block the transfer of other shards.
             let fit = fit && replica.log.members().votes(leader);
             (fit && since + patience * 6 <= now).then_some(PlannerStep::HandOver(group, leader))
         };
-        match view.host.groups.iter().find_map(due) {
-            None => self.placement.next_leader_check = now + patience,
-            Some(step) => steps.push(step),
+        let before = steps.len();
+        steps.extend(view.host.groups.iter().filter_map(due).take(HANDOVERS_MAX));
+        if steps.len() == before {
+            self.placement.next_leader_check = now + patience;
         }
     }
 
@@ -144,8 +151,13 @@ impl Planner {
         view: &PlannerView<'_>,
         steps: &mut Vec<PlannerStep>,
     ) {
-        if view.now < self.placement.next_report {
-            return;
+        let Placement { reported, next_report, .. } = &mut self.placement;
+        if *next_report <= view.now {
+            // Repeat the reports: a change of the metadata leader may lose a proposal unnoticed.
+            reported.clear();
+        }
+        if reported.is_empty() {
+            *next_report = view.now + view.host.election_timeout() * 2;
         }
         let there = |shard: &&Shard| {
             // A departing leader must not report: its replica is removed once the report is applied, and the
@@ -161,11 +173,10 @@ impl Planner {
         };
         let moving = view.metadata.keyspaces().shards().filter(|shard| shard.moving);
         let settled = { moving.filter(there) }
+            .filter(|shard| reported.insert((shard.group, shard.assigned)))
             .map(|shard| Change::Settled { group: shard.group, assigned: shard.assigned });
         let settled: Vec<Change> = settled.collect();
         if !settled.is_empty() {
-            // Repeat later: a change of the metadata leader may lose the proposal unnoticed.
-            self.placement.next_report = view.now + view.host.election_timeout() * 2;
             steps.push(PlannerStep::Announce(settled));
         }
     }

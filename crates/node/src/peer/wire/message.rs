@@ -77,6 +77,20 @@ pub(crate) enum PeerMessage {
         /// What its timers say.
         status: Option<SessionStatus>,
     },
+    /// Asks which of these groups are quiescent at the receiver.
+    QuiescenceQuery {
+        /// Identifies the response.
+        call_id: CallId,
+        /// Ascending, each with the ballot and the last index at which it is quiescent at the sender.
+        groups: Vec<(GroupId, (Ballot, Index))>,
+    },
+    /// The response to a quiescence query.
+    QuiescenceResponse {
+        /// Which query.
+        call_id: CallId,
+        /// The groups in which the sender votes and is quiescent at that position.
+        groups: Vec<GroupId>,
+    },
     /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
     Offer(Offer),
     /// Requests part of an offered checkpoint.

@@ -51,6 +51,8 @@ const KIND_STAMP: u8 = 24;
 const KIND_ACKNOWLEDGED: u8 = 25;
 const KIND_TIMELINE: u8 = 26;
 const KIND_ROLLED_BACK: u8 = 27;
+const KIND_QUIESCENCE_QUERY: u8 = 28;
+const KIND_QUIESCENCE_RESPONSE: u8 = 29;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -103,6 +105,14 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_call_id(frame, *call_id);
             status.put(frame);
             KIND_LEADER_RESPONSE
+        }
+        PeerMessage::QuiescenceQuery { call_id, groups } => {
+            put_quiescence_query(frame, *call_id, groups)
+        }
+        PeerMessage::QuiescenceResponse { call_id, groups } => {
+            put_call_id(frame, *call_id);
+            groups.iter().for_each(|group| frame.put_varint(group.0));
+            KIND_QUIESCENCE_RESPONSE
         }
         PeerMessage::Offer(offer) => put_offer(frame, offer),
         PeerMessage::ChunkRequest { id } => put_bytes(frame, &id.0, KIND_CHUNK_REQUEST),
@@ -172,6 +182,36 @@ fn take_leader_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
     let (call_id, auth_revision) = (take_call_id(body)?, body.varint()?);
     let query = Box::new(Query::take(body)?);
     Ok(PeerMessage::LeaderQuery { call_id, auth_revision, query })
+}
+
+fn put_quiescence_query(
+    frame: &mut Vec<u8>,
+    call_id: CallId,
+    groups: &[(GroupId, (Ballot, Index))],
+) -> u8 {
+    put_call_id(frame, call_id);
+    for (group, (ballot, index)) in groups {
+        frame.put_varint(group.0);
+        put_ballot(frame, *ballot);
+        frame.put_varint(index.0);
+    }
+    KIND_QUIESCENCE_QUERY
+}
+
+fn take_quiescence_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
+    let (call_id, mut groups) = (take_call_id(body)?, Vec::new());
+    while body.left() > 0 {
+        groups.push((GroupId(body.varint()?), (take_ballot(body)?, Index(body.varint()?))));
+    }
+    Ok(PeerMessage::QuiescenceQuery { call_id, groups })
+}
+
+fn take_quiescence_response(body: &mut Reader) -> Result<PeerMessage, CodecError> {
+    let (call_id, mut groups) = (take_call_id(body)?, Vec::new());
+    while body.left() > 0 {
+        groups.push(GroupId(body.varint()?));
+    }
+    Ok(PeerMessage::QuiescenceResponse { call_id, groups })
 }
 
 fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: &Bytes) -> u8 {
@@ -357,6 +397,8 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
         KIND_LEADER_RESPONSE => {
             PeerMessage::LeaderResponse { call_id: take_call_id(body)?, status: Codec::take(body)? }
         }
+        KIND_QUIESCENCE_QUERY => take_quiescence_query(body)?,
+        KIND_QUIESCENCE_RESPONSE => take_quiescence_response(body)?,
         KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
@@ -471,6 +513,11 @@ mod tests {
             }),
             envelope(PeerMessage::LeaderResponse { call_id, status: None }),
             envelope(PeerMessage::Offer(Offer { id, index: Index(8), bytes: 7 })),
+            envelope(PeerMessage::QuiescenceQuery {
+                call_id,
+                groups: vec![(GroupId(2), (ballot, Index(7))), (GroupId(300), (ballot, Index(1)))],
+            }),
+            envelope(PeerMessage::QuiescenceResponse { call_id, groups: vec![GroupId(300)] }),
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),

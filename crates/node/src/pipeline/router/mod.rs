@@ -3,25 +3,32 @@
 //! ```text
 //!   request --+-- the shard is on this node   --> its replica
 //!             +-- it is on other nodes        --> `remote`
-//!             +-- the keys span several       --> a subrequest for each, and one merged response
+//!             +-- the keys span several       --> a part from each, and one merged response
 //! ```
 
 mod parts;
+pub(crate) mod quiescent;
 pub(crate) mod references;
 mod remote;
 
-use crate::event::{Consistency, RequestError, Response, Served, WatchOpen};
+use crate::event::{Consistency, Load, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::peer::wire::CallId;
+use crate::pipeline::execute;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
+use crate::replica::read::pending::ReadOrigin;
 use crate::request::forwarding::is_about_replica;
 use crate::request::{Body, Request, StateQuery};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::collections::btree_map::Entry;
 use alloc::vec::Vec;
-use base::{GroupId, KeyspaceId, RequestId, Time};
-use model::contract::{Command as _, Filter as _, Operation};
+use base::consistency::Freshness;
+use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
+use model::contract::{Command as _, Filter as _, Operation, Query as _};
 use model::{BadRequest, Route, Unavailable};
+use quiescent::{QuiescentRead, QuiescentReads, ReadWaiter};
 use references::ReferenceResolver;
 use remote::RemoteCalls;
 use service::sharding::Merge;
@@ -34,6 +41,7 @@ const NAMED: u64 = 1 << 63;
 pub(crate) struct Router {
     pub(crate) remote: RemoteCalls,
     pub(crate) references: ReferenceResolver,
+    pub(crate) quiescent: QuiescentReads,
     /// Ranges over several shards that wait for their parts. Each is an admitted request.
     merges: BTreeMap<u64, PendingMerge>,
     last_merge: u64,
@@ -45,7 +53,8 @@ struct PendingMerge {
     id: RequestId,
     /// The number of shards that have not responded yet.
     left: usize,
-    consistency: Consistency,
+    /// The request for any shard but the first.
+    part: Box<Request>,
     served: Option<Served>,
     merge: Merge,
 }
@@ -54,7 +63,8 @@ impl Router {
     /// `process` identifies this process to other nodes.
     pub(crate) fn new(process: u64) -> Self {
         let (references, merges, last_merge) = Default::default();
-        Self { remote: RemoteCalls::new(process), references, merges, last_merge }
+        let (remote, quiescent) = (RemoteCalls::new(process), QuiescentReads::new(process));
+        Self { remote, references, quiescent, merges, last_merge }
     }
 
     /// Returns the request if this node is to execute it now, and `None` if the router has taken it over.
@@ -153,16 +163,133 @@ impl Router {
             return Err(BadRequest::NoSuchKeyspace.into());
         };
         let merge = Merge::new(query.clone()).ok_or(BadRequest::NoSuchKeyspace)?;
-        host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<Merge>())?;
+        let bytes = size_of::<PendingMerge>() + groups.len() * size_of::<QuiescentRead>();
+        host.requests.admit(now, (id, request), GroupId::METADATA, bytes)?;
         self.last_merge += 1;
-        let (left, consistency) = (groups.len(), request.consistency);
-        for (at, group) in groups.into_iter().enumerate() {
-            let part = Request { body: Body::Read(merge.part(at == 0).into()), ..request.clone() };
-            subrequests.submit_to(group, part, Continuation::Part(self.last_merge));
-        }
+        let (number, left) = (self.last_merge, groups.len());
+        let part =
+            |first| Request { body: Body::Read(merge.part(first).into()), ..request.clone() };
+        let (first, mut part) = (part(true), Box::new(part(false)));
         self.merges
-            .insert(self.last_merge, PendingMerge { id, left, consistency, served: None, merge });
+            .insert(number, PendingMerge { id, left, part: part.clone(), served: None, merge });
+        let mut groups = groups.into_iter();
+        if let Some(group) = groups.next() {
+            subrequests.submit_to(group, first, Continuation::Part(number));
+        }
+        // A subrequest costs several times as much as the query, so the parts that need none get none.
+        for group in groups {
+            part = part.of_shard(group);
+            let is_local = is_plain_read(&part.body) && host.can_serve(group);
+            if is_local
+                && part.consistency == Consistency::LINEARIZABLE
+                && let Some(position) = QuiescentRead::position(host, group)
+            {
+                self.quiescent.add(group, position, ReadWaiter::Merge(number));
+            } else if is_local && let Some(response) = execute::read_if_fresh(host, now, &part) {
+                host.count(now, &part, Load { reads: 1, ..Load::default() });
+                self.gather(host, number, response);
+            } else {
+                subrequests.submit_to(group, (*part).clone(), Continuation::Part(number));
+            }
+        }
         Ok(())
+    }
+
+    /// Takes over a linearizable read of a quiescent shard. Returns any other body.
+    pub(crate) fn read_quiescent(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        (id, request): (RequestId, &Request),
+        (group, body): (GroupId, Body),
+    ) -> Result<Option<Body>, RequestError> {
+        let applies = is_plain_read(&body) && request.consistency == Consistency::LINEARIZABLE;
+        match (applies.then(|| QuiescentRead::position(host, group)).flatten(), body) {
+            (Some(position), Body::Read(query)) => {
+                host.requests.admit(now, (id, request), group, size_of::<StateQuery>())?;
+                self.quiescent.add(group, position, ReadWaiter::Request(id, Box::new(query)));
+                Ok(None)
+            }
+            (_, body) => Ok(Some(body)),
+        }
+    }
+
+    /// Another node has told which shards are quiescent there.
+    pub(crate) fn on_quiescence_response(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        call: (NodeId, CallId),
+        groups: Vec<GroupId>,
+    ) {
+        for (read, is_confirmed) in self.quiescent.on_response(host, call, groups) {
+            if is_confirmed {
+                self.serve_confirmed(host, now, &read);
+            } else {
+                self.read_awake(host, subrequests, now, read);
+            }
+        }
+    }
+
+    /// Gives up the confirmations that take too long.
+    pub(crate) fn retry_quiescent_reads(
+        &mut self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+    ) {
+        for read in self.quiescent.take_late(host, now) {
+            self.read_awake(host, subrequests, now, read);
+        }
+    }
+
+    fn serve_confirmed(&mut self, host: &mut ReplicaHost, now: Time, read: &QuiescentRead) {
+        let Some(replica) = host.groups.get(read.group) else { return };
+        let serve = |auth_revision, query| {
+            execute::read_state(replica, auth_revision, query, Freshness::LINEARIZABLE)
+        };
+        match &read.waiter {
+            ReadWaiter::Request(id, query) => {
+                let (served, response) = serve(host.requests.auth_revision(*id), query);
+                host.requests.complete(*id, served, response);
+            }
+            ReadWaiter::Merge(number) => {
+                if let Some(PendingMerge { part, .. }) = self.merges.get_mut(number)
+                    && let Body::Read(query) = &part.body
+                {
+                    let response = serve(part.auth_revision.unwrap_or_default(), query);
+                    part.keyspace = KeyspaceId(read.group.0);
+                    host.count(now, part, Load { reads: 1, ..Load::default() });
+                    self.gather(host, *number, response);
+                }
+            }
+        }
+    }
+
+    /// Wakes the shard of a read that was not confirmed, and starts the read there.
+    fn read_awake(
+        &self,
+        host: &mut ReplicaHost,
+        subrequests: &mut Subrequests,
+        now: Time,
+        QuiescentRead { group, waiter, .. }: QuiescentRead,
+    ) {
+        match waiter {
+            // A replica that was removed has failed its requests.
+            ReadWaiter::Request(id, query) if host.requests.has(id) => {
+                if let Some(Replica { reads, log, .. }) = host.wake(now, group) {
+                    reads.read(log, ReadOrigin::Client(id), *query);
+                }
+            }
+            ReadWaiter::Request(id, _) => _ = host.requests.finish(id),
+            ReadWaiter::Merge(number) => {
+                if let Some(PendingMerge { part, .. }) = self.merges.get(&number) {
+                    host.wake(now, group);
+                    subrequests.submit_to(group, (**part).clone(), Continuation::Part(number));
+                }
+            }
+        }
     }
 
     /// Adds one shard's part to a range. The last part, or the first error, completes it.
@@ -172,12 +299,13 @@ impl Router {
         number: u64,
         (served, part): (Option<Served>, Response),
     ) {
-        let Some(mut pending) = self.merges.remove(&number) else { return };
+        let Entry::Occupied(mut entry) = self.merges.entry(number) else { return };
         let Response::Service(part) = part else {
-            return host.requests.complete(pending.id, served, part);
+            return host.requests.complete(entry.remove().id, served, part);
         };
+        let pending = entry.get_mut();
         if let Some(error) = pending.merge.add(part) {
-            return host.requests.complete(pending.id, served, Response::Service(error));
+            return host.requests.complete(entry.remove().id, served, Response::Service(error));
         }
         match (&mut pending.served, served) {
             (Some(all), Some(served)) => all.add(&served),
@@ -185,15 +313,20 @@ impl Router {
         }
         pending.left -= 1;
         if pending.left > 0 {
-            return drop(self.merges.insert(number, pending));
+            return;
         }
-        let PendingMerge { id, consistency, served, merge, .. } = pending;
+        let PendingMerge { id, part, served, merge, .. } = entry.remove();
         // One shard may have met only `session`, and another only `bounded`.
-        if served.as_ref().is_some_and(|it| consistency.best(it.freshness).is_none()) {
+        if served.as_ref().is_some_and(|it| part.consistency.best(it.freshness).is_none()) {
             return host.requests.fail(id, Unavailable::ConsistencyNotMet);
         }
         host.requests.complete(id, served, Response::Service(merge.finish()));
     }
+}
+
+/// Whether the state of any replica can answer it. A query about a session needs the leader.
+fn is_plain_read(body: &Body) -> bool {
+    matches!(body, Body::Read(StateQuery::Service(query)) if query.session().is_none())
 }
 
 /// Every node has a replica of `default`, but other nodes serve its clients while that replica is dormant or would

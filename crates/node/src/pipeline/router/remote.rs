@@ -157,7 +157,8 @@ impl RemoteCalls {
         }
     }
 
-    /// Retries the calls that no node has taken, and idempotent calls to nodes that have fallen silent. A node
+    /// Retries the calls that no node has taken, and idempotent calls to nodes that have fallen silent. Other
+    /// calls end with an unknown outcome once their node has been silent long enough to lose its leaderships. A node
     /// that is still heard is only slow.
     pub(crate) fn tick(
         &mut self,
@@ -180,6 +181,11 @@ impl RemoteCalls {
                         None,
                     );
                 }
+                return false;
+            }
+            let is_gone = |node| host.connectivity.silence(now, node) >= host.election_timeout();
+            if !call.idempotent && call.to.is_some_and(is_gone) {
+                host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
                 return false;
             }
             if call.to.is_none_or(|node| call.idempotent && !host.connectivity.hears(now, node)) {

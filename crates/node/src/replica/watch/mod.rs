@@ -242,6 +242,9 @@ impl Watches {
         term: u64,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
+        if self.open.is_empty() && self.progress_requests.is_empty() {
+            return core::mem::take(&mut self.ended);
+        }
         let history = &mut |_, filter: &Filter, from| {
             Some(state.changes(filter, from, WATCH_BATCH_REVISIONS_MAX))
         };

@@ -337,6 +337,7 @@ fn described(frame_summary: &MessageSummary) -> (EventKind, u64, String) {
         What::NotProposed => {
             (EventKind::Forward, 0, "the command is not proposed and never will be".into())
         }
+        What::QuiescentRead => (EventKind::Forward, 0, "about quiescent shards".into()),
         What::Lease => (EventKind::Forward, 0, "about a lease".into()),
         What::Offer(index) => {
             (EventKind::Transfer, 0, format!("take my checkpoint of index {}", index.0))

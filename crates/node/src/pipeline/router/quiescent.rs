@@ -1,0 +1,164 @@
+//! Confirms linearizable reads of quiescent shards without waking them, with one message to each node for all shards
+//! of a turn (docs/decisions/0057-many-shards.md).
+//!
+//! ```text
+//!   this node  -- are these shards still quiescent at these positions? -->  their other voters
+//!              <-- those that are --
+//! ```
+//!
+//! A write that was acknowledged before the read began is on a quorum. If it is not in the local state, it has a later
+//! index or ballot, and has moved every replica of that quorum off the position. So the local state is current if a
+//! quorum is still there after the read began. In any other case the read wakes its shard and takes a read index.
+
+use crate::host::ReplicaHost;
+use crate::peer::wire::{CallId, PeerMessage};
+use crate::request::StateQuery;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::{Ballot, GroupId, Index, NodeId, RequestId, Time};
+use consensus::quorum::Quorum;
+
+/// The reads that wait for a confirmation. Each belongs to an admitted request.
+#[derive(Debug)]
+pub(crate) struct QuiescentReads {
+    /// The newest round. Its `process` keeps responses to an earlier process from matching.
+    last: CallId,
+    /// The reads of this turn.
+    gathered: Vec<QuiescentRead>,
+    rounds: BTreeMap<CallId, ConfirmationRound>,
+}
+
+/// A read of one shard.
+#[derive(Debug)]
+pub(super) struct QuiescentRead {
+    pub(super) group: GroupId,
+    /// Where the local replica was quiescent after the read began.
+    pub(super) position: (Ballot, Index),
+    pub(super) waiter: ReadWaiter,
+}
+
+/// What waits for a read.
+#[derive(Debug)]
+pub(super) enum ReadWaiter {
+    /// A request to this shard alone.
+    Request(RequestId, Box<StateQuery>),
+    /// The range over several shards with this number.
+    Merge(u64),
+}
+
+/// The reads of one turn.
+#[derive(Debug)]
+struct ConfirmationRound {
+    begun: Time,
+    reads: Vec<QuiescentRead>,
+    /// The groups that each node has confirmed, ascending.
+    confirmed: BTreeMap<NodeId, Vec<GroupId>>,
+}
+
+impl QuiescentRead {
+    /// The position at which a read of `group` can be confirmed, if its replica is quiescent and has peers.
+    pub(super) fn position(host: &ReplicaHost, group: GroupId) -> Option<(Ballot, Index)> {
+        let replica = host.groups.get(group).filter(|_| group > GroupId::DEFAULT)?;
+        replica.quiescent_position().filter(|_| !replica.log.members().is_alone(host.own.me))
+    }
+
+    /// Whether it is confirmed or never will be; `None` while that is open.
+    fn verdict(
+        &self,
+        host: &ReplicaHost,
+        from: NodeId,
+        confirmed: &BTreeMap<NodeId, Vec<GroupId>>,
+    ) -> Option<bool> {
+        let replica = host.groups.get(self.group);
+        let Some(replica) = replica.filter(|it| it.quiescent_position() == Some(self.position))
+        else {
+            return Some(false);
+        };
+        let confirms = |node| {
+            node == host.own.me
+                || confirmed.get(&node).is_some_and(|it| it.binary_search(&self.group).is_ok())
+        };
+        let members = replica.log.members();
+        if members.are_enough(Quorum::Lead, confirms) {
+            return Some(true);
+        }
+        (members.votes(from) && !confirms(from)).then_some(false)
+    }
+}
+
+impl QuiescentReads {
+    pub(super) const fn new(process: u64) -> Self {
+        Self { last: CallId { process, number: 0 }, gathered: Vec::new(), rounds: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, group: GroupId, position: (Ballot, Index), waiter: ReadWaiter) {
+        self.gathered.push(QuiescentRead { group, position, waiter });
+    }
+
+    /// Asks the other voters about the reads of this turn.
+    pub(crate) fn end_turn(&mut self, host: &mut ReplicaHost, now: Time) {
+        if self.gathered.is_empty() {
+            return;
+        }
+        let mut reads = core::mem::take(&mut self.gathered);
+        reads.sort_by_key(|read| read.group);
+        let mut queries: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        // A replica quiesces at the end of a turn only, so all reads of a group have the same position.
+        for read in reads.chunk_by(|one, next| one.group == next.group).filter_map(<[_]>::first) {
+            let Some(replica) = host.groups.get(read.group) else { continue };
+            let voters = replica.log.members().quorums().votes().iter().map(|(node, _)| *node);
+            for node in voters.filter(|node| *node != host.own.me) {
+                queries.entry(node).or_default().push((read.group, read.position));
+            }
+        }
+        self.last.number += 1;
+        for (node, groups) in queries {
+            host.send(node, PeerMessage::QuiescenceQuery { call_id: self.last, groups });
+        }
+        let round = ConfirmationRound { begun: now, reads, confirmed: BTreeMap::new() };
+        self.rounds.insert(self.last, round);
+    }
+
+    /// Handles a response. Returns the reads that it decides, and whether each is confirmed.
+    pub(super) fn on_response(
+        &mut self,
+        host: &ReplicaHost,
+        (from, call_id): (NodeId, CallId),
+        groups: Vec<GroupId>,
+    ) -> Vec<(QuiescentRead, bool)> {
+        let Some(mut round) = self.rounds.remove(&call_id) else { return Vec::new() };
+        round.confirmed.insert(from, groups);
+        let mut decided = Vec::with_capacity(round.reads.len());
+        for read in core::mem::take(&mut round.reads) {
+            match read.verdict(host, from, &round.confirmed) {
+                Some(is_confirmed) => decided.push((read, is_confirmed)),
+                None => round.reads.push(read),
+            }
+        }
+        if !round.reads.is_empty() {
+            self.rounds.insert(call_id, round);
+        }
+        decided
+    }
+
+    /// Takes the reads that have waited for half an election timeout: their messages may be lost.
+    pub(super) fn take_late(&mut self, host: &ReplicaHost, now: Time) -> Vec<QuiescentRead> {
+        let limit = host.election_timeout() / 2;
+        let late = self.rounds.extract_if(.., |_, round| now.since(round.begun) >= limit);
+        late.flat_map(|(_, round)| round.reads).collect()
+    }
+}
+
+/// Answers another node's query.
+pub(crate) fn on_query(
+    host: &mut ReplicaHost,
+    (from, call_id): (NodeId, CallId),
+    groups: &[(GroupId, (Ballot, Index))],
+) {
+    let is_there = |(group, position): &&(GroupId, (Ballot, Index))| {
+        host.groups.get(*group).is_some_and(|it| it.quiescent_position() == Some(*position))
+    };
+    let groups = groups.iter().filter(is_there).map(|(group, _)| *group).collect();
+    host.send(from, PeerMessage::QuiescenceResponse { call_id, groups });
+}

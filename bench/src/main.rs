@@ -7,7 +7,7 @@ mod scenario;
 use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use scenario::{
-    balance, cost, events, failover, links, peers, protocols, replace, restart, shards, watch,
+    balance, cost, events, failover, links, peers, protocols, replace, restart, scale, watch,
 };
 use std::process::ExitCode;
 
@@ -42,8 +42,8 @@ enum Command {
     Protocols(protocols::Args),
     /// Measure the replacement of a lost node that holds a gibibyte
     Replace(replace::Args),
-    /// Compare a keyspace of many shards with one of a single shard
-    Shards(shards::Args),
+    /// Measure the cost of many shards and of many nodes
+    Scale(scale::Args),
     /// Measure weak reads, the load-balancing policies and the proxy
     Balance(balance::Args),
     /// Run the load generator against any server with etcd's API
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         Command::Cost(args) => cost::run(&setup, args),
         Command::Protocols(args) => protocols::run(&setup, args),
         Command::Replace(args) => replace::run(&setup, args),
-        Command::Shards(args) => shards::run(&setup, args),
+        Command::Scale(args) => scale::run(&setup, args),
         Command::Balance(args) => balance::run(&setup, args),
         Command::Load(plan) => load::run::command(plan),
         Command::Gap(args) => load::gap::command(args),

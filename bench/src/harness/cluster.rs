@@ -1,4 +1,4 @@
-//! A cluster of three processes on this machine. Dropping it kills them and deletes their data.
+//! A cluster of processes on this machine, three at first. Dropping it kills them and deletes their data.
 
 use super::setup::{Setup, work_dir};
 use crate::load::plan::Plan;
@@ -43,6 +43,8 @@ impl System<'_> {
 pub(crate) struct Cluster {
     /// The client for status queries and administration, also of etcd.
     trimaran: PathBuf,
+    /// The server, and the arguments that all members get.
+    program: (PathBuf, Vec<String>),
     pub(crate) dir: PathBuf,
     pub(crate) nodes: Vec<Node>,
 }
@@ -66,6 +68,11 @@ pub(crate) struct Status {
 impl Cluster {
     /// Starts a new cluster and waits until every member serves linearizable reads.
     pub(crate) fn start(setup: &Setup, system: System<'_>) -> Result<Self> {
+        Self::start_with(setup, system, "")
+    }
+
+    /// The same with further flags for all members.
+    pub(crate) fn start_with(setup: &Setup, system: System<'_>, flags: &str) -> Result<Self> {
         let (trimaran, dir) = (setup.trimaran()?, work_dir()?.join(system.name()));
         let (program, args) = match system {
             System::Trimaran => (trimaran.clone(), vec!["server"]),
@@ -75,26 +82,44 @@ impl Cluster {
         };
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir)?;
-        let mut cluster = Self { trimaran, dir, nodes: Vec::new() };
-        let addresses = free_addresses()?;
-        let (clients, peers) = addresses.split_at(NODES);
-        let members = (1..).zip(peers).map(|(number, peer)| format!("n{number}=http://{peer}"));
+        let args = args.into_iter().chain(flags.split_whitespace()).map(String::from).collect();
+        let mut cluster = Self { trimaran, program: (program, args), dir, nodes: Vec::new() };
+        let addresses = free_addresses(NODES)?;
+        let members = (1..).zip(&addresses).map(|(at, (_, peer))| format!("n{at}=http://{peer}"));
         let members = members.collect::<Vec<_>>().join(",");
-        for (number, (client, peer)) in (1..).zip(clients.iter().zip(peers)) {
-            // Both systems run with their defaults, except that both keep an hour of history.
-            let flags = format!(
-                "--name n{number} --log-level warn --auto-compaction-retention=1h \
-                 --listen-client-urls http://{client} --advertise-client-urls http://{client} \
-                 --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
-                 --initial-cluster {members} --initial-cluster-state new"
-            );
-            let mut command = Command::new(&program);
-            command.args(&args).args(flags.split(' '));
-            let data = cluster.dir.join(format!("n{number}"));
-            cluster.nodes.push(Node::start(command, client.clone(), data)?);
+        for address in addresses {
+            cluster.spawn(
+                address,
+                &format!("--initial-cluster {members} --initial-cluster-state new"),
+            )?;
         }
         cluster.nodes.iter().try_for_each(|node| cluster.wait_until_serving(node))?;
         Ok(cluster)
+    }
+
+    /// Adds members of Trimaran, one after the other, until there are `count`.
+    pub(crate) fn grow_to(&mut self, count: usize) -> Result {
+        while self.nodes.len() < count {
+            let address = free_addresses(1)?.pop().ok_or("no address is free")?;
+            self.spawn(address, &format!("--join {}", self.endpoints().join(",")))?;
+            self.nodes.last().map_or(Ok(()), |node| self.wait_until_serving(node))?;
+        }
+        Ok(())
+    }
+
+    fn spawn(&mut self, (client, peer): (String, String), membership: &str) -> Result {
+        let name = format!("n{}", self.nodes.len() + 1);
+        // Both systems run with their defaults, except that both keep an hour of history.
+        let flags = format!(
+            "--name {name} --log-level warn --auto-compaction-retention=1h \
+             --listen-client-urls http://{client} --advertise-client-urls http://{client} \
+             --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
+             {membership}"
+        );
+        let mut command = Command::new(&self.program.0);
+        command.args(&self.program.1).args(flags.split(' '));
+        self.nodes.push(Node::start(command, client, self.dir.join(name))?);
+        Ok(())
     }
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
@@ -156,7 +181,8 @@ impl Cluster {
         })
     }
 
-    fn wait<T>(&self, what: &str, poll: impl Fn() -> Option<T>) -> Result<T> {
+    /// Polls until there is a value. `what` completes "the cluster does not".
+    pub(crate) fn wait<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
             if let Some(value) = poll() {
@@ -273,11 +299,12 @@ pub(crate) fn status_field(status: &str, name: &str) -> u64 {
     status.lines().find_map(value).unwrap_or(0)
 }
 
-/// Two addresses per node. All are bound at the same time, so that they differ.
-fn free_addresses() -> Result<Vec<String>> {
-    let listeners: Result<Vec<_>, _> =
-        (0..2 * NODES).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
-    listeners?.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
+/// The client and peer addresses of `nodes` nodes. All are bound at the same time, so that they differ.
+fn free_addresses(nodes: usize) -> Result<Vec<(String, String)>> {
+    let bind = || TcpListener::bind("127.0.0.1:0");
+    let listeners: Result<Vec<_>> = (0..nodes).map(|_| Ok((bind()?, bind()?))).collect();
+    let address = |it: &TcpListener| it.local_addr().map(|it| it.to_string());
+    listeners?.iter().map(|(client, peer)| Ok((address(client)?, address(peer)?))).collect()
 }
 
 #[cfg(test)]

@@ -9,5 +9,5 @@ pub(crate) mod peers;
 pub(crate) mod protocols;
 pub(crate) mod replace;
 pub(crate) mod restart;
-pub(crate) mod shards;
+pub(crate) mod scale;
 pub(crate) mod watch;

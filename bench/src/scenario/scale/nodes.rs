@@ -1,0 +1,127 @@
+//! The rows `nodes` and `join`: what a node costs as one cluster grows. At each size, a node has the same number of
+//! replicas.
+
+use super::observe::{self, KEYSPACE, POLL_INTERVAL};
+use crate::harness::cluster::{Cluster, Node, memory};
+use crate::harness::results::Target;
+use crate::harness::setup::{LoadFlags, Setup};
+use crate::load::run::block_on;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+use xtask::Result;
+
+const SHARDS_PER_NODE: usize = 10;
+const IDLE_TIME: Duration = Duration::from_secs(5);
+
+/// Rebalancing has ended when no shard has moved for this long.
+const CALM_TIME: Duration = Duration::from_secs(3);
+
+/// `wanted` says whether to measure `nodes` and `join`.
+pub(super) fn run(
+    setup: &Setup,
+    load: &LoadFlags,
+    sizes: &[usize],
+    wanted: (bool, bool),
+) -> Result {
+    let (costs, joins) = wanted;
+    let mut cluster = observe::start(setup, 3, "")?;
+    let (mut leader, mut idle) = (None, Vec::new());
+    let skipped = if costs { 0 } else { sizes.len().saturating_sub(1) };
+    for (round, &size) in sizes.iter().skip(skipped).enumerate() {
+        if round > 0 {
+            cluster.client(&format!("keyspace rm {KEYSPACE} --force"))?;
+        }
+        cluster.grow_to(size)?;
+        leader = metadata_leader(&cluster)?.or(leader);
+        observe::create_filled(&cluster, SHARDS_PER_NODE * size)?;
+        if costs {
+            leader = metadata_leader(&cluster)?.or(leader);
+            idle.push((size, idle_costs(&cluster, leader.ok_or("no metadata leader is known")?)?));
+            // A fixed rate that two cores sustain with thirty nodes.
+            let puts = load.over(&format!("put --keyspace {KEYSPACE} --rate 500 --seconds 3"));
+            let cpu = cluster.load(&puts)?.server_cpu_us;
+            println!("nodes: {size}: CPU of all nodes for a put, at 500 a second: {cpu:.0} µs");
+        }
+    }
+    if let [(few, least), .., (many, most)] = idle.as_slice() {
+        let verdict = Target::AtMost(2.0).verdict(most / least);
+        println!("nodes: idle CPU of a node, among {many} / among {few}: {verdict}");
+    }
+    if joins { join(&mut cluster) } else { Ok(()) }
+}
+
+/// The position of the metadata leader in `cluster.nodes`, if the first node's recent events name one.
+fn metadata_leader(cluster: &Cluster) -> Result<Option<usize>> {
+    let node = observe::first_node(cluster)?;
+    let events = block_on(async { Ok(observe::client_of(node)?.events().await?) })?;
+    let newest = events.iter().rev().find_map(|event| event.text.split_once(" leads g0 "));
+    let id = newest.and_then(|(id, _)| u64::from_str_radix(id, 16).ok());
+    Ok(observe::member_ids(cluster)?.into_iter().position(|it| Some(it) == id))
+}
+
+/// Prints what an idle node uses, and returns its mean share of a core, in percent.
+fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
+    let each = |value: &dyn Fn(&Node) -> Result<f64>| -> Result<Vec<f64>> {
+        cluster.nodes.iter().map(value).collect()
+    };
+    let sent = || each(&|node| node.metric("etcd_network_peer_sent_bytes_total"));
+    let cpu = || each(&|node| Ok(observe::cpu_time(node.pid())?.as_secs_f64() * 100.0));
+    // The scrapes are outside the interval of the CPU time.
+    let (sent_before, sent_start) = (sent()?, Instant::now());
+    let (cpu_before, cpu_start) = (cpu()?, Instant::now());
+    thread::sleep(IDLE_TIME);
+    let cpu = rates(&cpu_before, &cpu()?, cpu_start);
+    let sent = rates(&sent_before, &sent()?, sent_start);
+    let resident = each(&|node| Ok(memory(node.pid()) as f64 / f64::from(1 << 20)))?;
+    let sockets = each(&|node| Ok(sockets(node.pid())? as f64))?;
+    let mean = |all: &[f64]| all.iter().sum::<f64>() / all.len() as f64;
+    for (what, all) in [
+        ("idle CPU, % of a core", &cpu),
+        ("resident memory, MiB", &resident),
+        ("open sockets", &sockets),
+        ("bytes sent to peers in a second", &sent),
+    ] {
+        let (size, of_leader) = (all.len(), all.get(leader).unwrap_or(&f64::NAN));
+        println!("nodes: {size}: {what}: mean {:.2}, metadata leader {of_leader:.2}", mean(all));
+    }
+    Ok(mean(&cpu))
+}
+
+/// The growth of each counter in a second.
+fn rates(before: &[f64], after: &[f64], start: Instant) -> Vec<f64> {
+    let seconds = start.elapsed().as_secs_f64();
+    before.iter().zip(after).map(|(before, after)| (after - before) / seconds).collect()
+}
+
+/// The connections of a process, and its few listeners.
+fn sockets(pid: u32) -> Result<usize> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
+    let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+    Ok(targets.filter(|it| it.to_string_lossy().starts_with("socket:")).count())
+}
+
+/// Counts every replica that is assigned to a node for the first time, also one that moves again later.
+fn join(cluster: &mut Cluster) -> Result {
+    observe::settle(cluster)?;
+    let replicas = |shards: &[client::own::Shard]| -> BTreeSet<(u64, u64)> {
+        shards.iter().flat_map(|it| it.nodes.iter().map(|node| (it.group, *node))).collect()
+    };
+    let before = replicas(&observe::shards(cluster)?);
+    let size = cluster.nodes.len() + 1;
+    cluster.grow_to(size)?;
+    let (mut seen, mut changed) = (before.clone(), Instant::now());
+    cluster.wait("rebalance", || {
+        thread::sleep(POLL_INTERVAL);
+        let (shards, known) = (observe::shards(cluster).ok()?, seen.len());
+        seen.extend(replicas(&shards));
+        if seen.len() > known || seen == before || shards.iter().any(|it| it.moving) {
+            changed = Instant::now();
+        }
+        (changed.elapsed() >= CALM_TIME).then_some(())
+    })?;
+    let (moved, share) = (seen.len() - before.len(), before.len() as f64 / size as f64);
+    let verdict = Target::AtMost(1.1).verdict(moved as f64 / share);
+    println!("join: node {size}: {moved} replicas moved / its share of {share:.1}: {verdict}");
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! The rows `freeze`, `create` and `rebuild`: how long four nodes take to get many shards working.
+
+use super::SHARDS;
+use super::observe::{self, KEYSPACE, POLL_INTERVAL};
+use crate::harness::results::Target;
+use crate::harness::setup::Setup;
+use crate::load::gap::send_signal;
+use crate::load::run::block_on;
+use client::Client;
+use client::own::Shard;
+use client::wire::PutRequest;
+use rustix::process::Signal;
+use std::thread;
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+use xtask::Result;
+
+const NODES: usize = 4;
+
+/// Puts start at this interval for two seconds after the signal, whatever became of earlier ones.
+const PUT_INTERVAL: Duration = Duration::from_millis(2);
+const PUTS: u32 = 1000;
+const ATTEMPTS_MAX: u32 = 100;
+
+/// With three replicas of each, one of four nodes holds 800.
+const REBUILT_SHARDS: usize = 1067;
+const REPLACE_AFTER: Duration = Duration::from_secs(5);
+
+/// The client is like etcd's: it knows no shards and does not number its writes. It repeats a write that fails.
+pub(super) fn freeze(setup: &Setup) -> Result {
+    let cluster = observe::start(setup, NODES, "")?;
+    observe::create_filled(&cluster, SHARDS)?;
+    let (victim, others) = cluster.nodes.split_last().ok_or("the cluster has no node")?;
+    let mut puts = block_on(async {
+        let mut clients = Vec::new();
+        for node in others {
+            let client = observe::client_of(node)?.in_keyspace(KEYSPACE)?;
+            client.members().await?;
+            clients.push(client);
+        }
+        send_signal(victim.pid(), Signal::STOP)?;
+        let (start, mut puts) = (Instant::now(), JoinSet::new());
+        for (number, client) in (0..PUTS).zip(clients.iter().cycle()) {
+            let due = start + PUT_INTERVAL * number;
+            tokio::time::sleep_until(due.into()).await;
+            puts.spawn_local(put_until_done(client.clone(), number, due));
+        }
+        puts.join_all().await.into_iter().collect::<Result<Vec<_>>>()
+    })?;
+    puts.sort_unstable();
+    let seconds = |percent: usize| {
+        let at = (puts.len() * percent).div_ceil(100).saturating_sub(1);
+        puts.get(at).map_or(f64::NAN, |(latency, _)| latency.as_secs_f64())
+    };
+    let repeated = puts.iter().filter(|(_, failures)| *failures > 0).count();
+    println!(
+        "freeze: {PUTS} puts, {repeated} repeated after an error; p50 {:.2} s, max {:.2} s",
+        seconds(50),
+        seconds(100)
+    );
+    println!("freeze: p99 in seconds: {}", Target::AtMost(1.5).verdict(seconds(99)));
+    Ok(())
+}
+
+/// Returns the time from `due` until the put succeeded, and how often it failed before.
+async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Duration, u32)> {
+    let (key, value) = (format!("freeze/{number}").into(), vec![b'v'; 256].into());
+    let request = PutRequest { key, value, ..Default::default() };
+    let mut failures = 0;
+    while let Err(why) = client.send_put(request.clone()).await {
+        failures += 1;
+        if failures == ATTEMPTS_MAX {
+            return Err(why.into());
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    Ok((due.elapsed(), failures))
+}
+
+/// `keyspace create` ends when every shard has a leader.
+pub(super) fn create(setup: &Setup) -> Result {
+    let cluster = observe::start(setup, NODES, "")?;
+    let (start, before) = (Instant::now(), observe::total_cpu_time(&cluster)?);
+    cluster.client(&format!("keyspace create {KEYSPACE} --shards {SHARDS}"))?;
+    let verdict = Target::AtMost(3.0).verdict(start.elapsed().as_secs_f64());
+    let cpu = observe::total_cpu_time(&cluster)?.saturating_sub(before);
+    println!("create: seconds for {SHARDS} shards ({cpu:.1?} of CPU): {verdict}");
+    Ok(())
+}
+
+pub(super) fn rebuild(setup: &Setup) -> Result {
+    let cluster = observe::start(setup, NODES, &format!("--replace-after {REPLACE_AFTER:?}"))?;
+    observe::create_filled(&cluster, REBUILT_SHARDS)?;
+    let ids = observe::member_ids(&cluster)?;
+    let (victim, id) = cluster.nodes.last().zip(ids.last()).ok_or("the cluster has no node")?;
+    let is_lost = |shard: &Shard| shard.nodes.contains(id);
+    let lost = observe::shards(&cluster)?.into_iter().filter(is_lost).count();
+    send_signal(victim.pid(), Signal::KILL)?;
+    thread::sleep(REPLACE_AFTER);
+    let start = Instant::now();
+    cluster.wait("restore its replicas", || {
+        thread::sleep(POLL_INTERVAL);
+        let shards = observe::shards(&cluster).ok()?;
+        shards.iter().all(|it| !it.moving && !is_lost(it)).then_some(())
+    })?;
+    let verdict = Target::AtMost(15.0).verdict(start.elapsed().as_secs_f64());
+    println!("rebuild: seconds for {lost} replicas, after --replace-after: {verdict}");
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! The rows `put` and `range`: the CPU time that a request takes on all nodes together.
+
+use super::SHARDS;
+use super::observe::{self, KEYSPACE};
+use crate::harness::cluster::Cluster;
+use crate::harness::results::{CPU, Results, Target, median, rotated};
+use crate::harness::setup::{LoadFlags, Setup};
+use crate::load::run::block_on;
+use client::Client;
+use client::wire::RangeRequest;
+use std::time::Duration;
+use xtask::Result;
+
+/// A range is charged with all CPU time until the next one, because it may wake shards.
+const RANGE_INTERVAL: Duration = Duration::from_millis(100);
+const RANGES: usize = 21;
+
+/// Compares keyspaces of one cluster that differ only in their number of shards.
+pub(super) fn put(setup: &Setup, load: &LoadFlags, rounds: usize) -> Result {
+    let cluster = observe::start(setup, 3, "")?;
+    let keyspaces = ["1", "64", "200"];
+    for shards in keyspaces {
+        cluster.client(&format!("keyspace create {shards} --shards {shards}"))?;
+    }
+    observe::settle(&cluster)?;
+    let mut results = Results::default();
+    for round in 0..rounds {
+        for &keyspace in rotated(&keyspaces, round) {
+            // The shards of the previous run quiesce during the warm-up.
+            let load = load.over(&format!("put --keyspace {keyspace} --warmup 2 --seconds 3"));
+            results.add(keyspace, "put", cluster.load(&load)?);
+        }
+    }
+    results.print("1");
+    for (shards, target) in [("64", 1.15), ("200", 1.3)] {
+        let ratio = results.ratio(shards, "1", "put", CPU);
+        println!("put: CPU, {shards} shards / 1 shard: {}", Target::AtMost(target).verdict(ratio));
+    }
+    Ok(())
+}
+
+/// With three nodes, the one that is asked holds all shards; with more, it forwards some parts.
+pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
+    let cluster = observe::start(setup, nodes, "")?;
+    observe::create_filled(&cluster, SHARDS)?;
+    block_on(async {
+        let client = observe::client_of(observe::first_node(&cluster)?)?.in_keyspace(KEYSPACE)?;
+        let idle = median_cpu_ms(&cluster, async || Ok(())).await?;
+        for (level, serializable) in [("serializable", true), ("linearizable", false)] {
+            let ms =
+                median_cpu_ms(&cluster, async || first_key(&client, serializable).await).await?;
+            let verdict = Target::AtMost(3.0).verdict(ms - idle);
+            println!(
+                "range: ms of CPU, limit 1, {SHARDS} shards, {nodes} nodes, {level}: {verdict}"
+            );
+        }
+        Ok(())
+    })
+}
+
+async fn first_key(client: &Client, serializable: bool) -> Result {
+    let (key, range_end) = (vec![0].into(), vec![0].into());
+    let request = RangeRequest { key, range_end, limit: 1, serializable, ..Default::default() };
+    let found = client.send_range(request).await?.kvs.len();
+    if found == 1 { Ok(()) } else { Err(format!("a range with limit 1 has {found} keys").into()) }
+}
+
+/// The median CPU time of the intervals that begin with `call`.
+async fn median_cpu_ms(cluster: &Cluster, call: impl AsyncFn() -> Result) -> Result<f64> {
+    let mut all = Vec::new();
+    for _ in 0..RANGES {
+        let (before, end) = (observe::total_cpu_time(cluster)?, tokio::time::sleep(RANGE_INTERVAL));
+        call().await?;
+        end.await;
+        all.push(observe::total_cpu_time(cluster)?.saturating_sub(before).as_secs_f64() * 1e3);
+    }
+    Ok(median(all))
+}

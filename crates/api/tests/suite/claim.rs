@@ -10,7 +10,7 @@ use etcd::{
     Command, CompareWith, KeyRange, KeyValue, KvError, OpResult, Query, RangeResult, TxnOp,
     TxnResult,
 };
-use model::{RequestError, SeveralShards, Unavailable, UnknownOutcome};
+use model::{RequestError, SeveralShards, UnknownOutcome};
 use proto::v3lockpb::LockRequest;
 
 const LEASE: i64 = 0x2a;

@@ -12,7 +12,6 @@ use core::convert::Infallible;
 use etcd::{
     Change, Changes, KeyRange, KeyValue, KvError, OpResult, Query, RangeResult, TxnOp, TxnResult,
 };
-use model::{RequestError, Unavailable};
 use proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
 
 const HEADER: Header =

@@ -80,14 +80,8 @@ impl Lane {
                 }
             }
             PeerMessage::RemoteRequest { call_id, process, body } => {
-                router.remote.on_call(
-                    host,
-                    subrequests,
-                    now,
-                    (from, call_id),
-                    (group, process),
-                    &body,
-                )?;
+                let call = (from, call_id);
+                router.remote.on_call(host, subrequests, now, call, (group, process), &body)?;
                 self.run_subrequests(now, out);
             }
             PeerMessage::RemoteResponse { call_id, body } => {

@@ -195,7 +195,10 @@ impl Lane {
         for (group, id) in self.host.requests.expired(now) {
             expired.entry(group).or_default().insert(id);
         }
-        expired.into_iter().for_each(|(group, ids)| self.expire(now, group, &ids, out));
+        for (group, mut ids) in expired {
+            self.router.remote.extend_polls(&mut self.host, now, &mut ids);
+            self.expire(now, group, &ids, out);
+        }
     }
 
     /// Ends requests that still wait.

@@ -188,6 +188,11 @@ impl Requests {
         expired
     }
 
+    /// Starts the timeout of a request again that [`Requests::expired`] has returned.
+    pub(crate) fn extend(&mut self, now: Time, id: RequestId) {
+        self.timeouts.push_back((now + self.timeout, id));
+    }
+
     /// The number and total size of pending requests.
     pub(crate) fn pending(&self) -> (usize, usize) {
         (self.held.len(), self.bytes)

@@ -1,5 +1,6 @@
 //! Watches and large responses at a node that does not hold their shard.
 
+use crate::harness::links::Links;
 use crate::harness::{Cluster, about, pair, plain, result, revision};
 use crate::{scaling, users};
 use base::limits::WATCH_BACKLOG_BYTES_MAX;
@@ -353,6 +354,16 @@ fn a_range_and_a_revision_may_be_larger_than_a_frame() {
     let hash = Body::Read(Query::HashKv(None).into());
     assert_eq!(scene.ask(scene.relay, hash.clone()), scene.ask(scene.holder, hash));
     assert!(matches!(scene.ask(scene.relay, Body::Status), Response::Status(_)));
+}
+
+/// Each poll timed out before its response had come, and the next response queued behind that one.
+#[test]
+fn changes_come_over_a_link_that_needs_longer_than_the_request_timeout() {
+    let mut scene = Scene::new(1);
+    let written = scene.put_mebibyte("a");
+    scene.cluster.links = Some(Links::new(Duration::from_millis(1), 100_000));
+    scene.watch(1, "a", Some(written));
+    scene.expect(1, &[written]);
 }
 
 #[test]

@@ -123,18 +123,13 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::Gone { id } => put_bytes(frame, &id.0, KIND_GONE),
         PeerMessage::IncarnationQuery => KIND_INCARNATION_QUERY,
         PeerMessage::IncarnationResponse { asked, known } => {
-            frame.put_u64(asked.0);
-            frame.put_u64(known.unwrap_or_default().0);
-            KIND_INCARNATION_RESPONSE
+            put_two(frame, [asked.0, known.unwrap_or_default().0], KIND_INCARNATION_RESPONSE)
         }
         PeerMessage::Heartbeat { node, groups } => {
             put_heartbeats(frame, *node, groups);
             KIND_HEARTBEAT
         }
-        PeerMessage::Stamp(stamp) => {
-            put_stamp(frame, *stamp);
-            KIND_STAMP
-        }
+        PeerMessage::Stamp(stamp) => put_stamp(frame, *stamp),
         PeerMessage::PositionQuery { ctx } => put_number(frame, *ctx, KIND_POSITION_QUERY),
         PeerMessage::PositionAnswer(position) => put_position(frame, position),
         PeerMessage::Acknowledged(acknowledged) => put_acknowledged(frame, acknowledged),
@@ -156,13 +151,10 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             put_bytes(frame, body, KIND_REMOTE_RESPONSE)
         }
         PeerMessage::ResponsePart { call_id, part, is_last, body } => {
-            put_part_id(frame, *call_id, *part);
-            frame.put_u8(u8::from(*is_last));
-            put_bytes(frame, body, KIND_RESPONSE_PART)
+            put_response_part(frame, (*call_id, *part), *is_last, body)
         }
         PeerMessage::ResponsePartRequest { call_id, part } => {
-            put_part_id(frame, *call_id, *part);
-            KIND_RESPONSE_PART_REQUEST
+            put_part_id(frame, (*call_id, *part), KIND_RESPONSE_PART_REQUEST)
         }
     }
 }
@@ -220,10 +212,22 @@ fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: 
     put_bytes(frame, body, KIND_REMOTE_REQUEST)
 }
 
-fn put_part_id(frame: &mut Vec<u8>, call_id: CallId, part: PartId) {
+fn put_response_part(frame: &mut Vec<u8>, id: (CallId, PartId), is_last: bool, body: &[u8]) -> u8 {
+    let kind = put_part_id(frame, id, KIND_RESPONSE_PART);
+    frame.put_u8(u8::from(is_last));
+    put_bytes(frame, body, kind)
+}
+
+fn put_part_id(frame: &mut Vec<u8>, (call_id, part): (CallId, PartId), kind: u8) -> u8 {
     put_call_id(frame, call_id);
     frame.put_u64(part.response);
     frame.put_varint(part.number);
+    kind
+}
+
+fn put_two(frame: &mut Vec<u8>, numbers: [u64; 2], kind: u8) -> u8 {
+    numbers.into_iter().for_each(|number| frame.put_u64(number));
+    kind
 }
 
 fn take_part_id(body: &mut Reader) -> Result<(CallId, PartId), CodecError> {
@@ -305,13 +309,14 @@ fn take_acknowledged(body: &mut Reader) -> Result<Acknowledged, CodecError> {
     Ok(Acknowledged { ballot, place, incarnation: body.u64()?, is_repairable })
 }
 
-fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) {
+fn put_stamp(frame: &mut Vec<u8>, Stamp { process, sent, echo }: Stamp) -> u8 {
     frame.put_u64(process);
     frame.put_varint(sent.0 / MICROSECOND);
     if let Some((sent, held)) = echo {
         frame.put_varint(sent.0 / MICROSECOND);
         frame.put_varint(u64::try_from(held.as_micros()).unwrap_or(u64::MAX));
     }
+    KIND_STAMP
 }
 
 fn take_stamp(body: &mut Reader) -> Result<Stamp, CodecError> {

@@ -18,6 +18,10 @@ use bytes::Bytes;
 use metadata::member::Role;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
+/// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
+/// only queue the same changes behind it.
+const POLL_TIMEOUTS_MAX: u32 = 16;
+
 /// The calls between this node and others that have no response yet.
 #[derive(Debug)]
 pub(crate) struct RemoteCalls {
@@ -44,6 +48,8 @@ struct RemoteCall {
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     is_write: bool,
+    /// How often it may outlast the request timeout.
+    extensions: u32,
     /// The node that was asked; `None` while no node is available.
     to: Option<NodeId>,
     /// The process of that node.
@@ -132,6 +138,11 @@ impl RemoteCalls {
             deadline: request.deadline,
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
+            extensions: if matches!(request.body, Body::Poll(_)) {
+                POLL_TIMEOUTS_MAX - 1
+            } else {
+                0
+            },
             to,
             process,
             earlier,
@@ -280,6 +291,21 @@ impl RemoteCalls {
         });
     }
 
+    /// Gives the polls that a node has taken more time, and removes them from `expired`.
+    pub(crate) fn extend_polls(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        expired: &mut BTreeSet<RequestId>,
+    ) {
+        for call in self.sent.values_mut().filter(|it| it.extensions > 0 && it.to.is_some()) {
+            if expired.remove(&call.id) {
+                call.extensions -= 1;
+                host.requests.extend(now, call.id);
+            }
+        }
+    }
+
     /// Answers the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, host: &mut ReplicaHost, expired: &BTreeSet<RequestId>) {
         self.sent.retain(|_, call| {
@@ -338,12 +364,13 @@ impl RemoteCalls {
     ) {
         let is_write = self.executing.remove(&call) == Some(true);
         let body = encode_response(served, &response);
+        let timeouts = if matches!(response, Response::Changes(_)) { POLL_TIMEOUTS_MAX } else { 1 };
         let snapshot = if let Response::Snapshot(it) = response { Some(it) } else { None };
         let message = if body.len() <= PART_BYTES_MAX && snapshot.is_none() {
             PeerMessage::RemoteResponse { call_id: call.1, body }
         } else {
             let why = no_room(is_write, body.len() > PARTED_BYTES_MAX);
-            let transfer = (host.prng.next(), now + host.requests.timeout());
+            let transfer = (host.prng.next(), now + host.requests.timeout() * timeouts);
             let first = self.parts.send(call, transfer, body, snapshot);
             first.unwrap_or_else(|| error_message(call.1, why))
         };

@@ -46,6 +46,7 @@ impl Lane {
     }
 
     /// Fails with the reason if the message is dropped.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
     fn on_message(
         &mut self,
         now: Time,

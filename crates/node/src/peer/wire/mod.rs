@@ -79,6 +79,7 @@ pub(crate) fn put_envelope(frame: &mut Vec<u8>, envelope: &GroupMessage) {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
 fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
     match message {
         PeerMessage::ProtocolMessage(message) => {

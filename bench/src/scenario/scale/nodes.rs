@@ -1,7 +1,7 @@
 //! The rows `nodes` and `join`: what a node costs as one cluster grows. At each size, a node has the same number of
 //! replicas.
 
-use super::observe::{self, KEYSPACE, POLL_INTERVAL};
+use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
 use crate::harness::cluster::{Cluster, Node, memory};
 use crate::harness::results::Target;
 use crate::harness::setup::{LoadFlags, Setup};
@@ -66,12 +66,13 @@ fn idle_costs(cluster: &Cluster, leader: usize) -> Result<f64> {
         cluster.nodes.iter().map(value).collect()
     };
     let sent = || each(&|node| node.metric("etcd_network_peer_sent_bytes_total"));
-    let cpu = || each(&|node| Ok(observe::cpu_time(node.pid())?.as_secs_f64() * 100.0));
     // The scrapes are outside the interval of the CPU time.
     let (sent_before, sent_start) = (sent()?, Instant::now());
-    let (cpu_before, cpu_start) = (cpu()?, Instant::now());
+    let clocks = cluster.pids().into_iter().map(|pid| CpuClock::start(vec![pid]));
+    let (clocks, start) = (clocks.collect::<Result<Vec<_>>>()?, Instant::now());
     thread::sleep(IDLE_TIME);
-    let cpu = rates(&cpu_before, &cpu()?, cpu_start);
+    let percent = |it: &CpuClock| Ok(it.elapsed()?.div_duration_f64(start.elapsed()) * 100.0);
+    let cpu = clocks.iter().map(percent).collect::<Result<Vec<_>>>()?;
     let sent = rates(&sent_before, &sent()?, sent_start);
     let resident = each(&|node| Ok(memory(node.pid()) as f64 / f64::from(1 << 20)))?;
     let sockets = each(&|node| Ok(sockets(node.pid())? as f64))?;

@@ -6,6 +6,7 @@ use crate::load::run::block_on;
 use client::Client;
 use client::own::Shard;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, thread};
 use xtask::Result;
@@ -89,17 +90,32 @@ pub(super) fn member_ids(cluster: &Cluster) -> Result<Vec<u64>> {
     })
 }
 
-/// The CPU time of a process's running threads. The total in `stat` counts in steps of 10 ms, which is too coarse here.
-pub(super) fn cpu_time(pid: u32) -> Result<Duration> {
-    let mut nanos = 0;
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let stat = fs::read_to_string(task?.path().join("schedstat"))?;
-        nanos += stat.split(' ').next().unwrap_or_default().parse::<u64>()?;
-    }
-    Ok(Duration::from_nanos(nanos))
+/// The CPU time of each thread of some processes, in nanoseconds. The total of a process in `stat` counts in steps of
+/// 10 ms, which is too coarse here.
+pub(super) struct CpuClock {
+    pids: Vec<u32>,
+    threads: BTreeMap<PathBuf, u64>,
 }
 
-/// The CPU time of all nodes.
-pub(super) fn total_cpu_time(cluster: &Cluster) -> Result<Duration> {
-    cluster.pids().into_iter().map(cpu_time).sum()
+impl CpuClock {
+    pub(super) fn start(pids: Vec<u32>) -> Result<Self> {
+        let mut threads = BTreeMap::new();
+        for pid in &pids {
+            for task in fs::read_dir(format!("/proc/{pid}/task"))? {
+                let path = task?.path().join("schedstat");
+                // The thread may just have ended.
+                let Ok(stat) = fs::read_to_string(&path) else { continue };
+                threads.insert(path, stat.split(' ').next().unwrap_or_default().parse()?);
+            }
+        }
+        Ok(Self { pids, threads })
+    }
+
+    /// The CPU time since the start, without that of threads which have ended. Those had been idle for seconds.
+    pub(super) fn elapsed(&self) -> Result<Duration> {
+        let used = |(thread, now): (&PathBuf, &u64)| {
+            now.saturating_sub(self.threads.get(thread).copied().unwrap_or(0))
+        };
+        Ok(Duration::from_nanos(Self::start(self.pids.clone())?.threads.iter().map(used).sum()))
+    }
 }

@@ -1,7 +1,7 @@
 //! The rows `freeze`, `create` and `rebuild`: how long four nodes take to get many shards working.
 
 use super::SHARDS;
-use super::observe::{self, KEYSPACE, POLL_INTERVAL};
+use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
 use crate::harness::results::Target;
 use crate::harness::setup::Setup;
 use crate::load::gap::send_signal;
@@ -80,10 +80,10 @@ async fn put_until_done(client: Client, number: u32, due: Instant) -> Result<(Du
 /// `keyspace create` ends when every shard has a leader.
 pub(super) fn create(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, "")?;
-    let (start, before) = (Instant::now(), observe::total_cpu_time(&cluster)?);
+    let (start, clock) = (Instant::now(), CpuClock::start(cluster.pids())?);
     cluster.client(&format!("keyspace create {KEYSPACE} --shards {SHARDS}"))?;
     let verdict = Target::AtMost(3.0).verdict(start.elapsed().as_secs_f64());
-    let cpu = observe::total_cpu_time(&cluster)?.saturating_sub(before);
+    let cpu = clock.elapsed()?;
     println!("create: seconds for {SHARDS} shards ({cpu:.1?} of CPU): {verdict}");
     Ok(())
 }

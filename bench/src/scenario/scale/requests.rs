@@ -1,7 +1,7 @@
 //! The rows `put` and `range`: the CPU time that a request takes on all nodes together.
 
 use super::SHARDS;
-use super::observe::{self, KEYSPACE};
+use super::observe::{self, CpuClock, KEYSPACE};
 use crate::harness::cluster::Cluster;
 use crate::harness::results::{CPU, Results, Target, median, rotated};
 use crate::harness::setup::{LoadFlags, Setup};
@@ -69,10 +69,10 @@ async fn first_key(client: &Client, serializable: bool) -> Result {
 async fn median_cpu_ms(cluster: &Cluster, call: impl AsyncFn() -> Result) -> Result<f64> {
     let mut all = Vec::new();
     for _ in 0..RANGES {
-        let (before, end) = (observe::total_cpu_time(cluster)?, tokio::time::sleep(RANGE_INTERVAL));
+        let (clock, end) = (CpuClock::start(cluster.pids())?, tokio::time::sleep(RANGE_INTERVAL));
         call().await?;
         end.await;
-        all.push(observe::total_cpu_time(cluster)?.saturating_sub(before).as_secs_f64() * 1e3);
+        all.push(clock.elapsed()?.as_secs_f64() * 1e3);
     }
     Ok(median(all))
 }

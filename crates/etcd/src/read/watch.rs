@@ -1,6 +1,7 @@
 //! Reads filtered pages of history for watches.
 
-use crate::request::encode::{read_range, write_range};
+use crate::request::encode::read::read_range;
+use crate::request::encode::write::write_range;
 use crate::store::{Change, Changes, Store};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;

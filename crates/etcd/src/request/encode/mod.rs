@@ -25,15 +25,13 @@
 //! `v` is a LEB128 number and `b` a byte string with a LEB128 length prefix. Other numbers are little-endian.
 //! Transactions nest up to `TXN_DEPTH_MAX`.
 
-mod read;
-mod write;
+pub(crate) mod read;
+pub(crate) mod write;
 
 use super::{Command, Query};
 use alloc::vec::Vec;
 use base::codec::Reader;
 use model::codec::{Codec, Read};
-pub(crate) use read::read_range;
-pub(crate) use write::write_range;
 
 impl Codec for Command {
     fn put(&self, out: &mut Vec<u8>) {

@@ -47,12 +47,12 @@ impl Params {
             replace_after: Some(self.election * some(prng.between(1, 3))),
             remove_after: prng.chance(2, 3).then(|| self.election * some(prng.between(1, 3))),
         };
-        self.fault_time = self.election * some(prng.between(20, 40));
+        self.fault_time = self.election * some(prng.between(25, 45));
         self.faults.every = self.election * some(prng.between(2, 5));
         self.faults.down = self.election * some(prng.between(4, 16));
         self.faults.cut = self.election * some(prng.between(2, 10));
         self.faults.members = self.election * one_of(prng, &[8, 16, 1_000]);
-        (self.load.think_time, self.load.watchers) = (self.election / 2, 2);
+        (self.load.think_time, self.load.watchers) = (self.election / 10, 2);
     }
 
     /// Draws corruption rates from a separate random stream.

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
 use consensus::coordinator::Heartbeat;
 use core::ops::RangeFrom;
+use metadata::state::Metadata;
 
 /// The replicas of a lane.
 #[derive(Debug)]
@@ -58,6 +59,11 @@ impl Groups {
 
     pub(crate) fn get(&self, group: GroupId) -> Option<&Replica> {
         self.all.get(&group).map(Box::as_ref)
+    }
+
+    /// The cluster's metadata, as far as this node has applied it.
+    pub(crate) fn metadata(&self) -> Option<&Metadata> {
+        self.get(GroupId::METADATA)?.machine().metadata()
     }
 
     /// Accesses a replica without waking it, for changes that create no work.

@@ -1,7 +1,7 @@
 //! Counts the requests that this node serves for each shard. Nothing runs for a shard without requests: its rate is
 //! worked out when somebody asks.
 
-use super::ReplicaHost;
+use super::groups::Groups;
 use crate::event::{Caller, KeyspaceLoad, Load, Request};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -62,46 +62,50 @@ impl LoadMeter {
     pub(crate) fn per_second(&self, now: Time, group: GroupId) -> Load {
         self.0.get(&group).map(|it| it.per_second(now)).unwrap_or_default()
     }
-}
 
-impl ReplicaHost {
     /// Counts a request that is addressed to a local replica, unless it is the cluster's own.
-    pub(crate) fn count(&mut self, now: Time, request: &Request, load: Load) {
+    pub(super) fn count(&mut self, groups: &Groups, now: Time, request: &Request, load: Load) {
         if matches!(request.caller, Caller::Node) {
             return;
         }
-        self.meter.0.entry(GroupId(request.keyspace.0)).or_default().add(now, load);
-        if self.meter.0.len() >= COUNTERS_MAX {
-            let mut counters = core::mem::take(&mut self.meter.0);
-            counters.retain(|group, _| {
-                self.metadata().is_none_or(|it| !it.keyspaces().is_gone(*group))
+        self.0.entry(GroupId(request.keyspace.0)).or_default().add(now, load);
+        if self.0.len() >= COUNTERS_MAX {
+            self.0.retain(|group, _| {
+                groups.metadata().is_none_or(|it| !it.keyspaces().is_gone(*group))
             });
-            self.meter.0 = counters;
         }
     }
 
     /// This node's part of each keyspace, `default` first.
-    pub(crate) fn keyspace_loads(&self, now: Time) -> Vec<KeyspaceLoad> {
-        let default = self.keyspace_load(now, "default".into(), [GroupId::DEFAULT].into_iter());
-        let others = self.metadata().into_iter().flat_map(|it| it.keyspaces().all()).map(|it| {
-            self.keyspace_load(now, it.name.clone(), it.shards.iter().map(|shard| shard.group))
-        });
+    pub(super) fn keyspace_loads(&self, replicas: &Groups, now: Time) -> Vec<KeyspaceLoad> {
+        let default =
+            self.keyspace_load(replicas, now, "default".into(), [GroupId::DEFAULT].into_iter());
+        let others =
+            replicas.metadata().into_iter().flat_map(|it| it.keyspaces().all()).map(|it| {
+                self.keyspace_load(
+                    replicas,
+                    now,
+                    it.name.clone(),
+                    it.shards.iter().map(|shard| shard.group),
+                )
+            });
         core::iter::once(default).chain(others).collect()
     }
 
     fn keyspace_load(
         &self,
+        replicas: &Groups,
         now: Time,
         name: String,
         groups: impl Iterator<Item = GroupId>,
     ) -> KeyspaceLoad {
         let mut load = KeyspaceLoad { name, ..KeyspaceLoad::default() };
         for (number, group) in groups.enumerate() {
-            if let Some(leader) = self.groups.get(group).filter(|it| it.log.leads()) {
+            if let Some(leader) = replicas.get(group).filter(|it| it.log.leads()) {
                 let state = leader.machine().summary();
                 (load.keys, load.bytes) = (load.keys + state.keys, load.bytes + state.bytes);
             }
-            if let Some(counter) = self.meter.0.get(&group) {
+            if let Some(counter) = self.0.get(&group) {
                 load.total = load.total.combine(counter.total, u64::saturating_add);
                 let Load { reads, writes, .. } = counter.per_second(now);
                 load.active.extend((reads + writes > 0).then_some((number, reads + writes)));

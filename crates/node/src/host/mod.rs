@@ -9,7 +9,7 @@ mod load;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
-use crate::event::{Action, Halt, Note, Served};
+use crate::event::{Action, Halt, KeyspaceLoad, Load, Note, Request, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::host::load::LoadMeter;
@@ -265,7 +265,17 @@ impl ReplicaHost {
 
     /// The cluster's metadata, as far as this node has applied it.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
-        self.groups.get(GroupId::METADATA)?.machine().metadata()
+        self.groups.metadata()
+    }
+
+    /// Counts a request that is addressed to a local replica.
+    pub(crate) fn count(&mut self, now: Time, request: &Request, load: Load) {
+        self.meter.count(&self.groups, now, request, load);
+    }
+
+    /// This node's part of each keyspace, `default` first.
+    pub(crate) fn keyspace_loads(&self, now: Time) -> Vec<KeyspaceLoad> {
+        self.meter.keyspace_loads(&self.groups, now)
     }
 
     pub(crate) fn users(&self) -> Option<&Users> {

@@ -159,6 +159,8 @@ pub(super) enum ThemeName {
     Wan,
     /// Sessions that move between nodes and read at every consistency level
     Consistency,
+    /// More members than voters, in zones; the cluster replaces and removes silent ones
+    Repair,
 }
 
 impl From<ThemeName> for Theme {
@@ -173,6 +175,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Far => Self::Far,
             ThemeName::Wan => Self::Wan,
             ThemeName::Consistency => Self::Consistency,
+            ThemeName::Repair => Self::Repair,
         }
     }
 }

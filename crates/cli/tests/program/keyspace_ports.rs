@@ -86,18 +86,20 @@ fn etcdctl_uses_the_keyspace_of_its_port_and_is_never_led_out_of_it() {
     let (_proxy, url) = proxy(&[format!("--endpoints={plain1}"), "--keyspace=orders".into()]);
     assert_eq!(theirs(&url, "get 7/item").ok(), "7/item\napple\n");
     assert!(theirs(&url, "member list").err.contains("do not lead to this proxy's keyspace"));
+    a_permission_is_about_the_keyspace_of_the_port(&plain1, &orders, &carts1);
+}
 
-    // A permission that is granted at the port of a keyspace is about that keyspace.
+fn a_permission_is_about_the_keyspace_of_the_port(plain1: &str, orders: &str, carts1: &str) {
     for line in
         ["user add root:pw", "user add ann:pw", "role add clerk", "user grant-role ann clerk"]
     {
-        ours(&plain1, line).ok();
+        ours(plain1, line).ok();
     }
-    theirs(&orders, "role grant-permission clerk readwrite 7/ --prefix").ok();
-    ours(&plain1, "auth enable").ok();
-    assert!(theirs(&orders, "get 7/item").err.contains("user name is empty"));
-    assert!(theirs(&carts1, "--user ann:pw get 7/item").err.contains("permission denied"));
-    let deleted = ours(&orders, "--user ann:pw del --prefix 7/ --each-shard").ok();
+    theirs(orders, "role grant-permission clerk readwrite 7/ --prefix").ok();
+    ours(plain1, "auth enable").ok();
+    assert!(theirs(orders, "get 7/item").err.contains("user name is empty"));
+    assert!(theirs(carts1, "--user ann:pw get 7/item").err.contains("permission denied"));
+    let deleted = ours(orders, "--user ann:pw del --prefix 7/ --each-shard").ok();
     assert_eq!(
         (deleted.lines().count(), deleted.matches("      1\n").count()),
         (5, 1),

@@ -91,6 +91,7 @@ impl ClusterHealth {
         keyspaces.extend(others);
         let mut problems: Vec<String> =
             keyspaces.iter().flat_map(KeyspaceHealth::problems).collect();
+        problems.extend(lost_zones(&nodes).map(|zone| format!("no member in zone {zone} answers")));
         problems.extend(nodes.iter().filter_map(NodeHealth::trouble));
         let lags =
             |node: &&NodeHealth| cluster_status.as_ref().is_some_and(|it| it.lags(node.member.id));
@@ -212,6 +213,15 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         }
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
         (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
+        (HealthState::Degraded, [one, ..]) if one.member.is_offline => {
+            format!("start {0}, then: trimaran node online {0}", one.name())
+        }
+        (HealthState::Degraded, [one, ..]) if one.member.is_dead && one.member.is_standby => {
+            format!(
+                "start {}, or let the cluster replace and remove what is dead: trimaran events",
+                names.join(", ")
+            )
+        }
         (HealthState::Degraded, [one, ..]) => format!(
             "start {}; if it is permanently lost: trimaran member remove {:x}",
             one.name(),
@@ -219,6 +229,15 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         ),
         _ => "trimaran doctor".into(),
     })
+}
+
+/// The zones in which no member answers.
+fn lost_zones(nodes: &[NodeHealth]) -> impl Iterator<Item = &str> {
+    let mut answers: BTreeMap<&str, bool> = BTreeMap::new();
+    for node in nodes.iter().filter(|node| !node.member.zone.is_empty()) {
+        *answers.entry(&node.member.zone).or_default() |= node.status.is_some();
+    }
+    answers.into_iter().filter(|(_, answers)| !answers).map(|(zone, _)| zone)
 }
 
 /// Whether enough voters may be up for a write.

@@ -200,8 +200,11 @@ impl ShardReconciler {
     /// created again later, with the same votes.
     pub(crate) fn cancel_creation(&mut self, group: GroupId) {
         if self.is_creating(group) {
-            let batch = self.creating.extract_if(.., |_, it| it.is_writing());
-            self.retained_votes.extend(batch.map(|(group, it)| (group, it.retained)));
+            let batch: BTreeMap<_, _>;
+            (batch, self.creating) = core::mem::take(&mut self.creating)
+                .into_iter()
+                .partition(|(_, it)| it.is_writing());
+            self.retained_votes.extend(batch.into_iter().map(|(group, it)| (group, it.retained)));
         }
     }
 

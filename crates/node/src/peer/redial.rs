@@ -20,6 +20,11 @@ const PATIENCE_MIN: u32 = 2;
 /// The limit of the backoff, which doubles after each replacement that did not help.
 const PATIENCE_MAX: u32 = 32;
 
+/// Standby connections are dialled to this many peers at once, and then to one more in every second tick. When a
+/// large cluster is overloaded all heartbeats are late, and new connections to everybody would add to the load.
+const DIALS_AT_ONCE: u32 = 8;
+const TICKS_PER_DIAL: u32 = 2;
+
 /// The redial state of all peers.
 #[derive(Clone, Debug)]
 pub(crate) struct Redial {
@@ -27,6 +32,8 @@ pub(crate) struct Redial {
     /// How long a heartbeat stays valid.
     heartbeat_ttl: Duration,
     peers: BTreeMap<NodeId, RedialState>,
+    /// What may be dialled now, in ticks.
+    credit: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -84,7 +91,12 @@ impl RedialState {
 
 impl Redial {
     pub(crate) const fn new(heartbeat: Duration, heartbeat_ttl: Duration) -> Self {
-        Self { heartbeat, heartbeat_ttl, peers: BTreeMap::new() }
+        Self {
+            heartbeat,
+            heartbeat_ttl,
+            peers: BTreeMap::new(),
+            credit: DIALS_AT_ONCE * TICKS_PER_DIAL,
+        }
     }
 
     /// A peer's heartbeat came, and says whether it hears this node.
@@ -115,18 +127,27 @@ impl Redial {
         now: Time,
         peers: impl Iterator<Item = (NodeId, bool)>,
     ) -> Vec<(NodeId, Connections)> {
-        let Self { heartbeat, heartbeat_ttl, peers: known } = self;
+        let Self { heartbeat, heartbeat_ttl, peers: known, credit } = self;
+        *credit = (*credit + 1).min(DIALS_AT_ONCE * TICKS_PER_DIAL);
         let (mut wanted, mut there) = (Vec::new(), Vec::with_capacity(known.len()));
         for (id, heard) in peers {
             there.push(id);
             let peer = known.entry(id).or_insert(RedialState::new(now));
+            if peer.stage == RedialStage::Open && *credit < TICKS_PER_DIAL {
+                continue;
+            }
             let connections = peer.tick(now, heard, (*heartbeat, *heartbeat_ttl));
+            if connections == Some(Connections::DialBeside) {
+                *credit -= TICKS_PER_DIAL;
+            }
             wanted.extend(connections.map(|connections| (id, connections)));
         }
         if known.len() > there.len() {
-            let dropped = known.extract_if(.., |id, _| !there.contains(id));
-            let dialled = dropped.filter(|(_, peer)| peer.stage != RedialStage::Open);
-            wanted.extend(dialled.map(|(id, _)| (id, Connections::Keep)));
+            let dropped = known
+                .iter()
+                .filter(|(id, peer)| !there.contains(id) && peer.stage != RedialStage::Open);
+            wanted.extend(dropped.map(|(id, _)| (*id, Connections::Keep)));
+            known.retain(|id, _| there.contains(id));
         }
         wanted
     }
@@ -174,6 +195,16 @@ mod tests {
         assert_eq!(ticks.next(), None, "nothing is replaced by what nobody has greeted");
         ticks.redial.on_greeted(ticks.now, PEER);
         assert_eq!(ticks.next(), Some((TICKS_AFTER_GREETING, Connections::Replace)));
+    }
+
+    #[test]
+    fn many_silent_peers_are_dialled_a_few_at_a_time() {
+        let mut redial = Redial::new(HEARTBEAT, LATELY);
+        let mut tick = |count| {
+            redial.tick(Time::ZERO + LATELY * count, (1..=40).map(|id| (NodeId(id), false))).len()
+        };
+        assert_eq!([0, 2, 3, 4].map(&mut tick), [0, 8, 0, 1]);
+        assert_eq!((5..100).map(tick).sum::<usize>(), 31);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use node::event::{Note, Reason, RepairStep};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// How many events of shards are kept, and how many others; older ones are in the log.
+/// How many events each queue keeps; older ones are in the log.
 const KEPT: usize = 1024;
 
 /// One event. The text refers to groups and current members by id.
@@ -16,10 +16,10 @@ pub(crate) struct RecordedEvent {
     pub(crate) text: String,
 }
 
-/// The newest events, in their order. Those of shards have a queue of their own: one failure causes thousands, which
-/// would displace their cause.
+/// The newest events, in their order. One failure causes thousands of events of shards and links, which would displace
+/// their cause and the moves that follow, so each of the three has a queue.
 #[derive(Debug, Default)]
-pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 2]>);
+pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 3]>);
 
 impl Events {
     /// Records a note if it is of interest to operators.
@@ -32,17 +32,19 @@ impl Events {
             named.for_each(|event| event.text = event.text.replace(&id, name));
         }
         let Some((code, text)) = describe(note) else { return };
-        let [of_node, of_shards] = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let [of_node, of_moves, of_shards] =
+            &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let kept = match note {
             Note::Lead { group, .. }
             | Note::Members { group, .. }
-            | Note::Assigned { group, .. }
             | Note::Behind { group, .. }
             | Note::Installed { group, .. }
                 if *group > base::GroupId::DEFAULT =>
             {
                 of_shards
             }
+            Note::Link { .. } => of_shards,
+            Note::Assigned { .. } => of_moves,
             _ => of_node,
         };
         if kept.len() == KEPT {

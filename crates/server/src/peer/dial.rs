@@ -24,6 +24,11 @@ use tracing::info;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// A peer that has refused this many attempts in a row is down for long, and is dialled less often. When it starts, its
+/// own connection ends the pause.
+const REFUSALS_MAX: u32 = 20;
+const PAUSE_WHEN_DOWN: Duration = Duration::from_secs(5);
+
 /// A connection that lasts this long resets the back-off.
 const GOOD_AFTER: Duration = Duration::from_secs(1);
 
@@ -65,7 +70,7 @@ async fn maintain_connection(
     remote: &RemoteNode,
     mut prng: Prng,
 ) {
-    let (mut pause, mut last_failure) = (PAUSE_MIN, String::new());
+    let (mut pause, mut last_failure, mut refusals) = (PAUSE_MIN, String::new(), 0_u32);
     loop {
         let began = Instant::now();
         let opened = open(peers, class, remote).await;
@@ -73,6 +78,8 @@ async fn maintain_connection(
             let is_unresolved = remote.urls.iter().any(|url| url.dns_failure().is_some());
             remote.unresolved.set((opened.is_err() && is_unresolved).into());
         }
+        let is_refused = matches!(&opened, Err(HandshakeError::Io(why)) if why.kind() == io::ErrorKind::ConnectionRefused);
+        refusals = if is_refused { refusals.saturating_add(1) } else { 0 };
         match opened {
             Ok(connection) => {
                 last_failure.clear();
@@ -87,6 +94,9 @@ async fn maintain_connection(
             }
         }
         pause = if began.elapsed() > GOOD_AFTER { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
+        if refusals >= REFUSALS_MAX {
+            pause = PAUSE_WHEN_DOWN;
+        }
         tokio::select! {
             () = sleep(prng.span(pause / 2, pause)) => {}
             () = remote.connection(class).redial.notified() => pause = PAUSE_MIN,

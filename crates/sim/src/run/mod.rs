@@ -97,6 +97,8 @@ impl Options {
         params.count_equally();
         if self.flexible && params.protocol.takes_any_quorums() {
             params.count_flexibly(prng);
+            // Members with such quorums are fixed.
+            params.repair.voters = None;
         }
         params.fault_time = self.time.unwrap_or(params.fault_time);
         params

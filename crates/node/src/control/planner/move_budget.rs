@@ -1,7 +1,8 @@
 //! Limits the shards that move at one time, by the data that they may have to copy.
 //!
 //! The metadata leader knows the sizes of its own replicas only. Keys without a partition are spread evenly, so the
-//! largest of those stands for the other shards of such a keyspace. Any other shard counts as large.
+//! largest of those stands for the other shards of such a keyspace. With a partition it does so only if the leader holds
+//! many. Any other shard counts as large.
 
 use super::PlannerView;
 use alloc::collections::BTreeSet;
@@ -14,6 +15,9 @@ const SMALL_BYTES_MAX: u64 = 256 << 10;
 
 /// This many small shards count as one of the [`MOVES_MAX`] moves.
 const SMALL_PER_MOVE: usize = 64;
+
+/// If this many shards of a keyspace are all small, few of its others are large.
+const SAMPLE_MIN: usize = 16;
 
 /// How many more shards may begin to move.
 pub(super) struct MoveBudget {
@@ -56,7 +60,8 @@ fn small_shards(view: &PlannerView<'_>) -> BTreeSet<GroupId> {
     };
     let mut small = BTreeSet::new();
     for keyspace in view.metadata.keyspaces().all() {
-        let is_even = keyspace.partition.depth == 0;
+        let is_even = keyspace.partition.depth == 0
+            || keyspace.shards.iter().filter_map(bytes).count() >= SAMPLE_MIN;
         let estimate = keyspace.shards.iter().filter_map(bytes).max().filter(|_| is_even);
         let is_small = |it: &&Shard| bytes(it).or(estimate).is_some_and(|it| it <= SMALL_BYTES_MAX);
         small.extend(keyspace.shards.iter().filter(is_small).map(|shard| shard.group));

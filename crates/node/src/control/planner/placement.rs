@@ -85,14 +85,25 @@ impl Planner {
         let mut budget = MoveBudget::new(view, |shard| move_can_finish(shard, nodes));
         let (mut assigned, mut is_waiting) = (Vec::new(), false);
         let is_maintenance = view.metadata.all().any(|it| it.presence == Presence::Offline);
-        for (group, Placed { replicas: mut to, leader }) in changes {
+        let explain = |(group, Placed { replicas: mut to, leader }): (GroupId, Placed)| {
             to.sort_unstable();
-            let Some(shard) = keyspaces.shard(group) else { continue };
+            let shard = keyspaces.shard(group)?;
+            Some((reason(view.metadata, shard, &to), shard, to, leader))
+        };
+        let mut changes: Vec<_> = changes.into_iter().filter_map(explain).collect();
+        // A shard that lacks a replica must not wait for those that are only better off elsewhere.
+        changes.sort_by_key(|(why, ..)| match why {
+            Reason::Dead { .. } | Reason::Missing => 0,
+            Reason::Drained { .. } => 1,
+            Reason::Zones => 2,
+            Reason::Balance => 3,
+        });
+        for (why, shard, to, leader) in changes {
+            let group = shard.group;
             let moves = shard.nodes != to;
             if moves && move_can_finish(shard, nodes) {
                 continue;
             }
-            let why = reason(view.metadata, shard, &to);
             // The plan leaves out the members that are offline, and their shards stay unless they need repair.
             if is_maintenance
                 && matches!(why, Reason::Balance | Reason::Zones)

@@ -145,8 +145,13 @@ impl QuiescentReads {
     /// Takes the reads that have waited for half an election timeout: their messages may be lost.
     pub(super) fn take_late(&mut self, host: &ReplicaHost, now: Time) -> Vec<QuiescentRead> {
         let limit = host.election_timeout() / 2;
-        let late = self.rounds.extract_if(.., |_, round| now.since(round.begun) >= limit);
-        late.flat_map(|(_, round)| round.reads).collect()
+        let mut late = Vec::new();
+        while let Some(oldest) =
+            self.rounds.first_entry().filter(|it| now.since(it.get().begun) >= limit)
+        {
+            late.extend(oldest.remove().reads);
+        }
+        late
     }
 }
 

@@ -267,6 +267,27 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
     cluster.run(|cluster| !metadata(cluster).has(node));
 }
 
+/// Moves began in the order of the groups, so balancing used up the budget while other shards needed it.
+#[test]
+fn balancing_comes_after_the_moves_that_are_needed() {
+    let mut cluster = cluster_of(4);
+    let change = |change| plain(Body::ChangeKeyspaces(change));
+    // Nothing is balanced during maintenance, so the plan after it has both kinds of moves.
+    let (node, drained) = (id(&cluster, 1), id(&cluster, 3));
+    cluster.answer(0, change(KeyspaceChange::Offline { node, on: true }));
+    grow(&mut cluster, 6, false);
+    cluster.notes.clear();
+    cluster.ask(0, change(KeyspaceChange::Offline { node, on: false }));
+    cluster.answer(0, change(KeyspaceChange::Drain { node: drained, on: true }));
+    let is_balance = |(_, note): &(usize, Note)| match note {
+        Note::Assigned { why, .. } => Some(*why == node::event::Reason::Balance),
+        _ => None,
+    };
+    cluster.run(|cluster| cluster.notes.iter().any(|it| is_balance(it).is_some()));
+    let order: Vec<bool> = cluster.notes.iter().filter_map(is_balance).collect();
+    assert!(order.is_sorted() && order.first() != order.last(), "{order:?}");
+}
+
 /// The first three nodes share a zone, as if the others had been named later.
 #[test]
 fn votes_and_replicas_spread_when_zones_appear() {

@@ -38,7 +38,7 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
     let mut prng = Prng::new(1);
     let mut params = Params::new(&mut prng, Some(Theme::Shards), false);
     params.quiet();
-    params.connect(Some(Network::Lossy), &mut prng);
+    params.connect(Some(Network::Lossy), &prng);
     (params.heartbeat, params.election) = (Duration::from_millis(100), Duration::from_secs(1));
     (params.request_timeout, params.segment_bytes, params.checkpoint_bytes) =
         (REST, 4 << 20, 1 << 30);

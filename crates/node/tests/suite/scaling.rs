@@ -319,3 +319,22 @@ fn the_vote_of_a_removed_member_goes_to_a_standby() {
     cluster.run(|cluster| cluster.removed == [0] && is_settled(cluster));
     assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 3);
 }
+
+/// A former voter's copy was shown like any other, and a standby's empty replica as a copy without keys.
+#[test]
+fn a_rescue_tells_a_former_voter_and_a_standby_from_a_voter() {
+    let mut cluster = cluster_of(5);
+    let old = id(&cluster, 0);
+    cluster.kill(0);
+    cluster.run(|cluster| metadata(cluster).has_role(old, Role::Standby) && is_settled(cluster));
+    wait(&mut cluster, Duration::from_secs(1));
+    let standby = (3..5).find(|at| !lane(&cluster, *at).holds(GroupId::DEFAULT)).unwrap();
+    let mut default_of = |left: &[usize]| {
+        let look = |at: &usize| recovery::rescue::look(&mut cluster.disks[*at], 1 << 15).unwrap();
+        let chosen = recovery::rescue::choose(&left.iter().map(look).collect::<Vec<_>>()).unwrap();
+        (chosen[0].held.is_some(), chosen[0].is_outdated)
+    };
+    assert_eq!(default_of(&[standby]), (false, false));
+    assert_eq!(default_of(&[0, standby]), (true, true));
+    assert_eq!(default_of(&[0, 1]), (true, false));
+}

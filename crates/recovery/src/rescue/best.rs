@@ -6,31 +6,39 @@ use super::survivor::Survivor;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::GroupId;
+use base::{GroupId, Index};
 use consensus::kind::ProtocolKind;
-use metadata::keyspace::Shard;
+use metadata::member::{Member, Role};
 use metadata::state::Metadata;
 use node::state::machine::GroupMachine;
 
 /// Reports the state with which each shard of the new cluster would start.
 pub fn choose(survivors: &[Survivor]) -> Result<Vec<Chosen>, RescueError> {
     let best = BestCopies::of(survivors)?;
-    let held = |group| best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
-    let default = GroupId::DEFAULT;
-    let mut all = Vec::from([Chosen {
-        keyspace: "default".into(),
-        shard: 0,
-        group: default,
-        held: held(default),
-    }]);
-    for keyspace in best.metadata()?.keyspaces().all() {
-        let chosen = |(shard, it): (usize, &Shard)| Chosen {
-            keyspace: keyspace.name.clone(),
-            shard,
-            group: it.group,
-            held: held(it.group),
+    let metadata = best.metadata()?;
+    let chosen = |keyspace: &str, shard, group| {
+        let held = best.groups.get(&group).and_then(|(node, copy)| copy.held(node));
+        let is_current = |it: &Member| match metadata.keyspaces().shard(group) {
+            Some(shard) => shard.since(it.id).is_some(),
+            None => it.role != Role::Standby,
         };
-        all.extend(keyspace.shards.iter().enumerate().map(chosen));
+        let is_outdated = held
+            .as_ref()
+            .is_some_and(|held| !metadata.all().any(|it| it.name == held.node && is_current(it)));
+        // A standby that never voted has an empty replica of `default`, which is no copy.
+        let held = held.filter(|it| !is_outdated || it.index > Index::ZERO);
+        Chosen {
+            keyspace: keyspace.into(),
+            shard,
+            group,
+            is_outdated: is_outdated && held.is_some(),
+            held,
+        }
+    };
+    let mut all = Vec::from([chosen("default", 0, GroupId::DEFAULT)]);
+    for keyspace in metadata.keyspaces().all() {
+        let shards = keyspace.shards.iter().enumerate();
+        all.extend(shards.map(|(number, shard)| chosen(&keyspace.name, number, shard.group)));
     }
     Ok(all)
 }

@@ -32,6 +32,8 @@ pub struct Chosen {
     pub group: GroupId,
     /// The surviving state. `None` if no data directory has any: the shard then starts empty.
     pub held: Option<CopySummary>,
+    /// The node had stopped holding the shard, so its copy may be of any age.
+    pub is_outdated: bool,
 }
 
 /// A summary of a surviving copy.

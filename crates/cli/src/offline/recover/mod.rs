@@ -88,9 +88,23 @@ fn warn(survivors: &[Survivor], chosen: &[Chosen]) {
         "If a majority of the old members starts again, it accepts writes as a second cluster. Keep them stopped or \
          empty their data directories, and remove their addresses from all clients."
     );
-    let lost = chosen.iter().filter(|it| it.held.is_none() && it.keyspace != "default").count();
-    if lost > 0 {
-        note!("{lost} shards are in none of these directories: they would start empty.");
+    for Chosen { keyspace, shard, held, .. } in chosen.iter().filter(|it| it.is_outdated) {
+        let node = held.as_ref().map_or("", |it| &it.node);
+        note!(
+            "{keyspace} {shard}: {node} had stopped holding it, so this copy may be very old. A backup may be newer."
+        );
+    }
+    let lost = chosen.iter().filter(|it| it.held.is_none());
+    let (default, others): (Vec<&Chosen>, Vec<_>) = lost.partition(|it| it.keyspace == "default");
+    if !default.is_empty() {
+        note!(
+            "The keyspace default is in none of these directories: it would start empty. Only voters hold it."
+        );
+    }
+    match others.len() {
+        0 => {}
+        1 => note!("1 shard is in none of these directories: it would start empty."),
+        lost => note!("{lost} shards are in none of these directories: they would start empty."),
     }
 }
 

@@ -34,6 +34,14 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
                 remedy,
             );
         }
+        let holds_nothing =
+            cluster.health.cluster_status.as_ref().is_some_and(|it| it.shards_at(id) == 0);
+        if node.member.is_dead && node.member.is_standby && holds_nothing {
+            let remedy =
+                format!("start it, or wait for --remove-after, or: trimaran member remove {name}");
+            let impact = "others have taken over its vote and its shards";
+            return Finding::new(Severity::Notice, format!("{name} is dead"), impact, remedy);
+        }
         // Removing a member needs a majority.
         let remedy = match cluster.health.state {
             _ if node.misrouted_url.is_some() => node.misrouting_hint().unwrap_or_default(),

@@ -51,6 +51,7 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
             continue;
         }
         let remedy = match live.len() {
+            3.. if voters.len() < 3 => "restart all members with --voters 3 or more".to_owned(),
             ..3 => format!("add nodes in a further zone: {} --zone NAME", cluster.join()),
             _ => format!(
                 "wait until votes and shards have moved, or add nodes in the other zones: {} --zone NAME",

@@ -108,7 +108,9 @@ fn what_is_called_off_ends_and_says_so() {
 #[test]
 fn a_dead_member_is_removed_at_once_and_named_as_dead() {
     let (cluster, endpoints) = sharded("dead", 4);
-    send(cluster.node("n4").pid.expect("it runs"), Signal::KILL);
+    let pid = cluster.node("n4").pid.expect("it runs");
+    send(pid, Signal::KILL);
+    crate::harness::wait_until("its connections are closed", || !crate::harness::lives(pid));
     let output = at(&endpoints[..3], &["member", "remove", "n4"]).ok();
     assert!(output.contains("n4 was unreachable and was removed without draining"), "{output}");
 }

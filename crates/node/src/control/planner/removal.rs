@@ -104,7 +104,8 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
     if !metadata.has(node) || !keyspaces.has_holder(node) {
         return RemovalStep::Propose(Change::Remove { node, dead: false });
     }
-    let heard = view.is_reachable(node);
+    // The last heartbeat of a process that has just died is still valid, but its connections are closed.
+    let heard = view.host.reaches(view.now, node);
     if base::mutant!(MemberRemovedBeforeDrain, is_dead(view, node), true) {
         let spared = |is_up: &dyn Fn(NodeId) -> bool| {
             keyspaces.shards().all(|shard| has_majority_without(shard, node, is_up))

@@ -242,7 +242,8 @@ impl Watches {
         term: u64,
         out: &mut Vec<Action>,
     ) -> Vec<WatchKey> {
-        if self.open.is_empty() && self.progress_requests.is_empty() {
+        // A cohort whose last watch was closed stays due until it is taken, and would keep the timer running.
+        if self.open.is_empty() && self.progress_requests.is_empty() && !self.cohorts.any_due() {
             return core::mem::take(&mut self.ended);
         }
         let history = &mut |_, filter: &Filter, from| {

@@ -41,7 +41,9 @@ fn examples(help: &str) -> Vec<String> {
 fn the_four_examples_of_help_work_together() {
     let help = run(&["server", "--help"]).ok();
     let examples = examples(&help);
-    let [one, kept, _keyspace_port, first, fourth] = examples.as_slice() else { panic!("{examples:?}") };
+    let [one, kept, _keyspace_port, first, fourth] = examples.as_slice() else {
+        panic!("{examples:?}")
+    };
     let like_first = |number: u8| {
         let own = format!("urls http://10.0.0.{number}:");
         first.replace("name n1", &format!("name n{number}")).replace("urls http://10.0.0.1:", &own)

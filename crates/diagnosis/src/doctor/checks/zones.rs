@@ -66,19 +66,17 @@ pub(super) fn majorities(cluster: &ClusterFacts) -> Found {
             remedy,
         ));
     }
-    let without: Vec<&str> =
-        members.iter().filter(|it| it.zone.is_empty()).map(|it| it.name.as_str()).collect();
-    if !without.is_empty() {
-        let problem = format!("no zone is given for {}", without.join(", "));
-        let impact = "each counts as a zone of its own, so replicas may fail together";
-        findings.push(Finding::new(
-            Severity::Notice,
-            problem,
-            impact,
-            "restart each with --zone NAME",
-        ));
-    }
+    findings.extend(without_zone(&members));
     Some(findings)
+}
+
+fn without_zone(members: &[&Member]) -> Option<Finding> {
+    let names: Vec<&str> =
+        members.iter().filter(|it| it.zone.is_empty()).map(|it| it.name.as_str()).collect();
+    let problem = format!("no zone is given for {}", names.join(", "));
+    let impact = "each counts as a zone of its own, so replicas may fail together";
+    let remedy = "restart each with --zone NAME";
+    (!names.is_empty()).then(|| Finding::new(Severity::Notice, problem, impact, remedy))
 }
 
 #[cfg(test)]

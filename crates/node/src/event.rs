@@ -239,7 +239,7 @@ pub enum Note {
     /// This node, as the metadata leader, has taken a step to keep the cluster whole.
     Repair(RepairStep),
     /// Another node is no longer a member, and the metadata forgets its name.
-    Departed {
+    MemberRemoved {
         /// Its id.
         node: NodeId,
         /// Its name.

@@ -212,7 +212,7 @@ pub(crate) fn send_heartbeats(host: &mut ReplicaHost, now: Time, out: &mut Vec<A
         if entry.0 == GroupId::METADATA {
             return groups.values_mut().for_each(|groups| groups.push(entry));
         }
-        for peer in replica.audience() {
+        for peer in replica.heartbeat_recipients() {
             groups.get_mut(&peer).into_iter().for_each(|groups| groups.push(entry));
         }
     };

@@ -107,11 +107,10 @@ impl MembershipReconciler {
         known.remove(&host.own.me);
         if !host.peers.are(&known) {
             let peers = host.peers.ids().filter_map(|id| host.peers.get(id));
-            let departed = peers.filter(|it| !it.name.is_empty() && metadata.gone(it.id).is_some());
-            out.extend(
-                departed
-                    .map(|it| Action::Note(Note::Departed { node: it.id, name: it.name.clone() })),
-            );
+            let removed = peers.filter(|it| !it.name.is_empty() && metadata.gone(it.id).is_some());
+            out.extend(removed.map(|it| {
+                Action::Note(Note::MemberRemoved { node: it.id, name: it.name.clone() })
+            }));
             let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
             out.extend(host.peers.replace(known).map(Action::Peers));
         }

@@ -83,7 +83,7 @@ pub(crate) struct Replica {
     pub(crate) is_dormant: bool,
     /// Nodes that send heartbeats of this group although the local members do not include them, and when they last
     /// did, by the node's clock. The local members may be out of date.
-    strangers: Vec<(NodeId, Time)>,
+    unlisted_peers: Vec<(NodeId, Time)>,
     /// The node may have lost its votes. It proposes no housekeeping commands.
     non_voting: bool,
     /// Set while a lost part of the log is being repaired from peers.
@@ -116,7 +116,7 @@ impl Replica {
             initial_members,
             reconciled: Index::ZERO,
             is_dormant: false,
-            strangers: Vec::new(),
+            unlisted_peers: Vec::new(),
             non_voting: setup.non_voting,
             healing,
             contradicted: BTreeMap::new(),

@@ -53,7 +53,7 @@ impl Replica {
 
     /// Runs once per heartbeat interval. Returns this replica's part of the node's heartbeat.
     pub(crate) fn tick(&mut self, turn: &mut TurnContext<'_>) -> (Activity, Heartbeat) {
-        self.strangers.retain(|(_, heard)| turn.now.since(*heard) < self.log.election_timeout);
+        self.unlisted_peers.retain(|(_, heard)| turn.now.since(*heard) < self.log.election_timeout);
         let activity = self.update_activity(turn);
         if activity != Activity::Quiescent {
             self.step(turn, Input::Tick);
@@ -76,10 +76,10 @@ impl Replica {
     }
 
     /// The nodes that get this replica's heartbeats, if they get the node's.
-    pub(crate) fn audience(&self) -> Vec<NodeId> {
+    pub(crate) fn heartbeat_recipients(&self) -> Vec<NodeId> {
         let mut all = self.log.participants();
-        let strangers = self.strangers.iter().map(|(node, _)| *node);
-        all.extend(strangers.filter(|node| !all.contains(node)).collect::<Vec<_>>());
+        let unlisted_peers = self.unlisted_peers.iter().map(|(node, _)| *node);
+        all.extend(unlisted_peers.filter(|node| !all.contains(node)).collect::<Vec<_>>());
         all
     }
 
@@ -110,8 +110,8 @@ impl Replica {
             return;
         }
         if !self.log.members().votes(from) && !self.log.members().learns(from) {
-            self.strangers.retain(|(node, _)| *node != from);
-            self.strangers.push((from, turn.now));
+            self.unlisted_peers.retain(|(node, _)| *node != from);
+            self.unlisted_peers.push((from, turn.now));
         }
         self.remind_follower(turn, from, heartbeat.last);
         let position = (heartbeat.ballot, heartbeat.last);

@@ -324,3 +324,16 @@ fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     assert_eq!(told(&cluster), [(slow, written.clone()), (fast, written)].into());
     assert_eq!(cancelled(&cluster), [gone]);
 }
+
+/// The closed watch stayed in the queue, and the lane asked for a turn again and again.
+#[test]
+fn a_watch_that_is_closed_before_its_events_leaves_no_timer() {
+    let mut cluster = Cluster::new();
+    let (key, from) = (WatchKey(1), put_at(&mut cluster, "k"));
+    let (now, lane) = (cluster.now, &mut cluster.nodes[0].as_mut().unwrap().lane);
+    let watch = Event::Watch { key, open: open(all(), Some(from), PLENTY) };
+    for event in [watch, Event::Unwatch { key }, Event::TurnEnd, Event::Timeout, Event::TurnEnd] {
+        lane.step(now, event, &mut Vec::new());
+    }
+    assert!(!is_due(&cluster));
+}

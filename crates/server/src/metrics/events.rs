@@ -24,7 +24,7 @@ pub(crate) struct Events(Mutex<[VecDeque<RecordedEvent>; 3]>);
 impl Events {
     /// Records a note if it is of interest to operators.
     pub(crate) fn note(&self, note: &Note) {
-        if let Note::Departed { node, name } = note {
+        if let Note::MemberRemoved { node, name } = note {
             // Readers look up the names of current members themselves.
             let (id, mut kept) =
                 (node.to_string(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
@@ -127,7 +127,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Dropped { .. }
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)
-        | Note::Departed { .. } => return None,
+        | Note::MemberRemoved { .. } => return None,
     })
 }
 

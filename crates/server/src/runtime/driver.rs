@@ -173,7 +173,7 @@ impl Driver {
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
             Note::DefaultLeader(_) => {}
-            Note::Departed { node, name } => info!(%node, name, "a member was removed"),
+            Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
             Note::Repair(step) => {
                 let (code, step) = describe_repair(*step);
                 info!(code, step, "the cluster repairs itself");

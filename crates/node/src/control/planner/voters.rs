@@ -32,8 +32,8 @@ impl Planner {
         }
         let Some(moving) = view.host.votes.moving(log, view.metadata) else { return };
         let voters: Vec<&Member> = view.metadata.with_role(Role::Voter).collect();
-        let choice = Choice { view, log, voters };
-        if let Some((from, to, why)) = choice.next(moving, self.liveness.may_act()) {
+        let selection = VoterSelection { view, log, voters };
+        if let Some((from, to, why)) = selection.next(moving, self.liveness.may_act()) {
             steps.push(PlannerStep::Note(Note::Repair(RepairStep::Vote { from, to, why })));
             let after = view.metadata.roles_changed();
             steps.push(PlannerStep::Announce(Vec::from([Change::Vote { from, to, after }])));
@@ -42,13 +42,13 @@ impl Planner {
 }
 
 /// The facts from which the next move of a vote follows.
-struct Choice<'a> {
+struct VoterSelection<'a> {
     view: &'a PlannerView<'a>,
     log: &'a ReplicatedLog,
     voters: Vec<&'a Member>,
 }
 
-impl Choice<'_> {
+impl VoterSelection<'_> {
     fn next(&self, moving: &[NodeId], may_act: bool) -> Option<VoteMove> {
         let Self { view, voters, .. } = self;
         // A node that dies while it gets its vote passes it on.

@@ -15,7 +15,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
-use metadata::member::Role;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
 /// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
@@ -401,12 +400,12 @@ fn no_room(is_write: bool, is_alone: bool) -> RequestError {
 /// it until a move ends.
 pub(super) fn candidates(host: &ReplicaHost, now: Time, group: GroupId) -> Vec<NodeId> {
     if group == GroupId::DEFAULT {
-        // Right after a start the metadata may name no member yet.
-        let may_vote = |node: &NodeId| {
-            host.metadata().and_then(|it| it.member(*node)).is_none_or(|it| it.role == Role::Voter)
-        };
+        // The same nodes vote in the metadata group. A node that has just joined does not know them yet.
+        let voters = host.groups.get(GroupId::METADATA).map(|it| it.log.members().voters());
+        let voters =
+            voters.filter(|it| !it.is_empty()).unwrap_or_else(|| host.peers.ids().collect());
         let leader = host.default_leader(now).map(|(leader, _)| leader);
-        let all = leader.into_iter().chain(host.peers.ids().filter(may_vote));
+        let all = leader.into_iter().chain(voters);
         return all.filter(|node| *node != host.own.me).collect();
     }
     let Some(shard) = host.metadata().and_then(|it| it.keyspaces().shard(group)) else {

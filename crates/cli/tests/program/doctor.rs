@@ -10,7 +10,10 @@ fn at(cluster: &Cluster, words: &[&str]) -> Output {
     command.args(words).output().expect("the program runs").into()
 }
 
-/// What is found, by the names of the checks. How fast a disk is, no test can promise.
+/// The checks that judge the machine which runs the test: its disk may be slow or nearly full.
+const MACHINE_CHECKS: [&str; 4] = ["disks", "space", "files", "memory"];
+
+/// The names of the other checks that have findings.
 fn found(cluster: &Cluster) -> Vec<String> {
     let output = at(cluster, &["doctor", "-w", "json"]).out;
     if !output.contains("\"unknown\":[]") {
@@ -18,7 +21,7 @@ fn found(cluster: &Cluster) -> Vec<String> {
         return vec!["unknown".into()];
     }
     let names = output.split("\"check\":\"").skip(1).filter_map(|rest| rest.split('"').next());
-    names.filter(|name| *name != "disks").map(str::to_owned).collect()
+    names.filter(|name| !MACHINE_CHECKS.contains(name)).map(str::to_owned).collect()
 }
 
 #[test]

@@ -15,8 +15,11 @@ const SYNCS_MIN: f64 = 200.0;
 /// The share of the file descriptor limit that triggers a finding.
 const FILES_SHARE: f64 = 0.8;
 
-/// The minimum free share of a disk, and the space that a member needs beside its data.
+/// The minimum free share of a disk.
 const FREE_SHARE: f64 = 0.1;
+/// A small share of a large disk is no problem while this much is free beyond what the member needs.
+const AMPLE_BYTES: f64 = 10e9;
+/// The space that a member needs beside its data.
 const SPARE_BYTES: f64 = 256.0 * 1024.0 * 1024.0;
 
 /// Members whose p99 sync latency since their start is high.
@@ -81,7 +84,8 @@ pub(super) fn space(cluster: &ClusterFacts) -> Found {
             size(needs as u64)
         );
         let remedy = "free space there, or move the data directory to a larger disk";
-        (free < needs || free < all * FREE_SHARE).then(|| Finding::new(severity, problem, impact, remedy))
+        let is_low = free < all * FREE_SHARE && free < needs + AMPLE_BYTES;
+        (free < needs || is_low).then(|| Finding::new(severity, problem, impact, remedy))
     });
     Some(findings.collect())
 }
@@ -119,6 +123,7 @@ mod tests {
             space(&cluster).unwrap().first().map(|it| (it.severity, it.problem.clone()))
         };
         assert_eq!(reported(20e9, 100e9), None);
+        assert_eq!(reported(20e9, 1000e9), None);
         assert_eq!(
             reported(9e9, 100e9),
             Some((Severity::Notice, "n1's disk has 9.0 GB of 100 GB left".into()))

@@ -265,6 +265,8 @@ fn options(at: usize) -> BootOptions {
         request_timeout: Duration::from_secs(7),
         quota: None,
         keep_history: None,
+        keep_revisions: None,
+        listed_as: None,
         site: node::lane::boot::Site::default(),
         repair: node::lane::boot::RepairPolicy::default(),
         segment_bytes: 64 << 20,

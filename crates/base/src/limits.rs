@@ -4,10 +4,13 @@ use core::time::Duration;
 
 /// The maximum bytes per disk operation. If a sync takes a second, a backlog takes one second per operation, and an
 /// election waits behind it.
-pub const DISK_OP_BYTES_MAX: usize = 8 << 20;
+pub const DISK_OP_BYTES_MAX: usize = 12 << 20;
 
-/// What a client may send in one request, in bytes (etcd's default).
-pub const REQUEST_BYTES_MAX: usize = 3 << 19;
+/// What a client may send in one request, in bytes, unless the server is configured otherwise (etcd's default).
+pub const REQUEST_BYTES: usize = 3 << 19;
+
+/// The largest request that a server can be configured for. etcd warns above this size.
+pub const REQUEST_BYTES_MAX: usize = 10 << 20;
 
 /// What gRPC framing and field tags may add to a request, in bytes (etcd's margin).
 pub const REQUEST_OVERHEAD_BYTES_MAX: usize = 512 << 10;
@@ -15,8 +18,11 @@ pub const REQUEST_OVERHEAD_BYTES_MAX: usize = 512 << 10;
 /// The body of one log entry, in bytes: a request and its envelope.
 pub const ENTRY_BYTES_MAX: usize = REQUEST_BYTES_MAX + (64 << 10);
 
-/// Operations in one transaction (etcd's default).
-pub const TXN_OPS_MAX: usize = 128;
+/// Operations in one transaction, unless the server is configured otherwise (etcd's default).
+pub const TXN_OPS: usize = 128;
+
+/// The most operations that a server can be configured for. Replicas apply transactions up to this size.
+pub const TXN_OPS_MAX: usize = 1 << 16;
 
 /// Transactions inside one another; deeper ones are refused, so that recursion is bounded.
 pub const TXN_DEPTH_MAX: usize = 32;
@@ -29,7 +35,7 @@ pub const TXN_READ_BYTES: u64 = 64 << 20;
 pub const TXN_COPY_BYTES_MAX: u64 = 32 << 20;
 
 /// Ranges of several keys at a named revision in one transaction.
-pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS_MAX as u64;
+pub const TXN_OLD_RANGES_MAX: u64 = 2 * TXN_OPS as u64;
 
 /// Entry bytes in one message between replicas; a single larger entry still goes, alone.
 pub const PROTOCOL_MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -38,7 +44,7 @@ pub const PROTOCOL_MESSAGE_BYTES_MAX: usize = 1 << 20;
 pub const MESSAGE_ENTRIES_MAX: usize = 4096;
 
 /// A frame between nodes, in bytes.
-pub const FRAME_BYTES_MAX: usize = 8 << 20;
+pub const FRAME_BYTES_MAX: usize = 24 << 20;
 
 /// Messages with entries in flight to one follower.
 pub const INFLIGHT_MESSAGES_MAX: usize = 64;

@@ -15,6 +15,7 @@ mod sim;
 
 use command::concurrency::lock::guard;
 use failure::Failure;
+use os::program::Program;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -28,7 +29,12 @@ fn main() -> ExitCode {
     if words.first().is_some_and(|word| word == "ctl") {
         words.remove(0);
     }
-    match run(&words) {
+    let outcome = match Program::current() {
+        Program::Trimaran => run(&words),
+        Program::Etcd => as_etcd(&words),
+        Program::Etcdctl | Program::Etcdutl => as_etcd_tool(words),
+    };
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }
@@ -47,6 +53,40 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
         _ => client_command(words),
     }
+}
+
+fn as_etcd(words: &[OsString]) -> Result<(), Failure> {
+    match words.first().and_then(|word| word.to_str()) {
+        Some("--version" | "-version") => {
+            output::write(&mut std::io::stdout(), Program::Etcd.version())
+        }
+        Some(name @ ("grpc-proxy" | "gateway")) => Err(Failure::feature(format!(
+            "`etcd {name}` is not implemented\n  try: trimaran proxy --help"
+        ))),
+        _ => server::run(words, dev::network::relay::start),
+    }
+}
+
+fn as_etcd_tool(mut words: Vec<OsString>) -> Result<(), Failure> {
+    let has = |word: &str| {
+        words.iter().any(|it| it.to_str().is_some_and(|it| it.split('=').next() == Some(word)))
+    };
+    let (is_offline, has_data_dir) = (Program::current() == Program::Etcdutl, has("--data-dir"));
+    if is_offline && has("defrag") {
+        output::note!("Nothing to defragment: checkpoints hold no free space.");
+        return Ok(());
+    }
+    if is_offline && (has("migrate") || has("hashkv")) && !has("snapshot") {
+        return Err(Failure::feature(
+            "of etcdutl, only snapshot, defrag and version are implemented",
+        ));
+    }
+    // etcd's tools take the flags of a command before its name too, and Kubernetes documents a restore so.
+    let restore = words.windows(2).position(|it| it[0] == "snapshot" && it[1] == "restore");
+    if let Some(at) = restore.filter(|_| has_data_dir) {
+        words[..at + 2].rotate_right(2);
+    }
+    client_command(&words)
 }
 
 fn client_command(words: &[OsString]) -> Result<(), Failure> {

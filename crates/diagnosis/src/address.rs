@@ -5,8 +5,11 @@ pub fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// Whether an address, with or without a scheme, is a loopback address.
+/// Whether an address, with or without a scheme, is a loopback address or a Unix socket.
 pub fn is_loopback(address: &str) -> bool {
+    if address.starts_with("unix://") || address.starts_with("unixs://") {
+        return true;
+    }
     let address = address_of(address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())

@@ -32,6 +32,7 @@ pub use request::{
     LeaseQuery, LeaseStatus, Put, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp,
 };
 pub use response::{OpResult, REVISION_OF_SEVERAL, Response, TxnResult};
+pub use snapshot::{ByRevision, StoredVersion};
 pub use store::pair::KeyValue;
 pub use store::{Change, Changes};
 

@@ -1,6 +1,7 @@
 //! What the client ports of the server and of the proxy have in common: they detect a connection's protocol, accept any
-//! `:authority`, and agree on how a proxy names its callers.
+//! `:authority`, translate JSON calls to gRPC, and agree on how a proxy names its callers.
 
 pub mod authority;
 pub mod forwarded;
+pub mod gateway;
 pub mod sniff;

@@ -228,7 +228,7 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     /// A hash of everything that clients can see.
     fn hash(&self) -> u64;
 
-    /// Raises the revision by at least `by` and discards the history, keeping the data. Used when acknowledged writes
+    /// Raises the revision by `by` and discards the history, keeping the data. Used when acknowledged writes
     /// were lost, so that revisions which clients have seen are not reused.
     fn raise(&mut self, by: u64);
 

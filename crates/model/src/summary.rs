@@ -13,6 +13,8 @@ pub struct Limits {
     pub quota: Option<u64>,
     /// The history retention period; `None` disables auto-compaction.
     pub keep_history: Option<Duration>,
+    /// The number of revisions to retain, in place of a period.
+    pub keep_revisions: Option<u64>,
     /// The shortest time to live that a session is granted.
     pub session_ttl_min: Duration,
 }

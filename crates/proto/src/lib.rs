@@ -1,9 +1,10 @@
 //! The gRPC messages and stubs of etcd's v3 API and of Trimaran's extensions.
 //!
 //! `cargo xtask protos` generates `generated/` from `proto/`. The messages need no `std`; the features `client` and
-//! `server` add the stubs. A `Bytes` of a decoded message points into the whole receive buffer, so copy what outlives
+//! `server` add the stubs, and `json` adds the JSON form of etcd's messages.
+//! A `Bytes` of a decoded message points into the whole receive buffer, so copy what outlives
 //! the request.
-#![cfg_attr(not(any(test, feature = "client", feature = "server")), no_std)]
+#![cfg_attr(not(any(test, feature = "json", feature = "client", feature = "server")), no_std)]
 
 pub mod metadata;
 
@@ -14,30 +15,40 @@ pub const CALLS: &[(&str, &str, &str)] = include!("../generated/calls.rs");
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod etcdserverpb {
     include!("../generated/messages/etcdserverpb.rs");
+    #[cfg(feature = "json")]
+    include!("../generated/json/etcdserverpb.serde.rs");
 }
 
 /// Key-value pairs and watch events.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod mvccpb {
     include!("../generated/messages/mvccpb.rs");
+    #[cfg(feature = "json")]
+    include!("../generated/json/mvccpb.serde.rs");
 }
 
 /// Permissions of roles.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod authpb {
     include!("../generated/messages/authpb.rs");
+    #[cfg(feature = "json")]
+    include!("../generated/json/authpb.serde.rs");
 }
 
 /// The messages of the Lock service.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod v3lockpb {
     include!("../generated/messages/v3lockpb.rs");
+    #[cfg(feature = "json")]
+    include!("../generated/json/v3lockpb.serde.rs");
 }
 
 /// The messages of the Election service.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod v3electionpb {
     include!("../generated/messages/v3electionpb.rs");
+    #[cfg(feature = "json")]
+    include!("../generated/json/v3electionpb.serde.rs");
 }
 
 /// The messages of gRPC's health service.

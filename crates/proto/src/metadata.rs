@@ -22,12 +22,8 @@ pub const AGE: &str = "trimaran-age-ms";
 pub const SESSION: &str = "trimaran-session";
 
 /// The metadata key that names one shard by its group. A `Range`, `DeleteRange`, `Watch` or `Txn` without puts then
-/// sees only the keys of that shard. A `Snapshot` saves that group in place of `default`; 0 is the metadata group.
+/// sees only the keys of that shard.
 pub const GROUP: &str = "trimaran-group";
-
-/// The metadata key that allows a snapshot of the member's local state if no quorum can confirm that it is complete.
-/// The file records this. The value is ignored.
-pub const PARTIAL: &str = "trimaran-partial";
 
 /// The metadata key for the consensus protocol in a `Status` response. etcd's message has no such field, and its
 /// clients ignore the key.

@@ -15,8 +15,11 @@ pub(crate) const WATCH_BYTES: usize = 8 << 10;
 /// What a connection may hold even when its address has used up its share.
 pub(crate) const ALLOWANCE_BYTES: usize = 64 << 10;
 
-/// The largest request message, as in the server.
-pub(crate) const REQUEST_BYTES_MAX: usize = 2 << 20;
+/// The largest request message that a server can be configured for. The members apply their own limits.
+pub(crate) const REQUEST_BYTES_MAX: usize = (10 << 20) + (512 << 10);
+
+/// A connection that holds more than this and reads nothing is closed.
+pub(crate) const STALLED_BYTES_MAX: usize = 8 << 20;
 
 /// Below the server's limit, because the proxy adds headers.
 pub(crate) const HEADER_LIST_BYTES_MAX: u32 = 14 << 10;

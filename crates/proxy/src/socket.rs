@@ -6,14 +6,15 @@ use ingress::sniff::{SniffedPrefix, WireProtocol};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tls::{Security, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tls::{Peer, Security, Stream};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::net::TcpStream;
+use tokio_util::either::Either;
 
 /// A connection after the TLS handshake.
 #[derive(Debug)]
 pub(crate) struct Socket {
-    pub(crate) stream: Stream,
+    stream: Either<Stream, DuplexStream>,
     start: SniffedPrefix,
     /// Set for a client that speaks HTTP/2.
     authority: Option<AuthorityRewriter>,
@@ -29,12 +30,25 @@ impl Socket {
             (tls::accept(security, socket).await?, SniffedPrefix::default());
         let protocol = start.read(&mut stream).await?;
         let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
-        Ok((Self { stream, start, authority }, protocol))
+        Ok((Self { stream: Either::Left(stream), start, authority }, protocol))
     }
 
     /// A connection to a member.
     pub(crate) fn dialed(stream: Stream) -> Self {
-        Self { stream, start: SniffedPrefix::default(), authority: None }
+        Self { stream: Either::Left(stream), start: SniffedPrefix::default(), authority: None }
+    }
+
+    /// A connection from the JSON gateway.
+    pub(crate) fn in_memory(stream: DuplexStream) -> Self {
+        Self { stream: Either::Right(stream), start: SniffedPrefix::default(), authority: None }
+    }
+
+    /// The other side's identity, if it presented a certificate.
+    pub(crate) const fn peer(&self) -> Option<&Peer> {
+        match &self.stream {
+            Either::Left(stream) => stream.peer(),
+            Either::Right(_) => None,
+        }
     }
 }
 

@@ -4,7 +4,6 @@ use journal::disk::DiskError;
 use node::event::Halt;
 use node::lane::boot::BootError;
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Why a server failed to start or had to stop. In every case, acknowledged writes are durable on a majority.
@@ -24,9 +23,9 @@ pub enum ServerError {
     InUse(PathBuf),
     /// The directory holds the data of another store. Nothing was changed.
     #[error(
-        "{} is a data directory of {store}, which trimaran cannot read; nothing was changed\n  \
-         try: --data-dir with another directory, and copy the keys from the running {store}",
-        path.display()
+        "{} is a data directory of {store}, in which trimaran cannot start; nothing was changed\n  try: {}",
+        path.display(),
+        way_in(store, path)
     )]
     Foreign {
         /// The path.
@@ -56,7 +55,7 @@ pub enum ServerError {
     #[error("cannot listen on {address}: {why}")]
     Listen {
         /// The address.
-        address: SocketAddr,
+        address: crate::config::Address,
         /// The OS error.
         why: io::Error,
     },
@@ -87,6 +86,9 @@ pub enum ServerError {
         /// The OS error.
         why: io::Error,
     },
+    /// The node cannot join the cluster. Nothing was changed.
+    #[error("cannot join the cluster: {0}")]
+    Join(String),
     /// A thread cannot be spawned.
     #[error("cannot start: {0}")]
     Threads(io::Error),
@@ -116,6 +118,18 @@ pub enum ServerError {
     /// A thread panicked on a broken invariant; the message is in the log.
     #[error("the {0} thread panicked; this is a bug, report it with the log")]
     BrokeDown(&'static str),
+}
+
+fn way_in(store: &str, path: &std::path::Path) -> String {
+    match store {
+        "etcd" => format!(
+            "trimaran import {} --data-dir DIR, and start there (docs/guides/move-from-etcd.md)",
+            path.display()
+        ),
+        _ => {
+            format!("--data-dir with another directory, and copy the keys from the running {store}")
+        }
+    }
 }
 
 impl From<Halt> for ServerError {

@@ -18,4 +18,5 @@ pub use connection::plaintext::needs_tls;
 pub use connection::security::{Security, accept, dial, dial_target};
 pub use connection::stream::{Peer, Stream};
 pub use connection::target::{DnsFailure, Target};
+pub use connection::unix;
 pub use error::{Error, TlsFailure};

@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .out_dir(folder("messages")?)
         .compile_fds(files.clone())?;
+    json(files.clone(), folder("json")?)?;
     fs::write(generated.join("calls.rs"), calls(&files)?)?;
     stubs().build_client(false).out_dir(folder("server")?).compile_fds(files.clone())?;
     stubs().build_server(false).out_dir(folder("client")?).compile_fds(files)?;
@@ -37,6 +38,23 @@ fn protos(source: &Path) -> std::io::Result<Vec<PathBuf>> {
     }
     files.sort();
     Ok(files)
+}
+
+/// The JSON form of etcd's messages. etcd writes the names of the .proto files and also reads their camel case. The
+/// generator writes the camel case and also reads the names, so the two change places.
+fn json(files: FileDescriptorSet, folder: PathBuf) -> std::io::Result<()> {
+    let mut builder = pbjson_build::Builder::new();
+    for mut file in files.file {
+        for field in file.message_type.iter_mut().flat_map(|message| &mut message.field) {
+            // Where our .proto files give a JSON name, it is etcd's name.
+            if !field.json_name().ends_with("URLs") {
+                std::mem::swap(&mut field.name, &mut field.json_name);
+            }
+        }
+        builder.register_file_descriptor(file);
+    }
+    let packages = [".etcdserverpb", ".mvccpb", ".authpb", ".v3lockpb", ".v3electionpb"];
+    builder.out_dir(folder).ignore_unknown_fields().build(&packages)
 }
 
 /// Stubs that take their messages from the root of `proto`.

@@ -17,9 +17,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("service", &["base", "model", "etcd"]),
     ("metadata", &["base", "consensus", "cluster", "journal", "model", "service"]),
     ("node", &["base", "consensus", "cluster", "journal", "model", "service", "metadata"]),
-    ("recovery", &["base", "consensus", "journal", "model", "service", "metadata", "node"]),
+    (
+        "recovery",
+        &["base", "consensus", "journal", "model", "etcd", "service", "metadata", "node", "proto"],
+    ),
     ("tls", &[]),
-    ("ingress", &[]),
+    ("ingress", &["proto"]),
     ("diagnosis", &["proto"]),
     (
         "server",
@@ -65,7 +68,6 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Dependencies for tests only: from, to, reason.
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "etcd", "its tests send commands of etcd's data model"),
-    ("recovery", "etcd", "its tests save states of etcd's data model"),
     ("node", "recovery", "its tests restore clusters"),
     ("server", "proxy", "its tests of rights and failures run through a proxy too"),
     ("cli", "base", "its torture test draws faults from a seed"),
@@ -101,7 +103,8 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("consensus", &["bytes", "thiserror"]),
     ("cluster", &[]),
     ("journal", &["bytes", "thiserror"]),
-    ("proto", &["prost", "tonic", "tonic-prost"]),
+    ("proto", &["pbjson", "prost", "serde", "tonic", "tonic-prost"]),
+    ("recovery", &["bytes", "prost"]),
     ("api", &["bytes", "prost"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),

@@ -8,14 +8,16 @@ use base::Revision;
 use base::limits::{URL_BYTES_MAX, URLS_MAX};
 use proto::etcdserverpb as wire;
 
-/// Validates the peer URLs of a request: `http://host:port` or `https://host:port`.
+/// Validates the peer URLs of a request: `http://host:port`, `https://host:port`, or a Unix socket.
 pub fn peer_urls(urls: Vec<String>) -> Result<Vec<String>, Status> {
     let port = |text: &str| text.parse::<u16>().is_ok();
     let valid = |url: &String| {
         let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
         let parts = host.and_then(|host| host.rsplit_once(':'));
         let named = parts.is_some_and(|(host, digits)| !host.is_empty() && port(digits));
-        named && url.len() <= URL_BYTES_MAX
+        let is_local =
+            ["unix://", "unixs://"].iter().any(|it| url.len() > it.len() && url.starts_with(it));
+        (named || is_local) && url.len() <= URL_BYTES_MAX
     };
     let valid = !urls.is_empty() && urls.len() <= URLS_MAX && urls.iter().all(valid);
     if valid { Ok(urls) } else { Err(Status::MEMBER_URLS) }

@@ -13,9 +13,8 @@ pub mod maintenance;
 pub mod recipe;
 pub mod watch;
 
-/// The etcd version reported to clients. It must be at least 3.5.13, or Kubernetes distrusts watch progress
-/// notifications.
-pub const VERSION: &str = "3.5.21";
+/// The etcd version reported to clients: the oldest whose whole API is served. kubeadm refuses old versions.
+pub const VERSION: &str = "3.7.0";
 
 /// The etcd storage version reported to clients.
-pub const STORAGE_VERSION: &str = "3.5.0";
+pub const STORAGE_VERSION: &str = "3.7.0";

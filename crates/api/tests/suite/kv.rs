@@ -3,7 +3,7 @@
 use api::etcd::error::Status;
 use api::etcd::kv::{self, KvRequest, TXN_DEPTH_MAX};
 use base::Revision;
-use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
+use base::limits::{REQUEST_BYTES, TXN_OPS};
 use bytes::Bytes;
 use etcd::{
     Command, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Query, RangeQuery, Sort,
@@ -15,6 +15,8 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+
+const LIMITS: kv::RequestLimits = kv::RequestLimits::DEFAULT;
 
 fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
@@ -137,31 +139,31 @@ fn a_range_needs_a_key_before_a_sort_order_that_exists() {
 fn a_put_writes_value_and_lease() {
     let request = PutRequest { lease: 5, prev_kv: true, ..put_of("k", "v") };
     let put = Put { key: bytes("k"), value: Some(bytes("v")), lease: Some(5), want_previous: true };
-    assert_eq!(written(kv::put(request)), Command::Put(put));
+    assert_eq!(written(kv::put(request, LIMITS)), Command::Put(put));
 }
 
 #[test]
 fn a_put_of_nothing_is_an_empty_value_and_no_lease() {
     let put =
         Put { key: bytes("k"), value: Some(Bytes::new()), lease: Some(0), want_previous: false };
-    assert_eq!(written(kv::put(put_of("k", ""))), Command::Put(put));
+    assert_eq!(written(kv::put(put_of("k", ""), LIMITS)), Command::Put(put));
 }
 
 #[test]
 fn a_put_may_keep_value_and_lease() {
     let request = PutRequest { ignore_value: true, ignore_lease: true, ..put_of("k", "") };
     let put = Put { key: bytes("k"), value: None, lease: None, want_previous: false };
-    assert_eq!(written(kv::put(request)), Command::Put(put));
+    assert_eq!(written(kv::put(request, LIMITS)), Command::Put(put));
 }
 
 #[test]
 fn a_put_is_checked_for_key_then_value_then_lease() {
     let wrong = PutRequest { lease: 1, ignore_value: true, ignore_lease: true, ..put_of("", "v") };
-    assert_eq!(kv::put(wrong.clone()), Err(Status::EMPTY_KEY));
+    assert_eq!(kv::put(wrong.clone(), LIMITS), Err(Status::EMPTY_KEY));
     let wrong = PutRequest { key: bytes("k"), ..wrong };
-    assert_eq!(kv::put(wrong.clone()), Err(Status::VALUE_PROVIDED));
+    assert_eq!(kv::put(wrong.clone(), LIMITS), Err(Status::VALUE_PROVIDED));
     let wrong = PutRequest { value: Bytes::new(), ..wrong };
-    assert_eq!(kv::put(wrong), Err(Status::LEASE_PROVIDED));
+    assert_eq!(kv::put(wrong, LIMITS), Err(Status::LEASE_PROVIDED));
 }
 
 #[test]
@@ -169,7 +171,7 @@ fn a_command_does_not_share_the_buffer_it_came_in() {
     let buffer = Bytes::from(vec![b'x'; 4096]);
     let request =
         PutRequest { key: buffer.slice(10..20), value: buffer.slice(20..30), ..put_of("", "") };
-    let Command::Put(put) = written(kv::put(request)) else { panic!("a put") };
+    let Command::Put(put) = written(kv::put(request, LIMITS)) else { panic!("a put") };
     for part in [put.key, put.value.unwrap()] {
         assert!(!buffer.as_ptr_range().contains(&part.as_ptr()));
     }
@@ -180,31 +182,31 @@ fn a_deletion_names_a_range() {
     let request = DeleteRangeRequest { key: bytes("a"), range_end: bytes("b"), prev_kv: true };
     let range = KeyRange::Span { start: bytes("a"), end: bytes("b") };
     let command = Command::DeleteRange(DeleteRange { range, want_previous: true });
-    assert_eq!(written(kv::delete_range(request)), command);
-    assert_eq!(kv::delete_range(DeleteRangeRequest::default()), Err(Status::EMPTY_KEY));
+    assert_eq!(written(kv::delete_range(request, LIMITS)), command);
+    assert_eq!(kv::delete_range(DeleteRangeRequest::default(), LIMITS), Err(Status::EMPTY_KEY));
 }
 
 #[test]
 fn a_write_larger_than_a_request_may_be_is_refused_and_one_just_as_large_is_not() {
     // Key: a tag, a length of one byte, a byte. Value: a tag, a length of three bytes.
-    let fits = REQUEST_BYTES_MAX - 3 - 4 - 1;
+    let fits = REQUEST_BYTES - 3 - 4 - 1;
     let request = |size| PutRequest { value: Bytes::from(vec![b'v'; size]), ..put_of("k", "") };
-    assert!(kv::put(request(fits)).is_ok());
-    assert_eq!(kv::put(request(fits + 2)), Err(Status::TOO_LARGE));
+    assert!(kv::put(request(fits), LIMITS).is_ok());
+    assert_eq!(kv::put(request(fits + 2), LIMITS), Err(Status::TOO_LARGE));
     let large = txn_of(vec![op(Request::RequestPut(request(fits + 2)))]);
-    assert_eq!(kv::txn(large), Err(Status::TOO_LARGE));
+    assert_eq!(kv::txn(large, LIMITS), Err(Status::TOO_LARGE));
 }
 
 #[test]
 fn what_is_wrong_with_a_request_is_said_before_that_it_is_too_large() {
-    let value = Bytes::from(vec![b'v'; REQUEST_BYTES_MAX]);
-    assert_eq!(kv::put(PutRequest { value, ..put_of("", "") }), Err(Status::EMPTY_KEY));
+    let value = Bytes::from(vec![b'v'; REQUEST_BYTES]);
+    assert_eq!(kv::put(PutRequest { value, ..put_of("", "") }, LIMITS), Err(Status::EMPTY_KEY));
 }
 
 #[test]
 fn a_transaction_of_ranges_is_a_read() {
     let request = TxnRequest { failure: vec![range_op("b")], ..txn_of(vec![range_op("a")]) };
-    let (txn, level) = read_txn(kv::txn(request));
+    let (txn, level) = read_txn(kv::txn(request, LIMITS));
     assert_eq!(txn.success, [TxnOp::Range(query_of("a"))]);
     assert_eq!(txn.failure, [TxnOp::Range(query_of("b"))]);
     assert_eq!(level, Consistency::LINEARIZABLE);
@@ -215,8 +217,11 @@ fn a_transaction_with_any_other_operation_in_either_branch_is_a_write() {
     let delete = DeleteRangeRequest { key: bytes("k"), ..Default::default() };
     let inner = op(Request::RequestTxn(txn_of(vec![range_op("k")])));
     for other in [put_op("k"), op(Request::RequestDeleteRange(delete)), inner] {
-        written(kv::txn(txn_of(vec![range_op("a"), other.clone()])));
-        written(kv::txn(TxnRequest { failure: vec![other], ..txn_of(vec![range_op("a")]) }));
+        written(kv::txn(txn_of(vec![range_op("a"), other.clone()]), LIMITS));
+        written(kv::txn(
+            TxnRequest { failure: vec![other], ..txn_of(vec![range_op("a")]) },
+            LIMITS,
+        ));
     }
 }
 
@@ -224,7 +229,7 @@ fn a_transaction_with_any_other_operation_in_either_branch_is_a_write() {
 fn old_state_answers_a_transaction_only_of_serializable_ranges_without_comparisons() {
     let old = op(Request::RequestRange(RangeRequest { serializable: true, ..range_of("k") }));
     let compare = Compare { key: bytes("k"), ..Default::default() };
-    let level = |request| read_txn(kv::txn(request)).1;
+    let level = |request| read_txn(kv::txn(request, LIMITS)).1;
     assert_eq!(level(txn_of(vec![])), Consistency::EVENTUAL);
     assert_eq!(level(txn_of(vec![old.clone()])), Consistency::EVENTUAL);
     assert_eq!(level(txn_of(vec![old.clone(), range_op("k")])), Consistency::LINEARIZABLE);
@@ -237,7 +242,7 @@ fn old_state_answers_a_transaction_only_of_serializable_ranges_without_compariso
 #[test]
 fn a_negative_revision_inside_a_transaction_is_older_than_anything() {
     let asked = RangeRequest { revision: -1, ..range_of("k") };
-    let (txn, _) = read_txn(kv::txn(txn_of(vec![op(Request::RequestRange(asked))])));
+    let (txn, _) = read_txn(kv::txn(txn_of(vec![op(Request::RequestRange(asked))]), LIMITS));
     let query = RangeQuery { revision: Some(Revision::ZERO), ..query_of("k") };
     assert_eq!(txn.success, [TxnOp::Range(query)]);
 }
@@ -246,17 +251,17 @@ fn a_negative_revision_inside_a_transaction_is_older_than_anything() {
 fn each_list_of_a_transaction_is_bounded() {
     let compare = Compare { key: bytes("k"), ..Default::default() };
     let fits = TxnRequest {
-        compare: vec![compare.clone(); TXN_OPS_MAX],
-        success: vec![range_op("k"); TXN_OPS_MAX],
-        failure: vec![range_op("k"); TXN_OPS_MAX],
+        compare: vec![compare.clone(); TXN_OPS],
+        success: vec![range_op("k"); TXN_OPS],
+        failure: vec![range_op("k"); TXN_OPS],
     };
-    assert!(kv::txn(fits.clone()).is_ok());
+    assert!(kv::txn(fits.clone(), LIMITS).is_ok());
     let mut wrong = [fits.clone(), fits.clone(), fits];
     wrong[0].compare.push(compare);
     wrong[1].success.push(range_op("k"));
     wrong[2].failure.push(range_op("k"));
     for request in wrong {
-        assert_eq!(kv::txn(request), Err(Status::TOO_MANY_OPS));
+        assert_eq!(kv::txn(request, LIMITS), Err(Status::TOO_MANY_OPS));
     }
 }
 
@@ -265,17 +270,17 @@ fn a_transaction_inside_gets_the_operations_that_are_left() {
     let nested = |outer: usize, inner: usize| {
         let mut ops = vec![op(Request::RequestTxn(txn_of(vec![range_op("k"); inner])))];
         ops.resize(outer, range_op("k"));
-        kv::txn(txn_of(ops))
+        kv::txn(txn_of(ops), LIMITS)
     };
-    assert!(nested(28, TXN_OPS_MAX - 28).is_ok());
-    assert_eq!(nested(28, TXN_OPS_MAX - 27), Err(Status::TOO_MANY_OPS));
-    assert!(nested(TXN_OPS_MAX, 0).is_ok());
+    assert!(nested(28, TXN_OPS - 28).is_ok());
+    assert_eq!(nested(28, TXN_OPS - 27), Err(Status::TOO_MANY_OPS));
+    assert!(nested(TXN_OPS, 0).is_ok());
 }
 
 #[test]
 fn too_many_operations_are_said_before_what_is_wrong_with_one() {
-    let request = txn_of(vec![RequestOp::default(); TXN_OPS_MAX + 1]);
-    assert_eq!(kv::txn(request), Err(Status::TOO_MANY_OPS));
+    let request = txn_of(vec![RequestOp::default(); TXN_OPS + 1]);
+    assert_eq!(kv::txn(request, LIMITS), Err(Status::TOO_MANY_OPS));
 }
 
 #[test]
@@ -283,8 +288,8 @@ fn transactions_lie_inside_each_other_only_so_deep() {
     let deep = |depth: usize| {
         (1..depth).fold(txn_of(vec![]), |inner, _| txn_of(vec![op(Request::RequestTxn(inner))]))
     };
-    written(kv::txn(deep(TXN_DEPTH_MAX)));
-    assert_eq!(kv::txn(deep(TXN_DEPTH_MAX + 1)), Err(Status::TOO_MANY_OPS));
+    written(kv::txn(deep(TXN_DEPTH_MAX), LIMITS));
+    assert_eq!(kv::txn(deep(TXN_DEPTH_MAX + 1), LIMITS), Err(Status::TOO_MANY_OPS));
 }
 
 #[test]
@@ -297,17 +302,17 @@ fn an_operation_without_content_and_a_key_that_is_empty_are_refused_in_both_bran
         (op(Request::RequestTxn(txn_of(vec![put_op("")]))), Status::EMPTY_KEY),
     ];
     for (wrong, status) in table {
-        assert_eq!(kv::txn(txn_of(vec![wrong.clone()])), Err(status.clone()));
+        assert_eq!(kv::txn(txn_of(vec![wrong.clone()]), LIMITS), Err(status.clone()));
         let other = TxnRequest { failure: vec![wrong], ..Default::default() };
-        assert_eq!(kv::txn(other), Err(status));
+        assert_eq!(kv::txn(other, LIMITS), Err(status));
     }
     let nameless = TxnRequest { compare: vec![Compare::default()], ..Default::default() };
-    assert_eq!(kv::txn(nameless), Err(Status::EMPTY_KEY));
+    assert_eq!(kv::txn(nameless, LIMITS), Err(Status::EMPTY_KEY));
 }
 
 fn compared(compare: Compare) -> Result<::etcd::Compare, Status> {
     let compare = Compare { key: bytes("k"), ..compare };
-    match kv::txn(TxnRequest { compare: vec![compare], ..Default::default() })? {
+    match kv::txn(TxnRequest { compare: vec![compare], ..Default::default() }, LIMITS)? {
         KvRequest::Read { query: Query::Txn(mut txn), .. } => Ok(txn.compare.remove(0)),
         other => panic!("not a read: {other:?}"),
     }

@@ -29,9 +29,10 @@ const HEADER: Header =
 /// Every API that takes bytes, with the same bytes.
 fn knock(bytes: &[u8]) {
     let _ = RangeRequest::decode(bytes).map(kv::range);
-    let _ = PutRequest::decode(bytes).map(kv::put);
-    let _ = DeleteRangeRequest::decode(bytes).map(kv::delete_range);
-    let _ = TxnRequest::decode(bytes).map(kv::txn);
+    let _ = PutRequest::decode(bytes).map(|it| kv::put(it, kv::RequestLimits::DEFAULT));
+    let _ = DeleteRangeRequest::decode(bytes)
+        .map(|it| kv::delete_range(it, kv::RequestLimits::DEFAULT));
+    let _ = TxnRequest::decode(bytes).map(|it| kv::txn(it, kv::RequestLimits::DEFAULT));
     let _ = MemberListRequest::decode(bytes);
     let _ = StatusRequest::decode(bytes);
     knock_for_leases(bytes);
@@ -208,7 +209,7 @@ proptest! {
     fn what_is_encoded_is_decoded(request in txn()) {
         let bytes = request.encode_to_vec();
         prop_assert_eq!(TxnRequest::decode(&bytes[..]), Ok(request.clone()));
-        let _ = kv::txn(request);
+        let _ = kv::txn(request, kv::RequestLimits::DEFAULT);
     }
 
     /// Every creation is answered exactly once by the time the node has

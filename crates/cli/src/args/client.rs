@@ -34,6 +34,9 @@ pub(crate) struct ClientArgs {
     /// Print keys and values in hexadecimal
     #[arg(long, global = true)]
     pub(crate) hex: bool,
+    /// Accepted for etcdctl's scripts; the client chooses its own pings.
+    #[arg(long, global = true, hide = true, alias = "keepalive-timeout")]
+    pub(crate) keepalive_time: Option<String>,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
 }

@@ -11,26 +11,29 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         return Err(bad());
     }
     while !rest.is_empty() {
-        let digits = rest.find(|sign: char| !sign.is_ascii_digit()).ok_or_else(bad)?;
-        let (number, tail) = rest.split_at(digits);
-        let number: u64 = number.parse().map_err(|_| bad())?;
-        let unit_len = tail.find(|sign: char| sign.is_ascii_digit()).unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(unit_len);
-        let milliseconds = number.checked_mul(unit_ms(unit).ok_or_else(bad)?).ok_or_else(bad)?;
-        sum = sum.checked_add(Duration::from_millis(milliseconds)).ok_or_else(bad)?;
+        let is_number = |sign: char| sign.is_ascii_digit() || sign == '.';
+        let (number, tail) = rest.split_at(rest.find(|sign| !is_number(sign)).ok_or_else(bad)?);
+        let (unit, tail) = tail.split_at(tail.find(is_number).unwrap_or(tail.len()));
+        sum = part(number, unit).and_then(|part| sum.checked_add(part)).ok_or_else(bad)?;
         rest = tail;
     }
     Ok(sum)
 }
 
-fn unit_ms(unit: &str) -> Option<u64> {
-    match unit {
-        "ms" => Some(1),
-        "s" => Some(1000),
-        "m" => Some(60_000),
-        "h" => Some(3_600_000),
-        _ => None,
-    }
+fn part(number: &str, unit: &str) -> Option<Duration> {
+    let nanoseconds: u64 = match unit {
+        "ns" => 1,
+        "us" | "µs" => 1_000,
+        "ms" => 1_000_000,
+        "s" => 1_000_000_000,
+        "m" => 60_000_000_000,
+        "h" => 3_600_000_000_000,
+        _ => return None,
+    };
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    Some(Duration::from_nanos((digits.checked_mul(nanoseconds.into())? / scale).try_into().ok()?))
 }
 
 #[cfg(test)]
@@ -43,11 +46,12 @@ mod tests {
         assert_eq!(parse("500ms"), Ok(Duration::from_millis(500)));
         assert_eq!(parse("5s"), Ok(Duration::from_secs(5)));
         assert_eq!(parse("1m30s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse("1.5s250000us1ns"), Ok(Duration::new(1, 750_000_001)));
     }
 
     #[test]
     fn a_number_without_a_unit_is_refused() {
-        for text in ["", "5", "s", "5 s", "-5s", "5s3", "99999999999999999999s"] {
+        for text in ["", "5", "s", "5 s", "-5s", "5s3", "1.2.3s", ".s", "99999999999999999999s"] {
             assert!(parse(text).is_err(), "{text:?}");
         }
     }

@@ -120,6 +120,11 @@ pub(crate) enum RootCommand {
     /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    /// Create a member's data directory from etcd's snapshot file or stopped data directory
+    ///
+    /// History, revisions, leases, users and roles are kept, and the result is read back. FILE is not changed. Import each
+    /// member from the same source, then start it with the same flags.
+    Import(Box<RestoreArgs>),
     /// Check the performance of the cluster
     #[command(subcommand)]
     Check(CheckCommand),

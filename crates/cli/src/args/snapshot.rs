@@ -1,30 +1,70 @@
 //! Defines the arguments of `snapshot`, as in etcdctl and etcdutl.
 
-use clap::{Args, Subcommand};
+use super::duration;
+use clap::{Args, Subcommand, ValueEnum, value_parser};
 use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// `snapshot`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
     /// Save a backup of all keyspaces, or of the one given by --keyspace
-    Save(FileArgs),
-    /// Verify a backup and show its contents
+    Save(SaveArgs),
+    /// Save backups to a directory at intervals, verify each, and delete the oldest
+    ///
+    /// A backup is deleted only after a newer one has been verified. A failed one is reported and retried.
+    Schedule(ScheduleArgs),
+    /// Verify a backup, ours or etcd's, and show its contents
     Status(FileArgs),
-    /// Create the data directory of a new cluster's member from a backup
+    /// Create the data directory of a new cluster's member from a backup, ours or etcd's
     ///
     /// Restore each member from the same file, with its own --name, --initial-advertise-peer-urls and --data-dir. Then
     /// start it with the same flags.
     Restore(Box<RestoreArgs>),
 }
 
-/// `snapshot save` and `snapshot status`.
+/// The format of a backup.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FileFormat {
+    Trimaran,
+    Etcd,
+}
+
+/// `snapshot save`.
+#[derive(Args, Debug)]
+pub(crate) struct SaveArgs {
+    #[arg(hide = true, value_name = "FILE")]
+    pub(crate) words: Vec<OsString>,
+    /// File format; etcd's holds only `default` and the users [default: trimaran; as `etcdctl`, etcd]
+    #[arg(long)]
+    pub(crate) format: Option<FileFormat>,
+}
+
+/// `snapshot schedule`.
+#[derive(Args, Debug)]
+pub(crate) struct ScheduleArgs {
+    /// Directory for the backups; created if missing
+    pub(crate) directory: PathBuf,
+    /// Time between backups; without it, one is saved, as for cron or a systemd timer
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pub(crate) every: Option<Duration>,
+    /// Number of backups to keep
+    #[arg(long, value_name = "COUNT", default_value = "24", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) keep: u16,
+    /// File format; etcd's holds only `default` and the users
+    #[arg(long, default_value = "trimaran")]
+    pub(crate) format: FileFormat,
+}
+
+/// `snapshot status`.
 #[derive(Args, Debug)]
 pub(crate) struct FileArgs {
     #[arg(hide = true, value_name = "FILE")]
     pub(crate) words: Vec<OsString>,
 }
 
-/// `snapshot restore`.
+/// `snapshot restore` and `import`.
 #[derive(Args, Debug)]
 pub(crate) struct RestoreArgs {
     #[arg(hide = true, value_name = "FILE")]
@@ -38,7 +78,7 @@ pub(crate) struct RestoreArgs {
     /// Members of the new cluster [default: only this member]
     #[arg(long, value_name = "NAME=URL,…")]
     pub(crate) initial_cluster: Option<String>,
-    /// Token that distinguishes the new cluster from the old one [default: etcd-cluster]
+    /// Token that distinguishes clusters restored from the same file [default: etcd-cluster]
     #[arg(long, value_name = "TEXT")]
     pub(crate) initial_cluster_token: Option<String>,
     /// Peer URLs of this member [default: http://localhost:2380]
@@ -59,16 +99,16 @@ pub(crate) struct RestoreArgs {
     /// Restore an incomplete backup; the missing shards start empty
     #[arg(long)]
     pub(crate) allow_missing_shards: bool,
-    /// Refused: the file is always verified.
-    #[arg(long, hide = true)]
-    pub(crate) skip_hash_check: bool,
+    /// Add this much to the revision, so that it exceeds every one that clients have seen; needs --mark-compacted
+    #[arg(long, value_name = "REVISIONS", default_value = "0", hide_default_value = true, value_parser = value_parser!(u64).range(..1 << 62))]
+    pub(crate) bump_revision: u64,
+    /// Discard the history, so that watchers learn that they must read again; needs --bump-revision
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) mark_compacted: Option<bool>,
+    /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) skip_hash_check: Option<bool>,
     /// Refused: the log is always in the data directory.
     #[arg(long, hide = true)]
     pub(crate) wal_dir: Option<String>,
-    /// Refused: not implemented.
-    #[arg(long, hide = true)]
-    pub(crate) bump_revision: Option<String>,
-    /// Refused: not implemented.
-    #[arg(long, hide = true)]
-    pub(crate) mark_compacted: bool,
 }

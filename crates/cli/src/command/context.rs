@@ -18,6 +18,7 @@ use tls::Security;
 const NOT_YET: &[&str] = &["discovery-srv", "discovery-srv-name"];
 
 /// A client and its output settings.
+#[derive(Clone)]
 pub(crate) struct ClientContext {
     pub(crate) client: Client,
     pub(crate) endpoints: Vec<String>,
@@ -93,6 +94,11 @@ impl ClientContext {
     pub(crate) fn balanced(&self, policy: Policy) -> Result<Client, Failure> {
         let builder = builder(&self.endpoints, self.timeouts, &self.transport, self.user.as_ref());
         Ok(self.keyspace.iter().fold(builder, Builder::keyspace).policy(policy).build()?)
+    }
+
+    /// The same settings for this endpoint only.
+    pub(crate) fn at(&self, endpoint: &str) -> Result<Self, Failure> {
+        Ok(Self { client: self.of(endpoint)?, endpoints: vec![endpoint.into()], ..self.clone() })
     }
 
     /// A client that connects to this endpoint only.

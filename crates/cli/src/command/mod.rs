@@ -16,11 +16,8 @@ mod users;
 use crate::args::RootCommand;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
+use crate::os::program::Program;
 use crate::output::{Out, write};
-
-/// The program version and the etcd API version.
-const VERSION: &str =
-    concat!("trimaran version: ", env!("CARGO_PKG_VERSION"), "\nAPI version: 3.5\n");
 
 /// Whether a command may read stdin.
 #[derive(Clone, Copy, Debug)]
@@ -81,9 +78,10 @@ async fn dispatch(
         RootCommand::Node(command) => keyspace::node(command, context, out).await,
         RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
         RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
+        RootCommand::Import(args) => snapshot::restore::run(args, context, out),
         RootCommand::Check(command) => load::check::run(command, context, out).await,
         RootCommand::Bench(command) => load::bench::run(command, context, out).await,
-        RootCommand::Version(_) => write(out, VERSION),
+        RootCommand::Version(_) => write(out, Program::current().version()),
         RootCommand::Server(_)
         | RootCommand::Proxy(_)
         | RootCommand::Dev(_)

@@ -23,7 +23,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Keys", &["put", "get", "del", "watch", "txn", "lease", "lock", "elect"]),
     ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
     ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),
-    ("Maintenance", &["snapshot", "compaction", "defrag", "unsafe-recover"]),
+    ("Maintenance", &["snapshot", "import", "compaction", "defrag", "unsafe-recover"]),
     ("Security", &["auth", "user", "role", "certs"]),
     ("Tools", &["bench", "check", "sim", "ring", "version"]),
 ];

@@ -3,6 +3,7 @@
 pub(crate) mod key_file;
 pub(crate) mod password;
 pub(crate) mod process;
+pub(crate) mod program;
 pub(crate) mod signals;
 
 use crate::failure::Failure;

@@ -23,7 +23,7 @@ pub(crate) use etcdctl::cluster::{
 };
 pub(crate) use etcdctl::fields::quoted;
 pub(crate) use etcdctl::member::{MemberChange, added, changed};
-pub(crate) use etcdctl::snapshot::{SnapshotStatus, restored, status as snapshot_status};
+pub(crate) use etcdctl::snapshot::{restored, status as snapshot_status};
 use etcdctl::{cluster, fields, json, lease, simple, txn};
 pub(crate) use events::{MemberEvent, events};
 pub(crate) use format::{Format, Lines};

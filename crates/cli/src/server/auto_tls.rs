@@ -1,26 +1,40 @@
-//! `--auto-tls`: creates a certificate for the client port at startup, or renews one that expires soon.
+//! `--auto-tls` and `--peer-auto-tls`: creates certificates at startup, or renews those that expire soon.
 
+use super::config::security::AUTO_DIR;
 use crate::failure::Failure;
 use crate::os::key_file;
-use diagnosis::address::address_of;
-use server::config::ServerConfig;
+use server::config::{Listen, ServerConfig};
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use tls::issue::{self, Days};
-use tls::{Certificate, KeyPair};
+use tls::{Certificate, KeyPair, Target};
 
 /// A certificate that expires sooner is replaced.
 const DAYS_LEFT_MIN: i64 = 30;
 
-/// Creates the certificate, unless one exists that covers the hosts and does not expire soon.
+/// Creates the certificates that the configuration expects in the data directory.
 pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> {
-    let Some(own) = config.client_tls.as_ref().and_then(|tls| tls.files.own.as_ref()) else {
-        return Ok(());
-    };
-    let hosts = hosts(config);
-    if lasts(own, &hosts) {
-        return Ok(());
+    let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
+    let clients =
+        hosts(config.advertise_client_urls.iter().chain(of_keyspaces), &config.listen_client);
+    let peers = hosts(config.initial_advertise_peer_urls.iter(), &config.listen_peer);
+    for (tls, hosts) in [(&config.client_tls, clients), (&config.peer_tls, peers)] {
+        let own = tls.as_ref().and_then(|tls| tls.files.own.as_ref());
+        let generated =
+            own.filter(|own| own.certificate.starts_with(config.data_dir.join(AUTO_DIR)));
+        if let Some(own) = generated.filter(|own| !lasts(own, &hosts)) {
+            create(config, own, &hosts, years)?;
+        }
     }
+    Ok(())
+}
+
+fn create(
+    config: &ServerConfig,
+    own: &KeyPair,
+    hosts: &[String],
+    years: i64,
+) -> Result<(), Failure> {
     let dir = own.certificate.parent().unwrap_or(&config.data_dir);
     DirBuilder::new()
         .recursive(true)
@@ -28,11 +42,12 @@ pub(super) fn prepare(config: &ServerConfig, years: i64) -> Result<(), Failure> 
         .create(dir)
         .map_err(|why| Failure::io(&format!("create {}", dir.display()), &why))?;
     let days = Days { from: 0, until: years * 365 };
-    let issued = issue::for_hosts(&config.name, &hosts, days).map_err(Failure::error)?;
+    let issued = issue::for_hosts(&config.name, hosts, days).map_err(Failure::error)?;
     key_file::replace(&own.key, &issued.key)?;
     key_file::replace(&own.certificate, &issued.certificate)
 }
 
+/// Whether a certificate exists that covers the hosts and does not expire soon.
 fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
     let text = fs::read(&own.certificate).unwrap_or_default();
     let known = Certificate::read_pem(&text).into_iter().next();
@@ -43,15 +58,11 @@ fn lasts(own: &KeyPair, hosts: &[String]) -> bool {
         })
 }
 
-/// The hosts of all advertised and listening client URLs.
-fn hosts(config: &ServerConfig) -> Vec<String> {
-    let of_keyspaces = config.advertise_keyspace_urls.iter().map(|(_, url)| url);
-    let advertised = config.advertise_client_urls.iter().chain(of_keyspaces).map(|url| {
-        let address = address_of(url);
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        host.trim_matches(['[', ']']).to_owned()
-    });
-    let listened = config.listen_client.iter().map(|listen| listen.address.ip().to_string());
+/// The hosts of advertised URLs and of listeners.
+fn hosts<'a>(advertised: impl Iterator<Item = &'a String>, listeners: &[Listen]) -> Vec<String> {
+    let advertised =
+        advertised.map(|url| Target::new(url).host().trim_matches(['[', ']']).to_owned());
+    let listened = listeners.iter().filter_map(|it| it.address.tcp()).map(|it| it.ip().to_string());
     let mut hosts: Vec<String> = advertised.chain(listened).collect();
     hosts.sort();
     hosts.dedup();

@@ -13,15 +13,18 @@ use tls::Files;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Adds this node to the cluster, and records the membership in `config`.
+/// Records the membership in `config`. With the client addresses `join` the node adds itself; without them, it must
+/// have been added.
 pub(super) fn prepare(join: Option<&str>, config: &mut ServerConfig) -> Result<(), Failure> {
-    let Some(endpoints) = join else {
-        return Err(Failure::arguments(
-            "--initial-cluster-state is existing, but this node has no data\n  \
-             try: --join HOST:PORT, with the client address of a member",
-        ));
-    };
-    config.joining = Some(crate::os::block_on(request_join(endpoints, config))?);
+    let joining = crate::os::block_on(async {
+        match join {
+            Some(endpoints) => request_join(endpoints, config).await,
+            None => server::join_by_peer_urls(config)
+                .await
+                .map_err(|why| Failure::error(why.to_string())),
+        }
+    });
+    config.joining = Some(joining?);
     Ok(())
 }
 
@@ -56,7 +59,8 @@ fn refused(why: &client::Error) -> Failure {
     ))
 }
 
-/// The transport to a member, with this node's own certificates.
+/// The transport to a member, with this node's own certificates. An address without a scheme is taken to be served like
+/// this node's client port.
 fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     let all = [&config.client_tls, &config.peer_tls].into_iter().flatten();
     let files: Vec<&Files> = all.map(|options| &options.files).collect();
@@ -67,7 +71,8 @@ fn transport(config: &ServerConfig) -> Result<Transport, Failure> {
     if own.is_none() {
         return Ok(Transport::default());
     }
-    transport::from_files(Files { own, authorities, revoked }, true)
+    let secure = config.listen_client.iter().any(|listen| listen.secure);
+    Ok(Transport { secure, ..transport::from_files(Files { own, authorities, revoked }, true)? })
 }
 
 /// One attempt. The inner error is permanent; the outer one may be retried.

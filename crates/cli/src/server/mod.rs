@@ -13,9 +13,11 @@ mod serve;
 use crate::args::env;
 use crate::failure::Failure;
 use crate::help;
+use crate::os::program::Program;
 pub(crate) use config::restored;
+use config::settings::{Settings, Unused};
 use diagnosis::address::is_loopback;
-use flags::{ServerArgs, unsupported};
+use flags::ServerArgs;
 use server::config::ServerConfig;
 use std::ffi::OsString;
 use std::io::Write;
@@ -26,14 +28,18 @@ pub(crate) fn run<R>(
     words: &[OsString],
     start_relay: impl FnOnce(&Path, &str) -> Result<R, Failure>,
 ) -> Result<(), Failure> {
-    let words = unsupported::with_two_dashes(words);
-    unsupported::refuse_flags(&words)?;
+    let words = flags::etcd::with_two_dashes(words);
     let args = help::parse::<ServerArgs>(&words)?;
-    unsupported::refuse_variables(&env::ProcessEnv)?;
-    let resolved = config::resolve(&args, &env::ProcessEnv)?;
+    let settings = Settings::new(&args, &env::ProcessEnv).map_err(Failure::arguments)?;
+    let Unused { mut refusals, ignored, suspect } = settings.unused();
+    let resolved = config::resolve(&args, &settings);
+    if !refusals.is_empty() {
+        refusals.extend(resolved.err());
+        return Err(Failure::feature(refusals.join("\n")));
+    }
+    let resolved = resolved.map_err(Failure::arguments)?;
     // Before certificates are written there, and before a cluster is asked to add this node.
-    server::config::check_data_dir(&resolved.config.data_dir)
-        .map_err(|why| Failure::error(why.to_string()))?;
+    check_data_dir(&resolved.config.data_dir, settings.of(&args.data_dir, "data-dir").is_none())?;
     if args.own_session {
         // It fails only if the process already leads a session, which is fine.
         let _ = rustix::process::setsid();
@@ -43,22 +49,60 @@ pub(crate) fn run<R>(
     }
     let relay = args.dev_relay.as_ref().map(|dir| start_relay(dir, &resolved.config.name));
     let _relay = relay.transpose()?;
-    let _flush = log::start(&resolved.log_level)?;
-    for name in unsupported::unknown_variables(&env::ProcessEnv) {
-        tracing::warn!(name, "ignored an environment variable that matches no flag");
+    let (outputs, format) = (
+        settings.list(&args.log_outputs, "log-outputs"),
+        settings.of(&args.log_format, "log-format"),
+    );
+    let log = log::start(
+        &settings.text(&args.log_level, "log-level", "info"),
+        &outputs,
+        format.as_deref(),
+    )?;
+    for (setting, why) in ignored {
+        tracing::info!(setting, why, "ignored a setting of etcd");
     }
-    // A closed stdout must not stop the node.
-    let _ = std::io::stdout().write_all(banner::of(&resolved.config, resolved.joins).as_bytes());
+    for (setting, why) in suspect {
+        tracing::warn!(setting, why, "ignored a setting");
+    }
+    // Those who run etcd parse every line of its output.
+    if settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout") {
+        // A closed stdout must not stop the node.
+        let _ =
+            std::io::stdout().write_all(banner::of(&resolved.config, resolved.joins).as_bytes());
+    }
     let mut config = resolved.config;
     warn_of_loopback(&config);
     warn_of_unused(&config);
-    if let Some(years) = resolved.auto_tls {
-        auto_tls::prepare(&config, years)?;
-    }
+    auto_tls::prepare(&config, resolved.validity)?;
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
     }
-    serve::serve(config)
+    serve::serve(config, || reload(&args, &log))
+}
+
+fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {
+    let check = |dir: &Path| {
+        server::config::check_data_dir(dir).map_err(|why| Failure::error(why.to_string()))
+    };
+    // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
+    if is_default && !server::config::has_node(data_dir) {
+        check(&data_dir.with_extension("etcd"))?;
+    }
+    check(data_dir)
+}
+
+/// Handles SIGHUP. Certificates and the audit log need none: they follow their files.
+fn reload(args: &ServerArgs, log: &log::Log) {
+    log.reopen();
+    let level = Settings::new(args, &env::ProcessEnv)
+        .map(|it| it.text(&args.log_level, "log-level", "info"));
+    match level.and_then(|level| log.set_level(&level).map(|()| level)) {
+        Ok(log_level) => tracing::info!(
+            log_level,
+            "reopened the log and read its level; other settings need a restart"
+        ),
+        Err(why) => tracing::warn!(why, "reopened the log, but kept its level"),
+    }
 }
 
 /// Warns if certificates are configured but a listener does not use TLS.
@@ -79,7 +123,7 @@ fn warn_of_unused(config: &ServerConfig) {
 /// Warns if a member of a multi-machine cluster advertises only loopback client URLs.
 fn warn_of_loopback(config: &ServerConfig) {
     let ServerConfig { listen_peer, advertise_client_urls: advertised, .. } = config;
-    let alone = listen_peer.iter().all(|listen| listen.address.ip().is_loopback());
+    let alone = listen_peer.iter().all(|listen| listen.address.is_local());
     if !alone && advertised.iter().all(|url| is_loopback(url)) {
         tracing::warn!(
             url = advertised.join(","),

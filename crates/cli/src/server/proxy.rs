@@ -87,7 +87,7 @@ pub(crate) struct ProxyArgs {
 
 pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let args = help::parse::<ProxyArgs>(words)?;
-    let _flush = log::start(&args.log_level)?;
+    let _log = log::start(&args.log_level, &[], None)?;
     let config = args.config().map_err(Failure::arguments)?;
     os::block_on(async {
         let mut stop = Stop::listen()?;

@@ -1,20 +1,30 @@
-//! Runs the server until a termination signal arrives.
+//! Runs the server until a termination signal arrives, and reports its state to systemd (`sd_notify(3)`).
 
 use crate::failure::Failure;
 use crate::os::signals::Stop;
-use server::config::ServerConfig;
+use sd_notify::NotifyState;
+use server::Server;
+use server::config::{Address, ServerConfig};
 use server::error::ServerError;
+use std::convert::Infallible;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Runs the node; SIGTERM and SIGINT stop it cleanly.
-pub(super) fn serve(config: ServerConfig) -> Result<(), Failure> {
+/// Runs the node. SIGTERM and SIGINT stop it cleanly, and SIGHUP calls `reload`.
+pub(super) fn serve(config: ServerConfig, reload: impl Fn()) -> Result<(), Failure> {
     crate::os::block_on(async {
         // Before anything runs, so that no signal is missed.
         let mut stop = Stop::listen()?;
-        let asked = async move {
-            stop.asked().await;
-            tracing::info!("stopping");
+        let hangups = signal(SignalKind::hangup())
+            .map_err(|why| Failure::io("install signal handlers", &why))?;
+        let supervise = async |server: &Server| {
+            notify(&[NotifyState::Status("waiting for a quorum")]);
+            tokio::select! {
+                () = stop.asked() => tracing::info!("stopping"),
+                (never, _) = async { tokio::join!(report(server, hangups, reload), feed_watchdog(server)) } => match never {},
+            }
+            notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
         };
-        match server::run(config, asked).await {
+        match server::run(config, supervise).await {
             // Exit successfully, so that a service manager does not restart a removed member.
             Err(error @ ServerError::Removed) => {
                 tracing::warn!("{error}");
@@ -25,9 +35,44 @@ pub(super) fn serve(config: ServerConfig) -> Result<(), Failure> {
     })
 }
 
+/// Says that the node is ready once it is, and again after each reload.
+async fn report(server: &Server, mut hangups: Signal, reload: impl Fn()) -> Infallible {
+    let mut is_ready = false;
+    loop {
+        tokio::select! {
+            true = server.ready(), if !is_ready => is_ready = true,
+            _ = hangups.recv() => {
+                if let (true, Ok(now)) = (is_ready, NotifyState::monotonic_usec_now()) {
+                    notify(&[NotifyState::Reloading, now]);
+                }
+                reload();
+            }
+        }
+        if is_ready {
+            notify(&[NotifyState::Ready, NotifyState::Status("serving")]);
+        }
+    }
+}
+
+/// The watchdog restarts a node whose event loop hangs. A restart cannot bring back a quorum, so none is needed.
+async fn feed_watchdog(server: &Server) {
+    let Some(limit) = sd_notify::watchdog_enabled() else { return };
+    while server.responds().await {
+        notify(&[NotifyState::Watchdog]);
+        tokio::time::sleep(limit / 4).await;
+    }
+}
+
+/// Does nothing unless systemd has asked for notifications.
+fn notify(states: &[NotifyState<'_>]) {
+    if let Err(why) = sd_notify::notify(states) {
+        tracing::warn!(%why, "cannot notify systemd");
+    }
+}
+
 fn failure(error: ServerError) -> Failure {
     let help = match &error {
-        ServerError::Listen { address, .. } => format!(
+        ServerError::Listen { address: Address::Tcp(address), .. } => format!(
             "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{}'`), or choose other \
              --listen-client-urls and --listen-peer-urls",
             address.port()

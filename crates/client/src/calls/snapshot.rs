@@ -3,12 +3,13 @@
 use crate::client::Client;
 use crate::error::Error;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
+use proto::client::backups_client::BackupsClient;
 use proto::client::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use proto::metadata::{GROUP, PARTIAL};
+use proto::trimaranpb::SaveRequest;
 use tokio::time::timeout;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Streaming};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status, Streaming};
 
 /// The length before the checksum is a multiple of this.
 const ALIGN_BYTES: u64 = 512;
@@ -31,8 +32,24 @@ pub struct SnapshotPart {
 
 impl Client {
     /// Starts a backup of a group from the preferred member: 0 is the metadata group, 1 the keyspace `default`. With
-    /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header.
+    /// `partial`, a member that cannot reach a quorum sends its local state and records that in the file header. An etcd
+    /// server sends its own snapshot instead.
     pub async fn snapshot(&self, group: u64, partial: bool) -> Result<Snapshot, Error> {
+        let channel = self.context.metadata.on(self.preferred_channel().await?);
+        match BackupsClient::new(channel).save(SaveRequest { group, partial }).await {
+            Err(why) if why.code() == Code::Unimplemented => self.etcd_snapshot().await,
+            response => Snapshot::of(response),
+        }
+    }
+
+    /// Starts a snapshot in etcd's format from the preferred member. It has the keyspace `default` and the users.
+    pub async fn etcd_snapshot(&self) -> Result<Snapshot, Error> {
+        let channel = self.context.metadata.on(self.preferred_channel().await?);
+        Snapshot::of(MaintenanceClient::new(channel).snapshot(SnapshotRequest {}).await)
+    }
+
+    /// Connects and logs in.
+    async fn preferred_channel(&self) -> Result<Channel, Error> {
         let number = self.endpoints.preferred();
         let unreachable = |tried: String| Error::Unreachable { tried };
         let Some(slot) = self.endpoints.slot(number) else {
@@ -45,21 +62,17 @@ impl Client {
                 return Err(unreachable(format!("{}: no connection in time", slot.name)));
             }
         };
-        let mut request = Request::new(SnapshotRequest {});
-        request.metadata_mut().insert(GROUP, MetadataValue::from(group));
-        if partial {
-            request.metadata_mut().insert(PARTIAL, MetadataValue::from_static("yes"));
-        }
         self.context.metadata.log_in(&channel).await.map_err(Error::of)?;
-        let responses = MaintenanceClient::new(self.context.metadata.on(channel))
-            .snapshot(request)
-            .await
-            .map_err(Error::of)?;
-        Ok(Snapshot { responses: responses.into_inner(), verifier: ChecksumVerifier::default() })
+        Ok(channel)
     }
 }
 
 impl Snapshot {
+    fn of(response: Result<Response<Streaming<SnapshotResponse>>, Status>) -> Result<Self, Error> {
+        let responses = response.map_err(Error::of)?.into_inner();
+        Ok(Self { responses, verifier: ChecksumVerifier::default() })
+    }
+
     /// Returns the next part; `None` once the file is complete and verified.
     pub async fn next(&mut self) -> Result<Option<SnapshotPart>, Error> {
         match self.responses.message().await.map_err(Error::of)? {

@@ -71,7 +71,9 @@ impl Service<Uri> for Connector {
                 .with_time(probes.after)
                 .with_interval(probes.pause)
                 .with_retries(probes.count);
-            SockRef::from(stream.socket()).set_tcp_keepalive(&keepalive)?;
+            if tls::unix::is_tcp(stream.socket()) {
+                SockRef::from(stream.socket()).set_tcp_keepalive(&keepalive)?;
+            }
             Ok(TokioIo::new(MonitoredStream { stream, rejection: Some(rejection) }))
         })
     }

@@ -42,7 +42,7 @@ pub(crate) fn address_of(url: &str) -> &str {
     url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/')
 }
 
-/// Reads `host:port`, `http://host:port` or `https://host:port`.
+/// Reads `host:port`, `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`.
 pub(crate) fn parse(
     text: &str,
     timeouts: &Timeouts,
@@ -54,7 +54,10 @@ pub(crate) fn parse(
         None if transport.secure => ("https", text),
         None => ("http", text),
         Some((scheme @ ("http" | "https"), address)) => (scheme, address),
-        Some(_) => return Err(bad("unknown scheme; use http:// or https://")),
+        // The connector dials the socket. The library needs some authority for its requests.
+        Some(("unix", _)) => ("http", "localhost:0"),
+        Some(("unixs", _)) => ("https", "localhost:0"),
+        Some(_) => return Err(bad("unknown scheme; use http://, https:// or unix://")),
     };
     let address = address.trim_end_matches('/');
     if !address.contains(':') {
@@ -74,7 +77,11 @@ pub(crate) fn parse(
         given => given.clone(),
     };
     let probes = Probes { after: PING_INTERVAL, pause: PING_TIMEOUT, count: PROBES };
-    let target = Arc::new(Target::new(&url));
+    let target = Arc::new(Target::new(if text.starts_with("unix") && text.contains("://") {
+        text
+    } else {
+        &url
+    }));
     let connector = Connector { target, security, probes, rejection: RejectionReason::default() };
     Ok(Dialer { endpoint, connector, lookup_timeout: timeouts.dial })
 }
@@ -93,7 +100,7 @@ mod tests {
     #[test]
     fn what_cannot_be_reached_is_refused_with_the_reason() {
         for (text, part) in
-            [("unix://a", "use http://"), ("localhost", "no port"), ("a b:1", "use host:port")]
+            [("ftp://a:1", "use http://"), ("localhost", "no port"), ("a b:1", "use host:port")]
         {
             let error = parse(text, &Timeouts::default(), &Transport::default()).err();
             let error = error.map(|error| error.to_string());

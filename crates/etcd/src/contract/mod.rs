@@ -10,7 +10,7 @@ use crate::error::KvError;
 use crate::read::watch::{self, Events, WatchFilter};
 use crate::read::{range, scan};
 use crate::request::check::{check, check_range, check_txn};
-use crate::request::{Command, DeleteRange, LeaseQuery, LeaseStatus, Put, Query, RangeQuery};
+use crate::request::{Command, LeaseQuery, LeaseStatus, Query, RangeQuery};
 use crate::response::{OpResult, Response};
 use crate::store::Change;
 use base::Revision;
@@ -19,9 +19,6 @@ use model::contract::{DataModel, Executed, NotRetained, Page};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
 use model::{KeyRange, Summary};
-
-/// A key that [`DataModel::raise`] writes and deletes.
-const RAISED: &[u8] = b"trimaran/raised";
 
 impl DataModel for Data {
     const SERVICE: u8 = 1;
@@ -115,17 +112,13 @@ impl DataModel for Data {
     }
 
     fn raise(&mut self, by: u64) {
-        self.forget_history();
-        self.store.jump_to(Revision(self.revision().0.saturating_add(by)));
-        // Every revision needs a change, so write a key and delete it again.
-        let key = Bytes::from_static(RAISED);
-        let (value, lease) = (Some(Bytes::new()), Some(0));
-        let put = Put { key: key.clone(), value, lease, want_previous: false };
-        let delete = DeleteRange { range: KeyRange::One(key), want_previous: false };
-        for command in [Command::Put(put), Command::DeleteRange(delete)] {
-            self.apply(&command, 0, &|| false);
+        let revision = Revision(self.revision().0.saturating_add(by));
+        if by > 0 {
+            self.store.jump_to(revision);
+        } else if self.store.compacted() < Some(revision) {
+            self.store.compact(revision);
         }
-        self.forget_history();
+        while self.store.sweep(usize::MAX) {}
     }
 
     fn validate(&self) {
@@ -175,14 +168,6 @@ impl Data {
     fn range(&self, query: &RangeQuery) -> Result<OpResult, KvError> {
         check_range(&query.range).and_then(|()| range::check_window(&self.store, query))?;
         Ok(scan::answer_or_scan(&self.store, query).map_or_else(OpResult::Scan, OpResult::Range))
-    }
-
-    fn forget_history(&mut self) {
-        let newest = self.revision();
-        if self.store.compacted() < Some(newest) {
-            self.store.compact(newest);
-        }
-        while self.store.sweep(usize::MAX) {}
     }
 
     const fn respond(&self, result: Result<OpResult, KvError>) -> Response {

@@ -7,7 +7,7 @@ use crate::response::{OpResult, Response};
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 use base::Revision;
-use base::limits::{ENTRY_BYTES_MAX, TXN_COPY_BYTES_MAX};
+use base::limits::{REQUEST_BYTES, TXN_COPY_BYTES_MAX};
 use base::prng::Prng;
 use core::ops::ControlFlow;
 use core::time::Duration;
@@ -73,11 +73,12 @@ impl contract::Command for Command {
         cost(self) == 0
     }
 
-    /// A put that keeps a value stores that value again, and the value may grow before the command is applied.
+    /// A put that keeps a value stores that value again, and the value may grow before the command is applied. Each
+    /// counts as the largest value that the default configuration allows.
     fn copied_bytes(&self) -> usize {
         let mut kept = 0usize;
         self.each_put(&mut |put| kept += usize::from(put.value.is_none()));
-        kept.saturating_mul(ENTRY_BYTES_MAX).min(TXN_COPY_BYTES_MAX as usize)
+        kept.saturating_mul(REQUEST_BYTES).min(TXN_COPY_BYTES_MAX as usize)
     }
 
     fn complete(&mut self, prng: &mut Prng, session_ttl_min: Duration) {

@@ -1,4 +1,5 @@
 //! The auto-compaction policy: a keyspace retains history for a fixed period, or less if it takes too much space.
+//! It may retain a number of revisions instead.
 //!
 //! When history exceeds half of the quota that live data leaves free, its older half is compacted. At any write rate,
 //! a quarter of that free space is thus written between two such compactions, and half of it remains as headroom
@@ -15,31 +16,45 @@ const SAMPLES: u32 = 10;
 /// preferable to discarding nearly all history every few writes.
 const HISTORY_MIN: u64 = 128;
 
+/// The time between compactions by the number of revisions, as in etcd.
+const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
+
 /// Samples the current revision over time to find the history that has expired.
 #[derive(Debug)]
 pub(crate) struct Compactor {
     /// The retention period; `None` disables auto-compaction.
     period: Option<Duration>,
+    revisions: Option<u64>,
     samples: VecDeque<(Time, Revision)>,
     next: Time,
 }
 
 impl Compactor {
     pub(crate) const fn new(period: Option<Duration>) -> Self {
-        Self { period, samples: VecDeque::new(), next: Time::ZERO }
+        Self { period, revisions: None, samples: VecDeque::new(), next: Time::ZERO }
+    }
+
+    /// Retains this many revisions if there is no period.
+    pub(crate) fn or_revisions(self, revisions: Option<u64>) -> Self {
+        Self { revisions, ..self }
     }
 
     /// The longest allowed time between ticks.
     pub(crate) fn tick_interval(&self) -> Duration {
-        self.period.map_or(Duration::MAX, |period| period / SAMPLES)
+        let by_revisions = self.revisions.map_or(Duration::MAX, |_| REVISIONS_INTERVAL);
+        self.period.map_or(by_revisions, |period| period / SAMPLES)
     }
 
     /// Takes a sample if one is due. Returns the revision up to which history has expired, if any.
     pub(crate) fn tick(&mut self, now: Time, newest: Revision) -> Option<Revision> {
-        let period = self.period?;
         if now < self.next {
             return None;
         }
+        let Some(period) = self.period else {
+            let kept = self.revisions?;
+            self.next = now + REVISIONS_INTERVAL;
+            return newest.0.checked_sub(kept).map(Revision);
+        };
         self.next = now + period / SAMPLES;
         let mut revision = None;
         let old = |at: Time| at + period <= now;
@@ -72,6 +87,17 @@ mod tests {
             compactor.tick(now, Revision(100 + at)).map(|it| it.0)
         };
         (0..timers).map(tick).collect()
+    }
+
+    #[test]
+    fn a_number_of_revisions_is_kept_by_a_compaction_every_five_minutes() {
+        let mut compactor = Compactor::new(None).or_revisions(Some(100));
+        let mut tick = |seconds, newest| {
+            compactor.tick(Time::ZERO + Duration::from_secs(seconds), Revision(newest))
+        };
+        assert_eq!(tick(0, 99), None);
+        assert_eq!(tick(299, 500), None);
+        assert_eq!(tick(300, 500), Some(Revision(400)));
     }
 
     #[test]

@@ -25,7 +25,8 @@ pub struct Policy {
 
 impl model::machine::Policy<Data> for Policy {
     fn new(limits: Limits) -> Self {
-        Self { quota: limits.quota, compactor: Compactor::new(limits.keep_history), alarm: false }
+        let compactor = Compactor::new(limits.keep_history).or_revisions(limits.keep_revisions);
+        Self { quota: limits.quota, compactor, alarm: false }
     }
 
     /// If the command does not fit, an alarm is raised with the next housekeeping.

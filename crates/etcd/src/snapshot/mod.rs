@@ -10,6 +10,7 @@
 //! The chunks do not depend on tree shape, sweep progress, or whether the state was itself restored. Derived data is
 //! not stored: the keys attached to each lease, the changes of each revision, digests and byte counts.
 
+mod by_revision;
 mod prefetch;
 mod restore;
 mod version;
@@ -19,6 +20,7 @@ use crate::store::VersionCursor;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
+pub use by_revision::{ByRevision, StoredVersion};
 use bytes::Bytes;
 use model::chunk::{FIRST_KIND, SnapshotError, fill};
 use model::codec::Codec;

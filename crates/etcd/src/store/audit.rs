@@ -34,7 +34,9 @@ impl super::Store {
         base::invariant!(I61, first <= compacted.max(REVISION_EMPTY.next()));
         let mut expected = first;
         for record in self.history.iter() {
-            base::invariant!(I53, record.revision == expected && !record.changes.is_empty());
+            let may_be_empty = record.revision <= compacted;
+            base::invariant!(I53, record.revision == expected);
+            base::invariant!(I53, may_be_empty || !record.changes.is_empty());
             expected = expected.next();
             let changes = record.changes.iter().enumerate();
             for (sub_revision, change) in changes.filter(|_| record.revision >= compacted) {

@@ -285,11 +285,14 @@ impl Store {
         });
     }
 
-    /// Jumps to `revision` without recording it in the history; the next write gets the revision after it. Older
-    /// revisions can no longer be read.
+    /// Jumps to a later `revision`, which has no changes, and compacts there. Only a compacted revision may be empty.
     pub fn jump_to(&mut self, revision: Revision) {
-        base::invariant!(I61, revision >= self.revision && self.is_swept());
-        (self.revision, self.newest) = (revision, revision);
+        base::invariant!(I61, revision > self.revision);
+        let sums @ Sums { live, live_bytes, written, written_bytes } = self.sums;
+        self.history.insert(RevisionRecord { revision, changes: [].into(), sums });
+        self.floor = CompactedSums { live, live_bytes, written_before: written, written_bytes };
+        (self.revision, self.newest, self.compacted) = (revision, revision, Some(revision));
+        self.sweep.restart_revision();
     }
 
     /// The running totals up to and including `revision`, which must be retained or the initial one.
@@ -332,7 +335,10 @@ impl Store {
     /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
     /// revision.
     pub fn since(&self, from: Revision) -> impl Iterator<Item = Changes> + '_ {
-        self.history.iter_from(&from).map(RevisionRecord::changes)
+        self.history
+            .iter_from(&from)
+            .filter(|it| !it.changes.is_empty())
+            .map(RevisionRecord::changes)
     }
 
     /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.

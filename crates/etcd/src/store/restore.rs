@@ -191,6 +191,7 @@ impl StoreRestore {
         order: &mut Peekable<impl Iterator<Item = ChangePosition>>,
         sums: &mut Sums,
     ) -> Checked<Arc<[Change]>> {
+        let is_compacted = Some(revision) == self.compacted;
         let mut next = |sub_revision| {
             let position = order.next_if(|it| it.revision == revision)?;
             let pending = self.changes.get_mut(position.at).and_then(Option::take);
@@ -199,7 +200,7 @@ impl StoreRestore {
         let mut take = |sub_revision| {
             let Some((fits, pending)) = next(sub_revision) else { return Ok(None) };
             check(fits, "changes have no order")?;
-            if Some(revision) == self.compacted {
+            if is_compacted {
                 // Its pairs are in the floor.
                 sums.add_written(pending.weight);
             } else {
@@ -207,7 +208,9 @@ impl StoreRestore {
             }
             Ok(Some(pending.change))
         };
-        let first = take(0)?.ok_or(Contradiction("a revision has no change"))?;
+        let Some(first) = take(0)? else {
+            return check(is_compacted, "a revision has no change").map(|()| Arc::from([]));
+        };
         // Most revisions have one change.
         let Some(second) = take(1)? else { return Ok(Arc::from([first])) };
         let mut all = Vec::from([first, second]);

@@ -59,8 +59,8 @@ fn a_state_goes_on_at_revisions_that_nobody_has_heard_of() {
         keyspace.0.validate();
         assert_eq!(text(&keyspace.range(&crate::build::query(all())).kvs), "a=2");
         let revision = keyspace.0.revision();
-        assert_eq!((revision, keyspace.0.store.compacted()), (Revision(1_009), Some(revision)));
-        let oldest = Revision(1_009);
+        assert_eq!((revision, keyspace.0.store.compacted()), (Revision(1_007), Some(revision)));
+        let oldest = Revision(1_007);
         assert_eq!(keyspace.refused(&at(7, all())), KvError::Compacted { oldest });
         let mut frozen = model::machine::snapshot::Frozen::of(&keyspace.0);
         let mut restore = model::machine::snapshot::Restore::<etcd::Data>::new(base::KeyspaceId(0));

@@ -174,7 +174,7 @@ fn what_waits_takes_as_few_operations_as_have_room_for_it() {
     let mut disk = MemoryDisk::new();
     let options = Options { segment_bytes: 64 << 20, ..options() };
     let mut wal = recover(&mut disk, &options, &BTreeMap::new()).expect("an empty disk").wal;
-    let large = vec![7; base::limits::ENTRY_BYTES_MAX];
+    let large = vec![7; base::limits::REQUEST_BYTES];
     for index in 1..=9 {
         wal.append(entry(1, index, false, &large));
     }

@@ -143,7 +143,7 @@ fn a_log_start_leaves_out_deleted_groups() {
 /// of a cluster reached it at the same time, and again at every start.
 #[test]
 fn a_log_goes_on_after_any_number_of_groups() {
-    const GROUPS: u64 = 40_000;
+    const GROUPS: u64 = 250_000;
     let options = Options { segment_bytes: 1 << 20, must_exist: false, ..options() };
     let mut disk = MemoryDisk::new();
     let mut wal = recover(&mut disk, &options, &BTreeMap::new()).unwrap().wal;

@@ -273,6 +273,11 @@ impl Metadata {
         copy
     }
 
+    /// Metadata that has only these users, to be [refounded](Self::refounded).
+    pub fn of_users(users: Users) -> Self {
+        Self { users: users.into(), ..Self::default() }
+    }
+
     /// The metadata of a new cluster that inherits the keyspaces and, if `users` is set, the users.
     pub fn refounded(self, bootstrap: Bootstrap, users: bool) -> Self {
         let members: Vec<NodeId> = bootstrap.members.iter().map(|member| member.id).collect();

@@ -58,7 +58,7 @@ pub struct Users {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct User {
     /// The password hash; `None` if the user authenticates only by certificate.
-    password: Option<Bytes>,
+    pub password: Option<Bytes>,
     /// The names of its roles.
     pub roles: BTreeSet<Bytes>,
     /// Tokens issued before this revision are invalid: they belong to an earlier password or an earlier user of that

@@ -73,8 +73,20 @@ impl<M: DataModel> Machine<M> {
     /// The state before the first entry.
     #[must_use]
     pub fn new(keyspace: KeyspaceId) -> Self {
-        let (sequences, data) = (Sequences::new(), M::default());
-        Self { keyspace, applied: Index::ZERO, log_time: 0, fence: 0, sequences, data }
+        Self::with(keyspace, M::default())
+    }
+
+    /// The state before the first entry, with data that comes from elsewhere.
+    #[must_use]
+    pub fn with(keyspace: KeyspaceId, data: M) -> Self {
+        Self {
+            keyspace,
+            applied: Index::ZERO,
+            log_time: 0,
+            fence: 0,
+            sequences: Sequences::new(),
+            data,
+        }
     }
 
     /// Applies the entry at `index`, which the leader stamped with `log_time`. A rejected command also counts as

@@ -54,6 +54,11 @@ impl<M: DataModel> Frozen<M> {
         &self.summary
     }
 
+    /// The frozen data. It is complete until the first chunk is taken.
+    pub const fn data(&self) -> &M {
+        &self.machine.data
+    }
+
     fn head(&self) -> Bytes {
         let Machine { keyspace, applied, log_time, fence, ref data, .. } = self.machine;
         let applied = mutant!(CheckpointIndexAhead, applied, applied.next());

@@ -22,6 +22,12 @@ impl Lane {
         self.host.groups.get(GroupId::DEFAULT).map_or(Revision::ZERO, |it| it.machine().revision())
     }
 
+    /// The term of the last known leader of `default`.
+    #[must_use]
+    pub const fn term(&self) -> u64 {
+        self.default_term
+    }
+
     /// A group's applied index and state hash. The hash is equal on all nodes at that index.
     #[must_use]
     pub fn state_hash(&self, group: GroupId) -> Option<(Index, u64)> {

@@ -53,6 +53,8 @@ pub struct Lane {
     lifecycle: Lifecycle,
     /// The leader of `default` that the driver was last told of.
     default_leader: Option<NodeId>,
+    /// The term of the last such leader.
+    default_term: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,6 +80,7 @@ impl Lane {
             scheduler: JobScheduler::default(),
             lifecycle: Lifecycle::New,
             default_leader: None,
+            default_term: crate::event::NO_TERM,
             host,
             control,
         }
@@ -240,7 +243,8 @@ impl Lane {
         self.authorizer.publish_identity(host, out);
         host.groups.end_turn(now);
         self.control.check_shutdown(host, now, out);
-        let leader = host.default_leader(now).map(|(leader, _)| leader);
+        let (leader, term) = host.default_leader(now).unzip();
+        self.default_term = term.unwrap_or(self.default_term);
         if core::mem::replace(&mut self.default_leader, leader) != leader {
             out.push(Action::Note(Note::DefaultLeader(leader)));
         }

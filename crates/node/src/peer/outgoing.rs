@@ -10,7 +10,11 @@ use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
 use consensus::contract::Parcel;
 
 /// A frame is closed before the largest message could overflow it.
-const FRAME_FULL: usize = FRAME_BYTES_MAX - PROTOCOL_MESSAGE_BYTES_MAX - ENTRY_BYTES_MAX - 1024;
+const FRAME_FULL: usize = 5 << 20;
+const _: () = assert!(
+    FRAME_FULL + PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX + 1024 <= FRAME_BYTES_MAX,
+    "one more message fits"
+);
 
 /// Identifies the sending replica in every message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -81,6 +81,12 @@ impl Snapshot {
         self.source.next_chunk()
     }
 
+    /// The state itself, or the chunks that another node has sent.
+    #[must_use]
+    pub const fn source(&self) -> &Source {
+        &self.source
+    }
+
     /// Encodes all but the chunks of a service's snapshot, for another node. Each chunk follows with its length.
     pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
         let Place { ballot, index } = self.place;

@@ -52,6 +52,8 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         request_timeout: Duration::from_secs(5),
         quota: None,
         keep_history: None,
+        keep_revisions: None,
+        listed_as: None,
         site: Site::default(),
         repair: RepairPolicy {
             replace_after: Some(Duration::from_secs(20)),

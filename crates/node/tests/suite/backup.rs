@@ -14,7 +14,7 @@ use node::event::{
     ServiceResponse, StateQuery, WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootError, BootOptions, boot};
-use recovery::backup::{BackupError, Found, Reading, Writing};
+use recovery::backup::{BackupError, Encoder, Found, Reading, Writing};
 use recovery::import::{ImportError, ImportOptions, Imported, Importer};
 
 fn options(name: &str, seed: u64) -> BootOptions {
@@ -34,6 +34,7 @@ fn found_options(name: &str, token: &str) -> ImportOptions {
         incarnation,
         keyspace: None,
         users: true,
+        bump: 0,
     }
 }
 
@@ -67,7 +68,7 @@ fn restore(
     loop {
         match reading.take(&rest.split_to(reading.wants())).unwrap() {
             Some(Found::Head(head)) => founding.open(head)?,
-            Some(Found::Chunk(chunk)) => founding.add(disk, &chunk)?,
+            Some(Found::Chunk(chunk)) => founding.add(&chunk)?,
             Some(Found::End(_)) => break,
             None => {}
         }
@@ -272,7 +273,7 @@ fn chunks_that_make_no_state_make_no_member() {
     let mut disk = MemoryDisk::new();
     let mut founding = Importer::begin(&mut disk, &found_options("a", "restored")).unwrap();
     founding.open(head).unwrap();
-    founding.add(&mut disk, &snapshot.next_chunk().unwrap()).unwrap();
+    founding.add(&snapshot.next_chunk().unwrap()).unwrap();
     let ended = founding.close(&mut disk);
     assert!(matches!(ended, Err(ImportError::State(_))), "{ended:?}");
     assert_eq!(reading.take(&Bytes::new()), Err(BackupError::Short));

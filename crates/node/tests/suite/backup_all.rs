@@ -10,7 +10,7 @@ use metadata::bootstrap::QuorumSpec;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
 use node::event::{Body, Consistency, Response, ServiceResponse, StateQuery};
 use node::lane::boot::BootOptions;
-use recovery::backup::{Found, Reading, Writing, shards};
+use recovery::backup::{Encoder, Found, Reading, Writing, shards};
 use recovery::import::{ImportError, ImportOptions, Importer};
 
 const KEYS: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
@@ -104,6 +104,7 @@ fn restore(
         incarnation: 70 + u64::from(name.as_bytes()[0]),
         keyspace: only.map(str::to_owned),
         users: true,
+        bump: 0,
     };
     let mut disk = MemoryDisk::new();
     let mut founding = Importer::begin(&mut disk, &options)?;
@@ -111,7 +112,7 @@ fn restore(
         for found in backup {
             match found {
                 Found::Head(head) => founding.open(*head)?,
-                Found::Chunk(chunk) => founding.add(&mut disk, chunk)?,
+                Found::Chunk(chunk) => founding.add(chunk)?,
                 Found::End(_) => {}
             }
         }

@@ -1,7 +1,7 @@
 //! Watches and large responses at a node that does not hold their shard.
 
 use crate::harness::links::Links;
-use crate::harness::{Cluster, about, pair, plain, result, revision};
+use crate::harness::{Cluster, about, options, pair, plain, result, revision};
 use crate::{scaling, users};
 use base::limits::WATCH_BACKLOG_BYTES_MAX;
 use base::{GroupId, KeyspaceId, NodeId, Revision, WatchKey};
@@ -357,6 +357,22 @@ fn a_range_and_a_revision_may_be_larger_than_a_frame() {
 }
 
 /// Each poll timed out before its response had come, and the next response queued behind that one.
+/// A poll may take many timeouts on a narrow link, and a lost one used to take as long.
+#[test]
+fn a_lost_poll_response_delays_events_by_about_one_request_timeout() {
+    let mut scene = Scene::new(1);
+    scene.watch(1, "a", None);
+    scene.pass(1);
+    let (relay, holder) = (scene.relay, scene.holder);
+    let request = about(scene.keyspace, Body::Write(Command::Put(pair("a", "v")).into()));
+    let (id, since) = (scene.cluster.ask(holder, request), scene.cluster.now);
+    scene.cluster.run(|cluster| cluster.responses.contains_key(&id));
+    scene.cluster.outgoing.retain(|(to, _)| *to != relay);
+    scene.cluster.run(|cluster| !changes(cluster, 1).is_empty());
+    let (delay, timeout) = (scene.cluster.now.since(since), options("a", 1).request_timeout);
+    assert!(timeout / 4 < delay && delay < timeout * 2, "{delay:?}");
+}
+
 #[test]
 fn changes_come_over_a_link_that_needs_longer_than_the_request_timeout() {
     let mut scene = Scene::new(1);

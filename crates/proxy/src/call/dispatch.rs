@@ -36,7 +36,8 @@ enum Method {
     KeepAlive,
     /// A stream of states, of which this field tells whether one is new.
     Observe(Option<u64>),
-    Snapshot,
+    /// A stream of the parts of one result.
+    Parts,
 }
 
 /// `None` for a method that no server has.
@@ -51,7 +52,7 @@ fn method(path: &str) -> Option<Method> {
         (_, "LeaseKeepAlive") => Method::KeepAlive,
         (_, "Observe") => Method::Observe(Some(2)),
         (_, "Watch") => Method::Observe(None),
-        (_, "Snapshot") => Method::Snapshot,
+        (_, "RangeStream" | "Save" | "Snapshot") => Method::Parts,
         (_, "Lock" | "Campaign") => Method::Unary(Repeat::IfUnsent),
         (_, "Authenticate" | "Hash" | "HashKV") => Method::Unary(Repeat::SlowRead),
         (
@@ -140,8 +141,8 @@ async fn forward(
         Method::Observe(field) => {
             return Box::pin(streams::observe(cluster, &head, field, requests, output)).await;
         }
-        Method::Snapshot => {
-            return Box::pin(streams::snapshot(cluster, &head, requests, output)).await;
+        Method::Parts => {
+            return Box::pin(streams::parts(cluster, &head, requests, output)).await;
         }
     };
     let Reply { headers, frame } = reply;

@@ -1,4 +1,4 @@
-//! Forwards the streams other than watches: lease renewals, observers and backups.
+//! Forwards the streams other than watches: lease renewals, observers, backups and streamed ranges.
 
 use crate::bounds::{CALL_BYTES, RENEWALS_MAX};
 use crate::grpc::message::{Frame, Messages};
@@ -84,8 +84,8 @@ pub(super) async fn observe(
     }
 }
 
-/// Forwards a backup. Another member would send other bytes, so it is not resumed.
-pub(super) async fn snapshot(
+/// Forwards a backup or a range. Another member would send other bytes, so it is not resumed.
+pub(super) async fn parts(
     cluster: &Cluster,
     head: &Head,
     requests: Messages,

@@ -3,7 +3,8 @@
 use super::pages::Pages;
 use crate::bounds::{
     CALL_BYTES, CLIENT_STREAMS_MAX, CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT,
-    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STREAM_WINDOW_BYTES, TRANSFER_TIMEOUT,
+    HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX, STALLED_BYTES_MAX, STREAM_WINDOW_BYTES,
+    TRANSFER_TIMEOUT,
 };
 use crate::budget::{Account, Budget};
 use crate::call::context::{Client, Shared};
@@ -12,15 +13,20 @@ use crate::config::{Config, ConfigError};
 use crate::grpc::message::Frame;
 use crate::grpc::output::{Output, Unsent};
 use crate::socket::Socket;
+use h2::RecvStream;
 use h2::server::SendResponse;
+use http::request::Parts;
 use http::{Method, Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::authority::FRAME_BYTES_MAX;
+use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
 use ingress::sniff::WireProtocol;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
@@ -129,39 +135,60 @@ impl Frontend {
             }
             _ => return,
         };
-        match protocol {
-            WireProtocol::Tls => {
-                warn!(%from, "rejected a TLS client: the proxy has no --cert-file")
-            }
-            WireProtocol::Http1 => tokio::select! {
-                () = self.http1(socket) => {}
-                _ = closing.changed() => {}
-            },
-            WireProtocol::Http2 => {
-                let peer = socket.stream.peer().cloned();
-                let name = peer.as_ref().and_then(|peer| peer.certificate()?.common_name);
-                let client = Arc::new(Client::new(&self.shared, from, name.as_deref()));
-                let revoked = async {
-                    let Some(peer) = peer else { return pending().await };
-                    peer.revoked().await;
-                };
-                tokio::select! {
-                    biased;
-                    result = self.http2(socket, &client, closing) => {
-                        result.unwrap_or_else(|why| debug!(%from, %why, "a connection failed"));
-                    }
-                    () = revoked => warn!(%from, name, "closed a connection: its certificate is revoked"),
-                    () = stalled(&client.account) => {
-                        warn!(%from, "closed the connection of a client that does not read");
-                    }
+        let peer = socket.peer().cloned();
+        let name = peer.as_ref().and_then(|peer| peer.certificate()?.common_name);
+        let client = Arc::new(Client::new(&self.shared, from, name.as_deref()));
+        let gateway = self.gateway(&client, closing.clone());
+        let revoked = async {
+            let Some(peer) = peer else { return pending().await };
+            peer.revoked().await;
+        };
+        let served = async {
+            match protocol {
+                WireProtocol::Tls => {
+                    warn!(%from, "rejected a TLS client: the proxy has no --cert-file")
                 }
+                WireProtocol::Http1 => tokio::select! {
+                    () = self.http1(socket, &client, &gateway) => {}
+                    _ = closing.changed() => {}
+                },
+                WireProtocol::Http2 => {
+                    let result = self.http2(socket, &client, Some(gateway), closing).await;
+                    result.unwrap_or_else(|why| debug!(%from, %why, "a connection failed"));
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = served => {}
+            () = revoked => warn!(%from, name, "closed a connection: its certificate is revoked"),
+            () = stalled(&client.account) => {
+                warn!(%from, "closed the connection of a client that does not read");
             }
         }
     }
 
-    async fn http1(&self, socket: Socket) {
-        let service = service_fn(|request: Request<_>| async move {
-            Ok::<_, Infallible>(self.pages.get(request.uri().path()).await)
+    /// The JSON gateway of a client. Its calls are forwarded like that client's gRPC calls.
+    fn gateway(
+        self: &Arc<Self>,
+        client: &Arc<Client>,
+        closing: watch::Receiver<()>,
+    ) -> Arc<Gateway> {
+        let (frontend, client) = (Arc::clone(self), Arc::clone(client));
+        Gateway::new(Arc::default(), move |stream| {
+            let (frontend, client, closing) =
+                (Arc::clone(&frontend), Arc::clone(&client), closing.clone());
+            tokio::spawn(async move {
+                frontend.http2(Socket::in_memory(stream), &client, None, closing).await
+            });
+        })
+    }
+
+    async fn http1(&self, socket: Socket, client: &Client, gateway: &Arc<Gateway>) {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            let (parts, body) = request.into_parts();
+            let body = RequestBody::of_http1(body);
+            Ok::<_, Infallible>(self.page(client, Some(Arc::clone(gateway)), parts, body).await)
         });
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder.timer(TokioTimer::new()).max_buf_size(16 << 10);
@@ -172,6 +199,7 @@ impl Frontend {
         self: &Arc<Self>,
         socket: Socket,
         client: &Arc<Client>,
+        gateway: Option<Arc<Gateway>>,
         mut closing: watch::Receiver<()>,
     ) -> Result<(), h2::Error> {
         let mut builder = h2::server::Builder::new();
@@ -202,25 +230,68 @@ impl Frontend {
                 },
             };
             let client = Arc::clone(client);
-            if request.method() == Method::POST {
+            if request.method() == Method::POST && !gateway::has_path(request.uri().path()) {
                 tokio::spawn(dispatch::serve(client, request, Output::new(respond)));
             } else {
-                tokio::spawn(Arc::clone(self).page(client, request.uri().clone(), respond));
+                tokio::spawn(Arc::clone(self).send_page(client, gateway.clone(), request, respond));
             }
         }
     }
 
+    /// The response to a request that is not gRPC.
     async fn page(
+        &self,
+        client: &Client,
+        gateway: Option<Arc<Gateway>>,
+        parts: Parts,
+        body: RequestBody,
+    ) -> Response<ResponseBody> {
+        let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
+            return self.pages.get(parts.uri.path()).await.map(BodyExt::boxed_unsync);
+        };
+        let account = Arc::clone(&client.account);
+        let reserve =
+            Arc::new(move |bytes| Some(Box::new(account.charge(bytes).ok()?) as Reserved));
+        gateway
+            .serve(
+                parts,
+                body,
+                Allowance { reserve, message_bytes_max: REQUEST_BYTES_MAX, too_large: None },
+            )
+            .await
+    }
+
+    async fn send_page(
         self: Arc<Self>,
         client: Arc<Client>,
-        uri: http::Uri,
+        gateway: Option<Arc<Gateway>>,
+        request: Request<RecvStream>,
         mut respond: SendResponse<Unsent>,
     ) -> Option<()> {
-        let mut charge = client.account.charge(CALL_BYTES).ok()?;
-        let (head, body) = self.pages.get(uri.path()).await.into_parts();
-        charge.grow(body.len()).ok()?;
+        let _charge = client.account.charge(CALL_BYTES).ok()?;
+        let (parts, body) = request.into_parts();
+        let (head, mut body) = tokio::select! {
+            page = self.page(&client, gateway, parts, RequestBody::of_http2(body)) => page.into_parts(),
+            _ = poll_fn(|context| respond.poll_reset(context)) => return None,
+        };
         let mut stream = respond.send_response(Response::from_parts(head, ()), false).ok()?;
-        stream.send_data(Unsent::new(Frame { bytes: body.into(), charge }), true).ok()
+        loop {
+            stream.reserve_capacity(1);
+            if stream.capacity() == 0 {
+                poll_fn(|context| stream.poll_capacity(context)).await?.ok()?;
+            }
+            let frame = tokio::select! {
+                frame = body.frame() => frame,
+                _ = poll_fn(|context| stream.poll_reset(context)) => return None,
+            };
+            let is_end = frame.is_none();
+            let bytes = frame.and_then(|Ok(frame)| frame.into_data().ok()).unwrap_or_default();
+            let charge = client.account.charge(bytes.len()).ok()?;
+            stream
+                .send_data(Unsent::new(Frame { bytes, charge }), is_end)
+                .ok()
+                .filter(|()| !is_end)?;
+        }
     }
 }
 
@@ -229,7 +300,7 @@ async fn stalled(account: &Account) {
     let mut before = None;
     loop {
         sleep(TRANSFER_TIMEOUT).await;
-        let is_waiting = account.unsent.load(Relaxed) > 0 && account.held() > 4 * REQUEST_BYTES_MAX;
+        let is_waiting = account.unsent.load(Relaxed) > 0 && account.held() > STALLED_BYTES_MAX;
         let now = is_waiting.then(|| account.written.load(Relaxed));
         if now.is_some() && now == before {
             return;

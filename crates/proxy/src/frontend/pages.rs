@@ -1,4 +1,4 @@
-//! Serves `/health` and `/metrics`.
+//! Serves `/health`, `/version` and `/metrics`.
 
 use crate::bounds::DIAL_TIMEOUT;
 use crate::budget::Budget;
@@ -21,6 +21,9 @@ use tokio::time::timeout;
 /// How long the result of a health check is reused, so that probes cannot flood the members.
 const HEALTH_TIME: Duration = Duration::from_millis(500);
 
+/// Clients of the JSON gateway choose their paths by it. It is the version of the API that the proxy carries.
+const VERSIONS: &str = r#"{"etcdserver":"3.7.0","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
+
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -42,6 +45,7 @@ impl Pages {
     pub(super) async fn get(&self, path: &str) -> Response<String> {
         let (status, kind, body) = match path {
             "/metrics" => (StatusCode::OK, OPEN_METRICS, self.metrics()),
+            "/version" => (StatusCode::OK, JSON, VERSIONS.to_owned()),
             "/health" if self.is_healthy().await => {
                 (StatusCode::OK, JSON, r#"{"health":"true","reason":""}"#.to_owned())
             }

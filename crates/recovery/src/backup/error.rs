@@ -6,8 +6,6 @@ use core::fmt;
 /// Why the input is not a valid backup. Nothing that was read from it may be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BackupError {
-    /// The file is an etcd snapshot, which has a different format.
-    Etcd,
     /// The file has the wrong magic number.
     NotOurs,
     /// An older or newer build wrote it.
@@ -31,13 +29,7 @@ pub enum BackupError {
 impl fmt::Display for BackupError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Etcd => write!(
-                f,
-                "this is a snapshot of etcd (a bbolt database), which cannot be read here; restore \
-                 it with etcdutl, start etcd on it, and copy its keys to this cluster, for example \
-                 with `etcdctl make-mirror`"
-            ),
-            Self::NotOurs => write!(f, "this is no snapshot of a keyspace"),
+            Self::NotOurs => write!(f, "this is no snapshot of Trimaran or of etcd"),
             Self::OtherVersion { what, got } => {
                 write!(f, "another version of Trimaran wrote it ({what} {got}); use that version")
             }

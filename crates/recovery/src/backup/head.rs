@@ -17,10 +17,6 @@ pub(super) const HEAD_BYTES: usize = 112;
 const MAGIC: &[u8; 8] = b"TRIMSNAP";
 const CRC_AT: usize = 108;
 
-/// The magic number in the first page of a bbolt database, the format of etcd's snapshots.
-const BOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
-const BOLT_MAGIC_AT: usize = 16;
-
 /// The header of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
@@ -62,9 +58,6 @@ impl Head {
     }
 
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, BackupError> {
-        if bytes.get(BOLT_MAGIC_AT..BOLT_MAGIC_AT + 4) == Some(&BOLT_MAGIC) {
-            return Err(BackupError::Etcd);
-        }
         let mut reader = Reader::new(bytes.clone());
         if reader.take(MAGIC.len())? != MAGIC[..] {
             return Err(BackupError::NotOurs);

@@ -16,7 +16,7 @@ pub use archive::{ShardOf, end, missing, read_end, read_missing, shards};
 pub use error::BackupError;
 pub use head::Head;
 pub use read::{Found, Reading, Totals};
-pub use write::Writing;
+pub use write::{Encoder, Writing};
 
 #[cfg(test)]
 mod tests;

@@ -137,11 +137,6 @@ fn what_others_wrote_is_named() {
         assert_eq!(read(&bytes), Err(BackupError::OtherVersion { what, got: 9 }));
     }
     assert_eq!(read(&[1; 600]), Err(BackupError::NotOurs));
-    let mut bolt = vec![0; 4096];
-    bolt[16..20].copy_from_slice(&[0xed, 0xda, 0x0c, 0xed]);
-    let error = read(&bolt).unwrap_err();
-    assert_eq!(error, BackupError::Etcd);
-    assert!(error.to_string().contains("snapshot of etcd"), "{error}");
 }
 
 #[test]

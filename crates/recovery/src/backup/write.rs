@@ -13,6 +13,15 @@ use consensus::entry::Place;
 use journal::checkpoint::{Chunk, Contents};
 use node::request::snapshot::Snapshot;
 
+/// Makes a file part by part, so that it never exists as a whole. The SHA-256 at its end is left to the caller.
+pub trait Encoder: Send {
+    /// Measures one more part. After the last, returns the size of the whole file including the final SHA-256.
+    fn measure(&mut self) -> Option<u64>;
+
+    /// Returns the next part of the file, or `None` when only the final SHA-256 remains. Call it after measuring.
+    fn next_part(&mut self) -> Option<Bytes>;
+}
+
 /// An incremental backup encoder. Each call encodes at most one chunk, and no work happens between calls.
 #[derive(Debug)]
 pub struct Writing {
@@ -52,9 +61,10 @@ impl Writing {
         let (ahead_bytes, written) = (HEAD_BYTES as u64, 0);
         Self { ahead, ahead_bytes, snapshot, head, contents, written, stage: WriteStage::Head }
     }
+}
 
-    /// Measures one more chunk. After the last, returns the size of the whole file including the final SHA-256.
-    pub fn measure(&mut self) -> Option<u64> {
+impl Encoder for Writing {
+    fn measure(&mut self) -> Option<u64> {
         if let Some(chunk) = self.ahead.as_mut().and_then(Snapshot::next_chunk) {
             self.ahead_bytes += (LISTED_BYTES + chunk.len()) as u64;
             return None;
@@ -64,8 +74,7 @@ impl Writing {
         Some(end + padding(end) as u64 + SHA256_BYTES as u64)
     }
 
-    /// Returns the next part of the file, or `None` when only the final SHA-256 remains.
-    pub fn next_part(&mut self) -> Option<Bytes> {
+    fn next_part(&mut self) -> Option<Bytes> {
         let (part, stage) = match core::mem::replace(&mut self.stage, WriteStage::End) {
             WriteStage::Head => (self.head.encode(), WriteStage::Chunks),
             WriteStage::Chunks => match self.snapshot.next_chunk() {
@@ -79,7 +88,9 @@ impl Writing {
         self.written += part.len() as u64;
         Some(part)
     }
+}
 
+impl Writing {
     fn listed(&mut self, chunk: &Bytes) -> Bytes {
         let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
         let listed = Chunk { id: content_id(chunk), bytes };

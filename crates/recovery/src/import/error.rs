@@ -26,6 +26,8 @@ pub enum ImportError {
     Nothing(String),
     /// The chunks do not form a valid state.
     State(String),
+    /// What was written cannot be read back.
+    ReadBack(String),
     /// The disk failed.
     Disk(DiskError),
     /// The log could not be created.
@@ -53,6 +55,7 @@ impl fmt::Display for ImportError {
             }
             Self::Nothing(keyspace) => write!(f, "it has no keyspace {keyspace:?}"),
             Self::State(why) => write!(f, "its chunks make no state: {why}"),
+            Self::ReadBack(why) => write!(f, "what was written cannot be read back: {why}"),
             Self::Disk(error) => error.fmt(f),
             Self::Log(error) => error.fmt(f),
             Self::Identity(error) => error.fmt(f),

@@ -10,11 +10,11 @@
 mod error;
 
 use crate::backup::Head;
-use alloc::collections::BTreeSet;
-use alloc::string::String;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::checksum::content_id;
-use base::limits::CHUNK_BYTES_MAX;
 use base::{ClusterId, GroupId, Incarnation, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use consensus::entry::Place;
@@ -23,14 +23,15 @@ use consensus::protocol::{Protocol, ProtocolKind};
 use consensus::quorum::Voters;
 pub use error::ImportError;
 use journal::checkpoint::{self, Chunk, Contents, Slot};
-use journal::disk::{Disk, DiskError};
+use journal::disk::{Disk, DiskError, DiskOp};
 use journal::identity;
 use journal::record::{Owner, Record, RecordKind};
 use journal::recover::recover;
 use journal::wal::Options;
 use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
 use metadata::state::Metadata;
-use node::lane::boot::new_identity;
+use metadata::users::Users;
+use node::lane::boot::{new_identity, read_groups};
 use node::state::FIRST_ERA;
 use node::state::machine::GroupMachine;
 use node::state::restore::StateRestore;
@@ -38,6 +39,8 @@ use service::State;
 
 /// The slot of a group's only checkpoint in a new data directory.
 pub(crate) const SLOT: Slot = Slot::A;
+
+const CHUNKS_PER_SYNC: usize = 64;
 
 /// The member and the new cluster for which a backup is imported.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,6 +63,8 @@ pub struct ImportOptions {
     pub keyspace: Option<String>,
     /// Whether to import the users and roles of the backup.
     pub users: bool,
+    /// Raises every revision by this much and discards the history, unless it is zero.
+    pub bump: u64,
 }
 
 /// An import in progress. The data directory must not be used before [`Importer::finish`] has written its last file.
@@ -73,6 +78,7 @@ pub struct Importer {
     only: Option<String>,
     /// Whether to import users.
     users: bool,
+    bump: u64,
     /// Whether the source cluster had users.
     had_users: bool,
     /// The new cluster's metadata, which lists the keyspaces other than `default`.
@@ -81,20 +87,19 @@ pub struct Importer {
     states: BTreeSet<GroupId>,
     /// The groups that this member replicates, each with the replica's incarnation and initial vote.
     groups: Vec<(Contents, Incarnation, Bytes)>,
+    /// The hash of each state that was written.
+    hashes: BTreeMap<GroupId, u64>,
     open: Option<PendingState>,
 }
 
-/// A state that is being written.
+/// A state that is being read.
 #[derive(Debug)]
 struct PendingState {
     revision: Revision,
     contents: Contents,
     incarnation: Incarnation,
     promise: Bytes,
-    /// Rebuilds the state, so that invalid chunks are rejected now and not at the first start.
     restoring: StateRestore,
-    /// Whether the first chunk was seen.
-    has_head: bool,
 }
 
 /// The result of an import.
@@ -125,6 +130,8 @@ impl Importer {
             segment_bytes: options.segment_bytes,
             only: options.keyspace.clone(),
             users: options.users,
+            bump: options.bump,
+            hashes: BTreeMap::new(),
             had_users: false,
             metadata: Metadata::default(),
             states: BTreeSet::new(),
@@ -171,7 +178,6 @@ impl Importer {
                 incarnation,
                 promise,
                 restoring,
-                has_head: false,
             });
         }
         Ok(())
@@ -188,40 +194,47 @@ impl Importer {
     }
 
     /// Adds the next chunk of the state, in canonical order.
-    pub fn add(&mut self, disk: &mut dyn Disk, chunk: &Bytes) -> Result<(), ImportError> {
-        // Skip a shard that only other members replicate or that is not selected.
-        let Some(PendingState { contents, restoring, has_head, .. }) = &mut self.open else {
-            return Ok(());
-        };
-        restoring.add(chunk)?;
-        // The first chunk is written once the state is complete.
-        if contents.group == GroupId::METADATA || !core::mem::replace(has_head, true) {
-            return Ok(());
-        }
-        contents.chunks.push(write_chunk(disk, &self.owner, contents.group, chunk)?);
-        Ok(())
+    pub fn add(&mut self, chunk: &Bytes) -> Result<(), ImportError> {
+        // A shard that only other members replicate, or that is not selected, is skipped.
+        Ok(self.open.as_mut().map_or(Ok(()), |open| open.restoring.add(chunk))?)
     }
 
     /// Completes the current state. The caller has verified its backup.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let Some(open) = self.open.take() else { return Ok(()) };
-        let PendingState { revision, mut contents, incarnation, promise, restoring, .. } = open;
-        let mut state = match restoring.finish(contents.index)? {
+        let PendingState { revision, contents, incarnation, promise, restoring } = open;
+        match restoring.finish(contents.index)? {
             GroupMachine::Metadata(metadata) => {
                 self.metadata = metadata.refounded(self.bootstrap.clone(), self.users);
-                return Ok(());
+                Ok(())
             }
-            GroupMachine::Service(state) => state,
-            GroupMachine::Unloaded(_) => return Err(ImportError::Missing(contents.group)),
-        };
-        if state.revision() != revision {
-            return Err(ImportError::State("its revision is not that of the head".into()));
+            GroupMachine::Service(state) if state.revision() == revision => {
+                self.write(disk, *state, (contents, incarnation, promise))
+            }
+            GroupMachine::Service(_) => {
+                Err(ImportError::State("its revision is not that of the head".into()))
+            }
+            GroupMachine::Unloaded(_) => Err(ImportError::Missing(contents.group)),
         }
+    }
+
+    /// Writes a state as its group's checkpoint.
+    fn write(
+        &mut self,
+        disk: &mut dyn Disk,
+        mut state: State,
+        (mut contents, incarnation, promise): (Contents, Incarnation, Bytes),
+    ) -> Result<(), ImportError> {
         self.had_users |= state.fence() > 0;
         state.lift_fence();
-        if let Some(head) = state.freeze().next_chunk() {
-            contents.chunks.insert(0, write_chunk(disk, &self.owner, contents.group, &head)?);
+        if self.bump > 0 {
+            state.raise(self.bump);
         }
+        self.hashes.insert(contents.group, state.hash());
+        // The frozen state frees its keys as it encodes them.
+        let mut frozen = state.freeze();
+        drop(state);
+        contents.chunks = write_chunks(disk, &self.owner, contents.group, || frozen.next_chunk())?;
         disk.sync(checkpoint::write_manifest(&self.owner, SLOT, &contents))?;
         self.groups.push((contents, incarnation, promise));
         Ok(())
@@ -232,31 +245,46 @@ impl Importer {
         let keyspace = KeyspaceId(group.0);
         let known =
             self.metadata.keyspaces().of_shard(group).ok_or(ImportError::Keyspace(keyspace))?;
-        let (mut state, service, protocol) =
-            (State::new(known.service, keyspace), Some(known.service), known.protocol);
+        let mut state = State::new(known.service, keyspace);
         // A checkpoint at index zero does not count as one.
-        let place = Place { index: state.applied().next(), ..Place::default() };
-        state.skip(place.index);
-        let (cluster, revision) = (ClusterId::default(), state.revision());
-        self.open(Head {
-            cluster,
-            keyspace,
-            service,
-            protocol,
-            place,
-            log_time: 0,
-            revision,
-            keys: 0,
-            partial: true,
-        })?;
-        let mut frozen = state.freeze();
-        while let Some(chunk) = frozen.next_chunk() {
-            self.add(disk, &chunk)?;
-        }
-        self.close(disk)
+        state.skip(state.applied().next());
+        self.add_state(disk, keyspace, state)
     }
 
-    /// Completes the data directory after the last state. The identity file is written last.
+    /// Adds the keyspace `default` and the users of an etcd cluster.
+    pub fn add_etcd(
+        &mut self,
+        disk: &mut dyn Disk,
+        machine: etcd::Machine,
+        users: Users,
+    ) -> Result<(), ImportError> {
+        self.metadata = Metadata::of_users(users).refounded(self.bootstrap.clone(), self.users);
+        self.add_state(disk, KeyspaceId::DEFAULT, machine.into())
+    }
+
+    fn add_state(
+        &mut self,
+        disk: &mut dyn Disk,
+        keyspace: KeyspaceId,
+        state: State,
+    ) -> Result<(), ImportError> {
+        self.open(Head {
+            cluster: ClusterId::default(),
+            keyspace,
+            service: Some(state.service()),
+            protocol: self.bootstrap.protocol,
+            place: Place { index: state.applied(), ..Place::default() },
+            log_time: 0,
+            revision: state.revision(),
+            keys: 0,
+            partial: false,
+        })?;
+        let Some(open) = self.open.take() else { return Ok(()) };
+        self.write(disk, state, (open.contents, open.incarnation, open.promise))
+    }
+
+    /// Completes the data directory after the last state, and reads it back as a start would. The identity file is
+    /// written last.
     pub fn finish(mut self, disk: &mut dyn Disk) -> Result<Imported, ImportError> {
         if let Some(missing) = self.metadata.keep(&self.states) {
             return Err(ImportError::Missing(missing));
@@ -270,8 +298,15 @@ impl Importer {
             self.write_metadata_checkpoint(disk)?;
         }
         let lost_users = self.had_users && !self.metadata.users().enabled();
-        let Self { owner, name, bootstrap, segment_bytes, groups, .. } = self;
+        let Self { owner, name, bootstrap, segment_bytes, groups, hashes, .. } = self;
         begin_log(disk, owner, segment_bytes, &groups)?;
+        let stored = read_groups(disk, owner, bootstrap.protocol, segment_bytes);
+        let stored = stored.map_err(|why| ImportError::ReadBack(why.to_string()))?;
+        let hash = |group| Some(stored.groups.get(group)?.0.machine.service()?.hash());
+        let differs = hashes.iter().find(|(group, written)| hash(group) != Some(**written));
+        if let Some(why) = stored.damage.or(differs.map(|(group, _)| format!("{group} differs"))) {
+            return Err(ImportError::ReadBack(why));
+        }
         if bootstrap.members.len() > 1 {
             identity::mark_non_voting(disk, &owner)?;
         }
@@ -283,8 +318,9 @@ impl Importer {
     fn write_metadata_checkpoint(&mut self, disk: &mut dyn Disk) -> Result<(), ImportError> {
         let (group, protocol) = (GroupId::METADATA, self.bootstrap.protocol);
         let (ballot, promise) = Protocol::bootstrap(protocol);
-        let chunk = write_chunk(disk, &self.owner, group, &self.metadata.encode())?;
-        let (index, log_time, chunks) = (self.metadata.applied(), 0, Vec::from([chunk]));
+        let mut chunk = Some(self.metadata.encode());
+        let chunks = write_chunks(disk, &self.owner, group, || chunk.take())?;
+        let (index, log_time) = (self.metadata.applied(), 0);
         let (protocol, members) = (protocol as u8, Bytes::new());
         let contents =
             Contents { group, index, ballot, log_time, chunks, service: 0, protocol, members };
@@ -294,17 +330,30 @@ impl Importer {
     }
 }
 
-fn write_chunk(
+/// Writes the chunks of a checkpoint, several with each sync.
+pub(crate) fn write_chunks(
     disk: &mut dyn Disk,
     owner: &Owner,
     group: GroupId,
-    chunk: &Bytes,
-) -> Result<Chunk, DiskError> {
-    let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-    base::invariant!(I38, chunk.len() <= CHUNK_BYTES_MAX, "a chunk of {bytes} bytes");
-    let id = content_id(chunk);
-    disk.sync(checkpoint::write_chunk(owner, group, SLOT, id, chunk))?;
-    Ok(Chunk { id, bytes })
+    next_chunk: impl FnMut() -> Option<Bytes>,
+) -> Result<Vec<Chunk>, DiskError> {
+    let (mut all, mut listed) = (core::iter::from_fn(next_chunk).fuse(), Vec::new());
+    loop {
+        let mut files = Vec::new();
+        for chunk in all.by_ref().take(CHUNKS_PER_SYNC) {
+            let (id, bytes) = (content_id(&chunk), u32::try_from(chunk.len()).unwrap_or(u32::MAX));
+            listed.push(Chunk { id, bytes });
+            if let DiskOp::Replace { file, content } =
+                checkpoint::write_chunk(owner, group, SLOT, id, &chunk)
+            {
+                files.push((file, content));
+            }
+        }
+        if files.is_empty() {
+            return Ok(listed);
+        }
+        disk.sync(DiskOp::CreateAll { files })?;
+    }
 }
 
 /// Creates a log with each group's start position, replica incarnation and initial vote. Without the start position,

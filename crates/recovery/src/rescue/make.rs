@@ -4,18 +4,17 @@ use super::best::BestCopies;
 use super::copy::GroupCopy;
 use super::report::{RescueError, RescueOptions, Rescued};
 use super::survivor::Survivor;
-use crate::import::{ImportError, SLOT, begin_log};
+use crate::import::{ImportError, SLOT, begin_log, write_chunks};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::checksum::content_id;
 use base::prng::Prng;
 use base::{Ballot, ClusterId, GroupId, Incarnation, NodeId};
 use bytes::Bytes;
 use consensus::members::Members;
 use consensus::protocol::Protocol;
 use consensus::quorum::Voters;
-use journal::checkpoint::{self, Chunk, Contents};
+use journal::checkpoint::{self, Contents};
 use journal::disk::Disk;
 use journal::identity;
 use journal::record::Owner;
@@ -67,7 +66,7 @@ pub fn make(
             false => copy,
         };
         let (ballot, promise) = Protocol::bootstrap(copy.protocol);
-        let contents = write_chunks(disk, &owner, (group, copy), &metadata, options.raise)?;
+        let contents = write_state(disk, &owner, (group, copy), &metadata, options.raise)?;
         let members = match metadata.keyspaces().shard(group) {
             Some(_) => members.clone().since(incarnation.0),
             None => members.clone(),
@@ -91,7 +90,7 @@ pub fn make(
 }
 
 /// Writes the chunks of one group's checkpoint.
-fn write_chunks(
+fn write_state(
     disk: &mut dyn Disk,
     owner: &Owner,
     (group, copy): (GroupId, GroupCopy),
@@ -104,14 +103,8 @@ fn write_chunks(
         GroupMachine::Metadata(state) => *state = metadata.clone(),
         other => other.service_mut().into_iter().for_each(|state| state.raise(raise)),
     }
-    let mut chunks = Vec::new();
     let mut source = machine.freeze();
-    while let Some(chunk) = source.next_chunk() {
-        let bytes = u32::try_from(chunk.len()).unwrap_or(u32::MAX);
-        let id = content_id(&chunk);
-        chunks.push(Chunk { id, bytes });
-        disk.sync(checkpoint::write_chunk(owner, group, SLOT, id, &chunk))?;
-    }
+    let chunks = write_chunks(disk, owner, group, || source.next_chunk())?;
     let (ballot, members) = (Ballot::ZERO, Bytes::new());
     let service = machine.kind().map_or(0, |it| it as u8);
     Ok(Contents { group, index, ballot, log_time, chunks, service, protocol, members })

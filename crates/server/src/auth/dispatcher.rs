@@ -17,10 +17,11 @@ use crate::lane::watch_queue::WatchQueue;
 use crate::metrics::events::RecordedEvent;
 use crate::metrics::{InboxDepth, Metrics};
 use crate::os::clock;
+use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
-use api::etcd::kv::KvRequest;
+use api::etcd::kv::{KvRequest, RequestLimits};
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
 use etcd::{LeaseQuery, Query};
@@ -73,6 +74,7 @@ pub(crate) struct Dispatcher {
     logins: Arc<Logins>,
     audit: Option<Arc<Audit>>,
     open_ports: OpenPorts,
+    pub(crate) request_limits: RequestLimits,
     /// [`ServerConfig::published_urls`].
     pub(crate) published_urls: Arc<[String]>,
 }
@@ -113,6 +115,7 @@ impl Dispatcher {
             logins: Arc::new(logins),
             audit: audit.transpose()?.map(Arc::new),
             open_ports: config.open_ports(),
+            request_limits: config.request_limits,
             published_urls: config.published_urls().into(),
             inbox,
             node_view,
@@ -139,6 +142,16 @@ impl Dispatcher {
     /// Whether the caller has no user although it needs one.
     pub(crate) fn is_stranger(&self, call: &Call) -> bool {
         matches!(call.caller(), Caller::Anonymous) && self.requires_users()
+    }
+
+    /// The share of the budgets that a call is charged to.
+    pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
+        let from = call.address().unwrap_or(origin.from);
+        match call.caller() {
+            Caller::User { name, .. } => shares.of_user(Some(name.clone()), from),
+            _ if self.requires_users() => shares.of_stranger(from),
+            _ => shares.of_user(None, from),
+        }
     }
 
     /// How the node listens beyond loopback.
@@ -300,7 +313,7 @@ impl Dispatcher {
         let id = RequestId(self.number());
         let (sender, responded) = oneshot::channel();
         let (request, responder) = (request.into_inner().into(), Responder::Caller(sender));
-        let item = InboxItem::Request { id, request, bytes, responder };
+        let item = InboxItem::Request { id, request, bytes, responder, queued: clock::now() };
         if self.inbox.push_request(item).is_err() {
             record.iter_mut().for_each(|it| it.end(Err(&Status::TOO_MANY_REQUESTS.text)));
             return Err(Unavailable::TooManyRequests.into());
@@ -334,6 +347,7 @@ impl Dispatcher {
             request: request.into_inner().into(),
             bytes,
             responder,
+            queued: clock::now(),
         });
         id
     }

@@ -1,4 +1,4 @@
-//! The questions that health checks and metrics ask as the node, because their callers have no user. No response
+//! The questions that health checks, metrics and joining nodes ask as the node, because their callers have no user. No response
 //! contains a key, a value or the name of a user.
 
 use super::call::Call;
@@ -6,7 +6,8 @@ use super::dispatcher::Dispatcher;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
 use base::KeyspaceId;
-use node::event::{Body, KeyspaceLoad, Response, Status};
+use node::event::{Body, Consistency, KeyspaceLoad, Member, Response, StateQuery, Status};
+use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
 
 /// The probes of one listener.
@@ -33,6 +34,17 @@ impl Probe {
         match self.dispatcher.request(request).await {
             Ok((Response::Load(all), _)) => all,
             _ => Vec::new(),
+        }
+    }
+
+    /// The protocol and the members, as this node knows them. The cluster may need the new member for its quorum.
+    pub(crate) async fn members(&self) -> Result<(ProtocolKind, Vec<Member>), String> {
+        let request = Call::of_node(KeyspaceId::DEFAULT)
+            .read(StateQuery::Members)
+            .with(Consistency::EVENTUAL);
+        match self.dispatcher.request(request).await.map_err(|why| why.message().to_owned())? {
+            (Response::Members(members), _) => Ok((self.node_status().await?.protocol, members)),
+            _ => Err(Failure::WRONG_RESPONSE.text.into()),
         }
     }
 

@@ -4,6 +4,7 @@ use super::call::Call;
 use super::dispatcher::Dispatcher;
 use super::status::{mismatch, refusal};
 use api::etcd::error;
+use api::etcd::header::Header;
 use base::KeyspaceId;
 use bytes::Bytes;
 use metadata::users::{UsersChange, UsersQuery, UsersResponse};
@@ -68,6 +69,13 @@ async fn request_as_node(
 ) -> Option<UsersResponse> {
     let request = Call::of_node(KeyspaceId::DEFAULT).request(body).with(level);
     dispatcher.users(request).await.ok().map(|(response, _)| response)
+}
+
+/// Whether authentication is enabled, which anybody may ask: every other call shows it too.
+pub(crate) async fn status(dispatcher: &Dispatcher) -> Result<(UsersResponse, Header), Status> {
+    dispatcher
+        .users(Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Users(UsersQuery::Status)))
+        .await
 }
 
 /// Checks a user's password, and returns a token.

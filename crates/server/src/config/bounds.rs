@@ -1,16 +1,10 @@
 //! Limits on requests, and on the queues between the sockets and the lane.
 
-use base::limits::{
-    FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX,
-    REQUESTS_MAX,
-};
+use base::limits::{FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use std::time::Duration;
 
 /// Frame bytes per class that may be queued for the lane. Socket readers block at this limit.
-pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
-
-/// The maximum size of a request on the wire.
-pub(crate) const MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
+pub(crate) const INBOX_FRAME_BYTES_MAX: usize = FRAME_BYTES_MAX;
 
 /// The comparisons and operations of a transaction at all levels, and the entries of any other list in a request.
 pub(crate) const TXN_ENTRIES_MAX: usize = 1 << 16;
@@ -38,12 +32,15 @@ pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const RESPONSE_BYTES_MAX: usize = 512 << 20;
 pub(crate) const CONNECTION_RESPONSE_BYTES_MAX: usize = 16 << 20;
 
+/// Bytes of the requests and responses that the JSON gateway converts or holds, for all clients.
+pub(crate) const GATEWAY_BYTES_MAX: usize = 1 << 30;
+
 /// Concurrent responses that may be as large as a keyspace and cannot be built in parts: sorted ranges, transactions
 /// with ranges, deleted pairs.
 pub(crate) const LARGE_RESPONSES_MAX: usize = 32;
 
 /// Frame bytes that may be queued for one peer connection. Further frames are dropped.
-pub(crate) const PEER_QUEUE_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
+pub(crate) const PEER_QUEUE_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
 /// High and low watermarks of a peer's send queue. Above the first, the node holds back non-urgent messages until the
 /// queue falls below the second.

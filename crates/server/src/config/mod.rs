@@ -1,11 +1,16 @@
 //! The resolved configuration of a node. Parsing flags is left to the caller. Uses only `os`.
 
 pub(crate) mod bounds;
+mod listen;
 
 use crate::error::ServerError;
-pub use base::limits::{URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
+pub use api::etcd::VERSION as API_VERSION;
+pub use api::etcd::kv::RequestLimits;
+pub use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
+pub use ingress::gateway::GatewayPolicy;
+pub use listen::{Address, Listen};
 pub use metadata::bootstrap::QuorumSpec;
 pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;
@@ -13,7 +18,6 @@ pub use node::event::Member;
 pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use proto::trimaranpb::OpenPorts;
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,6 +30,10 @@ pub struct ServerConfig {
     pub data_dir: PathBuf,
     /// Where it listens for clients.
     pub listen_client: Vec<Listen>,
+    /// Where it serves HTTP and no gRPC. If there are such listeners, only they have the JSON gateway.
+    pub listen_http: Vec<Listen>,
+    /// Who may call the JSON gateway; `None` turns it off.
+    pub gateway: Option<GatewayPolicy>,
     /// Where it listens for other nodes.
     pub listen_peer: Vec<Listen>,
     /// Where it serves only health and metrics, without requiring client certificates.
@@ -39,6 +47,8 @@ pub struct ServerConfig {
     pub trusted_proxies: Vec<String>,
     /// TLS settings for peer connections.
     pub peer_tls: Option<tls::Options>,
+    /// TLS settings for dialling peers, if that takes another certificate.
+    pub peer_client_tls: Option<tls::Options>,
     /// The names allowed in peer certificates.
     pub peer_names: PeerNames,
     /// The URLs advertised to clients.
@@ -49,6 +59,8 @@ pub struct ServerConfig {
     pub initial_advertise_peer_urls: Vec<String>,
     /// Names and peer URLs of the members of a new cluster. Ignored if this node has data.
     pub initial_cluster: Vec<(String, Vec<String>)>,
+    /// Its name in `initial_cluster`, if that is another one.
+    pub listed_as: Option<String>,
     /// The existing cluster that this node joins, if it has no data yet.
     pub joining: Option<Joining>,
     /// Distinguishes clusters that have the same members. Ignored if this node has data.
@@ -63,10 +75,18 @@ pub struct ServerConfig {
     pub election: Duration,
     /// The request timeout. Two election timeouts are added to it to allow for a leader change.
     pub request_timeout: Duration,
+    /// How large a request may be.
+    pub request_limits: RequestLimits,
+    /// A read or write that takes longer is logged.
+    pub slow_request: Duration,
+    /// A turn of the event loop that takes longer is logged and counted.
+    pub slow_apply: Duration,
     /// Bytes of data and history that the keyspace may hold; `None` is no limit.
     pub quota: Option<u64>,
     /// How long history is kept; `None`: until it is compacted explicitly.
     pub keep_history: Option<Duration>,
+    /// How many revisions are kept, if `keep_history` is `None`.
+    pub keep_revisions: Option<u64>,
     /// The interval between watch progress notifications, before jitter is added.
     pub progress_notices: Duration,
     /// Its zone and weight.
@@ -128,25 +148,6 @@ pub struct AuditConfig {
     pub prefix: Vec<u8>,
     /// Log only reads and writes by these users; empty means all.
     pub users: Vec<String>,
-}
-
-/// Where a node listens.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Listen {
-    /// The socket address.
-    pub address: SocketAddr,
-    /// Whether TLS is required.
-    pub secure: bool,
-    /// The keyspace of calls that name none; unless it is `default`, they may name no other. Readiness and `Status`
-    /// describe it. Peer listeners ignore it.
-    pub keyspace: KeyspaceId,
-}
-
-impl From<SocketAddr> for Listen {
-    /// Without TLS, and for the keyspace `default`.
-    fn from(address: SocketAddr) -> Self {
-        Self { address, secure: false, keyspace: KeyspaceId::DEFAULT }
-    }
 }
 
 /// Names allowed in peer certificates. If empty, a certificate must cover a host in the node's peer URLs.
@@ -236,15 +237,20 @@ impl ServerConfig {
 
     /// How this node listens beyond loopback.
     pub(crate) fn open_ports(&self) -> OpenPorts {
-        let is_remote = |listen: &&Listen| !listen.address.ip().is_loopback();
-        let is_plain = |all: &[Listen]| all.iter().filter(is_remote).any(|it| !it.secure);
-        let verifies = self.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
-        let plain_clients = is_plain(&self.listen_client);
-        let has_remote_clients = self.listen_client.iter().any(|it| is_remote(&it));
+        let is_remote = |listen: &&Listen| !listen.address.is_local();
+        let mut clients = self.listen_client.iter().chain(&self.listen_http).filter(is_remote);
+        let verifies = |tls: &Option<tls::Options>| {
+            tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
+        };
+        let is_open = |listen: &Listen, tls| !(listen.secure && verifies(tls));
         OpenPorts {
-            unverified_clients: plain_clients || has_remote_clients && !verifies,
-            plain_clients,
-            plain_peers: is_plain(&self.listen_peer),
+            unverified_clients: clients.clone().any(|it| is_open(it, &self.client_tls)),
+            plain_clients: clients.any(|it| !it.secure),
+            plain_peers: self
+                .listen_peer
+                .iter()
+                .filter(is_remote)
+                .any(|it| is_open(it, &self.peer_tls)),
         }
     }
 
@@ -270,17 +276,21 @@ impl ServerConfig {
             name: name.into(),
             data_dir: data_dir.into(),
             listen_client: Vec::new(),
+            listen_http: Vec::new(),
+            gateway: Some(GatewayPolicy::default()),
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),
             peer_tls: None,
+            peer_client_tls: None,
             peer_names: PeerNames::default(),
             advertise_client_urls: Vec::new(),
             advertise_keyspace_urls: Vec::new(),
             initial_advertise_peer_urls: Vec::new(),
             initial_cluster: Vec::new(),
+            listed_as: None,
             joining: None,
             token: "etcd-cluster".into(),
             protocol: None,
@@ -288,8 +298,12 @@ impl ServerConfig {
             heartbeat: Duration::from_millis(100),
             election: Duration::from_millis(1000),
             request_timeout: Duration::from_secs(5),
+            request_limits: RequestLimits::DEFAULT,
+            slow_request: Duration::from_millis(300),
+            slow_apply: Duration::from_millis(100),
             quota: Some(2 << 30),
             keep_history: Some(Duration::from_secs(3600)),
+            keep_revisions: None,
             progress_notices: Duration::from_secs(600),
             site: Site::default(),
             repair: RepairPolicy {

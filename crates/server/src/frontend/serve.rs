@@ -3,8 +3,8 @@
 
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
-use super::http2::count::CallCounter;
 use super::http2::routes::routes;
+use super::http2::unary::Method;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
 use crate::config::Keepalive;
@@ -14,21 +14,24 @@ use crate::transport::budget::share::Budgets;
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::pings::Pings;
 use crate::transport::identity::Origin;
-use crate::transport::listen;
+use crate::transport::listen::{self, Listener};
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
 use base::KeyspaceId;
 use bytes::Bytes;
 use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
+use ingress::gateway::{Gateway, GatewayPolicy};
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Security, Stream};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::DuplexStream;
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tokio_util::either::Either;
 use tracing::{debug, warn};
 
 /// Some small requests fit in a stream's window, and a few of the largest in a
@@ -59,8 +62,15 @@ pub(crate) struct Endpoint {
     /// The TLS settings; `None` for plain text.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) keyspace: KeyspaceId,
-    /// Only health, metrics and versions.
-    pub(crate) metrics_only: bool,
+    /// Without these two it serves only health, metrics and versions.
+    pub(crate) serves_grpc: bool,
+    pub(crate) gateway: Option<Arc<GatewayPolicy>>,
+}
+
+impl Endpoint {
+    const fn is_for_probes(&self) -> bool {
+        !self.serves_grpc && self.gateway.is_none()
+    }
 }
 
 /// Settings for serving clients.
@@ -79,15 +89,15 @@ pub(crate) struct ServeOptions {
 
 /// Serves clients on all sockets until the dispatcher closes and the last one has gone.
 pub(crate) async fn serve(
-    listeners: Vec<(TcpListener, Endpoint)>,
+    listeners: Vec<(Listener, Endpoint)>,
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) {
     let (slots, mut closed) = ConnectionSlots::new(files_max(), &dispatcher.metrics().counted);
     if dispatcher.open_ports().plain_peers {
-        warn!("the peer port has no TLS: anyone who reaches it can act as a node");
+        warn!("the peer port verifies no certificates: anyone who reaches it can act as a node");
     }
-    let count = CallCounter::new(Arc::clone(dispatcher.metrics()));
+    let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
     let ServeOptions {
         watch_runtime,
         keepalive,
@@ -101,15 +111,17 @@ pub(crate) async fn serve(
             () = dispatcher.closing() => return,
         }
     }
-    let budgets = Arc::new(Budgets::new(&dispatcher.metrics().counted));
+    let budgets =
+        Arc::new(Budgets::new(&dispatcher.metrics().counted, dispatcher.request_limits.bytes));
     let routes = routes(&dispatcher);
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
-        let http_routes = (!endpoint.metrics_only).then(|| http_routes.clone());
+        let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
         let shared = ServiceContext {
             dispatcher: dispatcher.clone(),
             routes: routes.clone(),
             http: HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes),
-            count: count.clone(),
+            hot_meters: hot_meters.clone(),
+            serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
             watch_runtime: watch_runtime.clone(),
             keepalive,
@@ -162,34 +174,56 @@ async fn serve_connection(
     }
     let client = Origin::plain(from.ip(), endpoint.keyspace).with_certificate(&socket);
     let client = client.among(&shared.trusted_proxies);
-    let metrics = Arc::clone(shared.dispatcher.metrics());
-    let authority = (protocol == WireProtocol::Http2).then(AuthorityRewriter::default);
-    let pings = Pings::new(shared.keepalive.min_time);
-    let (traffic, is_secure) = (Arc::default(), socket.is_secure());
-    let mut stream = ClientSocket {
-        socket,
-        start,
-        authority,
-        pings,
-        goaway: None,
-        metrics,
-        traffic,
-        slot: None,
-    };
+    let is_secure = socket.is_secure();
+    let mut stream =
+        ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
+    let gateway = endpoint.gateway.clone().map(|policy| gateway(policy, from, &client, &shared));
     if protocol == WireProtocol::Http1 {
-        return http1::serve(stream, client, Http1Slot::new(slots, from.ip()), shared.http).await;
+        let limits = (Http1Slot::new(slots, from.ip()), shared.budgets);
+        return http1::serve(stream, client, limits, (shared.http, gateway)).await;
     }
-    if !endpoint.metrics_only {
+    if !endpoint.is_for_probes() {
         stream.slot = slots.client(from.ip());
         if stream.slot.is_some() {
-            return http2(stream, from, client, shared).await;
+            return http2(stream, from, (client, gateway), shared).await;
         }
         warn!(%from, "too many connections: refused a client; raise the limit of open files");
     }
     // With TLS, health checks negotiate HTTP/2 too. They must pass when gRPC clients have used up their slots.
-    if endpoint.metrics_only || is_secure {
-        slots.probes.run(from.ip(), http2(stream, from, client, shared)).await;
+    if endpoint.is_for_probes() || is_secure {
+        slots.probes.run(from.ip(), http2(stream, from, (client, None), shared)).await;
     }
+}
+
+fn client_socket(
+    socket: Either<Stream, DuplexStream>,
+    protocol: WireProtocol,
+    shared: &ServiceContext,
+) -> ClientSocket {
+    ClientSocket {
+        metrics: matches!(socket, Either::Left(_)).then(|| Arc::clone(shared.dispatcher.metrics())),
+        socket,
+        start: SniffedPrefix::default(),
+        authority: (protocol == WireProtocol::Http2).then(AuthorityRewriter::default),
+        pings: Pings::new(shared.keepalive.min_time),
+        goaway: None,
+        traffic: Arc::default(),
+        slot: None,
+    }
+}
+
+/// The JSON gateway of a connection. Its calls arrive over a connection in memory, as gRPC calls of the same client.
+fn gateway(
+    policy: Arc<GatewayPolicy>,
+    from: SocketAddr,
+    client: &Origin,
+    shared: &ServiceContext,
+) -> Arc<Gateway> {
+    let (client, shared) = (client.clone(), ServiceContext { serves_grpc: true, ..shared.clone() });
+    Gateway::new(policy, move |stream| {
+        let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
+        tokio::spawn(http2(stream, from, (client.clone(), None), shared.clone()));
+    })
 }
 
 /// Performs the TLS handshake, if configured, and detects the protocol.
@@ -222,10 +256,15 @@ async fn serve_or_migrate(connection: Connection, shared: &ServiceContext) {
     }
 }
 
-/// Serves HTTP/2. A connection without a slot gets only probes.
-async fn http2(stream: ClientSocket, from: SocketAddr, client: Origin, shared: ServiceContext) {
+/// Serves HTTP/2. A connection from the network gets only probes unless it has a slot.
+async fn http2(
+    stream: ClientSocket,
+    from: SocketAddr,
+    client: (Origin, Option<Arc<Gateway>>),
+    shared: ServiceContext,
+) {
     let state = (stream.pings.calls(), Arc::clone(&stream.traffic));
-    let probes_only = stream.slot.is_none();
+    let probes_only = stream.slot.is_none() && matches!(stream.socket, Either::Left(_));
     match timeout(HANDSHAKE_TIMEOUT, builder().handshake::<_, Bytes>(stream)).await {
         Ok(Ok(stream)) => {
             let connection = Connection::new(shared.clone(), client, stream, state, probes_only);

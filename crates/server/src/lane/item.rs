@@ -2,7 +2,7 @@
 
 use crate::lane::responses::Responder;
 use crate::lane::watch_queue::WatchQueue;
-use base::{RequestId, WatchKey};
+use base::{RequestId, Time, WatchKey};
 use node::event::{Event, Request, WatchOpen};
 use std::sync::Arc;
 
@@ -11,8 +11,14 @@ use std::sync::Arc;
 pub(crate) enum InboxItem {
     /// An event that needs no response.
     Event(Event),
-    /// A client request.
-    Request { id: RequestId, request: Box<Request>, bytes: usize, responder: Responder },
+    /// A client request, and when it was queued.
+    Request {
+        id: RequestId,
+        request: Box<Request>,
+        bytes: usize,
+        responder: Responder,
+        queued: Time,
+    },
     /// The client no longer waits for this request.
     Forget(RequestId),
     /// A stream opens a watch.

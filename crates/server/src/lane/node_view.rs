@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// This node as clients see it. Term and revision increase independently. The revision is that of `default`; a
+/// This node as clients see it. Term and revision increase independently. Both are those of `default`; a
 /// response with its own revision overrides it.
 #[derive(Debug)]
 pub(crate) struct NodeView {
@@ -51,7 +51,7 @@ impl NodeView {
         self.leaderless.subscribe()
     }
 
-    /// Records a term reported by the lane.
+    /// Records a term of `default`.
     pub(crate) fn observe_term(&self, term: u64) {
         self.term.fetch_max(term, Ordering::Relaxed);
     }
@@ -63,16 +63,16 @@ impl NodeView {
 
     /// A header with the latest known term.
     pub(crate) fn header(&self) -> Header {
-        self.header_in(self.term.load(Ordering::Relaxed))
+        self.header_in(0)
     }
 
-    /// A header with the given term.
+    /// A header with the given term, or the latest known one if that is higher.
     pub(crate) fn header_in(&self, term: u64) -> Header {
         Header {
             cluster_id: self.cluster,
             member_id: self.me,
             revision: Revision(self.revision.load(Ordering::Relaxed)),
-            raft_term: term.max(1),
+            raft_term: term.max(self.term.load(Ordering::Relaxed)),
         }
     }
 }

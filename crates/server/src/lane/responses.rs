@@ -1,6 +1,6 @@
 //! The response queue of one connection. The lane appends to it and wakes the connection once per turn.
 
-use base::RequestId;
+use base::{GroupId, RequestId};
 use futures_util::task::AtomicWaker;
 use model::UnknownOutcome;
 use node::event::{NO_TERM, RequestError, Response, Served};
@@ -18,8 +18,13 @@ pub(crate) struct LaneResponse {
 }
 
 impl LaneResponse {
+    /// The term of the shard that has served it. That of the metadata group is not shown: clients compare the terms of
+    /// all responses, and take a member with a lower one for stale.
     pub(crate) fn term(&self) -> u64 {
-        self.served.as_ref().map_or(NO_TERM, |served| served.term)
+        self.served
+            .as_ref()
+            .filter(|it| it.group != GroupId::METADATA)
+            .map_or(NO_TERM, |served| served.term)
     }
 }
 

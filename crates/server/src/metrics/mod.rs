@@ -1,6 +1,7 @@
 //! Prometheus metrics. They use etcd's names where the meaning matches, so that its dashboards work. Also the recent
 //! events. Uses `os` and `config`.
 
+pub(crate) mod calls;
 pub(crate) mod events;
 pub(crate) mod other_cluster;
 mod queues;
@@ -9,10 +10,10 @@ mod scrape;
 use crate::config::ServerConfig;
 use crate::os::process::{DiskSampler, process};
 use base::NodeId;
+use calls::CallMeters;
 use node::event::{KeyspaceLoad, Status};
-use prometheus_client::encoding::{EncodeLabelSet, text};
+use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
@@ -22,15 +23,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tls::Security;
-
-/// Labels of a completed call. All values are constants, never chosen by a client or peer.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-pub(crate) struct Handled {
-    pub(crate) grpc_type: &'static str,
-    pub(crate) grpc_service: &'static str,
-    pub(crate) grpc_method: &'static str,
-    pub(crate) grpc_code: &'static str,
-}
 
 /// All metrics of this process.
 #[derive(Debug)]
@@ -44,7 +36,8 @@ pub(crate) struct Metrics {
     leader: Mutex<Option<NodeId>>,
     leader_changes: Counter,
     appends: Histogram,
-    handled: Family<Handled, Counter>,
+    checkpoint_files: Histogram,
+    pub(crate) calls: CallMeters,
     received: Counter,
     sent: Counter,
     health: [Gauge<u64, AtomicU64>; 2],
@@ -69,7 +62,8 @@ impl Metrics {
             leader_changes: Counter::default(),
             // etcd's buckets: 1 ms, doubled 13 times.
             appends: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
-            handled: Family::default(),
+            checkpoint_files: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
+            calls: CallMeters::new(),
             received: Counter::default(),
             sent: Counter::default(),
             health: Default::default(),
@@ -87,7 +81,13 @@ impl Metrics {
         to.register("etcd_server_leader_changes_seen", changes, self.leader_changes.clone());
         let appends = "Time of one write to the log with its sync";
         to.register("etcd_disk_wal_fsync_duration_seconds", appends, self.appends.clone());
-        to.register("grpc_server_handled", "Calls that ended", self.handled.clone());
+        let files = "Time of writing one file of a checkpoint with its sync";
+        to.register(
+            "etcd_disk_backend_commit_duration_seconds",
+            files,
+            self.checkpoint_files.clone(),
+        );
+        self.calls.register(to);
         let received = "Bytes from clients";
         to.register("etcd_network_client_grpc_received_bytes", received, self.received.clone());
         to.register("etcd_network_client_grpc_sent_bytes", "Bytes to clients", self.sent.clone());
@@ -127,9 +127,9 @@ impl Metrics {
         counter.inc();
     }
 
-    /// The counter for these labels. Hot paths should cache it.
-    pub(crate) fn handled(&self, handled: &Handled) -> Counter {
-        self.handled.get_or_create(handled).clone()
+    /// Records the duration of a write to a checkpoint.
+    pub(crate) fn wrote_checkpoint_file(&self, took: Duration) {
+        self.checkpoint_files.observe(took.as_secs_f64());
     }
 
     /// Renders all metrics in the Prometheus text format.

@@ -53,6 +53,16 @@ pub(crate) struct LiveMetrics {
     pub(crate) connections_refused: Counter,
     /// Lines of the audit log that could not be written.
     pub(crate) audit_lost: Counter,
+    /// Writes that ended without a result, for lack of a leader, time or room in a queue.
+    pub(crate) proposals_failed: Counter,
+    pub(crate) slow_applies: Counter,
+    /// The operations that this member has served, also inside transactions.
+    pub(crate) ranges: Counter,
+    pub(crate) puts: Counter,
+    pub(crate) deletes: Counter,
+    pub(crate) txns: Counter,
+    /// When this member last sent a whole backup of `default`, in seconds since 1970.
+    pub(crate) last_backup: Number,
     budget_used: Family<Labels<2>, Number>,
     budget_max: Family<Labels<2>, Number>,
     budget_refused: Family<Labels<2>, Counter>,
@@ -85,6 +95,26 @@ impl Default for RoundTripHistograms {
 impl LiveMetrics {
     /// The names of counters are registered without the `_total` that they end in.
     pub(super) fn register(&self, to: &mut Registry) {
+        for (name, help, counter) in [
+            (
+                "etcd_server_proposals_failed",
+                "Writes that ended without a result",
+                &self.proposals_failed,
+            ),
+            (
+                "etcd_server_slow_apply",
+                "Turns longer than --warning-apply-duration",
+                &self.slow_applies,
+            ),
+            ("etcd_mvcc_range", "Ranges that this member has served", &self.ranges),
+            ("etcd_mvcc_put", "Puts that this member has served", &self.puts),
+            ("etcd_mvcc_delete", "Deletions that this member has served", &self.deletes),
+            ("etcd_mvcc_txn", "Transactions that this member has served", &self.txns),
+        ] {
+            to.register(name, help, counter.clone());
+        }
+        let backup = "Unix time of the last backup that this process has sent; 0: none";
+        to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
         let responses = "Responses that wait for their connections";
         to.register("trimaran_responses_queued", responses, self.responses.clone());
         let used = "What clients have reserved of a budget";

@@ -3,10 +3,11 @@
 use super::queues::{InboxDepth, class_name};
 use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use crate::os::process::{DiskUsage, ProcessStats};
+use api::etcd::VERSION;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
 use node::event::{Class, KeyspaceLoad, Queues, Status};
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
@@ -35,10 +36,30 @@ impl Scrape {
         // The etcd API reports the same version for all releases.
         let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
         self.labelled("trimaran_version", "The version of Trimaran: 1", version);
+        self.labelled(
+            "etcd_server_version",
+            "The version of etcd's API: 1",
+            [([("server_version", VERSION)], 1)],
+        );
+        let minor =
+            [([("cluster_version", VERSION.rsplit_once('.').map_or(VERSION, |it| it.0))], 1)];
+        self.labelled("etcd_cluster_version", "The same without its patch number: 1", minor);
+        let id = Family::<OwnedLabels, Gauge>::default();
+        id.get_or_create(&vec![("server_id", format!("{:x}", me.0))]).set(1);
+        self.0.register("etcd_server_id", "The id of this member: 1", id);
+        let alarms = state.alarms_with_disks(&status.full_disks).len() as u64;
         let kept = keep_history.map_or(0, |period| period.as_secs().max(1));
         self.numbers([
             ("etcd_server_has_leader", "Whether a leader is known", leader.is_some().into()),
             ("etcd_server_is_leader", "Whether this member leads", (*leader == Some(me)).into()),
+            ("etcd_server_is_learner", "Whether this member is a learner", status.learner.into()),
+            ("etcd_debugging_mvcc_keys_total", "Keys of the keyspace default", state.keys),
+            (
+                "trimaran_disk_full",
+                "Whether its disk is too full for new entries",
+                status.disk_full.into(),
+            ),
+            ("trimaran_alarms", "Active alarms, which stop writes", alarms),
             ("trimaran_healing", "Whether the log is under repair", healing.is_some().into()),
             ("trimaran_diverged", "Whether a majority contradicts it", diverged.is_some().into()),
             ("etcd_server_proposals_committed_total", "Last index committed", status.commit.0),
@@ -66,6 +87,11 @@ impl Scrape {
         ]);
         let (started, clock) = (ConstGauge::new(process.started), ConstGauge::new(process.clock));
         self.0.register("process_start_time_seconds", "Unix time of the process's start", started);
+        self.0.register(
+            "process_cpu_seconds",
+            "Processor time",
+            ConstCounter::new(process.cpu_seconds),
+        );
         self.0.register("trimaran_clock_seconds", "Unix time on this node", clock);
     }
 
@@ -120,8 +146,8 @@ impl Scrape {
 
     /// A few series for each keyspace, and one for each of the busiest shards.
     pub(super) fn add_load(&mut self, keyspaces: &[KeyspaceLoad]) {
-        let [reads, writes, written]: [Family<KeyspaceLabels, Counter>; 3] = Default::default();
-        let [keys, bytes, hot]: [Family<KeyspaceLabels, Gauge>; 3] = Default::default();
+        let [reads, writes, written]: [Family<OwnedLabels, Counter>; 3] = Default::default();
+        let [keys, bytes, hot]: [Family<OwnedLabels, Gauge>; 3] = Default::default();
         let mut active = Vec::new();
         for load in keyspaces {
             let labels = vec![("keyspace", load.name.clone())];
@@ -168,4 +194,4 @@ impl Scrape {
 }
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
-type KeyspaceLabels = Vec<(&'static str, String)>;
+type OwnedLabels = Vec<(&'static str, String)>;

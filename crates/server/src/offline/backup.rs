@@ -1,15 +1,19 @@
-//! Reads a backup file and restores a new member's data directory from it. Needs no running server.
+//! Reads a backup, ours or etcd's, and restores a new member's data directory from it. Needs no running server.
 
+use super::etcd_files::{self, is_etcd, unfit};
 use crate::config::ServerConfig;
 use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
+use base::checksum::{Digest, SHA256_BYTES, Sha256, hash64};
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use metadata::bootstrap::MemberSpec;
+use metadata::state::Metadata;
+use metadata::users::Users;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
-pub use recovery::backup::{Head, ShardOf, Totals, end, missing};
+pub use recovery::backup::{Head, ShardOf, end, missing};
 use recovery::import::{ImportError, ImportOptions, Importer};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -32,6 +36,8 @@ pub struct Backup {
     pub partial: bool,
     /// Bytes of the file.
     pub size: u64,
+    /// What an operator should know about it, as whole sentences.
+    pub remarks: Vec<String>,
 }
 
 /// The state of one shard.
@@ -41,11 +47,36 @@ pub struct BackupPart {
     pub keyspace: String,
     /// The shard's number in the keyspace, from 0.
     pub number: usize,
-    /// The origin and position of the state.
-    pub head: Head,
-    /// Totals over its chunks.
-    pub totals: Totals,
+    /// The start of its checksum; for etcd's files, the hash that etcdutl prints.
+    pub hash: u32,
+    /// The revision at which it was saved.
+    pub revision: u64,
+    /// The log index there.
+    pub index: u64,
+    /// How many keys exist.
+    pub keys: u64,
+    /// Its size in the file.
+    pub bytes: u64,
+    /// Writes after the revision may be missing.
+    pub partial: bool,
 }
+
+/// What a restore is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the fields count bytes")]
+pub enum Stage {
+    /// It computes the file's SHA-256.
+    Hashing { done: u64, total: u64 },
+    /// It reads the file.
+    Reading { done: u64, total: u64 },
+    /// It builds the state from etcd's versions, and writes it.
+    Writing,
+    /// It reads the new directory back.
+    Verifying,
+}
+
+/// Is told of each step of a restore.
+pub type Progress<'a> = &'a mut dyn FnMut(Stage);
 
 /// What to restore of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +87,10 @@ pub struct Selection<'a> {
     pub users: bool,
     /// Whether the shards that the backup lacks start empty. Otherwise the restore is refused.
     pub allow_missing: bool,
+    /// Raises every revision by this much and discards the history, unless it is zero.
+    pub bump: u64,
+    /// Whether a file of etcd may lack its SHA-256, or have a wrong one. Our own files are always verified.
+    pub skip_hash_check: bool,
 }
 
 /// A data directory that was made from a backup.
@@ -87,7 +122,7 @@ pub enum BackupFault {
         /// The path.
         path: PathBuf,
         /// The cause.
-        why: BackupError,
+        why: String,
     },
     /// The backup lacks these shards of the selected keyspaces.
     #[error("the backup lacks {} shards", .0.len())]
@@ -102,7 +137,81 @@ pub enum BackupFault {
 
 /// Verifies the whole file and returns its summary.
 pub fn look(path: &Path) -> Result<Backup, BackupFault> {
-    read(path, |_| Ok(()))
+    if !is_etcd(path) {
+        return read(path, &mut |_| {}, |_| Ok(()));
+    }
+    let has_hash = path.metadata().is_ok_and(|it| etcd_files::has_hash(it.len()));
+    let selection = Selection {
+        keyspace: None,
+        users: true,
+        allow_missing: false,
+        bump: 0,
+        skip_hash_check: !has_hash,
+    };
+    let mut backup = read_etcd(path, selection, &mut |_| {})?.backup;
+    let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
+    backup.remarks.extend((!has_hash).then(|| unchecked.to_owned()));
+    Ok(backup)
+}
+
+/// What etcd's file holds.
+struct EtcdContents {
+    backup: Backup,
+    machine: etcd::Machine,
+    users: Users,
+    had_users: bool,
+}
+
+fn read_etcd(
+    path: &Path,
+    selection: Selection<'_>,
+    progress: Progress<'_>,
+) -> Result<EtcdContents, BackupFault> {
+    let mut database = etcd_files::read(path, !selection.skip_hash_check, progress)?;
+    progress(Stage::Writing);
+    let (hash, index, bytes, had_users) =
+        (database.hash, database.applied, database.bytes, database.is_auth_enabled());
+    let corrupt = "etcd had raised the alarm CORRUPT: its members held different data.";
+    let mut remarks: Vec<_> =
+        database.is_reported_corrupt.then(|| corrupt.to_owned()).into_iter().collect();
+    let users = if selection.users { database.take_users() } else { Ok(Users::default()) };
+    let users = users.map_err(|why| unfit(path, why))?;
+    let (machine, orphans) =
+        database.into_machine(selection.bump == 0).map_err(|why| unfit(path, why))?;
+    remarks.extend((orphans > 0).then(|| {
+        format!("{orphans} keys name a lease that does not exist. They never expire, as in etcd.")
+    }));
+    let (revision, keys) = (machine.store.revision().0, machine.store.keys());
+    let part = BackupPart {
+        keyspace: DEFAULT.into(),
+        number: 0,
+        hash,
+        revision,
+        index,
+        keys,
+        bytes,
+        partial: false,
+    };
+    let backup =
+        Backup { parts: vec![part], missing: Vec::new(), partial: false, size: bytes, remarks };
+    Ok(EtcdContents { backup, machine, users, had_users })
+}
+
+/// The SHA-256 of the first bytes of a file.
+pub(super) fn hash_of(
+    file: &File,
+    total: u64,
+    progress: Progress<'_>,
+) -> io::Result<[u8; SHA256_BYTES]> {
+    let (mut sum, mut buffer, mut done) = (Sha256::new(), vec![0; 1 << 20], 0);
+    while done < total {
+        buffer.truncate(usize::try_from(total - done).unwrap_or(usize::MAX));
+        std::os::unix::fs::FileExt::read_exact_at(file, &mut buffer, done)?;
+        sum.update(&buffer);
+        done += buffer.len() as u64;
+        progress(Stage::Hashing { done, total });
+    }
+    Ok(sum.finalize().into())
 }
 
 /// Parses the header from the first bytes of a download. `None` if it is not a Trimaran backup.
@@ -115,10 +224,11 @@ pub fn head(begin: &Bytes) -> Option<Head> {
     }
 }
 
-/// Whether this file begins like a Trimaran backup.
+/// Whether this file begins like a backup of Trimaran or of etcd.
 #[must_use]
 pub fn is_backup(path: &Path) -> bool {
-    BackupFile::open(path).is_ok_and(|mut file| file.head().is_ok())
+    path.is_file() && is_etcd(path)
+        || BackupFile::open(path).is_ok_and(|mut file| file.head().is_ok())
 }
 
 /// Reads the shards of all keyspaces other than `default`, and whether there are users, from a file that starts with
@@ -134,21 +244,59 @@ pub fn shards(path: &Path) -> Result<(Vec<ShardOf>, bool), BackupFault> {
 
 /// Creates the data directory of a member of a new cluster from a backup. The directory must be empty or missing, and
 /// no node starts in it before everything is durable. The result lists only the selected keyspaces.
+///
+/// The ids of the new cluster and its members follow from the contents too. So the old members are strangers to it, and
+/// so is a member that was restored from another file or with other options.
 pub fn restore(
     path: &Path,
     selection: Selection<'_>,
     config: &ServerConfig,
+    progress: Progress<'_>,
 ) -> Result<Restored, BackupFault> {
-    let Selection { keyspace, users, allow_missing } = selection;
-    let options =
-        ImportOptions { keyspace: keyspace.map(str::to_owned), users, ..found_options(config) };
     let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
     let disk = &mut RealDisk::of(directory.directory());
-    let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
-    let mut backup = read(path, |next| {
+    let (importer, backup, had_users) = if is_etcd(path) {
+        let EtcdContents { mut backup, machine, users, had_users } =
+            read_etcd(path, selection, progress)?;
+        // Two members of etcd hold the same data in different files.
+        let contents = [machine.hash(), Metadata::of_users(users.clone()).state_hash()]
+            .map(u64::to_le_bytes)
+            .concat();
+        let options = import_options(config, selection, &contents);
+        let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
+        if config.quota.is_some_and(|quota| machine.bytes_held() > quota / 10 * 9) {
+            let bytes = machine.bytes_held();
+            backup.remarks.push(format!(
+                "The data takes {bytes} bytes here: start with a --quota-backend-bytes above that."
+            ));
+        }
+        importer.add_etcd(disk, machine, users).map_err(BackupFault::Found)?;
+        (importer, backup, had_users && !selection.users)
+    } else {
+        let (importer, backup) = import_own(path, selection, (config, disk), progress)?;
+        (importer, backup, false)
+    };
+    progress(Stage::Verifying);
+    let imported = importer.finish(disk).map_err(BackupFault::Found)?;
+    directory.finish().map_err(BackupFault::Server)?;
+    Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users || had_users })
+}
+
+fn import_own(
+    path: &Path,
+    selection: Selection<'_>,
+    (config, disk): (&ServerConfig, &mut RealDisk),
+    progress: Progress<'_>,
+) -> Result<(Importer, Backup), BackupFault> {
+    let Selection { keyspace, allow_missing, .. } = selection;
+    let hash = File::open(path).and_then(|file| hash_of(&file, file.metadata()?.len(), progress));
+    let hash = hash.map_err(|why| BackupFault::File { path: path.into(), why })?;
+    let mut importer = Importer::begin(disk, &import_options(config, selection, &hash))
+        .map_err(BackupFault::Found)?;
+    let mut backup = read(path, progress, |next| {
         match next {
             Found::Head(head) => importer.open(*head),
-            Found::Chunk(chunk) => importer.add(disk, chunk),
+            Found::Chunk(chunk) => importer.add(chunk),
             Found::End(_) => importer.close(disk),
         }
         .map_err(BackupFault::Found)
@@ -162,41 +310,53 @@ pub fn restore(
     for shard in &backup.missing {
         importer.add_empty(disk, shard.group).map_err(BackupFault::Found)?;
     }
-    let imported = importer.finish(disk).map_err(BackupFault::Found)?;
-    directory.finish().map_err(BackupFault::Server)?;
-    Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users })
+    Ok((importer, backup))
 }
 
-fn found_options(config: &ServerConfig) -> ImportOptions {
+/// `contents` identifies what the backup holds.
+fn import_options(
+    config: &ServerConfig,
+    selection: Selection<'_>,
+    contents: &[u8],
+) -> ImportOptions {
+    let Selection { keyspace, users, bump, .. } = selection;
+    let source = hash64(
+        &[contents, &bump.to_le_bytes(), &[users.into()], keyspace.unwrap_or_default().as_bytes()]
+            .concat(),
+    );
     let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
         name: name.clone(),
         peer_urls: peer_urls.clone(),
     };
     ImportOptions {
         name: config.name.clone(),
-        token: config.token.clone(),
+        token: format!("{} from {source:016x}", config.token),
         members: config.initial_cluster.iter().map(member).collect(),
         protocol: config.protocol.unwrap_or_default(),
         quorums: config.quorums.clone().unwrap_or_default(),
         segment_bytes: config.segment_bytes,
         incarnation: clock::random(),
-        keyspace: None,
-        users: true,
+        keyspace: keyspace.map(str::to_owned),
+        users,
+        bump,
     }
 }
 
 /// Reads the whole file and passes every header, chunk and trailer to `each`.
 fn read(
     path: &Path,
+    progress: Progress<'_>,
     mut each: impl FnMut(&Found) -> Result<(), BackupFault>,
 ) -> Result<Backup, BackupFault> {
     let mut file = BackupFile::open(path)?;
+    let total = path.metadata().map_or(0, |it| it.len());
     let (mut parts, mut partial, mut shards) = (Vec::new(), false, Vec::new());
     while let Some(head) = file.head()? {
         each(&Found::Head(head))?;
         partial |= head.partial;
         let totals = loop {
             let next = file.next()?;
+            progress(Stage::Reading { done: file.size, total });
             each(&next)?;
             match next {
                 Found::Chunk(chunk) if head.keyspace == DIRECTORY => {
@@ -213,14 +373,27 @@ fn read(
                 Some(shard) => (shard.keyspace.clone(), shard.number),
                 None => (DEFAULT.to_owned(), 0),
             };
-            parts.push(BackupPart { keyspace, number, head, totals });
+            let (Head { revision, place, keys, partial, .. }, [a, b, c, d, ..]) =
+                (head, totals.sum);
+            let (hash, revision, index) =
+                (u32::from_be_bytes([a, b, c, d]), revision.0, place.index.0);
+            parts.push(BackupPart {
+                keyspace,
+                number,
+                hash,
+                revision,
+                index,
+                keys,
+                bytes: totals.bytes,
+                partial,
+            });
         }
     }
     let unknown = || file.unfit(BackupError::Damaged { what: "record of a missing shard" });
     let shard =
         |group: &GroupId| shards.iter().find(|it| it.group == *group).cloned().ok_or_else(unknown);
     let missing = file.missing.iter().map(shard).collect::<Result<_, _>>()?;
-    Ok(Backup { parts, missing, partial, size: file.size })
+    Ok(Backup { parts, missing, partial, size: file.size, remarks: Vec::new() })
 }
 
 /// Reads a single backup, or a sequence of backups that starts with that of the metadata group.
@@ -300,6 +473,6 @@ impl BackupFile {
     }
 
     fn unfit(&self, why: BackupError) -> BackupFault {
-        BackupFault::Unfit { path: self.path.clone(), why }
+        unfit(&self.path, why)
     }
 }

@@ -1,4 +1,5 @@
 //! Tools that work on data directories while no server runs. Uses `os` and `config`.
 
 pub mod backup;
+mod etcd_files;
 pub mod rescue;

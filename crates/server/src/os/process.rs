@@ -15,8 +15,10 @@ use tokio::time::timeout;
 /// How long a scrape waits for the file system before it reports the previous sample.
 const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Field positions: the start time in `/proc/self/stat`, counted after the name, and the resident pages in
+/// Field positions: the processor times and the start time in `/proc/self/stat`, counted after the name, and the resident pages in
 /// `/proc/self/statm`.
+const USER_TIME: usize = 11;
+const SYSTEM_TIME: usize = 12;
 const STARTED: usize = 19;
 const RESIDENT: usize = 1;
 
@@ -27,6 +29,7 @@ pub(crate) struct ProcessStats {
     pub(crate) memory_limit: u64,
     pub(crate) descriptors: u64,
     pub(crate) descriptors_max: u64,
+    pub(crate) cpu_seconds: f64,
     pub(crate) started: f64,
     pub(crate) clock: f64,
 }
@@ -97,6 +100,7 @@ pub(crate) fn process() -> ProcessStats {
         memory_limit: crate::os::memory::limit().unwrap_or(0),
         descriptors: fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64),
         descriptors_max: files_max(),
+        cpu_seconds: [USER_TIME, SYSTEM_TIME].into_iter().filter_map(seconds_at).sum(),
         started: started().unwrap_or(0.0),
         clock: clock::wall_ms() as f64 / 1000.0,
     }
@@ -125,11 +129,16 @@ fn memory() -> Option<u64> {
 fn started() -> Option<f64> {
     let stat = fs::read_to_string("/proc/stat").ok()?;
     let booted: f64 = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+    Some(booted + seconds_at(STARTED)?)
+}
+
+/// A time in `/proc/self/stat`.
+fn seconds_at(field: usize) -> Option<f64> {
     let own = fs::read_to_string("/proc/self/stat").ok()?;
     // The name is in parentheses and may contain any character.
     let (_, behind) = own.rsplit_once(") ")?;
-    let ticks: f64 = behind.split(' ').nth(STARTED)?.parse().ok()?;
-    Some(booted + ticks / clock_ticks_per_second() as f64)
+    let ticks: f64 = behind.split(' ').nth(field)?.parse().ok()?;
+    Some(ticks / clock_ticks_per_second() as f64)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::time::Duration;
+use tls::unix::is_tcp;
 use tokio::net::TcpStream;
 
 /// How long an unreachable client keeps its watches and streams. A client that stops reading is treated the same way.
@@ -26,6 +27,9 @@ pub(crate) fn peer_silence(election: Duration) -> Duration {
 
 /// For a connection to or from a peer.
 pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()> {
+    if !is_tcp(socket) {
+        return Ok(());
+    }
     socket.set_nodelay(true)?;
     give_up_after(socket, silence)?;
     SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
@@ -33,6 +37,9 @@ pub(crate) fn tune_peer(socket: &TcpStream, silence: Duration) -> io::Result<()>
 
 /// For the connection of a client.
 pub(crate) fn tune_client(socket: &TcpStream) -> io::Result<()> {
+    if !is_tcp(socket) {
+        return Ok(());
+    }
     socket.set_nodelay(true)?;
     give_up_after(socket, CLIENT_SILENCE_MAX)
 }

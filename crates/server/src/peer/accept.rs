@@ -2,7 +2,9 @@
 
 use super::frame;
 use super::handshake::{self, HandshakeError};
+use super::join;
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
+use crate::auth::probe::Probe;
 use crate::metrics::class_name;
 use crate::os::process::files_max;
 use crate::os::socket;
@@ -36,6 +38,8 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
+    /// Lists the members for nodes that join; without it none can.
+    probe: Option<Probe>,
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
@@ -50,17 +54,18 @@ struct InboundStream {
 }
 
 impl PeerAcceptor {
-    pub(crate) fn new(peers: Arc<PeerConnections>) -> Self {
+    pub(crate) fn new(peers: Arc<PeerConnections>, probe: Option<Probe>) -> Self {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
         let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
-        Self { peers, handshakes, streams: Mutex::default() }
+        Self { peers, probe, handshakes, streams: Mutex::default() }
     }
 
     /// Serves one connection to its end.
     pub(crate) async fn serve(&self, socket: TcpStream, secure: bool, from: SocketAddr) {
         match self.handshake(socket, secure, from).await {
-            Ok((connection, hello, remote)) => self.listen(connection, hello, &remote).await,
+            Ok(Some((connection, hello, remote))) => self.listen(connection, hello, &remote).await,
+            Ok(None) => {}
             // A peer that dials in parallel keeps only the first connection that succeeds.
             Err(HandshakeError::ClosedEarly) => {
                 debug!(%from, "a connection on the peer port was closed before its handshake")
@@ -74,12 +79,13 @@ impl PeerAcceptor {
         }
     }
 
+    /// `None` for a node that has asked to join, and has its answer.
     async fn handshake(
         &self,
         socket: TcpStream,
         secure: bool,
         from: SocketAddr,
-    ) -> Result<(Stream, Hello, Arc<RemoteNode>), HandshakeError> {
+    ) -> Result<Option<(Stream, Hello, Arc<RemoteNode>)>, HandshakeError> {
         let PeerConnections { options, identity, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
         let exchange = async {
@@ -89,12 +95,16 @@ impl PeerAcceptor {
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |node, peer: Option<&_>| self.peers.admit(node, peer);
             let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
-            Ok::<_, HandshakeError>((connection, hello))
+            if let (None, Some(probe)) = (hello, &self.probe) {
+                join::answer(&mut connection, &self.peers, probe).await?;
+            }
+            Ok::<_, HandshakeError>(hello.map(|hello| (connection, hello)))
         };
-        let (connection, hello) =
+        let greeted =
             self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;
+        let Some((connection, hello)) = greeted else { return Ok(None) };
         let remote = self.peers.get_or_add_unknown(hello.node);
-        Ok((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?))
+        Ok(Some((connection, hello, remote.ok_or(HandshakeError::UnknownNode(hello.node))?)))
     }
 
     async fn listen(&self, connection: Stream, hello: Hello, remote: &RemoteNode) {
@@ -221,7 +231,7 @@ mod tests {
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
         let (peers, _fresh) =
             PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted);
-        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers)));
+        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers), None));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {

@@ -2,23 +2,29 @@
 //! use the same certificate authority.
 
 use crate::config::PeerNames;
+use crate::transport::certificates::PeerTls;
 use tls::{Peer, Target};
 
-/// Checks the certificate against `names` or, if there are none, against the hosts in `urls`.
+/// Checks the certificate against the allowed names or, if there are none, against the hosts in `urls`.
 pub(super) fn check<'a>(
     peer: Option<&Peer>,
-    names: &PeerNames,
+    tls: &PeerTls,
     mut urls: impl Iterator<Item = &'a Target>,
 ) -> Result<(), String> {
     // Without TLS there is no certificate.
-    let Some(peer) = peer else { return Ok(()) };
-    // A node shows one certificate in both directions. One for clients only is not a node's, whatever it names.
-    if !peer.is_for_servers() {
-        return Err(describe_certificate(peer)
-            + ", and is for clients only: a node's has the extended key usages serverAuth and clientAuth");
-    }
-    let PeerNames { common_names, hosts } = names;
+    let Some(peer) = peer.filter(|_| !tls.is_unverified) else { return Ok(()) };
+    let PeerNames { common_names, hosts } = &tls.names;
     if common_names.is_empty() && hosts.is_empty() {
+        if !peer.is_for_servers() {
+            if !has_own_authority(peer, tls) {
+                return Err(describe_certificate(peer)
+                    + ", and is for clients only: a node's has the extended key usages serverAuth and clientAuth, \
+                       a name in --peer-cert-allowed-cn, or a CA that --trusted-ca-file does not have");
+            }
+            if peer.certificate().is_some_and(|it| it.hosts.is_empty()) {
+                return Ok(());
+            }
+        }
         return match urls.any(|url| peer.covers(url.host())) {
             true => Ok(()),
             false => {
@@ -32,6 +38,12 @@ pub(super) fn check<'a>(
         return Ok(());
     }
     Err(describe_certificate(peer) + ", which is not an allowed peer name")
+}
+
+/// Whether the CA of this certificate serves only peers. If the client port verifies nobody, that is known only from
+/// this node dialling with such a certificate itself.
+fn has_own_authority(peer: &Peer, tls: &PeerTls) -> bool {
+    tls.clients.as_ref().map_or(tls.dialling.is_some(), |clients| !clients.has_issued(peer))
 }
 
 fn describe_certificate(peer: &Peer) -> String {

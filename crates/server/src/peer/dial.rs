@@ -164,10 +164,10 @@ async fn call(
     url: &Target,
 ) -> Result<Stream, HandshakeError> {
     let PeerOptions { silence, tls } = &peers.options;
-    let mut connection = tls::dial_target(tls.security.as_deref(), url).await?;
+    let mut connection = tls::dial_target(tls.for_dialling(), url).await?;
     socket::tune_peer(connection.socket(), *silence)?;
     // The TLS handshake has already verified that the certificate covers the host.
-    admission::check(connection.peer(), &tls.names, iter::once(url))
+    admission::check(connection.peer(), tls, iter::once(url))
         .map_err(HandshakeError::Certificate)?;
     handshake::as_caller(&mut connection, peers.identity, to, class).await?;
     Ok(connection)
@@ -336,7 +336,7 @@ mod tests {
                 let mut connection = Stream::Plain(self.far.accept().await.unwrap().0);
                 let hello =
                     handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
-                match hello.map(|hello| hello.class) {
+                match hello.map(|hello| hello.unwrap().class) {
                     Ok(Class::Bulk) => return connection,
                     // The others stay open.
                     _ => drop(tokio::spawn(async move {

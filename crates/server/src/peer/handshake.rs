@@ -1,7 +1,7 @@
 //! The handshake in which both ends of a peer connection identify themselves.
 
 use super::peers::{HELLO_TIMEOUT, LocalIdentity};
-use base::NodeId;
+use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::peer::hello::{Hello, HelloError};
 use std::io;
@@ -12,6 +12,15 @@ use tokio::time::timeout;
 /// First bytes that reveal a TLS client, or the response of a TLS port to plain text.
 const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP: u8 = b'H';
+
+/// The hello of a node that has no cluster yet. No cluster has the id zero.
+pub(super) const JOINING: Hello = Hello {
+    cluster: ClusterId(0),
+    node: NodeId(0),
+    incarnation: Incarnation(0),
+    to: NodeId(0),
+    class: Class::Urgent,
+};
 
 /// Why a peer handshake failed.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +35,7 @@ pub(super) enum HandshakeError {
     Certificate(String),
     #[error("it speaks TLS, but this is an http:// listener")]
     Encrypted,
-    #[error("it speaks TLS, and its URL says http://")]
+    #[error("it answers in HTTP: it needs https://, or it is a client port or a member of etcd")]
     NeedsTls,
     #[error("no handshake in time")]
     Slow,
@@ -38,6 +47,8 @@ pub(super) enum HandshakeError {
     Dns(#[from] tls::DnsFailure),
     #[error("{why}; its address may be out of date, because {dns}")]
     StaleAddress { why: Box<Self>, dns: tls::DnsFailure },
+    #[error("it asks to join, but {0}")]
+    Join(String),
     #[error("no address")]
     NoAddress,
 }
@@ -67,24 +78,27 @@ pub(super) async fn as_caller(
 }
 
 /// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
-/// not respond if `admit` rejects the certificate.
+/// not respond if `admit` rejects the certificate. Returns `None` if a new node asks to join.
 pub(super) async fn as_callee(
     connection: &mut Stream,
     us: LocalIdentity,
     admit: impl Fn(NodeId, Option<&tls::Peer>) -> Result<(), String>,
-) -> Result<Hello, HandshakeError> {
+) -> Result<Option<Hello>, HandshakeError> {
     let exchange = async {
         let theirs = read_hello(connection).await?;
+        if theirs.cluster == JOINING.cluster {
+            return Ok(None);
+        }
         admit(theirs.node, connection.peer()).map_err(HandshakeError::Certificate)?;
         let own = us.hello(theirs.node, theirs.class);
         connection.write_all(&own.encode()).await?;
         theirs.check(&own)?;
-        Ok(theirs)
+        Ok(Some(theirs))
     };
     timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow))
 }
 
-async fn read_hello(connection: &mut Stream) -> Result<Hello, HandshakeError> {
+pub(super) async fn read_hello(connection: &mut Stream) -> Result<Hello, HandshakeError> {
     let mut bytes = [0; Hello::BYTES];
     let (first, rest) = bytes.split_at_mut(1);
     if connection.read(first).await.map_err(HandshakeError::before_hello)? == 0 {

@@ -1,13 +1,14 @@
 //! Connections between nodes. Each node dials every other one once per traffic class, so that bulk traffic never
 //! delays a vote. Connections are one-way: the dialling side sends.
 //!
-//! Uses `lane` and the folders that it uses.
+//! Uses `lane` and the folders that it uses, and `auth` to list the members for a node that joins.
 
 mod accept;
 mod admission;
 mod dial;
 mod frame;
 mod handshake;
+pub(crate) mod join;
 mod link;
 mod peers;
 mod send_queue;

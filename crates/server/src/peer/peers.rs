@@ -201,7 +201,7 @@ impl PeerConnections {
         let known = remotes.get(&id).filter(|remote| !remote.urls.is_empty());
         let candidates = known.map_or_else(|| remotes.values().collect(), |remote| vec![remote]);
         let urls = candidates.into_iter().flat_map(|remote| &remote.urls);
-        admission::check(peer, &self.options.tls.names, urls)
+        admission::check(peer, &self.options.tls, urls)
     }
 
     /// Returns the peer, or registers an unknown node, up to a limit: it may have joined while this node was

@@ -13,9 +13,10 @@ use crate::metrics::Metrics;
 use crate::metrics::events::{describe_reason, describe_repair, list};
 use crate::os::clock;
 use crate::peer::PeerConnections;
-use base::{RequestId, Time, WatchKey};
+use crate::runtime::timing::{LoopTimes, RequestTimes};
+use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
-use node::event::{Action, Event, Events, Note, Response, WatchEvent};
+use node::event::{Action, Event, Events, Note, RequestError, Response, WatchEvent};
 use node::job::Job;
 use node::lane::Lane;
 use std::collections::{HashMap, VecDeque};
@@ -49,6 +50,8 @@ pub(crate) struct Driver {
     pub(crate) ready: watch::Sender<bool>,
     pub(crate) left: watch::Sender<bool>,
     pub(crate) waiting: Waiters,
+    /// A turn that takes longer is logged and counted; zero: none is.
+    pub(crate) slow_apply: Duration,
     /// Bytes of the write that is under way.
     pub(crate) writing: usize,
     pub(crate) under_load_until: Time,
@@ -60,7 +63,8 @@ pub(crate) struct Driver {
 /// The requests and watches that await output from the lane.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    requests: HashMap<RequestId, Responder>,
+    requests: HashMap<RequestId, (Responder, Option<RequestTimes>)>,
+    times: LoopTimes,
     /// Queues that received a response in this turn and have not been woken yet.
     to_wake: Vec<Arc<ResponseQueue>>,
     watches: HashMap<WatchKey, Arc<WatchQueue>>,
@@ -71,6 +75,7 @@ pub(crate) struct Waiters {
 impl EventLoop for Driver {
     fn turn(&mut self, batch: &mut VecDeque<InboxItem>) -> Result<LoopControl, ServerError> {
         let now = clock::now();
+        self.waiting.times.begin_turn(now);
         for item in batch.drain(..) {
             let Some(event) = self.waiting.register(item) else {
                 // The log thread finishes what it was given before it exits.
@@ -79,6 +84,7 @@ impl EventLoop for Driver {
             };
             if let Event::Disk(_) = event {
                 self.writing = 0;
+                self.waiting.times.end_disk_op();
             }
             self.lane.step(now, event, &mut self.out);
         }
@@ -86,6 +92,11 @@ impl EventLoop for Driver {
             self.lane.step(now, Event::Timeout, &mut self.out);
         }
         self.lane.step(now, Event::TurnEnd, &mut self.out);
+        let took = self.waiting.times.end_turn(clock::now());
+        if took > self.slow_apply && !self.slow_apply.is_zero() {
+            self.metrics.counted.slow_applies.inc();
+            warn!(took_ms = took.as_millis() as u64, "one turn of the event loop was slow");
+        }
         self.perform()?;
         for (peer, took) in self.lane.take_round_trips() {
             self.metrics.counted.round_trip(peer, took);
@@ -111,6 +122,7 @@ impl Driver {
     fn perform(&mut self) -> Result<(), ServerError> {
         let mut halted = Ok(());
         self.node_view.observe_revision(self.lane.revision());
+        self.node_view.observe_term(self.lane.term());
         // Under load, socket writes are left to other threads.
         let execution = if self.is_under_load() { Execution::Deferred } else { Execution::Inline };
         let mut out = std::mem::take(&mut self.out);
@@ -120,6 +132,7 @@ impl Driver {
                 // which that thread reports.
                 Action::Disk(op) => {
                     self.writing = written_by(&op);
+                    self.waiting.times.begin_disk_op();
                     drop(self.log.send(op));
                 }
                 Action::Job(work) => drop(self.work.send(work)),
@@ -128,17 +141,18 @@ impl Driver {
                 Action::Peers(peers) => self.peers.replace(peers),
                 Action::Connect { peer, connections } => self.peers.connect(peer, connections),
                 Action::Respond { id, served, response } => {
-                    let response = LaneResponse { served, response };
-                    self.node_view.observe_term(response.term());
-                    if let Response::Error(why) = response.response {
-                        self.metrics.counted.refused(why);
+                    if let Some(served) = served.as_ref().filter(|it| it.group == GroupId::DEFAULT)
+                    {
+                        self.node_view.observe_term(served.term);
                     }
-                    self.waiting.respond(id, response);
+                    if let Response::Error(why) = response {
+                        self.count_failure(id, why);
+                    }
+                    self.waiting.respond(id, LaneResponse { served, response });
                 }
                 Action::Watch { key, term, event } => {
                     // Wake first, so that responses do not wait behind many watch events.
                     self.waiting.wake();
-                    self.node_view.observe_term(term);
                     self.waiting.notify_watch(key, term, event);
                 }
                 Action::Note(note) => self.note(&note),
@@ -149,6 +163,15 @@ impl Driver {
         self.waiting.wake();
         self.waiting.event_batch.end();
         halted
+    }
+
+    fn count_failure(&self, id: RequestId, why: RequestError) {
+        self.metrics.counted.refused(why);
+        let is_write =
+            self.waiting.requests.get(&id).and_then(|it| it.1).is_some_and(|it| it.is_write);
+        if is_write && matches!(why, RequestError::Unavailable(_) | RequestError::Unknown(_)) {
+            self.metrics.counted.proposals_failed.inc();
+        }
     }
 
     fn note(&self, note: &Note) {
@@ -236,16 +259,22 @@ impl Driver {
 }
 
 impl Waiters {
+    /// A request that takes longer than `slow_request` is logged.
+    pub(crate) fn new(slow_request: Duration) -> Self {
+        Self { times: LoopTimes::new(slow_request), ..Self::default() }
+    }
+
     /// Converts an item to an event and registers the receiver of its response.
     pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
             InboxItem::Event(event) => event,
-            InboxItem::Request { id, request, responder, .. } => {
-                self.requests.insert(id, responder);
+            InboxItem::Request { id, request, responder, bytes, queued } => {
+                self.requests
+                    .insert(id, (responder, self.times.begin_request(&request, bytes, queued)));
                 Event::Request { id, request }
             }
             InboxItem::Forget(id) => {
-                self.requests.remove(&id);
+                self.finish(id, "abandoned");
                 Event::Forget { id }
             }
             InboxItem::Watch { key, open, events } => {
@@ -262,8 +291,16 @@ impl Waiters {
 
     /// Queues a response. The connection is woken later, once per turn.
     pub(crate) fn respond(&mut self, id: RequestId, response: LaneResponse) {
-        let responder = self.requests.remove(&id);
+        let outcome =
+            if matches!(response.response, Response::Error(_)) { "failed" } else { "answered" };
+        let responder = self.finish(id, outcome);
         self.to_wake.extend(responder.and_then(|responder| responder.respond(response)));
+    }
+
+    fn finish(&mut self, id: RequestId, outcome: &'static str) -> Option<Responder> {
+        let (responder, times) = self.requests.remove(&id)?;
+        times.iter().for_each(|times| self.times.end_request(times, outcome));
+        Some(responder)
     }
 
     pub(crate) fn wake(&mut self) {

@@ -3,4 +3,5 @@
 mod driver;
 mod log_thread;
 pub(crate) mod server;
+mod timing;
 mod work_thread;

@@ -3,7 +3,8 @@
 use crate::auth::authenticator::Authenticator;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::logins::Logins;
-use crate::config::ServerConfig;
+use crate::auth::probe::Probe;
+use crate::config::{Listen, ServerConfig};
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::{Endpoint, ServeOptions};
@@ -26,21 +27,19 @@ use crate::runtime::log_thread;
 use crate::runtime::work_thread;
 use crate::transport::certificates::TlsContexts;
 use crate::transport::listen;
-use crate::transport::listen::{Bound, Listeners};
-use base::Time;
+use crate::transport::listen::Listeners;
 use base::limits::STATE_BYTES_MAX;
+use base::{KeyspaceId, Time};
 use metadata::bootstrap::MemberSpec;
 use node::event::Event;
 use node::lane::Lane;
 use node::lane::boot::{BootOptions, Booted, Timing, boot};
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 use tracing::{error, info, warn};
 
@@ -58,7 +57,9 @@ pub struct Server {
     closing: watch::Sender<bool>,
     ready: watch::Receiver<bool>,
     left: watch::Receiver<bool>,
-    ended: mpsc::UnboundedReceiver<ServerError>,
+    ended: Mutex<mpsc::UnboundedReceiver<ServerError>>,
+    /// Set once the sockets are served.
+    probe: Option<Probe>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -70,14 +71,17 @@ pub struct Server {
 type Shared<'a> =
     (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
 
-/// Runs a node until `stop`, then shuts it down gracefully: transfers leadership, stops accepting, drains requests
-/// and finishes the last disk operation.
-pub async fn run(config: ServerConfig, stop: impl Future<Output = ()>) -> Result<(), ServerError> {
+/// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
+/// requests and finishes the last disk operation.
+pub async fn run(
+    config: ServerConfig,
+    supervise: impl AsyncFnOnce(&Server),
+) -> Result<(), ServerError> {
     raise_file_limit();
     let starting = tokio::task::spawn_blocking(move || Server::start(&config));
-    let mut server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
+    let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
     let outcome = tokio::select! {
-        () = stop => Ok(()),
+        () = supervise(&server) => Ok(()),
         error = server.ended() => Err(error),
     };
     let stopping = tokio::task::spawn_blocking(move || server.stop());
@@ -122,7 +126,7 @@ impl Server {
             .with_certificate_users(config.client_cert_auth);
         let authenticator = Arc::new(authenticator);
         let shared = (&peers, &node_view, &authenticator, &metrics);
-        let mut server = Self::start_threads(disk, lane, &inbox, shared)?;
+        let mut server = Self::start_threads(config, (disk, lane), &inbox, shared)?;
         let watch_runtime = watch_runtime().map_err(ServerError::Threads)?;
         let logins = Logins::new(config.password_cost, watch_runtime.handle().clone());
         let (lane, closing) = ((inbox, node_view, metrics), server.closing.subscribe());
@@ -143,8 +147,10 @@ impl Server {
         };
         let inside = runtime.enter();
         transport.keep_fresh();
+        server.probe =
+            Some(Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT });
         let services =
-            open_sockets(listeners, &transport, (&peers, new_peers), dispatcher, options);
+            open_sockets(listeners, (config, &transport), (&peers, new_peers), dispatcher, options);
         drop(inside);
         server.watch_runtime = Some(watch_runtime);
         server.runtime = Some(runtime);
@@ -154,8 +160,8 @@ impl Server {
 
     /// Starts the log, worker and lane threads, before any socket is served.
     fn start_threads(
-        disk: RealDisk,
-        lane: Lane,
+        config: &ServerConfig,
+        (disk, lane): (RealDisk, Lane),
         inbox: &Arc<Inbox>,
         (peers, node_view, authenticator, metrics): Shared<'_>,
     ) -> Result<Self, ServerError> {
@@ -165,9 +171,13 @@ impl Server {
         let (inbox, peers, node_view) =
             (Arc::clone(inbox), Arc::clone(peers), Arc::clone(node_view));
         let metrics = Arc::clone(metrics);
-        let (work, work_thread) =
-            work_thread::start(disk.new_handle(), Arc::clone(&inbox), breakdown.clone())
-                .map_err(ServerError::Threads)?;
+        let (work, work_thread) = work_thread::start(
+            disk.new_handle(),
+            Arc::clone(&inbox),
+            Arc::clone(&metrics),
+            breakdown.clone(),
+        )
+        .map_err(ServerError::Threads)?;
         let (log, log_thread) =
             log_thread::start(disk, Arc::clone(&inbox), Arc::clone(&metrics), breakdown.clone())
                 .map_err(ServerError::Threads)?;
@@ -181,7 +191,8 @@ impl Server {
             metrics,
             ready,
             left,
-            waiting: Waiters::default(),
+            waiting: Waiters::new(config.slow_request),
+            slow_apply: config.slow_apply,
             writing: 0,
             under_load_until: Time::ZERO,
             last_turn: Time::ZERO,
@@ -194,7 +205,8 @@ impl Server {
             closing: watch::Sender::new(false),
             ready: is_ready,
             left: has_left,
-            ended,
+            ended: Mutex::new(ended),
+            probe: None,
             threads: vec![lane_thread, log_thread, work_thread],
             services: None,
             runtime: None,
@@ -208,9 +220,22 @@ impl Server {
         self.ready.clone().wait_for(|ready| *ready).await.is_ok()
     }
 
+    /// Waits until the event loop has answered a question, which needs no quorum and no disk. False if it has ended.
+    pub async fn responds(&self) -> bool {
+        let Some(probe) = &self.probe else { return false };
+        // A full queue refuses the question, and is drained only by a loop that runs.
+        while probe.node_status().await.is_err() {
+            if *self.closing.borrow() {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        true
+    }
+
     /// Waits for a fatal error and returns it.
-    pub async fn ended(&mut self) -> ServerError {
-        self.ended.recv().await.unwrap_or(ServerError::BrokeDown("lane"))
+    pub async fn ended(&self) -> ServerError {
+        self.ended.lock().await.recv().await.unwrap_or(ServerError::BrokeDown("lane"))
     }
 
     /// Shuts down gracefully: transfers leadership and drains requests. Blocks until the node has stopped.
@@ -300,6 +325,8 @@ fn boot_options(config: &ServerConfig) -> BootOptions {
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,
         keep_history: config.keep_history,
+        keep_revisions: config.keep_revisions,
+        listed_as: config.listed_as.clone(),
         site: config.site.clone(),
         repair: config.repair,
         segment_bytes: config.segment_bytes,
@@ -324,30 +351,34 @@ fn start_lane(lane: LaneEnd, breakdown: Breakdown) -> io::Result<Handle> {
 /// Peers first: a cluster that has no leader cannot serve its clients.
 fn open_sockets(
     listeners: Listeners,
-    transport: &TlsContexts,
+    (config, transport): (&ServerConfig, &TlsContexts),
     (peers, new_peers): (&Arc<PeerConnections>, NewPeers),
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) -> io::Result<JoinHandle<()>> {
-    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers)));
-    for Bound { socket, listen } in listeners.peer {
-        let calls = Arc::clone(&calls);
-        tokio::spawn(listen::accept(TcpListener::from_std(socket)?, move |connection, from| {
+    let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
+    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers), Some(probe)));
+    for bound in listeners.peer {
+        let (calls, (listener, listen)) = (Arc::clone(&calls), bound.register()?);
+        tokio::spawn(listen::accept(listener, move |connection, from| {
             let calls = Arc::clone(&calls);
             tokio::spawn(async move { calls.serve(connection, listen.secure, from).await });
         }));
     }
     tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
-    let clients = listeners.client.into_iter().map(|bound| (bound, &transport.client, false));
-    let metrics = listeners.metrics.into_iter().map(|bound| (bound, &transport.metrics, true));
-    let endpoint =
-        |(Bound { socket, listen }, security, metrics_only): (Bound, &Option<_>, bool)| {
-            let security = security.clone().filter(|_| listen.secure);
-            Ok((
-                TcpListener::from_std(socket)?,
-                Endpoint { security, keyspace: listen.keyspace, metrics_only },
-            ))
-        };
-    let endpoints = clients.chain(metrics).map(endpoint).collect::<io::Result<Vec<_>>>()?;
+    let gateway = config.gateway.clone().map(Arc::new);
+    let beside_grpc = gateway.clone().filter(|_| listeners.http.is_empty());
+    let mut endpoints = Vec::new();
+    for (all, security, serves_grpc, gateway) in [
+        (listeners.client, &transport.client, true, beside_grpc),
+        (listeners.http, &transport.client, false, gateway),
+        (listeners.metrics, &transport.metrics, false, None),
+    ] {
+        for bound in all {
+            let (listener, Listen { secure, keyspace, .. }) = bound.register()?;
+            let (security, gateway) = (security.clone().filter(|_| secure), gateway.clone());
+            endpoints.push((listener, Endpoint { security, keyspace, serves_grpc, gateway }));
+        }
+    }
     Ok(tokio::spawn(frontend::serve(endpoints, dispatcher, options)))
 }

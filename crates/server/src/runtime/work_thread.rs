@@ -2,36 +2,48 @@
 
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
+use crate::metrics::Metrics;
 use crate::os::disk::RealDisk;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
-use journal::disk::Disk;
+use journal::disk::{Disk, DiskOp};
 use node::event::Event;
 use node::job::Job;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Instant;
 
 /// Starts the thread. When the sender is dropped, it finishes the current operation and exits. The lane bounds the
 /// number of queued jobs.
 pub(crate) fn start(
     disk: RealDisk,
     inbox: Arc<Inbox>,
+    metrics: Arc<Metrics>,
     breakdown: Breakdown,
 ) -> io::Result<(Sender<Job>, Handle)> {
     let (works, waiting) = channel();
-    let handle = threads::spawn("work", breakdown, move || serve(disk, &waiting, &inbox))?;
+    let handle =
+        threads::spawn("work", breakdown, move || serve(disk, &waiting, &inbox, &metrics))?;
     Ok((works, handle))
 }
 
-fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox) {
+fn serve(mut disk: RealDisk, waiting: &Receiver<Job>, inbox: &Inbox, metrics: &Metrics) {
     while let Ok(first) = waiting.recv() {
         let mut jobs = VecDeque::from([first]);
         while let Some(mut job) = jobs.pop_front() {
             match job.next_op() {
                 Some(op) => {
-                    job.on_done(disk.perform(op));
+                    let (writes, begun) = (
+                        matches!(op, DiskOp::Replace { .. } | DiskOp::CreateAll { .. }),
+                        Instant::now(),
+                    );
+                    let done = disk.perform(op);
+                    if writes {
+                        metrics.wrote_checkpoint_file(begun.elapsed());
+                    }
+                    job.on_done(done);
                     jobs.push_back(job);
                 }
                 None => inbox.push(InboxItem::Event(Event::JobDone(job.finish()))),

@@ -18,7 +18,19 @@ pub(crate) struct TlsContexts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerTls {
     pub(crate) security: Option<Arc<Security>>,
+    /// For dialling, if that takes another certificate.
+    pub(crate) dialling: Option<Arc<Security>>,
     pub(crate) names: PeerNames,
+    /// Whether certificates are self-signed, and so say nothing.
+    pub(crate) is_unverified: bool,
+    /// The settings of the client port, if it verifies certificates.
+    pub(crate) clients: Option<Arc<Security>>,
+}
+
+impl PeerTls {
+    pub(crate) fn for_dialling(&self) -> Option<&Security> {
+        self.dialling.as_deref().or(self.security.as_deref())
+    }
 }
 
 impl TlsContexts {
@@ -32,22 +44,34 @@ impl TlsContexts {
         let metrics = config.client_tls.clone().filter(|_| needed);
         let role = Role::Server { client_certificates: false };
         let security = read("peers", config.peer_tls.clone())?;
+        let client = read("clients", config.client_tls.clone())?;
+        let peer = PeerTls {
+            security,
+            dialling: read("peers", config.peer_client_tls.clone())?,
+            names: config.peer_names.clone(),
+            is_unverified: config
+                .peer_tls
+                .as_ref()
+                .is_some_and(|it| it.role == Role::UnverifiedPeer),
+            clients: client.clone().filter(|it| !it.authorities().is_empty()),
+        };
         Ok(Self {
-            client: read("clients", config.client_tls.clone())?,
+            client,
             metrics: read("metrics", metrics.map(|options| Options { role, ..options }))?,
-            peer: PeerTls { security, names: config.peer_names.clone() },
+            peer,
         })
     }
 
     /// The certificates that this node presents, each with its metric label.
     pub(crate) fn shown(&self) -> Vec<(&'static str, Arc<Security>)> {
-        let both = [("clients", &self.client), ("peers", &self.peer.security)];
-        both.into_iter().filter_map(|(whom, it)| Some((whom, it.clone()?))).collect()
+        let PeerTls { security, dialling, .. } = &self.peer;
+        let all = [("clients", &self.client), ("peers", security), ("dialled_peers", dialling)];
+        all.into_iter().filter_map(|(whom, it)| Some((whom, it.clone()?))).collect()
     }
 
     /// Spawns tasks on the current runtime that reload the files when they change.
     pub(crate) fn keep_fresh(&self) {
-        let all = [&self.client, &self.metrics, &self.peer.security];
+        let all = [&self.client, &self.metrics, &self.peer.security, &self.peer.dialling];
         for security in all.into_iter().flatten() {
             tokio::spawn(Arc::clone(security).keep_fresh());
         }

@@ -12,8 +12,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tls::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::time::Instant;
+use tokio_util::either::Either;
 
 /// The size of a read until the caller is known. Every few bytes may begin a call.
 const STRANGER_READ_BYTES: usize = 1 << 10;
@@ -21,14 +22,16 @@ const STRANGER_READ_BYTES: usize = 1 << 10;
 /// A socket, the bytes read to detect its protocol, and its connection slot.
 #[derive(Debug)]
 pub(crate) struct ClientSocket {
-    pub(crate) socket: Stream,
+    /// From the network, or from the JSON gateway of such a connection.
+    pub(crate) socket: Either<Stream, DuplexStream>,
     pub(crate) start: SniffedPrefix,
     /// Set for HTTP/2.
     pub(crate) authority: Option<AuthorityRewriter>,
     pub(crate) pings: Pings,
     /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
     pub(crate) goaway: Option<&'static [u8]>,
-    pub(crate) metrics: Arc<Metrics>,
+    /// `None` if its bytes do not cross the network.
+    pub(crate) metrics: Option<Arc<Metrics>>,
     pub(crate) traffic: Arc<Traffic>,
     /// Set for gRPC clients.
     pub(crate) slot: Option<ConnectionSlot>,
@@ -60,7 +63,7 @@ impl ClientSocket {
         }
         if let Poll::Ready(Ok(bytes)) = outcome {
             self.traffic.on_write(Some(*bytes));
-            self.metrics.sent(*bytes);
+            self.metrics.iter().for_each(|metrics| metrics.sent(*bytes));
             self.pings.sent(*bytes);
             watch_runtime::yield_if_low_priority();
         }
@@ -86,7 +89,7 @@ impl AsyncRead for ClientSocket {
             ready!(this.poll_raw(context, buffer))?;
             let (_, read) = buffer.filled_mut().split_at_mut(before);
             let bytes = read.len();
-            this.metrics.received(bytes);
+            this.metrics.iter().for_each(|metrics| metrics.received(bytes));
             let Some(authority) = this.authority.as_mut().filter(|_| bytes > 0) else { break };
             let ready = authority.rewrite(read);
             buffer.set_filled(before + ready);

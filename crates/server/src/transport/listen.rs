@@ -1,12 +1,15 @@
 //! Binds the listening sockets and accepts connections.
 
-use crate::config::{Listen, ServerConfig};
+use crate::config::{Address, Listen, ServerConfig};
 use crate::error::ServerError;
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockAddr, Socket, Type};
 use std::io::{self, ErrorKind};
-use std::net::{self, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -20,6 +23,7 @@ const BACKLOG: i32 = 65_535;
 #[derive(Debug)]
 pub struct Listeners {
     pub(crate) client: Vec<Bound>,
+    pub(crate) http: Vec<Bound>,
     pub(crate) peer: Vec<Bound>,
     pub(crate) metrics: Vec<Bound>,
 }
@@ -27,8 +31,39 @@ pub struct Listeners {
 /// A listening socket.
 #[derive(Debug)]
 pub(crate) struct Bound {
-    pub(crate) socket: net::TcpListener,
+    socket: Socket,
     pub(crate) listen: Listen,
+}
+
+/// A listening socket on the current runtime.
+#[derive(Debug)]
+pub(crate) enum Listener {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+impl Bound {
+    pub(crate) fn register(self) -> io::Result<(Listener, Listen)> {
+        let listener = match self.listen.address {
+            Address::Tcp(_) => Listener::Tcp(TcpListener::from_std(self.socket.into())?),
+            Address::Unix(_) => {
+                Listener::Unix(UnixListener::from_std(OwnedFd::from(self.socket).into())?)
+            }
+        };
+        Ok((listener, self.listen))
+    }
+}
+
+impl Listener {
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match self {
+            Self::Tcp(listener) => listener.accept().await,
+            Self::Unix(listener) => Ok((
+                tls::unix::as_socket(listener.accept().await?.0)?,
+                (Ipv4Addr::LOCALHOST, 0).into(),
+            )),
+        }
+    }
 }
 
 impl Listeners {
@@ -36,6 +71,7 @@ impl Listeners {
     pub fn bind(config: &ServerConfig) -> Result<Self, ServerError> {
         Ok(Self {
             client: bind_all(&config.listen_client)?,
+            http: bind_all(&config.listen_http)?,
             peer: bind_all(&config.listen_peer)?,
             metrics: bind_all(&config.listen_metrics)?,
         })
@@ -55,22 +91,39 @@ impl Listeners {
 }
 
 fn addresses(all: &[Bound]) -> Vec<Listen> {
-    let address = |Bound { socket, listen }: &Bound| {
-        socket.local_addr().ok().map(|address| Listen { address, ..*listen })
-    };
-    all.iter().filter_map(address).collect()
+    all.iter().map(|bound| bound.listen.clone()).collect()
 }
 
 fn bind_all(all: &[Listen]) -> Result<Vec<Bound>, ServerError> {
-    let bind = |&listen: &Listen| {
-        let socket = bind(listen.address).map(|socket| Bound { socket, listen });
-        socket.map_err(|why| ServerError::Listen { address: listen.address, why })
+    let bind = |listen: &Listen| {
+        let socket = match &listen.address {
+            Address::Tcp(address) => bind(*address),
+            Address::Unix(path) => bind_unix(path),
+        };
+        let socket =
+            socket.map_err(|why| ServerError::Listen { address: listen.address.clone(), why })?;
+        let actual = socket.local_addr().ok().and_then(|address| address.as_socket());
+        let address = actual.map_or_else(|| listen.address.clone(), Address::Tcp);
+        Ok(Bound { socket, listen: Listen { address, ..*listen } })
     };
     all.iter().map(bind).collect()
 }
 
+/// Replaces the socket file of a process that is gone, and no other file.
+fn bind_unix(path: &Path) -> io::Result<Socket> {
+    let is_socket = path.symlink_metadata().is_ok_and(|it| it.file_type().is_socket());
+    let connect = || std::os::unix::net::UnixStream::connect(path);
+    if is_socket && connect().is_err_and(|why| why.kind() == ErrorKind::ConnectionRefused) {
+        std::fs::remove_file(path)?;
+    }
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&SockAddr::unix(path)?)?;
+    socket.listen(BACKLOG).map(|()| socket)
+}
+
 /// As in etcd, `0.0.0.0` and `[::]` both mean every address of both families that the machine has.
-fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
+fn bind(address: SocketAddr) -> io::Result<Socket> {
     if !address.ip().is_unspecified() {
         return listen(address);
     }
@@ -80,7 +133,7 @@ fn bind(address: SocketAddr) -> io::Result<net::TcpListener> {
     }
 }
 
-fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
+fn listen(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -89,11 +142,11 @@ fn listen(address: SocketAddr) -> io::Result<net::TcpListener> {
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Passes every connection to `take`. Retries on all errors, because a node that stops accepting is effectively down.
-pub(crate) async fn accept(listener: TcpListener, take: impl Fn(TcpStream, SocketAddr)) {
+pub(crate) async fn accept(listener: Listener, take: impl Fn(TcpStream, SocketAddr)) {
     let mut failing = false;
     loop {
         match listener.accept().await {

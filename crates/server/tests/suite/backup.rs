@@ -3,7 +3,7 @@
 use crate::world::{World, put};
 use base::checksum::{Digest, Sha256};
 use bytes::Bytes;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::backups_client::BackupsClient;
 use proto::etcdserverpb as wire;
 use recovery::backup::{Found, Reading};
 use tonic::{Code, Streaming};
@@ -12,8 +12,11 @@ use tonic::{Code, Streaming};
 const AT_ONCE: usize = 4;
 
 async fn begin(world: &World) -> Result<Streaming<wire::SnapshotResponse>, tonic::Status> {
-    let mut client = MaintenanceClient::new(world.channel(0));
-    client.snapshot(wire::SnapshotRequest {}).await.map(tonic::Response::into_inner)
+    let mut client = BackupsClient::new(world.channel(0));
+    client
+        .save(proto::trimaranpb::SaveRequest { group: 1, partial: false })
+        .await
+        .map(tonic::Response::into_inner)
 }
 
 /// More than waits on the way to a client that takes nothing.
@@ -36,7 +39,7 @@ fn a_backup_counts_down_and_ends_with_the_sum_of_itself() {
         let mut blobs = begin(&world).await.unwrap();
         let (mut file, mut left) = (Vec::new(), None);
         while let Some(part) = blobs.message().await.unwrap() {
-            assert!(part.blob.len() <= 32 << 10 && part.version == "3.5.0");
+            assert!(part.blob.len() <= 32 << 10 && part.version == "3.7.0");
             match left {
                 Some(0) => assert_eq!((part.blob.len(), part.remaining_bytes), (32, 0)),
                 Some(left) => assert_eq!(left - part.blob.len() as u64, part.remaining_bytes),

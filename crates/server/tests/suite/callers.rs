@@ -69,7 +69,7 @@ fn a_client_may_call_the_server_what_it_likes() {
     all.push(b"\xbe".to_vec()); // the newest of the table
     all.push(b"\x81".to_vec()); // the first of the static table, which is empty
     world.run(async {
-        let address = world.nodes[0].config.listen_client[0].address;
+        let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let mut socket = TcpStream::connect(address).await.unwrap();
         let start = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
         socket.write_all(start).await.unwrap();

@@ -72,7 +72,7 @@ fn a_client_that_is_gone_without_a_word_leaves_no_watch() {
     world.nodes[0].config.keepalive = Keepalive { interval, timeout, ..Keepalive::default() };
     world.nodes[0].start();
     world.ready();
-    let relay = Relay::new(world.nodes[0].config.listen_client[0].address, &world.runtime);
+    let relay = Relay::new(world.nodes[0].config.listen_client[0].address.tcp().unwrap(), &world.runtime);
     let (_requests, _told) = world.run(async {
         let url = format!("http://{}", relay.address);
         let channel = Endpoint::from_shared(url).unwrap().connect().await.unwrap();
@@ -100,7 +100,7 @@ fn a_client_that_asks_all_the_time_whether_the_server_is_there_is_sent_away() {
     let world = World::new("pings", 1);
     world.ready();
     let said = world.run(async {
-        let address = world.nodes[0].config.listen_client[0].address;
+        let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let mut socket = TcpStream::connect(address).await.unwrap();
         let settings = b"\0\0\0\x04\0\0\0\0\0";
         let ping = b"\0\0\x08\x06\0\0\0\0\0anybody?";

@@ -41,8 +41,12 @@ fn the_unspecified_address_is_every_address_of_both_families() {
     world.nodes[0].stop();
     let config = &mut world.nodes[0].config;
     let listeners = config.listen_client.iter_mut().chain(&mut config.listen_peer);
-    listeners.for_each(|listen| listen.address.set_ip(Ipv4Addr::UNSPECIFIED.into()));
-    let (client, peer) = (config.listen_client[0].address, config.listen_peer[0].address);
+    let port = |listen: &Listen| listen.address.tcp().unwrap().port();
+    listeners.for_each(|it| *it = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port(it))).into());
+    let (client, peer) = (
+        config.listen_client[0].address.tcp().unwrap(),
+        config.listen_peer[0].address.tcp().unwrap(),
+    );
     world.nodes[0].start();
     world.ready();
     let hosts: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -67,7 +71,7 @@ fn pages_are_served_over_http2_and_the_metrics_port_serves_nothing_else() {
     world.ready();
     world.put(0, "k", "v");
     world.run(async {
-        for address in [world.nodes[0].config.listen_client[0].address, metrics] {
+        for address in [world.nodes[0].config.listen_client[0].address.tcp().unwrap(), metrics] {
             let mut client = connect(address).await;
             for (path, status, text) in [
                 ("/health", StatusCode::OK, r#"{"health":"true""#),
@@ -103,7 +107,8 @@ fn calls_readiness_and_status_are_about_the_keyspace_of_their_listener() {
         StatusResponse::decode(&status.body[5..]).unwrap().header.unwrap().revision
     };
     world.run(async {
-        let mut default = connect(world.nodes[0].config.listen_client[0].address).await;
+        let mut default =
+            connect(world.nodes[0].config.listen_client[0].address.tcp().unwrap()).await;
         let mut orders = connect(address).await;
         assert_eq!(page(&mut orders, "/readyz").await.0, StatusCode::SERVICE_UNAVAILABLE);
         while page(&mut orders, "/livez").await.0 != StatusCode::OK {}

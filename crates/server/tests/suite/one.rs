@@ -240,7 +240,7 @@ fn a_disk_that_fails_ends_the_server_and_nothing_more_is_acknowledged() {
         }
     });
     assert_eq!(refused.code(), Code::Unavailable);
-    let mut server = world.nodes[0].server.take().unwrap();
+    let server = world.nodes[0].server.take().unwrap();
     let why = world.run(server.ended());
     assert!(
         matches!(&why, ServerError::Disk(error) if error.why.starts_with("No such file")),
@@ -275,7 +275,7 @@ fn a_server_that_is_told_to_stop_ends_well() {
     world.nodes[0].stop();
     let config = world.nodes[0].config.clone();
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let running = world.runtime.spawn(server::run(config, async move { drop(stopped.await) }));
+    let running = world.runtime.spawn(server::run(config, async move |_| drop(stopped.await)));
     world.put(0, "k", "v");
     stop.send(()).unwrap();
     world.run(running).unwrap().unwrap();

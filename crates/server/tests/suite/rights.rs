@@ -317,7 +317,7 @@ fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
     let all = CALLS.iter().map(|(service, method, _)| format!("{service}/{method}")).collect();
     assert_eq!(known, all, "each call needs a line in the table");
     let world = World::new("matrix", 1);
-    check_matrix(&world, world.nodes[0].config.listen_client[0].address);
+    check_matrix(&world, world.nodes[0].config.listen_client[0].address.tcp().unwrap());
 }
 
 #[test]

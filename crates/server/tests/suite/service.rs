@@ -120,7 +120,7 @@ fn garbage_closes_its_own_connection_and_no_other() {
             &[&preface[..], settings, b"\0\0\x01\0\0\0\0\0\x05x"].concat(),
         ];
         for garbage in table {
-            let address = world.nodes[0].config.listen_client[0].address;
+            let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
             let mut socket = TcpStream::connect(address).await.unwrap();
             socket.write_all(garbage).await.unwrap();
             let _ = socket.write_all(b"\r\n\r\n").await;
@@ -149,7 +149,7 @@ fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
     world.ready();
     world.run(async {
         let mut client = connect(&world).await;
-        let address = world.nodes[0].config.listen_client[0].address;
+        let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let (mut from, mut to) = TcpStream::connect(address).await.unwrap().into_split();
         let mut answers = Vec::new();
         // The server closes the connection if it does not keep up, and writing fails then.
@@ -329,7 +329,7 @@ fn a_client_that_calls_us_by_a_url_is_served() {
     let world = World::new("by-url", 1);
     world.ready();
     world.run(async {
-        let address = world.nodes[0].config.listen_client[0].address;
+        let address = world.nodes[0].config.listen_client[0].address.tcp().unwrap();
         let mut socket = TcpStream::connect(address).await.unwrap();
         socket.write_all(BY_URL).await.unwrap();
         let mut kinds = Vec::new();

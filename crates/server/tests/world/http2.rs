@@ -20,7 +20,7 @@ pub(crate) struct Outcome {
 }
 
 pub(crate) async fn connect(world: &World) -> SendRequest<Bytes> {
-    connect_to(world.nodes[0].config.listen_client[0].address).await
+    connect_to(world.nodes[0].config.listen_client[0].address.tcp().unwrap()).await
 }
 
 pub(crate) async fn connect_to(address: SocketAddr) -> SendRequest<Bytes> {

@@ -98,7 +98,10 @@ impl World {
             .enumerate()
             .map(|(n, sockets)| {
                 let addresses = sockets.peer_addresses();
-                let way = |it: Listen| Listen { address: way(it.address, &runtime), ..it };
+                let way = |it: Listen| Listen {
+                    secure: it.secure,
+                    ..way(it.address.tcp().expect("a port"), &runtime).into()
+                };
                 let ways: Vec<_> = addresses.into_iter().map(way).collect();
                 (format!("n{}", n + 1), urls(&ways))
             })
@@ -179,7 +182,7 @@ impl World {
     pub(crate) fn page(&self, method: &str, target: &str) -> (String, String) {
         self.run(async {
             let mut socket =
-                TcpStream::connect(self.nodes[0].config.listen_client[0].address).await?;
+                TcpStream::connect(self.nodes[0].config.listen_client[0].address.tcp().unwrap()).await?;
             let asked =
                 format!("{method} {target} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
             // In two pieces: the first may be too little to know the language by.

@@ -289,6 +289,8 @@ fn options(params: &Params, node: usize) -> BootOptions {
         request_timeout: params.request_timeout,
         quota: params.quota,
         keep_history: params.keep_history,
+        keep_revisions: None,
+        listed_as: None,
         site: Site {
             zone: node.checked_rem(params.zones).map(|it| format!("z{it}")).unwrap_or_default(),
             weight: 1,

@@ -4,7 +4,6 @@ use super::{
     NetParams, Network, Params, ProgressDeadlines, ProtocolKind, TcpParams, Theme, ms, one_of,
     some, us,
 };
-use base::limits::FRAME_BYTES_MAX;
 use base::prng::Prng;
 use core::time::Duration;
 
@@ -86,7 +85,7 @@ impl Params {
         let trip = one_of(prng, &[ms(1), ms(10), ms(30), ms(100), ms(300), ms(500)]);
         let rate = one_of(prng, &[100_000, 1_000_000, 3_000_000, 12_500_000, 125_000_000]);
         let late = one_of(prng, &[0, 0, 10, 100]);
-        let queue_bytes = one_of(prng, &[FRAME_BYTES_MAX, 4 * FRAME_BYTES_MAX]);
+        let queue_bytes = one_of(prng, &[8 << 20, 32 << 20]);
         self.tcp = Some(TcpParams {
             trip,
             rate,

@@ -67,7 +67,7 @@ impl Trust {
         Ok(())
     }
 
-    fn has(&self, certificate: &CertificateDer<'_>) -> bool {
+    pub(crate) fn has(&self, certificate: &CertificateDer<'_>) -> bool {
         self.authorities.iter().any(|trusted| trusted[..] == certificate[..])
     }
 }

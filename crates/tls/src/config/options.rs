@@ -7,6 +7,7 @@ use crate::config::rules::Rules;
 use crate::error::{Error, explain};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -52,6 +53,8 @@ pub enum Role {
     },
     /// Accepts and dials, with mutual TLS.
     Peer,
+    /// Accepts and dials, and verifies no certificate. That hides the traffic only from those who cannot intercept it.
+    UnverifiedPeer,
     /// Dials, and presents a certificate if it has one.
     Client {
         /// Whether to verify the server's certificate.
@@ -85,7 +88,7 @@ impl Options {
         let revocations = self.files.revoked(contents)?;
         let trust = Arc::new(Trust::new(authorities, revocations, is_list_unusable));
         let accepts = match self.role {
-            Role::Server { client_certificates: false } => {
+            Role::Server { client_certificates: false } | Role::UnverifiedPeer => {
                 Some(WebPkiClientVerifier::no_client_auth())
             }
             Role::Server { .. } | Role::Peer => Some(self.client_verifier(&trust)?),
@@ -93,7 +96,7 @@ impl Options {
         };
         let dials = match self.role {
             Role::Server { .. } => None,
-            Role::Client { verify: false } => {
+            Role::Client { verify: false } | Role::UnverifiedPeer => {
                 Some(Arc::new(Unverified) as Arc<dyn ServerCertVerifier>)
             }
             Role::Peer | Role::Client { .. } => Some(self.server_verifier(&trust)?),
@@ -164,7 +167,7 @@ impl Options {
             None => builder.with_no_client_auth(),
         };
         config.resumption = rustls::client::Resumption::disabled();
-        if self.role != Role::Peer {
+        if matches!(self.role, Role::Client { .. }) {
             config.alpn_protocols = vec![b"h2".to_vec()];
         }
         Ok(Arc::new(config))
@@ -196,6 +199,15 @@ impl Options {
         }
         Ok(())
     }
+}
+
+/// Whether a trusted CA has issued this chain for a client, whatever the revocation list says.
+pub(crate) fn is_issued(trust: &Trust, chain: &[CertificateDer<'_>], rules: &Rules) -> bool {
+    let Some((own, others)) = chain.split_first() else { return false };
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots(trust), rules.provider()).build();
+    trust.has(own)
+        || verifier.is_ok_and(|it| it.verify_client_cert(own, others, UnixTime::now()).is_ok())
 }
 
 fn roots(trust: &Trust) -> Arc<RootCertStore> {

@@ -5,3 +5,4 @@ pub(crate) mod plaintext;
 pub(crate) mod security;
 pub(crate) mod stream;
 pub(crate) mod target;
+pub mod unix;

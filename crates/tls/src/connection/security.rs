@@ -2,9 +2,9 @@
 
 use crate::certificate::{Certificate, server_name};
 use crate::config::files::{FileContents, FilePart};
-use crate::config::options::{Loaded, Options, Role};
+use crate::config::options::{Loaded, Options, Role, is_issued};
 use crate::connection::plaintext;
-use crate::connection::stream::Stream;
+use crate::connection::stream::{Peer, Stream};
 use crate::connection::target::Target;
 use crate::error::{Error, TlsFailure, explained};
 use std::io;
@@ -66,7 +66,7 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     }
 }
 
-/// Dials `http://host:port` or `https://host:port`, the latter with TLS.
+/// Dials a URL that [`Target::new`] takes; `https://` and `unixs://` with TLS.
 pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
     dial_target(security, &Target::new(url)).await
 }
@@ -75,8 +75,7 @@ pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> 
 pub async fn dial_target(security: Option<&Security>, target: &Target) -> io::Result<Stream> {
     let fault = |text: &str| io::Error::other(TlsFailure(text.into()));
     let socket = target.connect().await?;
-    socket.set_nodelay(true)?;
-    if !target.url().starts_with("https://") {
+    if !target.is_secure() {
         return Ok(Stream::Plain(socket));
     }
     let security =
@@ -113,6 +112,12 @@ impl Security {
     pub fn authorities(&self) -> Vec<Certificate> {
         let read = self.state();
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
+    }
+
+    /// Whether one of those authorities has issued the certificate of the other side of a connection.
+    #[must_use]
+    pub fn has_issued(&self, peer: &Peer) -> bool {
+        is_issued(&self.loaded.borrow().trust, &peer.chain, &self.options.rules)
     }
 
     /// The earliest expiry in this side's certificate chain, in seconds since 1970.

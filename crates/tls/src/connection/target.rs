@@ -3,12 +3,13 @@
 //! A lookup outlives the dial that started it, because the system's resolver waits five seconds for each silent name
 //! server, which is longer than any dial. Its answer serves later dials until a newer one arrives.
 
+use super::unix;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -59,7 +60,7 @@ struct Lookups {
 }
 
 impl Target {
-    /// For `http://host:port`, `https://host:port` or `host:port`.
+    /// For `http://host:port`, `https://host:port`, `host:port`, `unix://path` or `unixs://path`.
     #[must_use]
     pub fn new(url: &str) -> Self {
         Self { url: url.to_owned(), lookups: Arc::default(), dials: AtomicUsize::new(0) }
@@ -76,19 +77,26 @@ impl Target {
         rest.split_once('/').map_or(rest, |(address, _)| address)
     }
 
-    /// The host, without the port.
+    pub(crate) fn is_secure(&self) -> bool {
+        self.url.starts_with("https://") || self.url.starts_with("unixs://")
+    }
+
+    /// The host, without the port. That of a Unix socket is `localhost`.
     #[must_use]
     pub fn host(&self) -> &str {
+        if unix::path_of(&self.url).is_some() {
+            return "localhost";
+        }
         let address = self.address();
         address.rsplit_once(':').map_or(address, |(host, _)| host)
     }
 
     /// Waits until an address is known, but no longer than `time_limit`.
     pub async fn resolve(&self, time_limit: Duration) -> Result<(), DnsFailure> {
-        let _ = timeout(time_limit, self.addresses()).await;
-        if self.address().parse::<SocketAddr>().is_ok() {
+        if unix::path_of(&self.url).is_some() || self.address().parse::<SocketAddr>().is_ok() {
             return Ok(());
         }
+        let _ = timeout(time_limit, self.addresses()).await;
         self.last_answer().map(drop)
     }
 
@@ -102,10 +110,14 @@ impl Target {
 
     /// Connects to the first address that answers. The caller must enforce a timeout.
     pub(crate) async fn connect(&self) -> io::Result<TcpStream> {
+        if let Some(path) = unix::path_of(&self.url) {
+            return unix::as_socket(UnixStream::connect(path).await?);
+        }
         let mut addresses = self.addresses().await.map_err(io::Error::other)?;
         let first = self.dials.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
         addresses.rotate_left(first);
-        race(&addresses).await
+        let socket = race(&addresses).await?;
+        socket.set_nodelay(true).map(|()| socket)
     }
 
     async fn addresses(&self) -> Result<Vec<SocketAddr>, DnsFailure> {

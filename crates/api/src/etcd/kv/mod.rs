@@ -10,7 +10,7 @@ use crate::etcd::error::Status;
 use crate::etcd::kv::range::RangeContext;
 use alloc::vec::Vec;
 use base::Revision;
-use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX};
+use base::limits::{REQUEST_BYTES, TXN_OPS};
 use bytes::Bytes;
 use etcd::{
     Command, Compact, Compare, CompareHow, CompareWith, DeleteRange, Put, Query, RangeQuery, Txn,
@@ -25,6 +25,20 @@ use proto::etcdserverpb::request_op::Request;
 /// The maximum nesting depth of transactions. The decoder fails at about 50; this lower limit leaves stack space for
 /// every crate that walks the tree.
 pub const TXN_DEPTH_MAX: usize = 32;
+
+/// How large a request may be. Neither limit may exceed its maximum in [`base::limits`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RequestLimits {
+    /// The encoded bytes of a write.
+    pub bytes: usize,
+    /// The length of the longest list of a transaction. Nested transactions share it.
+    pub txn_ops: usize,
+}
+
+impl RequestLimits {
+    /// etcd's defaults.
+    pub const DEFAULT: Self = Self { bytes: REQUEST_BYTES, txn_ops: TXN_OPS };
+}
 
 /// A client request to a keyspace.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,24 +80,27 @@ pub fn range(request: wire::RangeRequest) -> Result<KvRequest, Status> {
 }
 
 /// `Put`.
-pub fn put(request: wire::PutRequest) -> Result<KvRequest, Status> {
+pub fn put(request: wire::PutRequest, limits: RequestLimits) -> Result<KvRequest, Status> {
     let command = Command::Put(put_command(&request)?);
-    write(command, &request)
+    write(command, &request, limits)
 }
 
 /// `DeleteRange`.
-pub fn delete_range(request: wire::DeleteRangeRequest) -> Result<KvRequest, Status> {
+pub fn delete_range(
+    request: wire::DeleteRangeRequest,
+    limits: RequestLimits,
+) -> Result<KvRequest, Status> {
     let command = Command::DeleteRange(delete_command(&request)?);
-    write(command, &request)
+    write(command, &request, limits)
 }
 
 /// `Txn`. One that consists of ranges alone is a read; one with another
 /// transaction inside never is.
-pub fn txn(request: wire::TxnRequest) -> Result<KvRequest, Status> {
-    let txn = txn_command(&request, TXN_OPS_MAX, TXN_DEPTH_MAX)?;
+pub fn txn(request: wire::TxnRequest, limits: RequestLimits) -> Result<KvRequest, Status> {
+    let txn = txn_command(&request, limits.txn_ops, TXN_DEPTH_MAX)?;
     let mut ops = txn.success.iter().chain(&txn.failure);
     if !ops.all(|op| matches!(op, TxnOp::Range(_))) {
-        return write(Command::Txn(txn), &request);
+        return write(Command::Txn(txn), &request, limits);
     }
     Ok(KvRequest::Read { level: txn_level(&request), query: Query::Txn(txn) })
 }
@@ -97,9 +114,12 @@ pub fn compact(request: wire::CompactionRequest) -> Result<KvRequest, Status> {
     Ok(KvRequest::Write(Command::Compact(compact)))
 }
 
-/// A write must fit in a log entry.
-fn write(command: Command, request: &impl Message) -> Result<KvRequest, Status> {
-    if request.encoded_len() > REQUEST_BYTES_MAX {
+fn write(
+    command: Command,
+    request: &impl Message,
+    limits: RequestLimits,
+) -> Result<KvRequest, Status> {
+    if request.encoded_len() > limits.bytes {
         return Err(Status::TOO_LARGE);
     }
     Ok(KvRequest::Write(command))

@@ -85,7 +85,7 @@ mod tests {
                 assert!((1..=BLOB_BYTES_MAX).contains(&response.blob.len()));
                 left -= response.blob.len();
                 assert_eq!(response.remaining_bytes, left as u64);
-                assert_eq!(response.version, "3.5.0");
+                assert_eq!(response.version, "3.7.0");
                 whole.extend_from_slice(&response.blob);
             }
             assert_eq!(whole, file);

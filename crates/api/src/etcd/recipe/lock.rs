@@ -2,7 +2,7 @@
 
 use crate::etcd::error::Status;
 use crate::etcd::header::Header;
-use crate::etcd::kv::{KvRequest, delete_range};
+use crate::etcd::kv::{KvRequest, RequestLimits, delete_range};
 use crate::etcd::recipe::claim::{Claim, Won};
 use crate::etcd::recipe::{failed, plain};
 use proto::etcdserverpb::DeleteRangeRequest;
@@ -22,7 +22,7 @@ pub fn locked(won: Won, header: Header) -> wire::LockResponse {
 /// `Unlock`. Checks neither the owner nor the existence of the key.
 pub fn unlock(request: wire::UnlockRequest) -> Result<KvRequest, Status> {
     let key = DeleteRangeRequest { key: request.key, ..DeleteRangeRequest::default() };
-    delete_range(key).map_err(plain)
+    delete_range(key, RequestLimits::DEFAULT).map_err(plain)
 }
 
 /// The response to `Unlock`.

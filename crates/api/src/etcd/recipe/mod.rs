@@ -11,7 +11,7 @@ use crate::etcd::kv::KvRequest;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
-use base::limits::REQUEST_BYTES_MAX;
+use base::limits::REQUEST_BYTES;
 use bytes::Bytes;
 use etcd::{Changes, KeyRange, KvError, OpResult, Query, RangeQuery, Sort, SortTarget, Txn, TxnOp};
 use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
@@ -113,10 +113,10 @@ pub(super) fn txn_responses(response: etcd::Response) -> Result<(bool, Vec<OpRes
     }
 }
 
-/// A write must fit in a log entry.
+/// A name and a value must fit in a request of the default size.
 pub(super) fn check_size(parts: &[&[u8]]) -> Result<(), Status> {
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
-    if bytes > REQUEST_BYTES_MAX { Err(plain(Status::TOO_LARGE)) } else { Ok(()) }
+    if bytes > REQUEST_BYTES { Err(plain(Status::TOO_LARGE)) } else { Ok(()) }
 }
 
 /// Converts a keyspace error for the Lock and Election services.

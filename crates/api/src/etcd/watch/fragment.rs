@@ -2,7 +2,7 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
-use base::limits::{REQUEST_BYTES_MAX, REQUEST_OVERHEAD_BYTES_MAX};
+use base::limits::{REQUEST_BYTES, REQUEST_OVERHEAD_BYTES_MAX};
 use core::mem;
 use prost::Message;
 use proto::etcdserverpb::WatchResponse;
@@ -10,7 +10,7 @@ use proto::mvccpb::Event;
 
 /// A response above this size is split: what a client accepts by default, as it
 /// is what the server accepts.
-pub const PART_BYTES_MAX: usize = REQUEST_BYTES_MAX + REQUEST_OVERHEAD_BYTES_MAX;
+pub const PART_BYTES_MAX: usize = REQUEST_BYTES + REQUEST_OVERHEAD_BYTES_MAX;
 
 /// What the tag and the length of one event take beside the event itself.
 const EVENT_FRAME_BYTES_MAX: usize = 11;

@@ -1,9 +1,10 @@
 //! `snapshot save`: writes all keyspaces to one file, fetching each shard from a member that holds it.
 
+use crate::args::FileFormat;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::note;
-use client::Client;
+use client::{Client, Snapshot};
 use diagnosis::size::size;
 use server::backup::{self, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After this many failed connections, a member is skipped for further shards.
 const CONNECTS_MAX: u32 = 2;
@@ -39,14 +40,25 @@ pub(super) struct Saved {
 }
 
 /// Saves to a temporary file and renames it once it is complete and synced.
-pub(super) async fn save(context: &ClientContext, path: &Path) -> Result<Saved, Failure> {
+pub(super) async fn save(
+    context: &ClientContext,
+    path: &Path,
+    format: FileFormat,
+) -> Result<Saved, Failure> {
+    if let Some(name) =
+        context.keyspace.as_ref().filter(|it| format == FileFormat::Etcd && *it != DEFAULT)
+    {
+        return Err(Failure::arguments(format!(
+            "etcd's format cannot hold the keyspace {name}\n  try: --format trimaran"
+        )));
+    }
     // The final rename would replace a device or a pipe.
     if fs::metadata(path).is_ok_and(|known| !known.is_file()) {
         let why = format!("{} is not a regular file", path.display());
         return Err(Failure::arguments(why));
     }
     let part = beside(path, ".part");
-    let named = Saving::begin(context, &part)?.run().await.and_then(|saved| {
+    let named = Saving::begin(context, &part)?.run(format).await.and_then(|saved| {
         // An older backup may be the only copy of the missing shards.
         let is_kept = !saved.missing.is_empty() && path.exists();
         let path = if is_kept { beside(path, ".incomplete") } else { path.to_owned() };
@@ -111,7 +123,7 @@ fn refuse_other_file(path: &Path) -> Result<(), Failure> {
     )))
 }
 
-fn sync_parent(path: &Path) -> std::io::Result<()> {
+pub(super) fn sync_parent(path: &Path) -> std::io::Result<()> {
     path.canonicalize()?.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
@@ -163,10 +175,12 @@ impl<'a> Saving<'a> {
         })
     }
 
-    async fn run(mut self) -> Result<Saved, Failure> {
+    async fn run(mut self, format: FileFormat) -> Result<Saved, Failure> {
         let only = self.context.keyspace.as_deref();
-        if only == Some(DEFAULT) || !self.shards(only).await? {
-            // A backup of only `default` has the form that etcdctl saves.
+        if format == FileFormat::Etcd {
+            self.append(self.context.client.etcd_snapshot().await?, DEFAULT).await??;
+        } else if only == Some(DEFAULT) || !self.shards(only).await? {
+            // A backup of only `default` is a single part.
             self.back_to(0)?;
             let client = self.context.client.clone();
             self.receive(&client, DEFAULT_GROUP, true, DEFAULT).await?;
@@ -282,10 +296,17 @@ impl<'a> Saving<'a> {
         partial: bool,
         what: &str,
     ) -> Result<Result<Option<Head>, client::Error>, Failure> {
-        let mut snapshot = match client.snapshot(group, partial).await {
-            Ok(snapshot) => snapshot,
-            Err(why) => return Ok(Err(why)),
-        };
+        match client.snapshot(group, partial).await {
+            Ok(snapshot) => self.append(snapshot, what).await,
+            Err(why) => Ok(Err(why)),
+        }
+    }
+
+    async fn append(
+        &mut self,
+        mut snapshot: Snapshot,
+        what: &str,
+    ) -> Result<Result<Option<Head>, client::Error>, Failure> {
         let (mut received, mut reported_at, mut head) = (0, Instant::now(), None);
         while let Some(next) = snapshot.next().await.transpose() {
             let next = match next {

@@ -5,27 +5,13 @@ use crate::print::format::{Format, Lines};
 use crate::print::object::Object;
 use crate::print::table::table;
 use diagnosis::size::size;
-
-/// The summary of one shard in a backup.
-pub(crate) struct SnapshotStatus {
-    pub(crate) keyspace: String,
-    /// The number of the shard within its keyspace.
-    pub(crate) number: usize,
-    pub(crate) hash: u32,
-    /// The revision and the log index at which the backup was taken.
-    pub(crate) revision: u64,
-    pub(crate) index: u64,
-    pub(crate) keys: u64,
-    pub(crate) bytes: u64,
-    /// Writes after the revision may be missing.
-    pub(crate) partial: bool,
-}
+use server::backup::BackupPart;
 
 /// The remark on a partial backup.
 const PARTIAL: &str = "partial: may lack writes after this revision";
 
 /// A summary of the restored data.
-pub(crate) fn restored(parts: &[SnapshotStatus]) -> String {
+pub(crate) fn restored(parts: &[BackupPart]) -> String {
     let keys: u64 = parts.iter().map(|part| part.keys).sum();
     match parts {
         [one] if one.keyspace == "default" => format!("revision {} with {keys} keys", one.revision),
@@ -38,15 +24,15 @@ pub(crate) fn restored(parts: &[SnapshotStatus]) -> String {
 }
 
 /// Formats the contents of a backup file of `bytes` bytes.
-pub(crate) fn status(format: Format, parts: &[SnapshotStatus], bytes: u64) -> Vec<u8> {
+pub(crate) fn status(format: Format, parts: &[BackupPart], bytes: u64) -> Vec<u8> {
     match parts {
         [one] if one.keyspace == "default" => alone(format, one, bytes),
         parts => several(format, parts),
     }
 }
 
-fn alone(format: Format, status: &SnapshotStatus, bytes: u64) -> Vec<u8> {
-    let SnapshotStatus { hash, revision, keys, partial, .. } = status;
+fn alone(format: Format, status: &BackupPart, bytes: u64) -> Vec<u8> {
+    let BackupPart { hash, revision, keys, partial, .. } = status;
     let row = [format!("{hash:x}"), revision.to_string(), keys.to_string(), size(bytes)];
     match format {
         Format::Table if *partial => {
@@ -80,10 +66,10 @@ fn alone(format: Format, status: &SnapshotStatus, bytes: u64) -> Vec<u8> {
     }
 }
 
-fn several(format: Format, parts: &[SnapshotStatus]) -> Vec<u8> {
+fn several(format: Format, parts: &[BackupPart]) -> Vec<u8> {
     let names = ["keyspace", "shard", "hash", "revision", "index", "keys", "size", "partial"];
     let rows = parts.iter().map(|part| {
-        let SnapshotStatus { keyspace, number, hash, revision, index, keys, bytes, partial } = part;
+        let BackupPart { keyspace, number, hash, revision, index, keys, bytes, partial } = part;
         [
             keyspace.clone(),
             number.to_string(),
@@ -112,7 +98,7 @@ fn several(format: Format, parts: &[SnapshotStatus]) -> Vec<u8> {
 }
 
 /// One line per shard.
-fn json(part: &SnapshotStatus) -> Vec<u8> {
+fn json(part: &BackupPart) -> Vec<u8> {
     Object::default()
         .with("keyspace", &part.keyspace)
         .with("shard", part.number)

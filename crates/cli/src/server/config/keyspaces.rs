@@ -21,7 +21,9 @@ pub(super) fn resolve(
         let urls = advertised.remove(&name).map_or_else(|| listening.advertised(ADVERTISE), Ok)?;
         config.advertise_keyspace_urls.extend(urls.into_iter().map(|url| (name.clone(), url)));
         let keyspace = KeyspaceId::named(&name);
-        config.listen_client.extend(listening.places.iter().map(|it| Listen { keyspace, ..*it }));
+        config
+            .listen_client
+            .extend(listening.places.iter().map(|it| Listen { keyspace, ..it.clone() }));
     }
     if let Some(name) = advertised.keys().next() {
         return Err(format!("--{ADVERTISE}: {name} has no listener in --{LISTEN}"));
@@ -36,9 +38,15 @@ pub(super) fn resolve(
     Ok(())
 }
 
-/// The flag that a client listener comes from.
-pub(super) fn flag_of(listen: &Listen) -> &'static str {
-    if listen.keyspace == KeyspaceId::DEFAULT { "listen-client-urls" } else { LISTEN }
+/// Every listener for clients, after the flag that it comes from.
+pub(super) fn client_listeners(
+    config: &ServerConfig,
+) -> impl Iterator<Item = (&'static str, &Listen)> {
+    let flag = |it: &Listen| {
+        if it.keyspace == KeyspaceId::DEFAULT { "listen-client-urls" } else { LISTEN }
+    };
+    let grpc = config.listen_client.iter().map(move |it| (flag(it), it));
+    grpc.chain(config.listen_http.iter().map(|it| ("listen-client-http-urls", it)))
 }
 
 /// Parses `orders=http://a:1,orders=http://b:1,carts=…`.

@@ -1,5 +1,6 @@
 //! Resolves flags and environment variables into the server configuration.
 
+mod discovery;
 mod keyspaces;
 pub(crate) mod quorums;
 mod scaling;
@@ -13,7 +14,11 @@ use crate::args::RestoreArgs;
 use crate::args::duration;
 use crate::args::env::Environment;
 use crate::failure::Failure;
-use server::config::{Keepalive, Listen, ProtocolKind, ServerConfig, has_node, name_in};
+use crate::os::program::Program;
+use server::config::{
+    GatewayPolicy, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX, ServerConfig, TXN_OPS_MAX,
+    has_node, name_in,
+};
 use settings::Settings;
 use std::time::Duration;
 use tls::Options;
@@ -35,31 +40,19 @@ pub(crate) struct Resolved {
     pub(crate) joins: bool,
     /// Members of the cluster to join.
     pub(crate) join: Option<String>,
-    pub(crate) log_level: String,
-    /// The validity of the `--auto-tls` certificate in years, if that flag is set.
-    pub(crate) auto_tls: Option<i64>,
+    /// The validity of generated certificates in years.
+    pub(crate) validity: i64,
 }
 
-/// flag > `TRIMARAN_…` > `ETCD_…` > default.
-pub(crate) fn resolve(
-    args: &ServerArgs,
-    environment: &dyn Environment,
-) -> Result<Resolved, Failure> {
-    let settings = Settings { environment };
-    let log_level = settings.text(&args.log_level, "log-level", "info");
-    let mut config = config(args, &settings).map_err(Failure::arguments)?;
-    // With the same flags etcd has its data here, so this is etcd's command line with the program replaced.
-    if settings.of(&args.data_dir, "data-dir").is_none() && !has_node(&config.data_dir) {
-        let of_etcd = config.data_dir.with_extension("etcd");
-        server::config::check_data_dir(&of_etcd).map_err(|why| Failure::error(why.to_string()))?;
-    }
+pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Resolved, String> {
+    let mut config = config(args, settings)?;
     let join = settings.of(&args.join, "join");
-    let auto_tls = security::auto(&args.tls, &settings).map_err(Failure::arguments)?;
+    let validity = security::validity(&args.tls, settings)?;
     // A node with data ignores the bootstrap flags. As with etcd, the same command line keeps working while the
     // membership changes.
-    let joins = !has_node(&config.data_dir)
-        && (begin(&mut config, args, &settings).map_err(Failure::arguments)? || join.is_some());
-    Ok(Resolved { config, joins, join, log_level, auto_tls })
+    let joins =
+        !has_node(&config.data_dir) && (begin(&mut config, args, settings)? || join.is_some());
+    Ok(Resolved { config, joins, join, validity })
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
@@ -81,12 +74,21 @@ pub(crate) fn restored(
         insecure: true,
         ..ServerArgs::default()
     };
-    resolve(&server, environment).map(|resolved| resolved.config)
+    let resolved =
+        Settings::new(&server, environment).and_then(|settings| resolve(&server, &settings));
+    let config = resolved.map_err(Failure::arguments)?.config;
+    if config.listed_as.is_some() {
+        return Err(Failure::arguments(
+            "a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV",
+        ));
+    }
+    Ok(config)
 }
 
 fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {
     let name = settings.of(&args.name, "name");
-    let home = format!("{}.trimaran", name.as_deref().unwrap_or("default"));
+    let extension = if settings.program == Program::Trimaran { "trimaran" } else { "etcd" };
+    let home = format!("{}.{extension}", name.as_deref().unwrap_or("default"));
     let data_dir = settings.text(&args.data_dir, "data-dir", &home);
     // Without `--name`, keep the name in the data directory.
     let name = name.or_else(|| name_in(data_dir.as_ref())).unwrap_or_else(|| "default".to_owned());
@@ -99,15 +101,20 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     config.listen_client = clients.places;
     config.listen_peer = peers.places;
     keyspaces::resolve(&mut config, args, settings)?;
-    if let Some(text) = settings.of(&args.listen_metrics_urls, "listen-metrics-urls") {
-        let parsed = urls::parse("listen-metrics-urls", &text)?;
-        let places = parsed.iter().map(|url| urls::listen("listen-metrics-urls", url));
-        config.listen_metrics = places.collect::<Result<_, _>>()?;
-    }
+    config.listen_metrics =
+        settings.optional_listen(&args.listen_metrics_urls, "listen-metrics-urls")?;
+    config.listen_http =
+        settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
+    let has_gateway =
+        settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
+    config.gateway = has_gateway.then(|| GatewayPolicy {
+        origins: settings.list(&args.cors, "cors"),
+        hosts: settings.list(&args.host_whitelist, "host-whitelist"),
+    });
     security::resolve(&mut config, &args.tls, settings)?;
     users::resolve(&mut config, &args.users, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());
-    if settings.text(&insecure, "insecure", "false") != "true" {
+    if !settings.is_set(&insecure, "insecure")? {
         check_exposure(&config)?;
     }
     if let Some(text) = settings.of(&args.protocol, "protocol") {
@@ -124,16 +131,10 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     if let Some(text) = settings.of(&args.quota_backend_bytes, "quota-backend-bytes") {
         config.quota = quota(&text, config.quota)?;
     }
-    only_periodic(&settings.text(&args.auto_compaction_mode, "auto-compaction-mode", "periodic"))?;
-    if let Some(text) = settings.of(&args.auto_compaction_retention, "auto-compaction-retention") {
-        config.keep_history = retention(&text)?;
-    }
-    let notices = settings
-        .of(&args.watch_progress_notify_interval, "watch-progress-notify-interval")
-        .or_else(|| {
-            let spelt = &args.experimental_watch_progress_notify_interval;
-            settings.of(spelt, "experimental-watch-progress-notify-interval")
-        });
+    limits(&mut config, args, settings)?;
+    compaction(&mut config, args, settings)?;
+    let notices =
+        settings.of(&args.watch_progress_notify_interval, "watch-progress-notify-interval");
     if let Some(text) = notices {
         config.progress_notices = notice_interval(&text, config.progress_notices)?;
     }
@@ -153,10 +154,74 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
 fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     let verifies = |tls: Option<&Options>| tls.is_some_and(|it| it.files.authorities.is_some());
     let clients = verifies(config.client_tls.as_ref()) || config.root_password.is_some();
-    for listen in &config.listen_client {
-        require_loopback(keyspaces::flag_of(listen), &[*listen], clients)?;
+    let clients = keyspaces::client_listeners(config).map(|(flag, it)| (flag, it, clients));
+    let peers = config
+        .listen_peer
+        .iter()
+        .map(|it| ("listen-peer-urls", it, verifies(config.peer_tls.as_ref())));
+    let open: Vec<String> =
+        clients.chain(peers).filter_map(|(flag, it, asks)| exposure(flag, it, asks)).collect();
+    if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
+}
+
+/// The sizes of requests, and the times after which they are logged.
+fn limits(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let limit = |flag, name, most, default| {
+        settings.of(flag, name).map_or(Ok(default), |it| scaling::number(name, &it, most))
+    };
+    let limits = &mut config.request_limits;
+    limits.bytes =
+        limit(&args.max_request_bytes, "max-request-bytes", REQUEST_BYTES_MAX, limits.bytes)?;
+    limits.txn_ops = limit(&args.max_txn_ops, "max-txn-ops", TXN_OPS_MAX, limits.txn_ops)?;
+    for (flag, name, time) in [
+        (
+            &args.warning_unary_request_duration,
+            "warning-unary-request-duration",
+            &mut config.slow_request,
+        ),
+        (&args.warning_apply_duration, "warning-apply-duration", &mut config.slow_apply),
+    ] {
+        let given =
+            settings.of(flag, name).map(|text| duration_or_zero(name, &text)).transpose()?;
+        *time = given.filter(|it| !it.is_zero()).unwrap_or(*time);
     }
-    require_loopback("listen-peer-urls", &config.listen_peer, verifies(config.peer_tls.as_ref()))
+    Ok(())
+}
+
+/// In etcd's place nothing is compacted unless asked: its users may read any old revision.
+fn compaction(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let kept = settings.of(&args.auto_compaction_retention, "auto-compaction-retention");
+    match (
+        settings.text(&args.auto_compaction_mode, "auto-compaction-mode", "periodic").as_str(),
+        kept,
+    ) {
+        ("periodic", Some(text)) => config.keep_history = retention(&text)?,
+        ("periodic", None) => {
+            config.keep_history = config.keep_history.filter(|_| settings.program != Program::Etcd)
+        }
+        ("revision", text) => {
+            let text = text.filter(|it| it != "off").unwrap_or_else(|| "0".into());
+            let wrong = |_| {
+                format!("--auto-compaction-retention is {text:?}; expected a number of revisions")
+            };
+            (config.keep_history, config.keep_revisions) =
+                (None, Some(text.parse().map_err(wrong)?).filter(|it| *it > 0));
+        }
+        (mode, _) => {
+            return Err(format!(
+                "--auto-compaction-mode is {mode:?}; expected periodic or revision"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Resolves the bootstrap flags of a node without data. Returns whether the cluster already exists.
@@ -171,11 +236,26 @@ fn begin(
         "initial-advertise-peer-urls",
         &peers,
     )?;
-    config.initial_cluster = match settings.of(&args.initial_cluster, "initial-cluster") {
-        Some(text) => members(&text)?,
-        None => vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())],
-    };
-    check_membership(config)?;
+    match (
+        settings.of(&args.initial_cluster, "initial-cluster"),
+        settings.of(&args.discovery_srv, "discovery-srv"),
+    ) {
+        (Some(_), Some(_)) => {
+            return Err("--initial-cluster and --discovery-srv are mutually exclusive".into());
+        }
+        (Some(text), None) => {
+            config.initial_cluster = members(&text)?;
+            check_membership(config)?;
+        }
+        (None, Some(domain)) => {
+            let suffix = settings.of(&args.discovery_srv_name, "discovery-srv-name");
+            discovery::resolve(config, &domain, suffix.as_deref(), &discovery::name_servers())?;
+        }
+        (None, None) => {
+            config.initial_cluster =
+                vec![(config.name.clone(), config.initial_advertise_peer_urls.clone())]
+        }
+    }
     config.token =
         settings.text(&args.initial_cluster_token, "initial-cluster-token", &config.token);
     is_existing(&settings.text(&args.initial_cluster_state, "initial-cluster-state", "new"))
@@ -208,20 +288,17 @@ fn protocol(text: &str) -> Result<ProtocolKind, String> {
     })
 }
 
-/// Rejects a non-loopback listener without authentication over TLS, which would give full access to the network.
-fn require_loopback(flag: &str, listen: &[Listen], asks: bool) -> Result<(), String> {
-    let mut unchecked = listen.iter().filter(|it| !(it.secure && asks));
-    let open = unchecked.find(|it| !it.address.ip().is_loopback());
-    let Some(Listen { address, secure, .. }) = open else {
-        return Ok(());
-    };
-    let (port, scheme) = (address.port(), if *secure { "https" } else { "http" });
+/// Objects to a non-loopback listener without authentication over TLS, which would give full access to the network.
+fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
+    let address =
+        listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
+    let (port, scheme) = (address.port(), if listen.secure { "https" } else { "http" });
     let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
-    Err(format!(
+    Some(format!(
         "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
          who can reach it has full access\n  \
          try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
-         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure if the network is trusted"
+         (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted"
     ))
 }
 
@@ -250,13 +327,6 @@ fn quota(text: &str, default: Option<u64>) -> Result<Option<u64>, String> {
         )
     })?;
     Ok(if bytes == 0 { default } else { u64::try_from(bytes).ok() })
-}
-
-fn only_periodic(mode: &str) -> Result<(), String> {
-    if mode == "periodic" {
-        return Ok(());
-    }
-    Err(format!("--auto-compaction-mode {mode} is not implemented; only `periodic` is"))
 }
 
 /// As in etcd, a bare number means hours.
@@ -353,9 +423,8 @@ mod tests {
     fn resolved(flags: &[&str], variables: &[(&str, &str)]) -> Result<ServerConfig, String> {
         let words = std::iter::once("server").chain(flags.iter().copied());
         let args = ServerArgs::try_parse_from(words).map_err(|error| error.to_string())?;
-        resolve(&args, &FakeEnv::of(variables))
+        resolve(&args, &Settings::new(&args, &FakeEnv::of(variables))?)
             .map(|resolved| resolved.config)
-            .map_err(|failure| failure.words())
     }
 
     #[test]
@@ -402,7 +471,14 @@ mod tests {
         assert_eq!(retention("2"), Ok(Some(Duration::from_secs(7200))));
         assert_eq!(retention("90s"), Ok(Some(Duration::from_secs(90))));
         assert!(retention("long").is_err());
-        assert!(only_periodic("revision").is_err());
+        let by_revision = |kept| {
+            resolved(&["--auto-compaction-mode=revision", "--auto-compaction-retention", kept], &[])
+        };
+        assert_eq!(
+            by_revision("5").map(|it| (it.keep_history, it.keep_revisions)),
+            Ok((None, Some(5)))
+        );
+        assert!(by_revision("5h").is_err());
     }
 
     #[test]
@@ -425,7 +501,7 @@ mod tests {
         };
         assert_eq!(after("1m"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(after("off"), Ok(None));
-        for bad in ["1s", "soon", ""] {
+        for bad in ["1s", "soon"] {
             assert!(after(bad).is_err(), "{bad:?}");
         }
     }

@@ -41,7 +41,7 @@ pub(super) fn repair(
     })
 }
 
-fn number<T>(flag: &str, text: &str, most: T) -> Result<T, String>
+pub(super) fn number<T>(flag: &str, text: &str, most: T) -> Result<T, String>
 where
     T: std::str::FromStr + std::fmt::Display + PartialOrd + From<u8>,
 {

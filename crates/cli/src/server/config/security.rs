@@ -1,6 +1,6 @@
 //! Resolves and validates the TLS flags.
 
-use super::keyspaces::flag_of;
+use super::keyspaces::client_listeners;
 use super::settings::Settings;
 use crate::server::flags::tls::ServerTlsArgs;
 use server::config::{PeerNames, ServerConfig};
@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use tls::{Files, KeyPair, Options, Role, Rules};
 
-/// The subdirectory of the data directory for the `--auto-tls` certificate, as in etcd.
-const AUTO_DIR: &str = "fixtures/client";
+/// The subdirectory of the data directory for generated certificates, as in etcd.
+pub(in crate::server) const AUTO_DIR: &str = "fixtures";
 
 /// Adds the TLS settings to a configuration whose listeners are already resolved.
 pub(crate) fn resolve(
@@ -23,20 +23,11 @@ pub(crate) fn resolve(
         &text(&args.tls_max_version, "tls-max-version"),
         &text(&args.cipher_suites, "cipher-suites"),
     )?;
-    if settings.is_set(&args.peer_auto_tls, "peer-auto-tls")? {
-        return Err("--peer-auto-tls is refused: with self-signed certificates, anyone who can reach the peer port \
-         could act as a node\n  \
-                    try: `trimaran certs init` and `trimaran certs node`, then --peer-cert-file, --peer-key-file \
-                    and --peer-trusted-ca-file"
-            .to_owned());
-    }
     config.client_tls = client(config, args, settings, &rules)?;
     config.client_cert_auth = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
     config.peer_tls = peer(config, args, settings, rules)?;
-    let names = |flag, name| -> Vec<String> {
-        let all = settings.of(flag, name).unwrap_or_default();
-        all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
-    };
+    config.peer_client_tls = dialling(config, args, settings)?;
+    let names = |flag, name| settings.list(flag, name);
     config.trusted_proxies = names(&args.trusted_proxy, "trusted-proxy");
     let is_verified = config.client_tls.as_ref().is_some_and(|it| it.files.authorities.is_some());
     let mut named = config.trusted_proxies.iter().filter(|it| it.parse::<IpAddr>().is_err());
@@ -54,16 +45,23 @@ pub(crate) fn resolve(
             "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive".into(),
         );
     }
+    let is_unverified = config.peer_tls.as_ref().is_some_and(|it| it.role == Role::UnverifiedPeer);
+    if is_unverified && config.peer_names != PeerNames::default() {
+        return Err(
+            "--peer-auto-tls verifies no certificate, so it cannot enforce allowed names".into()
+        );
+    }
     Ok(())
 }
 
-/// The validity of the `--auto-tls` certificate in years, if that flag is set.
-pub(crate) fn auto(args: &ServerTlsArgs, settings: &Settings<'_>) -> Result<Option<i64>, String> {
+/// The validity of generated certificates in years.
+pub(crate) fn validity(args: &ServerTlsArgs, settings: &Settings<'_>) -> Result<i64, String> {
     let years = settings.text(&args.self_signed_cert_validity, "self-signed-cert-validity", "1");
-    let years = years.parse().ok().filter(|years| (1..=100).contains(years)).ok_or_else(|| {
-        format!("--self-signed-cert-validity is {years:?}; expected 1 to 100 years")
-    })?;
-    Ok(settings.is_set(&args.auto_tls, "auto-tls")?.then_some(years))
+    years
+        .parse()
+        .ok()
+        .filter(|years| (1..=100).contains(years))
+        .ok_or_else(|| format!("--self-signed-cert-validity is {years:?}; expected 1 to 100 years"))
 }
 
 fn client(
@@ -77,13 +75,8 @@ fn client(
         ("key-file", settings.of(&args.key_file, "key-file")),
     )?;
     let auto = settings.is_set(&args.auto_tls, "auto-tls")?;
-    let own = match (own, auto) {
-        (Some(_), true) => {
-            return Err("--auto-tls and --cert-file are mutually exclusive".into());
-        }
-        (None, true) => Some(auto_files(config)),
-        (own, false) => own,
-    };
+    // As in etcd, files take precedence.
+    let own = own.or_else(|| auto.then(|| auto_files(config, "client")));
     let authorities = settings.of(&args.trusted_ca_file, "trusted-ca-file").map(PathBuf::from);
     let wanted = settings.is_set(&args.client_cert_auth, "client-cert-auth")?;
     if wanted && authorities.is_none() {
@@ -93,9 +86,9 @@ fn client(
         );
     }
     if own.is_none() {
-        let secure = config.listen_client.iter().chain(&config.listen_metrics).find(|it| it.secure);
-        return match secure {
-            Some(it) => Err(missing(flag_of(it), "--cert-file and --key-file, or --auto-tls")),
+        let metrics = config.listen_metrics.iter().map(|it| ("listen-metrics-urls", it));
+        return match client_listeners(config).chain(metrics).find(|(_, it)| it.secure) {
+            Some((flag, _)) => Err(missing(flag, "--cert-file and --key-file, or --auto-tls")),
             None => Ok(None),
         };
     }
@@ -123,7 +116,16 @@ fn peer(
         ("peer-key-file", settings.of(&args.peer_key_file, "peer-key-file")),
     )?;
     let authorities = settings.of(&args.peer_trusted_ca_file, "peer-trusted-ca-file");
-    settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
+    let is_wanted = settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
+    if settings.is_set(&args.peer_auto_tls, "peer-auto-tls")? && own.is_none() {
+        if is_wanted || authorities.is_some() {
+            return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth or \
+                        --peer-trusted-ca-file\n  try: --peer-cert-file and --peer-key-file".into());
+        }
+        let files =
+            Files { own: Some(auto_files(config, "peer")), authorities: None, revoked: None };
+        return Ok(Some(Options { files, rules, role: Role::UnverifiedPeer }));
+    }
     let (Some(own), Some(authorities)) = (own, authorities) else {
         return match config.listen_peer.iter().any(|listen| listen.secure) {
             true => Err(missing(
@@ -136,6 +138,28 @@ fn peer(
     let revoked = settings.of(&args.peer_crl_file, "peer-crl-file").map(PathBuf::from);
     let files = Files { own: Some(own), authorities: Some(authorities.into()), revoked };
     Ok(Some(Options { files, rules, role: Role::Peer }))
+}
+
+/// The peer settings with the certificate of `--peer-client-cert-file`.
+fn dialling(
+    config: &ServerConfig,
+    args: &ServerTlsArgs,
+    settings: &Settings<'_>,
+) -> Result<Option<Options>, String> {
+    let own = pair(
+        (
+            "peer-client-cert-file",
+            settings.of(&args.peer_client_cert_file, "peer-client-cert-file"),
+        ),
+        ("peer-client-key-file", settings.of(&args.peer_client_key_file, "peer-client-key-file")),
+    )?;
+    match &config.peer_tls {
+        _ if own.is_none() => Ok(None),
+        Some(Options { files, rules, role: Role::Peer }) => {
+            Ok(Some(Options { files: Files { own, ..files.clone() }, rules: rules.clone(), role: Role::Peer }))
+        }
+        _ => Err("--peer-client-cert-file needs --peer-cert-file, --peer-key-file and --peer-trusted-ca-file".into()),
+    }
 }
 
 fn missing(flag: &str, needed: &str) -> String {
@@ -160,8 +184,8 @@ pub(in crate::server) fn pair(
     }
 }
 
-/// The paths of the `--auto-tls` certificate and key.
-fn auto_files(config: &ServerConfig) -> KeyPair {
-    let dir = config.data_dir.join(AUTO_DIR);
+/// The paths of a generated certificate and its key.
+fn auto_files(config: &ServerConfig, port: &str) -> KeyPair {
+    let dir = config.data_dir.join(AUTO_DIR).join(port);
     KeyPair { certificate: dir.join("cert.pem"), key: dir.join("key.pem") }
 }

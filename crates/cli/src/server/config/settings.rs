@@ -1,9 +1,13 @@
-//! Looks up a server setting by flag name, in the flags and the environment.
+//! Looks up a server setting by flag name, in the flags, the environment and the configuration file.
 
 use super::urls;
-use crate::args::env::{Environment, resolve_option};
-use crate::server::flags::milliseconds;
+use crate::args::env::{Environment, resolve_option, variable};
+use crate::os::program::Program;
+use crate::server::flags::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
+use crate::server::flags::{ServerArgs, file, milliseconds};
+use clap::CommandFactory;
 use server::config::Listen;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Listen URLs and their socket addresses.
@@ -30,40 +34,145 @@ impl Listening {
     /// The URLs to advertise without the flag `name`: the listen URLs, unless one is a wildcard. Loopback URLs are
     /// useless to other machines, so they are used only if there are no others.
     pub(crate) fn advertised(&self, name: &str) -> Result<Vec<String>, String> {
-        if self.places.iter().any(|place| place.address.ip().is_unspecified()) {
+        if self
+            .places
+            .iter()
+            .any(|place| place.address.tcp().is_some_and(|it| it.ip().is_unspecified()))
+        {
             return Err(format!(
                 "--{name} is needed, because this node listens on all interfaces and cannot tell which address to \
                  advertise"
             ));
         }
         let all = self.urls.iter().zip(&self.places);
-        let outside = all.filter(|(_, place)| !place.address.ip().is_loopback());
+        let outside = all.filter(|(_, place)| !place.address.is_local());
         let outside: Vec<String> = outside.map(|(url, _)| url.clone()).collect();
         Ok(if outside.is_empty() { self.urls.clone() } else { outside })
     }
 }
 
-/// Looks up settings in the flags, then in the environment.
+/// Looks up settings: in the flags, then in `TRIMARAN_…`, then in `ETCD_…`. A configuration file takes the place of
+/// `ETCD_…`, and is the only source of the settings that etcd has too.
 pub(crate) struct Settings<'a> {
-    pub(crate) environment: &'a dyn Environment,
+    pub(crate) program: Program,
+    environment: &'a dyn Environment,
+    /// etcd's flags on the command line.
+    given: &'a BTreeMap<String, String>,
+    file: Option<BTreeMap<String, String>>,
 }
 
-impl Settings<'_> {
+/// What must be said about the settings that have no effect.
+#[derive(Debug, Default)]
+pub(crate) struct Unused {
+    /// The node must not start.
+    pub(crate) refusals: Vec<String>,
+    /// A setting as it was given, and why it is ignored.
+    pub(crate) ignored: Vec<(String, &'static str)>,
+    /// The same, for those that are probably mistakes.
+    pub(crate) suspect: Vec<(String, &'static str)>,
+}
+
+impl<'a> Settings<'a> {
+    /// Reads the configuration file, if one is named.
+    pub(crate) fn new(
+        args: &'a ServerArgs,
+        environment: &'a dyn Environment,
+    ) -> Result<Self, String> {
+        let plain =
+            Self { program: Program::current(), environment, given: &args.etcd.0, file: None };
+        let file =
+            plain.of(&args.config_file, "config-file").map(|path| file::read(&path)).transpose()?;
+        Ok(Self { file, ..plain })
+    }
+
+    /// An empty value selects the default.
     pub(crate) fn of(&self, flag: &Option<String>, name: &str) -> Option<String> {
-        resolve_option(flag.as_deref(), name, "ETCD_", self.environment)
+        let old_name = format!("{EXPERIMENTAL}{name}");
+        let old_flag = self.given.get(&old_name).map(String::as_str);
+        self.find(flag.as_deref(), name)
+            .or_else(|| self.find(old_flag, &old_name))
+            .filter(|it| !it.is_empty())
+    }
+
+    fn find(&self, flag: Option<&str>, name: &str) -> Option<String> {
+        match &self.file {
+            None => resolve_option(flag, name, "ETCD_", self.environment),
+            Some(file) if Flag::named(name).is_some() => file.get(name).cloned(),
+            Some(file) => resolve_option(flag, name, "TRIMARAN_", self.environment)
+                .or_else(|| file.get(name).cloned()),
+        }
+    }
+
+    /// How a setting was given outside the file: `--wal-dir` or `ETCD_WAL_DIR`.
+    fn origin(&self, name: &str) -> Option<String> {
+        let mut variables = ["TRIMARAN_", "ETCD_"].into_iter().map(|prefix| variable(prefix, name));
+        let flag = self.given.contains_key(name).then(|| format!("--{name}"));
+        flag.or_else(|| variables.find(|it| self.environment.get(it).is_some()))
+    }
+
+    /// Sorts out the settings that have no effect. Values are left out, because some are passwords.
+    pub(crate) fn unused(&self) -> Unused {
+        let mut unused = Unused::default();
+        let command = ServerArgs::command();
+        let names: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
+        for (name, flag) in names.iter().filter_map(|name| Some((*name, Flag::named(name)?))) {
+            let mut origin = self.origin(name);
+            if let Some(origin) =
+                origin.take_if(|_| self.file.is_some()).filter(|_| name != "config-file")
+            {
+                unused.suspect.push((origin, "--config-file replaces etcd's flags and variables"));
+            }
+            let origin = origin.unwrap_or_else(|| format!("{name} in --config-file"));
+            let value = self
+                .find(self.given.get(name).map(String::as_str), name)
+                .filter(|it| !it.is_empty());
+            match value.map(|value| flag.with(&value)) {
+                Some(Treatment::Refused(why)) => {
+                    unused.refusals.push(format!("{origin} is refused: {why}"))
+                }
+                Some(Treatment::Ignored(why)) => unused.ignored.push((origin, why)),
+                Some(Treatment::Done(_)) | None => {}
+            }
+        }
+        let is_unknown = |it: &String| {
+            it.starts_with("ETCD_") && !names.iter().any(|name| variable("ETCD_", name) == *it)
+        };
+        let unknown = self.environment.names().into_iter().filter(is_unknown);
+        unused.suspect.extend(unknown.map(|name| (name, "this variable matches no flag")));
+        unused
+    }
+
+    /// A list, separated by commas.
+    pub(crate) fn list(&self, flag: &Option<String>, name: &str) -> Vec<String> {
+        let all = self.text(flag, name, "");
+        all.split(',').map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect()
     }
 
     pub(crate) fn text(&self, flag: &Option<String>, name: &str, default: &str) -> String {
         self.of(flag, name).unwrap_or_else(|| default.to_owned())
     }
 
-    /// A flag that is on or off.
+    /// A flag that is on or off; `None` if it is not given.
+    pub(crate) fn switch(&self, flag: &Option<String>, name: &str) -> Result<Option<bool>, String> {
+        let parse = |text: String| {
+            boolean(&text).ok_or(format!("--{name} is {text:?}; expected true or false"))
+        };
+        self.of(flag, name).map(parse).transpose()
+    }
+
+    /// A flag that is off by default.
     pub(crate) fn is_set(&self, flag: &Option<String>, name: &str) -> Result<bool, String> {
-        match self.text(flag, name, "false").as_str() {
-            "true" | "1" => Ok(true),
-            "false" | "0" => Ok(false),
-            other => Err(format!("--{name} is {other:?}; expected true or false")),
-        }
+        Ok(self.switch(flag, name)?.unwrap_or(false))
+    }
+
+    /// Listeners that do not exist by default.
+    pub(crate) fn optional_listen(
+        &self,
+        flag: &Option<String>,
+        name: &str,
+    ) -> Result<Vec<Listen>, String> {
+        let urls = self.of(flag, name).map_or(Ok(Vec::new()), |text| urls::parse(name, &text))?;
+        Ok(Listening::of(name, urls)?.places)
     }
 
     pub(crate) fn listen(

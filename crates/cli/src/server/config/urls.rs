@@ -1,10 +1,10 @@
 //! Parses etcd's listen and advertise URLs.
 
 use diagnosis::address::address_of;
-use server::config::Listen;
+use server::config::{Address, KeyspaceId, Listen};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// `http://host:port` or `https://host:port`, one or more, separated by commas.
+/// `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`: one or more, separated by commas.
 pub(crate) fn parse(flag: &str, text: &str) -> Result<Vec<String>, String> {
     text.split(',').map(|url| check(flag, url.trim())).collect()
 }
@@ -12,6 +12,7 @@ pub(crate) fn parse(flag: &str, text: &str) -> Result<Vec<String>, String> {
 fn check(flag: &str, url: &str) -> Result<String, String> {
     let bad = |why| format!("--{flag}: {url:?} {why}, for example http://127.0.0.1:2379");
     match url.split_once("://") {
+        _ if tls::unix::path_of(url).is_some() => Ok(url.to_owned()),
         Some(("http" | "https", rest)) if host_and_port(rest).is_some() => Ok(url.to_owned()),
         Some(("http" | "https", _)) => {
             Err(bad("has no host and port; expected SCHEME://HOST:PORT"))
@@ -29,6 +30,14 @@ fn host_and_port(rest: &str) -> Option<(&str, u16)> {
 
 /// Parses a listen URL, whose host must be an IP address or `localhost`.
 pub(crate) fn listen(flag: &str, url: &str) -> Result<Listen, String> {
+    if let Some(path) = tls::unix::path_of(url) {
+        let address = Address::Unix(path.into());
+        return Ok(Listen {
+            address,
+            secure: url.starts_with("unixs://"),
+            keyspace: KeyspaceId::DEFAULT,
+        });
+    }
     let rest = address_of(url);
     let (host, port) = host_and_port(rest).ok_or_else(|| format!("--{flag}: {url:?}"))?;
     let host = host.trim_start_matches('[').trim_end_matches(']');

@@ -1,36 +1,57 @@
 //! Defines the supported flags of `server`, with etcd's names and unparsed values.
 
+pub(crate) mod etcd;
+pub(crate) mod file;
 pub(crate) mod tls;
-pub(crate) mod unsupported;
 pub(crate) mod users;
 
 use crate::args::duration;
 use clap::Parser;
+use etcd::EtcdArgs;
 use std::time::Duration;
 use tls::ServerTlsArgs;
 use users::UsersArgs;
 
 /// Run a node
 ///
-/// The flags are those of etcd. An etcd flag that is not implemented is refused, never ignored.
+/// The flags are those of etcd, and a link named `etcd` runs this command. etcd's other flags are accepted and logged if
+/// they only tune it, and otherwise refused: see docs/reference/etcd-flags.md.
 ///
 /// Each flag can also be set in the environment: --data-dir is TRIMARAN_DATA_DIR or ETCD_DATA_DIR. A flag takes
 /// precedence over TRIMARAN_*, and that over ETCD_*.
 #[derive(Parser, Debug, Default)]
 #[command(name = "trimaran server", args_override_self = true, version)]
 pub(crate) struct ServerArgs {
+    /// It comes first, because the other fields take their values away.
+    #[command(flatten)]
+    pub(crate) etcd: EtcdArgs,
+    /// YAML file with these settings; as in etcd, it replaces etcd's flags and variables
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config_file: Option<String>,
     /// Name of this node in the cluster [default: default]
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// Data directory [default: NAME.trimaran]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
-    /// URLs to listen on for clients [default: http://localhost:2379]
+    /// URLs to listen on for clients: http, https, or unix and unixs for Unix sockets [default: http://localhost:2379]
     #[arg(long, value_name = "URL,…")]
     pub(crate) listen_client_urls: Option<String>,
     /// Client URLs to advertise [default: the listen URLs]
     #[arg(long, value_name = "URL,…")]
     pub(crate) advertise_client_urls: Option<String>,
+    /// URLs that serve only HTTP; the JSON gateway is then only here
+    #[arg(long, value_name = "URL,…")]
+    pub(crate) listen_client_http_urls: Option<String>,
+    /// Serve the JSON gateway under /v3/ [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(crate) enable_grpc_gateway: Option<String>,
+    /// Origins of the web pages that may call the JSON gateway, or `*` [default: none]
+    #[arg(long, value_name = "ORIGIN,…")]
+    pub(crate) cors: Option<String>,
+    /// Host names by which the JSON gateway may be called [default: any]
+    #[arg(long, value_name = "HOST,…")]
+    pub(crate) host_whitelist: Option<String>,
     /// Listen for clients of this one keyspace, who then need no metadata; may be repeated
     #[arg(long, value_name = "KEYSPACE=URL,…")]
     pub(crate) listen_keyspace_urls: Vec<String>,
@@ -49,10 +70,16 @@ pub(crate) struct ServerArgs {
     /// Members of a new cluster [default: only this node]
     #[arg(long, value_name = "NAME=URL,…")]
     pub(crate) initial_cluster: Option<String>,
+    /// Domain whose SRV records _etcd-server and _etcd-server-ssl list the members, in place of --initial-cluster
+    #[arg(long, value_name = "DOMAIN")]
+    pub(crate) discovery_srv: Option<String>,
+    /// Suffix of those service names, for several clusters in one domain
+    #[arg(long, value_name = "NAME")]
+    pub(crate) discovery_srv_name: Option<String>,
     /// Join the cluster that serves clients at these addresses; ignored once this node has data
     #[arg(long, value_name = "HOST:PORT,…")]
     pub(crate) join: Option<String>,
-    /// `new`, or `existing` for a node that joins a cluster (see --join) [default: new]
+    /// `new`, or `existing` for a node that `member add` has added [default: new]
     #[arg(long, value_name = "STATE")]
     pub(crate) initial_cluster_state: Option<String>,
     /// Token that distinguishes clusters with the same members [default: etcd-cluster]
@@ -78,18 +105,21 @@ pub(crate) struct ServerArgs {
     /// [default: 2147483648]
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(crate) quota_backend_bytes: Option<String>,
-    /// Compaction mode; only `periodic` is implemented [default: periodic]
+    /// Size limit for a write, at most 10485760 [default: 1572864]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) max_request_bytes: Option<String>,
+    /// Limit for each list of a transaction, at most 65536 [default: 128]
+    #[arg(long, value_name = "COUNT")]
+    pub(crate) max_txn_ops: Option<String>,
+    /// Compaction mode: `periodic` or `revision` [default: periodic]
     #[arg(long, value_name = "MODE")]
     pub(crate) auto_compaction_mode: Option<String>,
-    /// History to keep, as hours or a duration; 0 or `off` disables automatic compaction [default: 1h]
+    /// History to keep: hours, a duration, or a number of revisions; 0 or `off` keeps all [default: 1h; as `etcd`, 0]
     #[arg(long, value_name = "TIME")]
     pub(crate) auto_compaction_retention: Option<String>,
     /// Time between progress notifications of watches, at least 100ms; 0 means the default [default: 10m]
     #[arg(long, value_name = "TIME")]
     pub(crate) watch_progress_notify_interval: Option<String>,
-    /// The name of the previous flag in etcd 3.5.
-    #[arg(long, hide = true)]
-    pub(crate) experimental_watch_progress_notify_interval: Option<String>,
     /// Minimum time between the pings of a client; a client that pings more often is disconnected; 0 means 5m [default:
     /// 5s]
     #[arg(long, value_name = "TIME")]
@@ -127,6 +157,18 @@ pub(crate) struct ServerArgs {
     /// Log level: debug, info, warn, error, panic or fatal [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
+    /// Where to log: stderr, stdout or files, which SIGHUP reopens [default: stderr]
+    #[arg(long, value_name = "OUTPUT,…")]
+    pub(crate) log_outputs: Option<String>,
+    /// `json` or `console` [default: console on a terminal, otherwise json]
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) log_format: Option<String>,
+    /// Log a read or write that takes longer, with where its time went [default: 300ms]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) warning_unary_request_duration: Option<String>,
+    /// Log a turn of the event loop that takes longer [default: 100ms]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) warning_apply_duration: Option<String>,
     /// Exits when the process PID:START_TIME exits; for `dev`.
     #[arg(long, hide = true)]
     pub(crate) die_with: Option<String>,

@@ -28,7 +28,7 @@ pub(crate) struct ServerTlsArgs {
     /// Generate a self-signed server certificate for clients
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) auto_tls: Option<String>,
-    /// Validity of the --auto-tls certificate [default: 1]
+    /// Validity of the generated certificates [default: 1]
     #[arg(long, value_name = "YEARS")]
     pub(crate) self_signed_cert_validity: Option<String>,
     /// Certificate for other nodes; must be valid for the host of the peer URL
@@ -37,6 +37,12 @@ pub(crate) struct ServerTlsArgs {
     /// Private key of --peer-cert-file
     #[arg(long, value_name = "FILE")]
     pub(crate) peer_key_file: Option<String>,
+    /// Certificate for dialling other nodes [default: --peer-cert-file]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) peer_client_cert_file: Option<String>,
+    /// Private key of --peer-client-cert-file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) peer_client_key_file: Option<String>,
     /// CA certificates that verify other nodes
     #[arg(long, value_name = "FILE")]
     pub(crate) peer_trusted_ca_file: Option<String>,
@@ -52,8 +58,8 @@ pub(crate) struct ServerTlsArgs {
     /// Revocation list for peer certificates
     #[arg(long, value_name = "FILE")]
     pub(crate) peer_crl_file: Option<String>,
-    /// Refused: with self-signed peer certificates any machine could act as a node.
-    #[arg(long, hide = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    /// Generate a self-signed peer certificate; it authenticates nobody, so beyond loopback it needs --insecure
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) peer_auto_tls: Option<String>,
     /// Minimum TLS version: TLS1.2 or TLS1.3 [default: TLS1.2]
     #[arg(long, value_name = "VERSION")]

@@ -1,14 +1,18 @@
-//! Sets up logging to stderr: text on a terminal, otherwise JSON with etcd's keys.
+//! Sets up logging: text on a terminal, otherwise JSON with etcd's keys.
 
+mod file;
 mod limit;
 mod sink;
 
 use crate::failure::Failure;
+use file::LogFile;
 use limit::Limit;
 use serde_json::Value;
 use sink::Sink;
 use std::fmt;
 use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -19,46 +23,96 @@ use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{Registry, reload};
 
-/// Starts logging at `level`. Dropping the result flushes the last lines.
-pub(super) fn start(level: &str) -> Result<Flush, Failure> {
-    let level = filter(level).ok_or_else(|| {
-        Failure::arguments(format!(
-            "--log-level is {level:?}; expected debug, info, warn, error, panic or fatal"
-        ))
-    })?;
-    let sink = Sink::start(io::stderr()).map_err(|error| Failure::io("start a thread", &error))?;
-    let flush = Flush(sink.clone());
-    let libraries = LIBRARIES.map(|library| (library, LevelFilter::WARN));
-    let targets = Targets::new().with_default(level).with_targets(libraries);
-    let builder = tracing_subscriber::fmt()
-        .with_max_level(level)
-        .with_writer(LineWriterFactory { sink, limit: Limit::default() });
-    match io::stderr().is_terminal() {
-        true => builder.compact().finish().with(targets).init(),
-        false => builder.event_format(JsonLines).finish().with(targets).init(),
+/// Starts logging at `level` to etcd's `outputs`; by default to stderr.
+pub(super) fn start(level: &str, outputs: &[String], format: Option<&str>) -> Result<Log, Failure> {
+    let (targets, filter) = reload::Layer::new(targets(level).map_err(Failure::arguments)?);
+    let is_stderr = |it: &&str| ["default", "stderr", "systemd/journal"].contains(it);
+    let mut outputs: Vec<&str> =
+        outputs.iter().map(|it| if is_stderr(&it.as_str()) { "stderr" } else { it }).collect();
+    outputs.extend(outputs.is_empty().then_some("stderr"));
+    outputs.sort_unstable();
+    outputs.dedup();
+    let is_terminal = outputs == ["stderr"] && io::stderr().is_terminal();
+    let is_text = match format {
+        None => is_terminal,
+        Some(format @ ("json" | "console")) => format == "console",
+        Some(other) => {
+            return Err(Failure::arguments(format!(
+                "--log-format is {other:?}; expected json or console"
+            )));
+        }
+    };
+    let mut log = Log { sinks: Vec::new(), stale: Vec::new(), filter };
+    for output in outputs {
+        let sink = match output {
+            "stderr" => Sink::start(io::stderr()),
+            "stdout" => Sink::start(io::stdout()),
+            path => {
+                let is_stale = Arc::default();
+                log.stale.push(Arc::clone(&is_stale));
+                LogFile::open(path, is_stale).and_then(Sink::start)
+            }
+        };
+        log.sinks.push(sink.map_err(|why| Failure::io(&format!("log to {output}"), &why))?);
     }
-    Ok(flush)
+    let writer = LineWriterFactory { sinks: log.sinks.clone(), limit: Limit::default() };
+    let (registry, lines) = (
+        tracing_subscriber::registry().with(targets),
+        tracing_subscriber::fmt::layer().with_writer(writer),
+    );
+    match is_text {
+        true => registry.with(lines.with_ansi(is_terminal).compact()).init(),
+        false => registry.with(lines.event_format(JsonLines)).init(),
+    }
+    Ok(log)
 }
 
-/// Waits for the last lines when it is dropped.
-pub(super) struct Flush(Sink);
+/// Controls the log, and waits for its last lines when it is dropped.
+pub(super) struct Log {
+    /// One for each output, so that a blocked one does not hold up the others.
+    sinks: Vec<Sink>,
+    /// For each file, whether it must be reopened.
+    stale: Vec<Arc<AtomicBool>>,
+    filter: reload::Handle<Targets, Registry>,
+}
 
-impl Drop for Flush {
-    fn drop(&mut self) {
-        self.0.flush();
+impl Log {
+    /// Later lines go to the files that have the configured names now.
+    pub(super) fn reopen(&self) {
+        self.stale.iter().for_each(|it| it.store(true, Ordering::Relaxed));
     }
+
+    pub(super) fn set_level(&self, level: &str) -> Result<(), String> {
+        self.filter.reload(targets(level)?).map_err(|why| why.to_string())
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.sinks.iter().for_each(Sink::flush);
+    }
+}
+
+fn targets(level: &str) -> Result<Targets, String> {
+    let unknown =
+        || format!("--log-level is {level:?}; expected debug, info, warn, error, panic or fatal");
+    let level = filter(level).ok_or_else(unknown)?;
+    Ok(Targets::new()
+        .with_default(level)
+        .with_targets(LIBRARIES.map(|it| (it, level.min(LevelFilter::WARN)))))
 }
 
 /// Makes a writer for each event.
 struct LineWriterFactory {
-    sink: Sink,
+    sinks: Vec<Sink>,
     limit: Limit,
 }
 
 /// Receives the line of one event, which the library writes in one call.
 struct LineWriter<'a> {
-    sink: &'a Sink,
+    sinks: &'a [Sink],
     /// The number of lines suppressed before this one; `None` if this one is suppressed.
     admitted: Option<u64>,
 }
@@ -67,14 +121,14 @@ impl<'a> MakeWriter<'a> for LineWriterFactory {
     type Writer = LineWriter<'a>;
 
     fn make_writer(&'a self) -> LineWriter<'a> {
-        LineWriter { sink: &self.sink, admitted: Some(0) }
+        LineWriter { sinks: &self.sinks, admitted: Some(0) }
     }
 
     /// Debug and trace events are not rate-limited.
     fn make_writer_for(&'a self, about: &Metadata<'_>) -> LineWriter<'a> {
         let limited = *about.level() <= Level::INFO;
         let admit = || self.limit.admit(about.callsite(), Instant::now());
-        LineWriter { sink: &self.sink, admitted: if limited { admit() } else { Some(0) } }
+        LineWriter { sinks: &self.sinks, admitted: if limited { admit() } else { Some(0) } }
     }
 }
 
@@ -82,7 +136,8 @@ impl io::Write for LineWriter<'_> {
     /// Never fails: the library would complain on stderr, which may be what is broken.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(suppressed) = self.admitted {
-            self.sink.push(sink::with_count(line.into(), "suppressed", suppressed));
+            let line = sink::with_count(line.into(), "suppressed", suppressed);
+            self.sinks.iter().for_each(|sink| sink.push(line.clone()));
         }
         Ok(line.len())
     }

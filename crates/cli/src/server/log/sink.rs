@@ -1,4 +1,4 @@
-//! Writes log lines to stderr on a dedicated thread. A full disk or a closed or blocked pipe loses lines, but never
+//! Writes log lines to one output on a dedicated thread. A full disk or a closed or blocked pipe loses lines, but never
 //! blocks a serving thread.
 
 use std::io::Write;

@@ -60,6 +60,8 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
 pub struct BootOptions {
     /// Its name; one of the members'.
     pub name: String,
+    /// Its name in `members`, if that is another one. DNS records give members no names.
+    pub listed_as: Option<String>,
     /// Distinguishes clusters with the same members. Ignored if the data directory has an identity.
     pub token: String,
     /// The initial members, in any order. Ignored if the data directory has an identity.
@@ -80,6 +82,8 @@ pub struct BootOptions {
     pub quota: Option<u64>,
     /// How long history is kept; `None`: until a client discards it.
     pub keep_history: Option<Duration>,
+    /// How many revisions are kept, in place of a period.
+    pub keep_revisions: Option<u64>,
     /// Its zone and weight.
     pub site: Site,
     /// How the cluster repairs itself while this node leads it.
@@ -322,6 +326,7 @@ fn assemble(
                     options.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX)),
                 ),
                 keep_history: options.keep_history,
+                keep_revisions: options.keep_revisions,
             },
             checkpoint_bytes: options.checkpoint_bytes,
             sweep_per_turn: options.sweep_per_turn,

@@ -51,7 +51,8 @@ pub(super) fn me(
         (Some(known), _) => Ok(known.owner.node),
         (None, Some(joining)) => Ok(joining.me),
         (None, None) => {
-            bootstrap.named(&options.name).map(|it| it.id).map_err(BootError::Bootstrap)
+            let name = options.listed_as.as_ref().unwrap_or(&options.name);
+            bootstrap.named(name).map(|it| it.id).map_err(BootError::Bootstrap)
         }
     }
 }

@@ -212,6 +212,11 @@ pub(crate) struct PartId {
     pub(crate) number: u64,
 }
 
+impl PartId {
+    /// Asks for no part. The answer is an error if the call is neither being executed nor being answered in parts.
+    pub(crate) const PROBE: Self = Self { response: 0, number: 0 };
+}
+
 /// What a follower has acknowledged to its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Acknowledged {

@@ -8,7 +8,7 @@ use crate::request::snapshot::Snapshot;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::Writer;
-use base::limits::{CHUNK_BYTES_MAX, ENTRY_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
+use base::limits::{ENTRY_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
 use base::{NodeId, Time};
 use bytes::Bytes;
 
@@ -21,7 +21,6 @@ pub(super) const PARTED_BYTES_MAX: usize = 1 << 30;
 /// What a snapshot counts towards that. Its chunks are encoded as they are requested, but it keeps an old state.
 const SNAPSHOT_BYTES: usize = PARTED_BYTES_MAX / 8;
 
-const _: () = assert!(CHUNK_BYTES_MAX < PART_BYTES_MAX, "a part holds a chunk");
 const _: () =
     assert!(PART_BYTES_MAX < PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX, "a frame has room");
 
@@ -99,6 +98,10 @@ impl Parts {
         let part = (id, rest.split_to(rest.len().min(PART_BYTES_MAX)));
         self.sending.insert(call, Sending { part, rest, snapshot, bytes, deadline });
         self.part(call, id)
+    }
+
+    pub(super) fn is_sending(&self, call: PeerCall) -> bool {
+        self.sending.contains_key(&call)
     }
 
     /// The part that is wanted if it is the next one, and otherwise the newest again. `None` if the response is gone.

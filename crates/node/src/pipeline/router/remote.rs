@@ -270,6 +270,10 @@ impl RemoteCalls {
         group: GroupId,
         part: PartId,
     ) {
+        let is_under_way = self.executing.contains_key(&call) || self.parts.is_sending(call);
+        if part == PartId::PROBE && is_under_way {
+            return;
+        }
         let message = self.parts.part(call, part);
         let lost = || error_message(call.1, UnknownOutcome::OutcomeLost.into());
         host.outgoing.send(host.factory.sender(group), call.0, message.unwrap_or_else(lost));
@@ -290,17 +294,21 @@ impl RemoteCalls {
         });
     }
 
-    /// Gives the polls that a node has taken more time, and removes them from `expired`.
+    /// Gives the polls that a node has taken more time, and removes them from `expired`. A probe finds those whose
+    /// request or response was lost: its answer queues behind a response that is only slow.
     pub(crate) fn extend_polls(
         &mut self,
         host: &mut ReplicaHost,
         now: Time,
         expired: &mut BTreeSet<RequestId>,
     ) {
-        for call in self.sent.values_mut().filter(|it| it.extensions > 0 && it.to.is_some()) {
-            if expired.remove(&call.id) {
+        for (call_id, call) in self.sent.iter_mut().filter(|(_, it)| it.extensions > 0) {
+            if let Some(to) = call.to
+                && expired.remove(&call.id)
+            {
                 call.extensions -= 1;
                 host.requests.extend(now, call.id);
+                request_part(host, (to, *call_id), call.group, PartId::PROBE);
             }
         }
     }

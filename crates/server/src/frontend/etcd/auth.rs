@@ -54,9 +54,9 @@ impl Auth for AuthService {
 
     async fn auth_status(
         &self,
-        request: Request<wire::AuthStatusRequest>,
+        _: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
-        let (response, header) = self.ask(&call_of(&request)?, UsersQuery::Status).await?;
+        let (response, header) = crate::auth::users::status(&self.dispatcher).await?;
         let UsersResponse::Status { enabled, revision: auth_revision } = response else {
             return Err(mismatch());
         };

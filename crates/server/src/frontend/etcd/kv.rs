@@ -25,6 +25,15 @@ impl Kv for KvService {
         Err(mismatch())
     }
 
+    type RangeStreamStream = tokio_stream::Empty<Result<wire::RangeStreamResponse, Status>>;
+
+    async fn range_stream(
+        &self,
+        _: Request<wire::RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+        Err(mismatch())
+    }
+
     async fn put(
         &self,
         _: Request<wire::PutRequest>,

@@ -5,7 +5,6 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{mismatch, refusal};
 use crate::frontend::grpc::call_of;
-use api::etcd::error;
 use api::etcd::header::Header;
 use api::etcd::maintenance::alarm;
 use api::etcd::maintenance::alarm::AlarmOperation;
@@ -17,7 +16,7 @@ use metadata::users::Need;
 use node::event;
 use node::event::{Body, Consistency, ServiceResponse, Summary};
 use proto::etcdserverpb as wire;
-use proto::metadata::{GROUP, PARTIAL, PROTOCOL};
+use proto::metadata::PROTOCOL;
 use proto::server::maintenance_server::Maintenance;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
@@ -91,17 +90,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<wire::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let partial = request.metadata().contains_key(PARTIAL);
-        let group = request.metadata().get(GROUP).map(|it| it.to_str().unwrap_or_default().parse());
-        let mut call = call_of(&request)?;
-        call.keyspace = match group {
-            Some(group) if call.listener() == KeyspaceId::DEFAULT => {
-                KeyspaceId(group.map_err(|_| refusal(error::Status::NOT_CAPABLE))?)
-            }
-            None if call.keyspace == KeyspaceId::DEFAULT => KeyspaceId::DEFAULT,
-            _ => return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS)),
-        };
-        snapshot::begin(&self.dispatcher, &call, partial).await.map(Response::new)
+        snapshot::for_etcd(&self.dispatcher, &call_of(&request)?).await.map(Response::new)
     }
 
     async fn move_leader(

@@ -1,22 +1,33 @@
-//! Streams a backup of a shard. Each chunk is built on a blocking thread, and only after the client has taken the
-//! previous one, so a slow client blocks nothing and holds at most one chunk in memory.
+//! Streams backups: of `default` in etcd's format, and of any group in our own. Each part is built on a blocking
+//! thread, and only after the client has taken the previous one, so a slow client blocks nothing and holds at most one
+//! part in memory.
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refused};
+use crate::auth::status::{mismatch, refusal, refused};
+use crate::frontend::grpc::call_of;
+use crate::offline::backup::DIRECTORY;
+use crate::os::clock;
+use api::etcd::error;
 use api::etcd::maintenance::snapshot::Blobs;
+use base::KeyspaceId;
+use metadata::state::Metadata;
 use model::{Unavailable, UnknownOutcome};
 use node::event::{RequestError, Response, StateQuery};
+use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
-use recovery::backup::Writing;
+use proto::server::backups_server::Backups;
+use proto::trimaranpb::SaveRequest;
+use recovery::backup::{Encoder, Writing};
+use recovery::bolt::EtcdExport;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
-use tracing::info;
+use tonic::{Request, Status};
+use tracing::{info, warn};
 
 /// Blobs that wait for their client.
 const BLOBS_WAITING: usize = 16;
@@ -31,15 +42,65 @@ const NO_STATE: &str = "etcdserver: no leader: this member has no data to save, 
 
 type BlobResult = Result<SnapshotResponse, Status>;
 
-/// Starts a backup. Concurrent backups are limited, because each pins a snapshot in memory.
-pub(super) async fn begin(
+/// The service for backups in our own format.
+pub(crate) struct BackupsService {
+    pub(crate) dispatcher: Dispatcher,
+}
+
+#[tonic::async_trait]
+impl Backups for BackupsService {
+    type SaveStream = ReceiverStream<BlobResult>;
+
+    async fn save(
+        &self,
+        request: Request<SaveRequest>,
+    ) -> Result<tonic::Response<Self::SaveStream>, Status> {
+        let SaveRequest { group, partial } = *request.get_ref();
+        let call = call_of(&request)?.about(KeyspaceId(group));
+        if call.listener() != KeyspaceId::DEFAULT {
+            return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
+        }
+        let snapshot = take(&self.dispatcher, &call, partial).await?;
+        let writing = Writing::new(self.dispatcher.header().cluster_id, call.keyspace, snapshot);
+        Ok(tonic::Response::new(stream(
+            &self.dispatcher,
+            permit(&self.dispatcher)?,
+            &call,
+            Box::new(writing),
+        )))
+    }
+}
+
+/// Starts a snapshot that etcd's tools read.
+pub(super) async fn for_etcd(
     dispatcher: &Dispatcher,
     call: &Call,
-    partial: bool,
 ) -> Result<ReceiverStream<BlobResult>, Status> {
+    if call.keyspace != KeyspaceId::DEFAULT {
+        return Err(refusal(error::Status::SNAPSHOT_OF_SHARDS));
+    }
+    let snapshot = take(dispatcher, call, false).await?;
+    let permit = permit(dispatcher)?;
+    let chunk = take(dispatcher, &call.about(DIRECTORY), false).await?.next_chunk();
+    let metadata = chunk.and_then(|chunk| Metadata::decode(&chunk).ok()).ok_or_else(mismatch)?;
+    let others: Vec<_> =
+        metadata.keyspaces().all().map(|keyspace| keyspace.name.as_str()).collect();
+    if !others.is_empty() {
+        warn!(
+            left_out = others.join(","),
+            "a snapshot in etcd's format has only the keyspace default; `trimaran snapshot save` saves all"
+        );
+    }
+    let export = spawn_blocking(move || EtcdExport::of(snapshot, metadata.users())).await;
+    let export = export.ok().and_then(Result::ok).ok_or_else(mismatch)?;
+    Ok(stream(dispatcher, permit, call, Box::new(export)))
+}
+
+/// Freezes the state of the call's group.
+async fn take(dispatcher: &Dispatcher, call: &Call, partial: bool) -> Result<Snapshot, Status> {
     let state = call.read(StateQuery::Snapshot { partial });
     let asked = dispatcher.try_request(state, 0).await;
-    let (response, header) = asked.map_err(|why| match why {
+    let (response, _) = asked.map_err(|why| match why {
         // etcd's client would retry `Unavailable` for ever.
         RequestError::Unavailable(Unavailable::NoLeader) if partial => {
             Status::failed_precondition(NO_STATE)
@@ -48,30 +109,48 @@ pub(super) async fn begin(
         why => refused(why),
     })?;
     let Response::Snapshot(snapshot) = response else { return Err(mismatch()) };
-    // Only now is it known that the caller may have a backup.
-    let permit = dispatcher
+    Ok(snapshot)
+}
+
+/// Concurrent backups are limited, because each pins a state in memory. Call it once the caller's right is checked.
+fn permit(dispatcher: &Dispatcher) -> Result<OwnedSemaphorePermit, Status> {
+    dispatcher
         .try_backup_permit()
-        .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))?;
-    let (index, revision) = (snapshot.place().index.0, snapshot.revision().0);
-    let partial = snapshot.is_partial();
-    info!(index, revision, partial, "streaming a backup");
-    let writing = Writing::new(header.cluster_id, call.keyspace, snapshot);
+        .ok_or_else(|| refused(RequestError::Unavailable(Unavailable::TooManyRequests)))
+}
+
+fn stream(
+    dispatcher: &Dispatcher,
+    permit: OwnedSemaphorePermit,
+    call: &Call,
+    encoder: Box<dyn Encoder>,
+) -> ReceiverStream<BlobResult> {
+    info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
-    tokio::spawn(serve(BackupWriter(Some(writing)), blobs, dispatcher.clone(), permit));
-    Ok(ReceiverStream::new(sent))
+    let is_default = call.keyspace == KeyspaceId::DEFAULT;
+    tokio::spawn(serve(
+        BackupWriter(Some(encoder)),
+        blobs,
+        (dispatcher.clone(), is_default),
+        permit,
+    ));
+    ReceiverStream::new(sent)
 }
 
 async fn serve(
     backup: BackupWriter,
     blobs: mpsc::Sender<BlobResult>,
-    dispatcher: Dispatcher,
+    (dispatcher, is_default): (Dispatcher, bool),
     _permit: OwnedSemaphorePermit,
 ) {
     let end = tokio::select! {
         end = send_blobs(backup, &blobs) => end,
         () = dispatcher.closing() => Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))),
-        () = blobs.closed() => Ok(()),
+        () = blobs.closed() => return,
     };
+    if end.is_ok() && is_default {
+        dispatcher.metrics().counted.last_backup.set(clock::wall_ms() / 1_000);
+    }
     if let Err(status) = end {
         // If the channel is full, the missing checksum still marks the file as incomplete.
         let _ = blobs.try_send(Err(status));
@@ -84,7 +163,7 @@ async fn send_blobs(
     blobs: &mpsc::Sender<BlobResult>,
 ) -> Result<(), Status> {
     let size = loop {
-        if let Some(size) = backup.run_blocking(Writing::measure).await? {
+        if let Some(size) = backup.run_blocking(|encoder| encoder.measure()).await? {
             break size;
         }
     };
@@ -103,7 +182,7 @@ async fn send_blobs(
             // Do not pin the snapshot for a client that has stopped reading.
             match timeout(STALL_TIMEOUT, blobs.send(Ok(blob))).await {
                 Ok(Ok(())) => {}
-                Ok(Err(_)) => return Ok(()),
+                Ok(Err(_)) => return Err(Status::cancelled("the client has gone")),
                 Err(_) => return Err(Status::deadline_exceeded("the backup was not read in time")),
             }
         }
@@ -114,16 +193,16 @@ async fn send_blobs(
 
 /// A backup that is built on blocking threads. It is dropped there too, because it may hold the last reference to a
 /// large old state.
-struct BackupWriter(Option<Writing>);
+struct BackupWriter(Option<Box<dyn Encoder>>);
 
 impl BackupWriter {
     async fn run_blocking<T: Send + 'static>(
         &mut self,
-        work: impl FnOnce(&mut Writing) -> T + Send + 'static,
+        work: impl FnOnce(&mut dyn Encoder) -> T + Send + 'static,
     ) -> Result<T, Status> {
         let mut writing = self.0.take().ok_or_else(mismatch)?;
         let done = spawn_blocking(move || {
-            let done = work(&mut writing);
+            let done = work(&mut *writing);
             (writing, done)
         });
         let (writing, done) = done.await.map_err(|_| mismatch())?;

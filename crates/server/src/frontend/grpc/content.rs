@@ -8,14 +8,21 @@ use http::{HeaderName, Method, StatusCode};
 /// The header that names the compression of a call's messages.
 pub(crate) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
-/// Whether the request is for a page, such as health or metrics.
+/// Whether the request is for a page, such as health or metrics, or for the JSON gateway.
 pub(crate) fn is_page(parts: &Parts) -> bool {
-    parts.method != Method::POST
+    (parts.method != Method::POST || ingress::gateway::has_path(parts.uri.path()))
         && !parts.headers.get(CONTENT_TYPE).is_some_and(|kind| is_grpc(kind.as_bytes()))
 }
 
-/// Returns the HTTP and gRPC status for a request that is not gRPC.
-pub(crate) fn check(parts: &Parts) -> Result<(), (StatusCode, Status)> {
+/// Returns the HTTP and gRPC status for a request that is not gRPC, or comes to a listener without gRPC.
+pub(crate) fn check(parts: &Parts, serves_grpc: bool) -> Result<(), (StatusCode, Status)> {
+    if !serves_grpc {
+        let why = "this listener serves only HTTP; gRPC is at --listen-client-urls";
+        return Err((
+            StatusCode::NOT_FOUND,
+            Status { code: Code::Unimplemented, text: why.into() },
+        ));
+    }
     if parts.method != Method::POST {
         let why = format!(
             "Received a HEADERS frame with :method {:?} which should be POST",

@@ -163,8 +163,8 @@ pub(crate) fn outgoing(message: &impl Message, buffer: &mut BytesMut) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::bounds::MESSAGE_BYTES_MAX;
 
+    const MESSAGE_BYTES_MAX: usize = 2 << 20;
     const PLAIN: MessageRules = MessageRules { bytes_max: MESSAGE_BYTES_MAX, gzip: false };
 
     fn read(pieces: &[&'static [u8]]) -> Result<Bytes, Status> {

@@ -74,32 +74,6 @@ pub(crate) fn code(headers: &HeaderMap) -> i32 {
     code.and_then(|code| code.parse().ok()).unwrap_or(Code::Unknown as i32)
 }
 
-/// The name of a code, as used in gRPC metrics.
-pub(crate) const fn code_name(code: i32) -> &'static str {
-    const NAMES: [&str; 17] = [
-        "OK",
-        "Canceled",
-        "Unknown",
-        "InvalidArgument",
-        "DeadlineExceeded",
-        "NotFound",
-        "AlreadyExists",
-        "PermissionDenied",
-        "ResourceExhausted",
-        "FailedPrecondition",
-        "Aborted",
-        "OutOfRange",
-        "Unimplemented",
-        "Internal",
-        "Unavailable",
-        "DataLoss",
-        "Unauthenticated",
-    ];
-    let place = if 0 <= code && code < 17 { code } else { Code::Unknown as i32 };
-    #[expect(clippy::indexing_slicing, reason = "the place is within")]
-    NAMES[place as usize]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,12 +90,5 @@ mod tests {
         assert_eq!(refusal.status(), StatusCode::OK);
         assert_eq!(refusal.headers()["grpc-status"], "3");
         assert_eq!(refusal.headers()["grpc-message"], "etcdserver: key is not provided");
-    }
-
-    #[test]
-    fn every_code_has_its_name() {
-        assert_eq!(code_name(Code::Ok as i32), "OK");
-        assert_eq!(code_name(Code::Unauthenticated as i32), "Unauthenticated");
-        assert_eq!(code_name(99), "Unknown");
     }
 }

@@ -1,6 +1,7 @@
 //! Serves one HTTP/1 connection.
 
 use super::HttpRoutes;
+use crate::transport::budget::share::{Budgets, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::identity::Origin;
 use crate::transport::slots::Http1Slot;
@@ -10,7 +11,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ingress::gateway::{Gateway, RequestBody};
 use std::convert::Infallible;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// How long the headers of a request may take.
@@ -24,12 +27,19 @@ const NO_SLOT: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "too many 
 pub(in crate::frontend) async fn serve(
     stream: ClientSocket,
     origin: Origin,
-    slot: Http1Slot,
-    routes: HttpRoutes,
+    (slot, budgets): (Http1Slot, Arc<Budgets>),
+    (routes, gateway): (HttpRoutes, Option<Arc<Gateway>>),
 ) {
+    let shares = Mutex::new(Shares::new(budgets, Arc::clone(&stream.traffic)));
     let service = service_fn(|request: Request<Incoming>| {
-        let (call, response) = routes.route(&origin, request.into_parts().0);
-        let is_admitted = slot.admit(call.is_some());
+        let (parts, body) = request.into_parts();
+        let client = (
+            &origin,
+            &mut *shares.lock().unwrap_or_else(PoisonError::into_inner),
+            gateway.as_ref(),
+        );
+        let (share, response) = routes.route(client, parts, RequestBody::of_http1(body));
+        let is_admitted = slot.admit(share.is_some());
         async move {
             Ok::<_, Infallible>(if is_admitted { response.await } else { NO_SLOT.into_response() })
         }

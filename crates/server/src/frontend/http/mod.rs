@@ -1,7 +1,8 @@
 //! Routes plain HTTP, over both versions of the protocol. Uses no other front end.
 //!
 //! The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
-//! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one.
+//! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one. The
+//! JSON gateway gets its requests whole, and makes gRPC calls of them.
 
 mod health;
 pub(super) mod http1;
@@ -12,6 +13,8 @@ mod tests;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
+use crate::auth::status::refusal;
+use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use axum::Router;
@@ -22,6 +25,8 @@ use base::KeyspaceId;
 use futures_util::FutureExt;
 use http::request::Parts;
 use http::{Request, StatusCode};
+use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved};
+use std::sync::Arc;
 use tower_service::Service;
 
 const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "404 page not found\n");
@@ -62,23 +67,56 @@ impl HttpRoutes {
         }
     }
 
-    /// Routes a request. Returns its call, unless it is a probe or comes from a stranger, and its response. The route
-    /// runs only when that is awaited.
+    /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
+    /// response. The route runs only when that is awaited.
     pub(super) fn route(
+        &self,
+        (origin, shares, gateway): (&Origin, &mut Shares, Option<&Arc<Gateway>>),
+        parts: Parts,
+        body: RequestBody,
+    ) -> (Option<Arc<Share>>, impl Future<Output = Response> + Send + use<>) {
+        let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
+            let (call, response) = self.route_page(origin, parts);
+            return (
+                call.map(|call| self.dispatcher.share_of(&call, origin, shares)),
+                response.left_future(),
+            );
+        };
+        // The gRPC call is refused and audited like any other. Until then a stranger gets little memory.
+        let share = self
+            .identify(origin, &parts)
+            .map(|call| self.dispatcher.share_of(&call, origin, shares));
+        let charged = share.clone().unwrap_or_else(|_| shares.of_stranger(origin.from));
+        let pool = Arc::clone(&charged.gateway);
+        let allowance = Allowance {
+            reserve: Arc::new(
+                move |bytes| Some(Box::new(pool.try_charge(bytes).ok()?) as Reserved),
+            ),
+            message_bytes_max: charged.message_bytes_max,
+            too_large: share.clone().err().map(refusal),
+        };
+        let response = Arc::clone(gateway).serve(parts, body, allowance).boxed();
+        (share.ok(), response.map(|response| response.map(Body::new)).right_future())
+    }
+
+    /// The call of a request, unless it comes from a stranger.
+    fn identify(&self, origin: &Origin, parts: &Parts) -> Result<Call, Status> {
+        let call = self.dispatcher.authenticate(origin, &parts.headers)?;
+        if self.dispatcher.is_stranger(&call) { Err(Status::USER_EMPTY) } else { Ok(call) }
+    }
+
+    fn route_page(
         &self,
         origin: &Origin,
         mut parts: Parts,
     ) -> (Option<Call>, impl Future<Output = Response> + Send + use<>) {
         let (mut router, call) = match &self.clients {
             Some(clients) if !probes::has_path(parts.uri.path()) => {
-                let call = self.dispatcher.authenticate(origin, &parts.headers);
-                if let Err(why) = &call {
+                let call = self.identify(origin, &parts);
+                if call == Err(Status::INVALID_TOKEN) {
                     let from = origin.caller_address(&parts.headers);
-                    self.dispatcher.audit_stranger(parts.uri.path(), from, why);
+                    self.dispatcher.audit_stranger(parts.uri.path(), from, &Status::INVALID_TOKEN);
                 }
-                let call = call.and_then(|it| {
-                    if self.dispatcher.is_stranger(&it) { Err(Status::USER_EMPTY) } else { Ok(it) }
-                });
                 parts.extensions.insert(call.clone());
                 (clients.clone(), call.ok())
             }

@@ -41,7 +41,7 @@ impl TestNode {
         };
         let listeners = Listeners::bind(&config).unwrap();
         let [client, metrics] = [&listeners.client, &listeners.metrics]
-            .map(|all| all.first().unwrap().socket.local_addr().unwrap());
+            .map(|all| all.first().unwrap().listen.address.tcp().unwrap());
         let server = Server::start_with(&config, listeners, routes).unwrap();
         assert!(server.ready().await);
         Self { server: Some(server), home, client, metrics }
@@ -86,7 +86,11 @@ async fn over_http2(address: SocketAddr, path: &str, token: Option<&str>) -> Str
 }
 
 async fn put(State(dispatcher): State<Dispatcher>, call: Call) -> String {
-    let put = api::etcd::kv::put(PutRequest { key: "k".into(), ..Default::default() }).unwrap();
+    let put = api::etcd::kv::put(
+        PutRequest { key: "k".into(), ..Default::default() },
+        api::etcd::kv::RequestLimits::DEFAULT,
+    )
+    .unwrap();
     dispatcher.kv(&call, put).await.map_or_else(|why| why.message().into(), |_| "written".into())
 }
 

@@ -1,7 +1,6 @@
 //! Serves one HTTP/2 connection in one task: accepts calls, submits the hot ones to the lane in batches and sends the
 //! responses.
 
-use super::count::{CallCounter, KV};
 use super::relay::{HttpRequest, Relay};
 use super::response::{UnaryResponse, take_in_time};
 use super::unary::{MessageReader, Method, Read, UnaryCall};
@@ -21,13 +20,14 @@ use crate::frontend::grpc::trailers;
 use crate::frontend::http::HttpRoutes;
 use crate::lane::event_loop::Execution;
 use crate::lane::responses::{LaneResponse, ResponseQueue};
+use crate::metrics::calls::{CallMeter, CountedCall};
 use crate::transport::budget::share::{Budgets, Share, Shares};
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::keepalives::Keepalives;
 use crate::transport::http2::watchdog::Watchdog;
 use crate::transport::identity::Origin;
 use crate::transport::traffic::Traffic;
-use api::etcd::error::{Code, Status};
+use api::etcd::error::Status;
 use base::RequestId;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
@@ -36,7 +36,7 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
 use http::request::Parts;
 use http::{HeaderMap, Request};
-use node::event::Caller;
+use ingress::gateway::{Gateway, RequestBody};
 use std::collections::HashMap;
 use std::future::{poll_fn, ready};
 use std::pin::Pin;
@@ -72,7 +72,9 @@ pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) routes: Routes,
     pub(in crate::frontend) http: HttpRoutes,
-    pub(crate) count: CallCounter,
+    /// By [`Method`].
+    pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],
+    pub(crate) serves_grpc: bool,
     pub(crate) budgets: Arc<Budgets>,
     /// The runtime for connections with watches.
     pub(crate) watch_runtime: Handle,
@@ -86,10 +88,8 @@ enum Slow {
     Read(UnaryCall, Read),
     /// A call that waited for a leader or a slot was admitted or rejected.
     Admitted(UnaryCall, Result<(Box<LaneRequest>, usize), Status>),
-    /// A response that took several turns was sent or cancelled.
-    Responded(Method, Code),
-    /// A call was served by the routes.
-    Relayed,
+    /// A call has ended.
+    Ended,
     /// These requests may be submitted, because all earlier calls have started.
     Next(Batch),
 }
@@ -102,6 +102,7 @@ type SlowFuture = Pin<Box<dyn Future<Output = Slow> + Send>>;
 pub(crate) struct Connection {
     shared: ServiceContext,
     client: Origin,
+    gateway: Option<Arc<Gateway>>,
     http2: h2::server::Connection<ClientSocket, Bytes>,
     keepalives: Keepalives,
     traffic: Arc<Traffic>,
@@ -145,7 +146,7 @@ impl Connection {
     /// The connection records in `calls` whether any call is active.
     pub(crate) fn new(
         shared: ServiceContext,
-        client: Origin,
+        (client, gateway): (Origin, Option<Arc<Gateway>>),
         mut http2: h2::server::Connection<ClientSocket, Bytes>,
         (calls, traffic): (Arc<AtomicBool>, Arc<Traffic>),
         probes_only: bool,
@@ -162,6 +163,7 @@ impl Connection {
             probes_only,
             shared,
             client,
+            gateway,
             calls,
             http2,
             slow: FuturesUnordered::new(),
@@ -231,9 +233,8 @@ impl Connection {
             match done {
                 Slow::Read(unary, read) => self.on_read(unary, read),
                 Slow::Admitted(unary, Ok((request, bytes))) => self.enqueue(unary, *request, bytes),
-                Slow::Admitted(unary, Err(why)) => self.refuse(unary, &why),
-                Slow::Responded(method, code) => self.shared.count.hot(method, code),
-                Slow::Relayed => {}
+                Slow::Admitted(unary, Err(why)) => unary.refuse(&why),
+                Slow::Ended => {}
                 Slow::Next(requests) => {
                     self.requests.extend(requests);
                     self.submit();
@@ -257,16 +258,20 @@ impl Connection {
     ) {
         let (parts, body) = request.into_parts();
         if content::is_page(&parts) {
-            return self.route_http(parts, respond);
+            return self.route_http(parts, body, respond);
         }
         if self.probes_only {
             return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
         }
-        if let Err((http, why)) = content::check(&parts) {
-            let _ = respond.send_response(trailers::not_grpc(http, &why), true);
-            return self.shared.count.other("", why.code as i32);
-        }
         let (path, headers) = (parts.uri.path(), &parts.headers);
+        let method = Method::of(path);
+        let hot = method.and_then(|method| self.shared.hot_meters.get(method as usize));
+        let mut counted =
+            hot.unwrap_or_else(|| self.shared.dispatcher.metrics().calls.of(path)).begin();
+        if let Err((http, why)) = content::check(&parts, self.shared.serves_grpc) {
+            counted.code = why.code as i32;
+            return drop(respond.send_response(trailers::not_grpc(http, &why), true));
+        }
         let authenticate =
             |headers: &HeaderMap| self.shared.dispatcher.authenticate(&self.client, headers);
         let call = match authenticate(headers) {
@@ -285,12 +290,12 @@ impl Connection {
             Err(why) => {
                 let from = self.client.caller_address(headers);
                 self.shared.dispatcher.audit_stranger(path, from, &why);
-                return self.refuse_unread(path, respond, &why);
+                return refuse_unread(counted, respond, &why);
             }
         };
-        let share = self.share_of(&call);
-        let Some(method) = Method::of(path) else {
-            return self.relay(call, share, Request::from_parts(parts, body), respond);
+        let share = self.shared.dispatcher.share_of(&call, &self.client, &mut self.shares);
+        let Some(method) = method else {
+            return self.relay((call, counted), share, Request::from_parts(parts, body), respond);
         };
         let parsed = call.numbered(headers).and_then(|call| {
             let call = call.in_shard(headers)?;
@@ -301,7 +306,7 @@ impl Connection {
         });
         let (call, rules, consistency) = match parsed {
             Ok(parsed) => parsed,
-            Err(why) => return self.refuse_unread(path, respond, &why),
+            Err(why) => return refuse_unread(counted, respond, &why),
         };
         let overhead = CALL_BYTES + consistency.as_ref().map_or(0, |it| it.bytes());
         let unary = UnaryCall {
@@ -315,40 +320,23 @@ impl Connection {
             share,
             large: None,
             record: None,
+            counted,
         };
         self.read(unary, MessageReader::new(body, rules, overhead), context);
     }
 
     /// Serves a request that is not gRPC. Probes use the budgets of strangers, so no long poll can crowd them out.
-    fn route_http(&mut self, parts: Parts, respond: SendResponse<Bytes>) {
-        let request = HttpRequest::of(&parts);
-        let (call, response) = self.shared.http.route(&self.client, parts);
-        let share = match &call {
-            Some(_) if self.probes_only => {
-                return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
-            }
-            Some(call) => self.share_of(call),
-            None => self.shares.of_stranger(self.client.from),
-        };
-        let served = self.relay_for(share, respond).http(request, call.is_some(), response);
-        self.slow.push(Box::pin(served.map(|()| Slow::Relayed)));
-    }
-
-    fn share_of(&mut self, call: &Call) -> Arc<Share> {
-        let from = call.address().unwrap_or(self.client.from);
-        let user = match call.caller() {
-            Caller::User { name, .. } => Some(name.clone()),
-            _ if self.shared.dispatcher.requires_users() => return self.shares.of_stranger(from),
-            _ => None,
-        };
-        self.traffic.identify();
-        self.shares.of_user(user, from)
-    }
-
-    /// Refuses a call by its headers.
-    fn refuse_unread(&self, path: &str, mut respond: SendResponse<Bytes>, why: &Status) {
-        let _ = respond.send_response(trailers::refusal(why), true);
-        self.shared.count.other(path, why.code as i32);
+    fn route_http(&mut self, parts: Parts, body: RecvStream, respond: SendResponse<Bytes>) {
+        let (request, client) =
+            (HttpRequest::of(&parts), (&self.client, &mut self.shares, self.gateway.as_ref()));
+        let (share, response) = self.shared.http.route(client, parts, RequestBody::of_http2(body));
+        let is_known = share.is_some();
+        if is_known && self.probes_only {
+            return self.http2.abrupt_shutdown(Reason::REFUSED_STREAM);
+        }
+        let share = share.unwrap_or_else(|| self.shares.of_stranger(self.client.from));
+        let served = self.relay_for(share, respond).http(request, is_known, response);
+        self.slow.push(Box::pin(served.map(|()| Slow::Ended)));
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
@@ -358,7 +346,7 @@ impl Connection {
 
     fn relay(
         &mut self,
-        call: Call,
+        (call, mut counted): (Call, CountedCall),
         share: Arc<Share>,
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
@@ -367,11 +355,11 @@ impl Connection {
             self.watches = WatchPresence::Arrived;
         }
         self.queue();
-        let (relay, count) = (self.relay_for(share, respond), self.shared.count.clone());
+        let relay = self.relay_for(share, respond);
         self.slow.push(Box::pin(unconstrained(async move {
-            let path = request.uri().path().to_owned();
-            count.other(&path, relay.call(call, request).await);
-            Slow::Relayed
+            counted.code = relay.call(call, request).await;
+            drop(counted);
+            Slow::Ended
         })));
     }
 
@@ -387,19 +375,17 @@ impl Connection {
     }
 
     fn on_read(&mut self, mut unary: UnaryCall, read: Read) {
-        let Some(message) = read else {
-            return self.shared.count.hot(unary.method, Code::Canceled);
-        };
+        let Some(message) = read else { return };
         let request = message.and_then(|message| {
             let bytes = message.len();
-            Ok((unary.decode_request(message)?, bytes))
+            Ok((unary.decode_request(message, self.shared.dispatcher.request_limits)?, bytes))
         });
         match request {
             Err(why) => {
-                let path = format!("{KV}{}", unary.method.name());
+                let path = unary.method.path();
                 let from = unary.call.address().unwrap_or(self.client.from);
                 self.shared.dispatcher.audit_stranger(&path, from, &why);
-                self.refuse(unary, &why);
+                unary.refuse(&why);
             }
             Ok((request, bytes)) => self.admit(unary, request, bytes),
         }
@@ -430,7 +416,7 @@ impl Connection {
             let admitted = tokio::select! {
                 admitted = wait => admitted,
                 _ = poll_fn(|context| unary.respond.poll_reset(context)) => {
-                    return Slow::Responded(unary.method, Code::Canceled);
+                    return Slow::Ended;
                 }
             };
             Slow::Admitted(unary, admitted)
@@ -469,7 +455,7 @@ impl Connection {
         };
         for refused in self.shared.dispatcher.submit(execution, &mut self.requests) {
             if let Some(unary) = self.waiting.remove(&refused) {
-                self.refuse(unary, &Status::TOO_MANY_REQUESTS);
+                unary.refuse(&Status::TOO_MANY_REQUESTS);
             }
         }
     }
@@ -493,7 +479,7 @@ impl Connection {
         if matches!(response, node::event::Response::Error(_))
             && deadline::has_passed(unary.call.deadline)
         {
-            return self.refuse(unary, &deadline::exceeded());
+            return unary.refuse(&deadline::exceeded());
         }
         if let Some((consistency, served)) = unary.consistency.as_mut().zip(served)
             && let Some(level) = consistency.on_served(&served)
@@ -508,21 +494,17 @@ impl Connection {
         if let Some(record) = &mut unary.record {
             record.end(response.as_ref().map(drop).map_err(|why| &*why.text));
         }
+        response.iter().for_each(|it| it.count(&self.shared.dispatcher.metrics().counted));
         let response = match response {
             Ok(response) if response.bytes() > SMALL_BYTES => {
-                let method = unary.method;
-                let sent = async move { Slow::Responded(method, response.deliver(unary).await) };
-                return self.slow.push(Box::pin(sent));
+                return self.slow.push(Box::pin(response.deliver(unary).map(|()| Slow::Ended)));
             }
             response => response,
         };
         match response.and_then(|response| response.frame(&mut self.buffer)) {
-            Ok(frame) => {
-                self.shared.count.hot(unary.method, Code::Ok);
-                unary.send_small(frame, self.watchdog.token());
-            }
+            Ok(frame) => unary.send_small(frame, self.watchdog.token()),
             Err(why) if why == Status::LEASE_NOT_FOUND => self.look_for_leases(unary),
-            Err(why) => self.refuse(unary, &why),
+            Err(why) => unary.refuse(&why),
         }
     }
 
@@ -533,15 +515,9 @@ impl Connection {
             let why = wrong_keyspace_error(&dispatcher, &unary.call, &unary.leases)
                 .await
                 .unwrap_or(Status::LEASE_NOT_FOUND);
-            let arrived = Slow::Responded(unary.method, why.code);
             unary.refuse(&why);
-            arrived
+            Slow::Ended
         }));
-    }
-
-    fn refuse(&self, unary: UnaryCall, why: &Status) {
-        self.shared.count.hot(unary.method, why.code);
-        unary.refuse(why);
     }
 
     fn wait(&mut self, id: RequestId, unary: UnaryCall) {
@@ -564,17 +540,11 @@ impl Connection {
             let ended: Vec<_> = ended.collect();
             for (id, unary) in ended {
                 self.shared.dispatcher.forget(id);
-                self.give_up(unary, now);
+                if unary.call.deadline.is_some_and(|deadline| deadline <= now) {
+                    unary.refuse(&deadline::exceeded());
+                }
             }
             self.rearm(now);
-        }
-    }
-
-    fn give_up(&self, unary: UnaryCall, now: Instant) {
-        if unary.call.deadline.is_some_and(|deadline| deadline <= now) {
-            self.refuse(unary, &deadline::exceeded());
-        } else {
-            self.shared.count.hot(unary.method, Code::Canceled);
         }
     }
 
@@ -586,6 +556,12 @@ impl Connection {
             self.swept = false;
         }
     }
+}
+
+/// Refuses a call by its headers.
+fn refuse_unread(mut counted: CountedCall, mut respond: SendResponse<Bytes>, why: &Status) {
+    counted.code = why.code as i32;
+    let _ = respond.send_response(trailers::refusal(why), true);
 }
 
 impl Drop for Connection {

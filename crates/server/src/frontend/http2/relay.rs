@@ -1,9 +1,8 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
 //! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
-use super::count::{self, KV};
 use super::response::take_in_time;
-use super::unary::MessageReader;
+use super::unary::{KV, MessageReader};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
@@ -89,7 +88,10 @@ pub(super) struct HttpRequest {
 
 impl HttpRequest {
     pub(super) fn of(parts: &Parts) -> Self {
-        Self { shape: shape(parts.uri.path(), "unary"), head_bytes: head_bytes(parts) }
+        let path = parts.uri.path();
+        let shape =
+            if ingress::gateway::has_path(path) { Shape::Stream } else { shape(path, "unary") };
+        Self { shape, head_bytes: head_bytes(parts) }
     }
 }
 
@@ -132,7 +134,7 @@ impl Relay {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path();
         let deadline = deadline::deadline(&parts.headers)?;
-        let kind = count::kind(path).ok_or_else(|| unknown(path))?;
+        let kind = self.dispatcher.metrics().calls.of(path).kind().ok_or_else(|| unknown(path))?;
         let mut rules = MessageRules::of(&parts.headers, self.share.message_bytes_max)?;
         if path == KEEP_ALIVE {
             rules.bytes_max = KEEP_ALIVE_BYTES_MAX;

@@ -6,7 +6,7 @@ use super::unary::{Method, UnaryCall};
 use crate::config::bounds::TRANSFER_TIMEOUT;
 use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{HEAD_BYTES, head, outgoing};
-use crate::frontend::grpc::trailers;
+use crate::metrics::LiveMetrics;
 use crate::transport::budget::{Account, Reservation};
 use crate::transport::http2::send::{Patience, guarded, send};
 use api::etcd::error::{Code, Status};
@@ -38,6 +38,8 @@ pub(super) enum UnaryResponse {
     Txn(wire::TxnResponse),
     /// A range that is read while it is sent.
     Scan(Box<Scan>, Header),
+    /// The response to `RangeStream`: the pairs that are still to be read, if any, and the rest.
+    Parts(Option<Box<Scan>>, wire::RangeResponse),
 }
 
 impl UnaryResponse {
@@ -47,16 +49,44 @@ impl UnaryResponse {
             Response::Service(ServiceResponse::Etcd(etcd::Response {
                 result: Ok(OpResult::Scan(scan)),
                 ..
-            })) => return Ok(Self::Scan(scan, header)),
+            })) => {
+                return Ok(match method {
+                    Method::RangeStream => {
+                        let (header, more, count) = (
+                            Some(header.at(scan.revision()).wire()),
+                            scan.more(),
+                            signed(scan.count()),
+                        );
+                        Self::Parts(
+                            Some(scan),
+                            wire::RangeResponse { header, more, count, kvs: Vec::new() },
+                        )
+                    }
+                    _ => Self::Scan(scan, header),
+                });
+            }
             Response::Service(ServiceResponse::Etcd(response)) => response,
             Response::Error(why) => return Err(why.into()),
             _ => return Err(Status::WRONG_RESPONSE),
         };
         match method {
             Method::Range => response::range(response, header).map(Self::Range),
+            Method::RangeStream => {
+                response::range(response, header).map(|it| Self::Parts(None, it))
+            }
             Method::Put => response::put(response, header).map(Self::Put),
             Method::DeleteRange => response::delete_range(response, header).map(Self::DeleteRange),
             Method::Txn => response::txn(response, header).map(Self::Txn),
+        }
+    }
+
+    /// Counts its operations.
+    pub(super) fn count(&self, metrics: &LiveMetrics) {
+        match self {
+            Self::Range(_) | Self::Scan(..) | Self::Parts(..) => drop(metrics.ranges.inc()),
+            Self::Put(_) => drop(metrics.puts.inc()),
+            Self::DeleteRange(_) => drop(metrics.deletes.inc()),
+            Self::Txn(txn) => count_txn(txn, metrics),
         }
     }
 
@@ -67,14 +97,14 @@ impl UnaryResponse {
             Self::Put(message) => message.encoded_len(),
             Self::DeleteRange(message) => message.encoded_len(),
             Self::Txn(message) => message.encoded_len(),
-            Self::Scan(..) => PART_BYTES as usize,
+            Self::Scan(..) | Self::Parts(..) => PART_BYTES as usize,
         }
     }
 
     /// Its memory until it is encoded, without the keys and values, which it shares with the store.
     fn unencoded_bytes(&self) -> usize {
         match self {
-            Self::Range(message) => size_of_val(&*message.kvs),
+            Self::Range(message) | Self::Parts(_, message) => size_of_val(&*message.kvs),
             Self::DeleteRange(message) => size_of_val(&*message.prev_kvs),
             Self::Txn(message) => unencoded_bytes(message),
             Self::Put(_) | Self::Scan(..) => 0,
@@ -88,7 +118,7 @@ impl UnaryResponse {
             Self::Put(message) => outgoing(message, buffer),
             Self::DeleteRange(message) => outgoing(message, buffer),
             Self::Txn(message) => outgoing(message, buffer),
-            Self::Scan(..) => Err(Status::WRONG_RESPONSE),
+            Self::Scan(..) | Self::Parts(..) => Err(Status::WRONG_RESPONSE),
         }
     }
 
@@ -99,12 +129,12 @@ impl UnaryResponse {
             Self::Put(message) => pieces::whole(&message),
             Self::DeleteRange(message) => pieces::of_deletion(message),
             Self::Txn(message) => pieces::of_txn(message),
-            Self::Scan(..) => Box::new(std::iter::empty()),
+            Self::Scan(..) | Self::Parts(..) => Box::new(std::iter::empty()),
         }
     }
 
-    /// Sends the response until it is complete or cancelled. Returns the gRPC code.
-    pub(super) async fn deliver(self, mut unary: UnaryCall) -> Code {
+    /// Sends the response until it is complete or cancelled.
+    pub(super) async fn deliver(self, mut unary: UnaryCall) {
         let share = Arc::clone(&unary.share);
         let (bytes, deadline, method) = (self.bytes(), unary.call.deadline, unary.method);
         let (unencoded, charged) = (self.unencoded_bytes(), unary.charge.bytes());
@@ -113,7 +143,7 @@ impl UnaryResponse {
                 return Ok(reserved);
             }
             let (timeout, why) = match method {
-                Method::Range => (BUDGET_TIMEOUT, budget_exhausted()),
+                Method::Range | Method::RangeStream => (BUDGET_TIMEOUT, budget_exhausted()),
                 // A write has already taken effect and must not appear rejected.
                 _ => (TRANSFER_TIMEOUT, Status::TIMED_OUT),
             };
@@ -126,18 +156,17 @@ impl UnaryResponse {
         let reserved = tokio::select! {
             biased;
             reserved = reserve => reserved,
-            _ = poll_fn(|context| unary.respond.poll_reset(context)) => return Code::Canceled,
+            _ = poll_fn(|context| unary.respond.poll_reset(context)) => return,
         };
         let mut reserved = match reserved {
             Ok(reserved) => reserved,
-            Err(why) => {
-                unary.refuse(&why);
-                return why.code;
-            }
+            Err(why) => return unary.refuse(&why),
         };
         unary.large = None;
         unary.charge.resize(charged);
-        let outcome = match self {
+        // An error means that the client has gone.
+        let _ = match self {
+            Self::Parts(scan, rest) => send_parts(unary, scan, rest, reserved.into()).await,
             Self::Scan(scan, header) => send_scan(unary, *scan, header, reserved.into()).await,
             // The budget counts only a part of it, so it must not be copied as a whole.
             huge if bytes + unencoded > reserved.amount() => {
@@ -149,14 +178,22 @@ impl UnaryResponse {
                 reserved.resize(bytes);
                 match frame {
                     Ok(frame) => send_whole(unary, guarded(frame, reserved)).await,
-                    Err(why) => {
-                        unary.refuse(&why);
-                        return why.code;
-                    }
+                    Err(why) => return unary.refuse(&why),
                 }
             }
         };
-        outcome.map_or(Code::Canceled, |()| Code::Ok)
+    }
+}
+
+fn count_txn(txn: &wire::TxnResponse, metrics: &LiveMetrics) {
+    metrics.txns.inc();
+    for operation in txn.responses.iter().filter_map(|it| it.response.as_ref()) {
+        match operation {
+            Operation::ResponseRange(_) => drop(metrics.ranges.inc()),
+            Operation::ResponsePut(_) => drop(metrics.puts.inc()),
+            Operation::ResponseDeleteRange(_) => drop(metrics.deletes.inc()),
+            Operation::ResponseTxn(nested) => count_txn(nested, metrics),
+        }
     }
 }
 
@@ -204,7 +241,7 @@ fn budget_exhausted() -> Status {
 async fn send_whole(mut unary: UnaryCall, frame: Bytes) -> Result<(), h2::Error> {
     let mut stream = unary.begin()?;
     send(&mut stream, frame, &unary.share, Patience::Limited).await?;
-    stream.send_trailers(trailers::ok())
+    unary.end(stream)
 }
 
 /// Sends a message of `bytes` bytes, and encodes each part only when the client has taken the one before.
@@ -231,7 +268,7 @@ async fn send_pieces(
         }
     }
     send(&mut stream, guarded(buffer.into(), reserved), &unary.share, Patience::Limited).await?;
-    stream.send_trailers(trailers::ok())
+    unary.end(stream)
 }
 
 /// A message starts with its length, so the range is read twice: once to measure it.
@@ -273,7 +310,44 @@ async fn send_scan(
     }
     last.encode_raw(&mut buffer);
     send(&mut stream, buffer.freeze(), &unary.share, Patience::Limited).await?;
-    stream.send_trailers(trailers::ok())
+    unary.end(stream)
+}
+
+/// Sends a range as several messages. Only the last one has the header and the count.
+async fn send_parts(
+    mut unary: UnaryCall,
+    mut scan: Option<Box<Scan>>,
+    mut last: wire::RangeResponse,
+    reserved: Arc<Reservation>,
+) -> Result<(), h2::Error> {
+    let (mut stream, mut pairs) = (unary.begin()?, std::mem::take(&mut last.kvs).into_iter());
+    let mut next_kvs = move || {
+        let (mut kvs, mut bytes) = (Vec::new(), 0);
+        while bytes < PART_BYTES as usize
+            && let Some(kv) = pairs.next()
+        {
+            bytes += kv.encoded_len();
+            kvs.push(kv);
+        }
+        scan.as_mut().and_then(|scan| next_part(scan)).map_or(kvs, |part| part.kvs)
+    };
+    let mut kvs = next_kvs();
+    loop {
+        let following = next_kvs();
+        let is_last = following.is_empty();
+        let rest = if is_last { std::mem::take(&mut last) } else { wire::RangeResponse::default() };
+        let part =
+            wire::RangeStreamResponse { range_response: Some(wire::RangeResponse { kvs, ..rest }) };
+        let frame =
+            outgoing(&part, &mut BytesMut::new()).map_err(|_| h2::Reason::INTERNAL_ERROR)?;
+        send(&mut stream, guarded(frame, Arc::clone(&reserved)), &unary.share, Patience::Limited)
+            .await?;
+        if is_last {
+            return unary.end(stream);
+        }
+        kvs = following;
+        yield_now().await;
+    }
 }
 
 fn next_part(scan: &mut Scan) -> Option<wire::RangeResponse> {

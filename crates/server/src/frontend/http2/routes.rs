@@ -11,7 +11,9 @@ use crate::frontend::etcd::lease::LeaseService;
 use crate::frontend::etcd::maintenance::MaintenanceService;
 use crate::frontend::etcd::recipe::election::ElectionService;
 use crate::frontend::etcd::recipe::lock::LockService;
+use crate::frontend::etcd::snapshot::BackupsService;
 use proto::server::auth_server::AuthServer;
+use proto::server::backups_server::BackupsServer;
 use proto::server::cluster_server::ClusterServer;
 use proto::server::election_server::ElectionServer;
 use proto::server::events_server::EventsServer;
@@ -29,6 +31,7 @@ pub(crate) fn routes(dispatcher: &Dispatcher) -> Routes {
     Routes::new(KvServer::new(KvService { dispatcher: dispatcher() }))
         .add_service(LeaseServer::new(LeaseService { dispatcher: dispatcher() }))
         .add_service(AuthServer::new(AuthService { dispatcher: dispatcher() }))
+        .add_service(BackupsServer::new(BackupsService { dispatcher: dispatcher() }))
         .add_service(LockServer::new(LockService { dispatcher: dispatcher() }))
         .add_service(ElectionServer::new(ElectionService { dispatcher: dispatcher() }))
         .add_service(HealthServer::new(HealthService { dispatcher: dispatcher() }))

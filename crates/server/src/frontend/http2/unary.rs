@@ -1,4 +1,4 @@
-//! The fast path for the four frequent ("hot") unary calls, which bypass tonic.
+//! The fast path for the frequent ("hot") calls on keys, which bypass tonic.
 
 use crate::auth::audit::PendingAudit;
 use crate::auth::call::{Authenticated, Call};
@@ -8,13 +8,14 @@ use crate::frontend::grpc::deadline;
 use crate::frontend::grpc::frame::{MessageBuffer, MessageRules, decoded};
 use crate::frontend::grpc::lists;
 use crate::frontend::grpc::trailers;
+use crate::metrics::calls::CountedCall;
 use crate::transport::budget::Reservation;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::Share;
 use crate::transport::http2::send::guarded;
 use crate::transport::traffic::Traffic;
-use api::etcd::error::Status;
-use api::etcd::kv as etcd_api;
+use api::etcd::error::{Code, Status};
+use api::etcd::kv::{self as etcd_api, RequestLimits};
 use bytes::Bytes;
 use etcd::Query;
 use h2::server::SendResponse;
@@ -31,27 +32,37 @@ use tokio::time::{Instant, sleep};
 const OPERATION_BYTES: usize = 192;
 const FREE_OPERATIONS: usize = 8;
 
-/// The hot calls.
+/// The path prefix of the KV service.
+pub(super) const KV: &str = "/etcdserverpb.KV/";
+
+/// The hot calls. Each has one request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Method {
+pub(in crate::frontend) enum Method {
     Range,
+    RangeStream,
     Put,
     DeleteRange,
     Txn,
 }
 
 impl Method {
-    pub(super) const ALL: [Self; 4] = [Self::Range, Self::Put, Self::DeleteRange, Self::Txn];
+    pub(in crate::frontend) const ALL: [Self; 5] =
+        [Self::Range, Self::RangeStream, Self::Put, Self::DeleteRange, Self::Txn];
 
     /// The hot call of this path, if it is one.
     pub(super) fn of(path: &str) -> Option<Self> {
-        let name = path.strip_prefix("/etcdserverpb.KV/")?;
+        let name = path.strip_prefix(KV)?;
         Self::ALL.into_iter().find(|method| method.name() == name)
     }
 
-    pub(super) const fn name(self) -> &'static str {
+    pub(in crate::frontend) fn path(self) -> String {
+        format!("{KV}{}", self.name())
+    }
+
+    const fn name(self) -> &'static str {
         match self {
             Self::Range => "Range",
+            Self::RangeStream => "RangeStream",
             Self::Put => "Put",
             Self::DeleteRange => "DeleteRange",
             Self::Txn => "Txn",
@@ -84,6 +95,7 @@ pub(super) struct UnaryCall {
     pub(super) large: Option<Reservation>,
     /// Its pending audit record.
     pub(super) record: Option<PendingAudit>,
+    pub(super) counted: CountedCall,
 }
 
 impl UnaryCall {
@@ -91,16 +103,17 @@ impl UnaryCall {
     pub(super) fn decode_request(
         &mut self,
         message: Bytes,
+        limits: RequestLimits,
     ) -> Result<Authenticated<Request>, Status> {
         let Self { method, call, charge, consistency, .. } = self;
         let mut ask = match method {
-            Method::Range => etcd_api::range(decoded(message)?).map(in_parts),
-            Method::Put => etcd_api::put(decoded(message)?),
-            Method::DeleteRange => etcd_api::delete_range(decoded(message)?),
+            Method::Range | Method::RangeStream => etcd_api::range(decoded(message)?).map(in_parts),
+            Method::Put => etcd_api::put(decoded(message)?, limits),
+            Method::DeleteRange => etcd_api::delete_range(decoded(message)?, limits),
             Method::Txn => {
                 let operations = lists::of_txn(&message)?.saturating_sub(FREE_OPERATIONS);
                 charge.try_resize(charge.bytes() + operations * OPERATION_BYTES)?;
-                etcd_api::txn(decoded(message)?)
+                etcd_api::txn(decoded(message)?, limits)
             }
         }?;
         if let Some(levels) = consistency.as_ref().and_then(|it| it.levels) {
@@ -128,11 +141,18 @@ impl UnaryCall {
     /// Sends a small response, unless the client has disconnected. The library buffers what exceeds the flow-control
     /// window, and with it the call's charge and the watchdog's `token`.
     pub(super) fn send_small(mut self, frame: Bytes, token: Arc<()>) {
+        self.counted.code = Code::Ok as i32;
         if let Ok(mut stream) = self.begin()
             && stream.send_data(guarded(frame, (self.charge, token)), false).is_ok()
         {
             let _ = stream.send_trailers(trailers::ok());
         }
+    }
+
+    /// Ends a response that was sent with flow control.
+    pub(super) fn end(mut self, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
+        self.counted.code = Code::Ok as i32;
+        stream.send_trailers(trailers::ok())
     }
 
     /// Whether the deadline has passed or the client has cancelled the call.
@@ -143,6 +163,7 @@ impl UnaryCall {
 
     /// Responds with an error.
     pub(super) fn refuse(mut self, why: &Status) {
+        self.counted.code = why.code as i32;
         if let Some(record) = &mut self.record {
             record.end(Err(&why.text));
         }

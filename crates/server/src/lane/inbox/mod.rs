@@ -201,6 +201,7 @@ pub(crate) mod tests {
             request,
             bytes,
             responder: Responder::Caller(sender),
+            queued: base::Time::ZERO,
         }
     }
 
@@ -231,7 +232,7 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn bulk_that_waits_keeps_no_urgent_frame_out() {
         let inbox = Inbox::new();
-        let large = Bytes::from(vec![0; FRAME_BYTES_MAX]);
+        let large = Bytes::from(vec![0; FRAME_BYTES_MAX / 2]);
         for _ in 0..2 {
             inbox.push_frame(NodeId(1), Class::Bulk, large.clone()).await;
         }

@@ -173,7 +173,13 @@ mod tests {
         for (sender, responded) in requests {
             let responder = Responder::Caller(sender);
             let request = Request::new(Caller::Node, KeyspaceId::DEFAULT, Body::Status).into();
-            let item = InboxItem::Request { id: RequestId(1), request, bytes: 1, responder };
+            let item = InboxItem::Request {
+                id: RequestId(1),
+                request,
+                bytes: 1,
+                responder,
+                queued: Time::ZERO,
+            };
             assert_eq!(inbox.push_request(item), Ok(()));
             drop(end.take());
             assert!(responded.await.is_err());

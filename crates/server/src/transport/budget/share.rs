@@ -6,14 +6,14 @@
 use super::pool::Pool;
 use super::{Account, Budget, Limit};
 use crate::config::bounds::{
-    CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, LARGE_RESPONSES_MAX, MESSAGE_BYTES_MAX,
+    CALL_BYTES, CONNECTION_RESPONSE_BYTES_MAX, GATEWAY_BYTES_MAX, LARGE_RESPONSES_MAX,
     RESPONSE_BYTES_MAX, STRANGER_BYTES_MAX, STRANGER_CONNECTION_BYTES_MAX,
     STRANGER_MESSAGE_BYTES_MAX, STREAM_BYTES, STREAM_BYTES_MAX,
 };
 use crate::metrics::LiveMetrics;
 use crate::transport::traffic::Traffic;
 use api::etcd::watch::WATCH_BYTES;
-use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, WATCHES_MAX};
+use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUEST_OVERHEAD_BYTES_MAX, WATCHES_MAX};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -41,6 +41,7 @@ struct BudgetSet {
     output: Arc<Budget>,
     responses: Arc<Budget>,
     large: Arc<Budget>,
+    gateway: Arc<Budget>,
     message_bytes_max: usize,
 }
 
@@ -59,6 +60,8 @@ pub(crate) struct Share {
     pub(crate) responses: Arc<Account>,
     /// Slots for responses that may be as large as a keyspace, held until their size is known and reserved.
     pub(crate) large: Arc<Account>,
+    /// The JSON that the gateway converts or holds.
+    pub(crate) gateway: Arc<Pool>,
     /// The limit on a request message, before and after decompression.
     pub(crate) message_bytes_max: usize,
     pub(crate) traffic: Arc<Traffic>,
@@ -75,7 +78,8 @@ pub(crate) struct Shares {
 }
 
 impl Budgets {
-    pub(crate) fn new(metrics: &LiveMetrics) -> Self {
+    /// `request_bytes` is the configured limit on a write.
+    pub(crate) fn new(metrics: &LiveMetrics, request_bytes: usize) -> Self {
         let set = |callers, message_bytes_max, cap: Limit| {
             let budget = |name, total: usize, connection: usize| {
                 let (total, connection) = (total.min(cap.total), connection.min(cap.connection));
@@ -88,13 +92,14 @@ impl Budgets {
                 output: budget("output", RESPONSE_BYTES_MAX, usize::MAX),
                 responses: budget("responses", RESPONSE_BYTES_MAX, CONNECTION_RESPONSE_BYTES_MAX),
                 large: budget("large", LARGE_RESPONSES_MAX, usize::MAX),
+                gateway: budget("gateway", GATEWAY_BYTES_MAX, usize::MAX),
                 message_bytes_max,
             }
         };
         let unlimited = Limit { total: usize::MAX, connection: usize::MAX };
         let small = Limit { total: STRANGER_BYTES_MAX, connection: STRANGER_CONNECTION_BYTES_MAX };
         Self {
-            users: set("users", MESSAGE_BYTES_MAX, unlimited),
+            users: set("users", request_bytes + REQUEST_OVERHEAD_BYTES_MAX, unlimited),
             strangers: set("strangers", STRANGER_MESSAGE_BYTES_MAX, small),
         }
     }
@@ -112,6 +117,7 @@ impl BudgetSet {
             output: pool(&self.output, STREAM_BYTES),
             responses: self.responses.account(user, from),
             large: self.large.account(user, from),
+            gateway: pool(&self.gateway, STREAM_BYTES),
             message_bytes_max: self.message_bytes_max,
             traffic: Arc::clone(traffic),
         })
@@ -132,6 +138,7 @@ impl Shares {
 
     /// The share of a user at an address, or of everybody there while authentication is disabled.
     pub(crate) fn of_user(&mut self, user: Option<Bytes>, from: IpAddr) -> Arc<Share> {
+        self.traffic.identify();
         share_in(&mut self.users, (user, from), |(user, _)| {
             self.budgets.users.share(user.as_ref(), from, &self.traffic)
         })
@@ -160,7 +167,9 @@ impl Share {
     /// Whether a call or an unsent message refers to it.
     fn is_in_use(self: &Arc<Self>) -> bool {
         Arc::strong_count(self) > 1
-            || [&self.calls, &self.output].iter().any(|pool| Arc::strong_count(pool) > 1)
+            || [&self.calls, &self.output, &self.gateway]
+                .iter()
+                .any(|pool| Arc::strong_count(pool) > 1)
             || Arc::strong_count(&self.responses) > 1
     }
 

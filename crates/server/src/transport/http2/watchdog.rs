@@ -78,7 +78,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_small_response_that_is_never_taken_ends_its_connection() {
-        let (budgets, traffic) = (Budgets::new(&LiveMetrics::default()), Arc::default());
+        let (budgets, traffic) = (Budgets::new(&LiveMetrics::default(), 1 << 20), Arc::default());
         let shares = Shares::new(budgets.into(), Arc::clone(&traffic));
         let mut watchdog = Watchdog::new();
         let [taken, unread] = [(); 2].map(|()| watchdog.token());

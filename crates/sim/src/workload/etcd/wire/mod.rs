@@ -54,7 +54,10 @@ pub(crate) fn translate_request(
             let serializable = *level == Consistency::EVENTUAL;
             let ask = match query {
                 Query::Range(it) => kv::range(codec.transmit(requests::range(it, serializable))),
-                Query::Txn(it) => kv::txn(codec.transmit(requests::txn(it, serializable))),
+                Query::Txn(it) => kv::txn(
+                    codec.transmit(requests::txn(it, serializable)),
+                    kv::RequestLimits::DEFAULT,
+                ),
                 other => unreachable!("{other:?} is no read of pairs"),
             };
             lane_request(ask?, tag, None)
@@ -87,9 +90,13 @@ fn is_etcd_extension(query: &Query, level: Consistency) -> bool {
 
 fn write(codec: &mut Codec, command: &Command) -> Result<kv::KvRequest, Status> {
     match command {
-        Command::Put(it) => kv::put(codec.transmit(requests::put(it))),
-        Command::DeleteRange(it) => kv::delete_range(codec.transmit(requests::delete(it))),
-        Command::Txn(it) => kv::txn(codec.transmit(requests::txn(it, false))),
+        Command::Put(it) => kv::put(codec.transmit(requests::put(it)), kv::RequestLimits::DEFAULT),
+        Command::DeleteRange(it) => {
+            kv::delete_range(codec.transmit(requests::delete(it)), kv::RequestLimits::DEFAULT)
+        }
+        Command::Txn(it) => {
+            kv::txn(codec.transmit(requests::txn(it, false)), kv::RequestLimits::DEFAULT)
+        }
         Command::Compact(it) => {
             let (revision, physical) = (signed(it.revision.0), it.physical);
             kv::compact(codec.transmit(wire::CompactionRequest { revision, physical }))

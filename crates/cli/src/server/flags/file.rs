@@ -1,0 +1,162 @@
+//! Reads `--config-file`: etcd's YAML, whose keys are the names of flags, but for a few sections.
+
+use super::ServerArgs;
+use clap::CommandFactory;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+
+/// A larger file is not a configuration.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Returns the values by the names of their flags. An error names every wrong key.
+pub(crate) fn read(path: &str) -> Result<BTreeMap<String, String>, String> {
+    let mut text = String::new();
+    let outcome = match File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
+    {
+        Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
+            Err(format!("it is larger than {FILE_BYTES_MAX} bytes"))
+        }
+        Ok(_) => parse(&text),
+        Err(why) => Err(why.to_string()),
+    };
+    outcome.map_err(|why| format!("--config-file {path}: {why}"))
+}
+
+fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
+    let indented_by_tab =
+        |line: &str| line.trim_start_matches(' ').starts_with('\t') && !line.trim().is_empty();
+    // YAML 1.1 would read `proxy: off` and `name: n` as booleans.
+    let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
+    let top = match serde_saphyr::from_str_with_options(text, options) {
+        Ok(Value::Object(top)) => top,
+        Ok(Value::Null) => Default::default(),
+        Ok(_) => return Err("expected lines of KEY: VALUE".into()),
+        Err(why) => {
+            return Err(match text.lines().position(indented_by_tab) {
+                Some(line) => {
+                    format!("line {} is indented with a tab; YAML needs spaces", line + 1)
+                }
+                None => why.to_string(),
+            });
+        }
+    };
+    let command = ServerArgs::command();
+    let known: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
+    let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
+    let entries = top.into_iter().flat_map(|(key, value)| match value {
+        Value::Object(section) => {
+            section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)).collect()
+        }
+        value => vec![(key, value)],
+    });
+    for (key, value) in entries {
+        let flag = flag_of(&key);
+        if flag.ends_with("-transport-security") && value.is_null() {
+            continue;
+        }
+        if !known.contains(&flag.as_str()) {
+            let nearest = known
+                .iter()
+                .map(|it| (strsim::levenshtein(it, &flag), it))
+                .min()
+                .filter(|it| it.0 <= 3);
+            errors.push(format!(
+                "unknown key {key}{}",
+                nearest.map_or_else(String::new, |it| format!("; did you mean {}?", it.1))
+            ));
+            continue;
+        }
+        match text_of(&flag, &value) {
+            None => errors.push(format!("{key} must be a single value, or a list of them")),
+            Some(text) if text.is_empty() => {}
+            Some(text) => {
+                errors.extend(values.insert(flag, text).map(|_| format!("{key} is set twice")))
+            }
+        }
+    }
+    if errors.is_empty() { Ok(values) } else { Err(errors.join("\n  ")) }
+}
+
+/// The flag that a key stands for. Keys in sections are written `SECTION.KEY`.
+fn flag_of(key: &str) -> String {
+    match key.split_once('.') {
+        Some(("client-transport-security", "allowed-hostname")) => {
+            "client-cert-allowed-hostname".into()
+        }
+        Some(("client-transport-security", inner)) | Some(("discovery-config", inner)) => {
+            inner.into()
+        }
+        Some(("peer-transport-security", inner @ ("allowed-cn" | "allowed-hostname"))) => {
+            format!("peer-cert-{inner}")
+        }
+        Some(("peer-transport-security", inner)) => format!("peer-{inner}"),
+        Some(("socket-options", inner)) => format!("socket-{inner}"),
+        _ => key.replace("catch-up", "catchup"),
+    }
+}
+
+/// The value as a flag would have it.
+fn text_of(flag: &str, value: &Value) -> Option<String> {
+    // Go writes durations as nanoseconds.
+    let is_duration = flag.starts_with("grpc-keepalive-")
+        || flag.ends_with("-duration")
+        || flag.ends_with("-notify-interval");
+    match value {
+        Value::Null => Some(String::new()),
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) if is_duration => Some(format!("{number}ns")),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Array(items) => {
+            Some(items.iter().map(|it| text_of(flag, it)).collect::<Option<Vec<_>>>()?.join(","))
+        }
+        Value::Object(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+
+    #[test]
+    fn sections_lists_and_numbers_become_flags() {
+        let values = parse(
+            "name: n\nwal-dir:\nproxy: off\ngrpc-keepalive-timeout: 5000000000\nlog-outputs: [stderr, a.log]\n\
+             client-transport-security:\npeer-transport-security:\n  auto-tls: true\n  allowed-cn: [a, b]\n  key-file:\n",
+        );
+        let values: Vec<String> =
+            values.unwrap().iter().map(|(flag, value)| format!("{flag}={value}")).collect();
+        assert_eq!(
+            values.join(" "),
+            "grpc-keepalive-timeout=5000000000ns log-outputs=stderr,a.log name=n peer-auto-tls=true peer-cert-allowed-cn=a,b proxy=off"
+        );
+        assert_eq!(parse("# nothing\n").map(|it| it.len()), Ok(0));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (text, parts) in [
+            (
+                "peer-transport-security:\n\tauto-tls: true\n",
+                &["line 2 is indented with a tab"][..],
+            ),
+            ("name: a\nname: b\n", &["duplicate", "name"]),
+            (
+                "data-dri: a\nzzzzzzzzzzzz: 1\n",
+                &["did you mean data-dir?", "unknown key zzzzzzzzzzzz"],
+            ),
+            (
+                "client-transport-security:\n  trusted-ca-fle: a\n",
+                &["did you mean trusted-ca-file?"],
+            ),
+            ("cert-file: a\nclient-transport-security:\n  cert-file: b\n", &["is set twice"]),
+            ("name: [{a: b}]\n", &["must be a single value"]),
+            ("- a\n", &["expected lines of KEY: VALUE"]),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(parts.iter().all(|part| error.contains(part)), "{text:?}: {error}");
+        }
+    }
+}

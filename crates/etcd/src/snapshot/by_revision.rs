@@ -1,0 +1,191 @@
+//! Converts the state from and to a list of versions in the order of their revisions, which is how etcd stores them.
+
+use crate::apply::state::Data;
+use crate::store::pair::{KeyValue, Pair};
+use crate::store::restore::StoreRestore;
+use crate::store::{RestoredPair, RestoredVersion, Store, VersionCursor};
+use alloc::vec;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use model::chunk::SnapshotError;
+use model::session::Sessions;
+
+/// The versions that [`ByRevision`] sorts at one time. It holds up to twice as many, at 32 bytes each.
+const BATCH: usize = if cfg!(test) { 3 } else { 1 << 20 };
+
+/// One version of a key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredVersion {
+    /// The pair. For a deletion only the key and `modified` are meaningful.
+    pub kv: KeyValue,
+    /// Whether the key was deleted.
+    pub deleted: bool,
+}
+
+/// The revision of a version, its place in that revision, and its place in the order of keys.
+type Position = (Revision, u32, u32);
+
+/// Yields the versions that can still be read or watched, in the order in which they were written. The store is ordered
+/// by key, so each batch takes one pass over it.
+#[derive(Clone, Debug)]
+pub struct ByRevision {
+    store: Store,
+    /// In descending order.
+    batch: Vec<(Position, Pair)>,
+    last: Option<Position>,
+    is_last_batch: bool,
+}
+
+impl ByRevision {
+    fn next_batch(&mut self) {
+        let (mut batch, mut end) = (Vec::new(), None);
+        for (kept, number) in self.store.kept_from(&VersionCursor::default()).zip(0..) {
+            let position = (kept.version.modified(), kept.sub_revision, number);
+            if Some(position) > self.last && end.is_none_or(|end| position < end) {
+                batch.push((position, kept.version.clone()));
+            }
+            if batch.len() == 2 * BATCH {
+                end = Some(batch.select_nth_unstable_by_key(BATCH, |it| it.0).1.0);
+                batch.truncate(BATCH);
+            }
+        }
+        batch.sort_unstable_by_key(|it| core::cmp::Reverse(it.0));
+        (self.batch, self.is_last_batch) = (batch, end.is_none());
+    }
+}
+
+impl Iterator for ByRevision {
+    type Item = StoredVersion;
+
+    fn next(&mut self) -> Option<StoredVersion> {
+        if self.batch.is_empty() && !self.is_last_batch {
+            self.next_batch();
+        }
+        let (position, pair) = self.batch.pop()?;
+        self.last = Some(position);
+        Some(StoredVersion { deleted: pair.is_deleted(), kv: pair.into() })
+    }
+}
+
+impl Data {
+    /// The retained versions, in the order in which they were written.
+    #[must_use]
+    pub fn by_revision(&self) -> ByRevision {
+        let store = self.store.without_history();
+        ByRevision { store, batch: Vec::new(), last: None, is_last_batch: false }
+    }
+
+    /// Builds a state from untrusted versions in the order in which they were written, and leases without keys. The
+    /// versions may include some that the compaction has made obsolete. A key whose lease does not exist becomes
+    /// permanent, as it does in etcd; the second result counts these.
+    ///
+    /// # Errors
+    /// The versions are no history that commands could have made.
+    pub fn from_versions(
+        versions: &[StoredVersion],
+        (revision, compacted): (Revision, Option<Revision>),
+        mut leases: Sessions,
+    ) -> Result<(Self, u64), SnapshotError> {
+        let mut by_key: Vec<_> = versions.iter().zip(0..).collect();
+        by_key.sort_by(|(a, _), (b, _)| a.kv.key.cmp(&b.kv.key));
+        let sub_revisions = sub_revisions(versions, &by_key, compacted.unwrap_or_default());
+        let (mut store, mut orphans) = (StoreRestore::new(revision, compacted), 0);
+        let mut kept =
+            by_key.iter().filter_map(|(it, at)| Some((it, (*sub_revisions.get(*at)?)?))).peekable();
+        while let Some((StoredVersion { kv, deleted }, sub_revision)) = kept.next() {
+            if store.key() != &kv.key[..] {
+                store.begin(&kv.key)?;
+            }
+            let mut lease = kv.lease;
+            if lease != 0 && !deleted && kept.peek().is_none_or(|(next, _)| next.kv.key != kv.key) {
+                if !leases.holds(lease) {
+                    (lease, orphans) = (0, orphans + 1);
+                }
+                leases.move_key(&kv.key, 0, lease);
+            }
+            let (create, version, extension) = (kv.create, kv.version, Bytes::new());
+            let pair =
+                || RestoredPair { create, version, lease, extension, value: kv.value.clone() };
+            store.add(RestoredVersion {
+                revision: kv.modified,
+                sub_revision,
+                kv: (!deleted).then(pair),
+            })?;
+        }
+        Ok((Self { store: store.finish()?, leases, ..Self::default() }, orphans))
+    }
+}
+
+/// For each version, its place in its revision; `None` if it can no longer be read or watched.
+fn sub_revisions(
+    versions: &[StoredVersion],
+    by_key: &[(&StoredVersion, usize)],
+    compacted: Revision,
+) -> Vec<Option<u32>> {
+    let mut all = vec![None; versions.len()];
+    for (number, (StoredVersion { kv, deleted }, at)) in by_key.iter().enumerate() {
+        let next = by_key.get(number + 1).filter(|(next, _)| next.kv.key == kv.key);
+        let is_replaced =
+            next.is_some_and(|(next, _)| next.kv.modified <= compacted.max(kv.modified));
+        let is_obsolete = is_replaced || *deleted && kv.modified < compacted;
+        all.get_mut(*at).into_iter().for_each(|it| *it = (!is_obsolete).then_some(0));
+    }
+    let (mut revision, mut count) = (compacted, 0);
+    for (version, slot) in versions.iter().zip(&mut all) {
+        if slot.is_some() && version.kv.modified >= compacted {
+            if version.kv.modified != revision {
+                (revision, count) = (version.kv.modified, 0);
+            }
+            *slot = Some(count);
+            count += 1;
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::{Command, Compact, DeleteRange, Put};
+    use base::prng::Prng;
+    use model::KeyRange;
+    use model::contract::DataModel;
+
+    fn command(prng: &mut Prng) -> Command {
+        let key = Bytes::from(vec![b'a' + prng.between(0, 9) as u8]);
+        match prng.between(0, 5) {
+            0 => Command::DeleteRange(DeleteRange {
+                range: KeyRange::From(key),
+                want_previous: false,
+            }),
+            _ => Command::Put(Put {
+                key,
+                value: Some("v".into()),
+                lease: Some(0),
+                want_previous: false,
+            }),
+        }
+    }
+
+    #[test]
+    fn the_versions_of_a_state_make_the_same_state_whether_or_not_the_obsolete_ones_are_among_them()
+    {
+        for seed in 0..200 {
+            let (mut data, mut prng) = (Data::default(), Prng::new(seed));
+            (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false)));
+            let all: Vec<_> = data.by_revision().collect();
+            let revision = Revision(prng.between(0, data.revision().0));
+            data.apply(&Command::Compact(Compact { revision, physical: false }), 0, &|| false);
+            let kept: Vec<_> = data.by_revision().collect();
+            assert!(kept.is_sorted_by_key(|it| it.kv.modified));
+            for versions in [all, kept] {
+                let revisions = (data.revision(), Some(revision));
+                let (built, _) =
+                    Data::from_versions(&versions, revisions, Sessions::default()).unwrap();
+                built.validate();
+                assert_eq!(built.hash(), data.hash(), "seed {seed}");
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Makes the gRPC call for one JSON call.
+
+use super::input::{JsonRequests, MESSAGE_TIMEOUT, RequestBody, late};
+use super::methods::JsonMethod;
+use super::output::{self, JsonResponses, broken};
+use super::{Allowance, ResponseBody};
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt};
+use futures_util::stream::unfold;
+use h2::SendStream;
+use h2::client::SendRequest;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use http_body::Frame;
+use http_body_util::{BodyExt, Full, StreamBody};
+use std::future::{pending, poll_fn};
+use tokio::time::timeout;
+use tonic::Status;
+
+/// A header with this prefix is metadata of the call, as in etcd. Trimaran's own keys need no prefix.
+const METADATA_PREFIX: &str = "grpc-metadata-";
+const OWN_PREFIX: &str = "trimaran-";
+
+/// The frame of a message without fields, for which an empty body stands.
+const EMPTY_FRAME: Bytes = Bytes::from_static(&[0; 5]);
+
+/// Sends the further requests of a stream. It completes only with an error.
+type Sending = BoxFuture<'static, Status>;
+
+/// Runs the call up to its first response. An error before that decides the HTTP status.
+pub(super) async fn run(
+    connection: impl Future<Output = Result<SendRequest<Bytes>, h2::Error>>,
+    method: &'static JsonMethod,
+    headers: &HeaderMap,
+    body: RequestBody,
+    allowance: Allowance,
+) -> Result<Response<ResponseBody>, Status> {
+    let mut requests = JsonRequests::new(body, method, allowance.clone());
+    let first = timeout(MESSAGE_TIMEOUT, requests.next()).await.map_err(|_| late())??;
+    let mut request =
+        Request::post(format!("http://gateway{}", method.grpc_path)).body(()).map_err(broken)?;
+    *request.headers_mut() = metadata(headers);
+    let (response, mut stream) =
+        connection.await.and_then(|mut it| it.send_request(request, false)).map_err(broken)?;
+    // The host may have refused the call by its headers. Its response then says why.
+    let _ = stream.send_data(first.unwrap_or(EMPTY_FRAME), !method.has_request_stream());
+    let mut sending: Sending = match method.has_request_stream() {
+        true => send_rest(requests, stream).boxed(),
+        false => pending().boxed(),
+    };
+    let (head, body) =
+        unless_failed(&mut sending, response.map(|it| it.map_err(broken))).await?.into_parts();
+    output::failure(&head.headers).map_or(Ok(()), Err)?;
+    let mut responses = JsonResponses::new(body, method, allowance);
+    let first = unless_failed(&mut sending, responses.next()).await?;
+    let body = if method.has_response_stream() {
+        lines(first, responses, sending)
+    } else {
+        // The call's status follows its response.
+        responses.next().await?;
+        Full::new(first.unwrap_or_default()).boxed_unsync()
+    };
+    let mut response = output::response(body);
+    let own = head.headers.iter().filter(|(name, _)| name.as_str().starts_with(OWN_PREFIX));
+    response.headers_mut().extend(own.map(|(name, value)| (name.clone(), value.clone())));
+    Ok(response)
+}
+
+/// The headers of the gRPC call.
+fn metadata(headers: &HeaderMap) -> HeaderMap {
+    let mut metadata = HeaderMap::new();
+    for (name, value) in headers {
+        let text = name.as_str();
+        let key = text.strip_prefix(METADATA_PREFIX).unwrap_or(text);
+        let is_known =
+            key.starts_with(OWN_PREFIX) || ["token", "hasleader", "grpc-timeout"].contains(&key);
+        if let Ok(key) = HeaderName::try_from(key)
+            && (is_known || key == AUTHORIZATION)
+        {
+            metadata.append(key, value.clone());
+        }
+    }
+    metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    metadata
+}
+
+async fn send_rest(mut requests: JsonRequests, mut stream: SendStream<Bytes>) -> Status {
+    loop {
+        // Nothing more is read until the host has taken the previous request.
+        stream.reserve_capacity(1);
+        if stream.capacity() == 0
+            && !matches!(poll_fn(|context| stream.poll_capacity(context)).await, Some(Ok(_)))
+        {
+            return pending().await;
+        }
+        let sent = match requests.next().await {
+            Ok(Some(frame)) => stream.send_data(frame, false),
+            Ok(None) => break,
+            Err(why) => return why,
+        };
+        if sent.is_err() {
+            break;
+        }
+    }
+    let _ = stream.send_data(Bytes::new(), true);
+    pending().await
+}
+
+async fn unless_failed<T>(
+    sending: &mut Sending,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    tokio::select! {
+        biased;
+        why = sending => Err(why),
+        outcome = work => outcome,
+    }
+}
+
+/// The body of a stream of responses. An error is its last line.
+fn lines(first: Option<Bytes>, responses: JsonResponses, sending: Sending) -> ResponseBody {
+    let lines = unfold(first.map(|first| (Some(first), responses, sending)), async |call| {
+        let (mut first, mut responses, mut sending) = call?;
+        let next = match first.take() {
+            Some(line) => Ok(Some(line)),
+            None => unless_failed(&mut sending, responses.next()).await,
+        };
+        Some(match next.transpose()? {
+            Ok(line) => (Ok(Frame::data(line)), Some((first, responses, sending))),
+            Err(why) => (Ok(Frame::data(output::error_json(&why, true))), None),
+        })
+    });
+    StreamBody::new(lines).boxed_unsync()
+}

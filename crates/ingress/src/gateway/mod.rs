@@ -1,0 +1,149 @@
+//! Serves etcd's JSON API under `/v3/` (docs/decisions/0059-json-gateway.md).
+//!
+//! Each call is translated to gRPC and sent over an HTTP/2 connection in memory, which the host serves like that of the
+//! same client from the network. Rights, budgets, retries and the audit log therefore cannot differ from those of gRPC.
+
+mod call;
+mod input;
+mod methods;
+mod output;
+mod policy;
+
+use bytes::Bytes;
+use h2::client::SendRequest;
+use http::request::Parts;
+use http::{Method, Response};
+use http_body_util::combinators::UnsyncBoxBody;
+pub use input::RequestBody;
+pub use policy::GatewayPolicy;
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Arc;
+use tokio::io::{DuplexStream, duplex};
+use tokio::sync::Mutex;
+use tonic::Status;
+
+/// What the connection in memory buffers each way, and its flow-control windows for responses.
+const PIPE_BYTES: usize = 64 << 10;
+const STREAM_WINDOW_BYTES: u32 = 64 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
+
+/// The body of a response.
+pub type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
+
+/// Memory of a budget, released on drop.
+pub type Reserved = Box<dyn Send + Sync>;
+
+/// What the caller of one call may use.
+#[derive(Clone)]
+pub struct Allowance {
+    /// Reserves so many bytes, unless the caller has used up its share.
+    pub reserve: Arc<dyn Fn(usize) -> Option<Reserved> + Send + Sync>,
+    /// The limit on a request in gRPC's encoding. Its JSON may be half as large again.
+    pub message_bytes_max: usize,
+    /// The error for a larger request, if that limit is low because the caller is not known.
+    pub too_large: Option<Status>,
+}
+
+/// The gateway of one client connection.
+pub struct Gateway {
+    policy: Arc<GatewayPolicy>,
+    serve_grpc: Box<dyn Fn(DuplexStream) + Send + Sync>,
+    /// Opened at the first call.
+    connection: Mutex<Option<SendRequest<Bytes>>>,
+}
+
+impl fmt::Debug for Gateway {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Gateway").finish_non_exhaustive()
+    }
+}
+
+/// Whether a request with this path is for the gateway.
+#[must_use]
+pub fn has_path(path: &str) -> bool {
+    methods::without_version(path).is_some()
+}
+
+impl Gateway {
+    /// `serve_grpc` must start a task that serves gRPC on the stream, for the client of this connection.
+    pub fn new(
+        policy: Arc<GatewayPolicy>,
+        serve_grpc: impl Fn(DuplexStream) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self { policy, serve_grpc: Box::new(serve_grpc), connection: Mutex::default() })
+    }
+
+    /// Serves one request. Dropping the future or the body of its response cancels the call.
+    pub async fn serve(
+        self: Arc<Self>,
+        parts: Parts,
+        body: RequestBody,
+        allowance: Allowance,
+    ) -> Response<ResponseBody> {
+        let shared = match self.policy.check(&parts) {
+            Ok(headers) => headers,
+            Err((http, why)) => return output::refusal(http, &why),
+        };
+        let mut response = match (methods::find(parts.uri.path()), &parts.method) {
+            (None, _) => output::error(&Status::not_found("Not Found"), false),
+            (Some(_), &Method::OPTIONS) => Response::default(),
+            (Some(method), &Method::POST) => {
+                let called =
+                    call::run(self.connect(), method, &parts.headers, body, allowance).await;
+                called.unwrap_or_else(|why| output::error(&why, method.has_response_stream()))
+            }
+            (Some(_), _) => {
+                let why = Status::unimplemented(
+                    "Method Not Allowed; use POST. WebSockets are not supported",
+                );
+                output::error(&why, false)
+            }
+        };
+        response.headers_mut().extend(shared);
+        response
+    }
+
+    /// The connection to the host. The host closes one that has had no known caller for a while.
+    async fn connect(&self) -> Result<SendRequest<Bytes>, h2::Error> {
+        let mut connection = self.connection.lock().await;
+        if let Some(open) = connection.clone()
+            && let Ok(ready) = open.ready().await
+        {
+            return Ok(ready);
+        }
+        let (near, far) = duplex(PIPE_BYTES);
+        (self.serve_grpc)(far);
+        let mut builder = h2::client::Builder::new();
+        builder
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let (sender, driver) = builder.handshake(near).await?;
+        tokio::spawn(driver);
+        connection.insert(sender).clone().ready().await
+    }
+}
+
+impl Allowance {
+    /// The host charges for each call, and that covers a small message.
+    const FREE_BYTES: usize = 4 << 10;
+
+    /// `None` if the caller has used up its share.
+    fn try_reserve(&self, bytes: usize) -> Option<Reserved> {
+        if bytes <= Self::FREE_BYTES { Some(Box::new(())) } else { (self.reserve)(bytes) }
+    }
+}
+
+/// Attaches the memory to the data, so that it is released when the last byte has been sent.
+fn guarded(data: Vec<u8>, reserved: Reserved) -> Bytes {
+    struct Guarded {
+        data: Vec<u8>,
+        _reserved: Reserved,
+    }
+    impl AsRef<[u8]> for Guarded {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+    Bytes::from_owner(Guarded { data, _reserved: reserved })
+}

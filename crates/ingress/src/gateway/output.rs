@@ -1,0 +1,165 @@
+//! Turns the responses and errors of a gRPC call into JSON, in the forms that etcd's gateway has.
+
+use super::methods::JsonMethod;
+use super::{Allowance, ResponseBody, guarded};
+use bytes::{Buf, Bytes};
+use h2::RecvStream;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt, Full};
+use serde_json::json;
+use tonic::{Code, Status};
+
+/// The largest response, in gRPC's encoding. It is converted as a whole.
+const MESSAGE_BYTES_MAX: usize = 128 << 20;
+
+/// The memory of that conversion for each of its bytes: encoded, decoded and as JSON.
+const CONVERSION_FACTOR: usize = 4;
+
+/// A larger response is converted on a blocking thread.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// The responses of one call.
+pub(super) struct JsonResponses {
+    body: RecvStream,
+    unread: Bytes,
+    method: &'static JsonMethod,
+    allowance: Allowance,
+}
+
+impl JsonResponses {
+    pub(super) const fn new(
+        body: RecvStream,
+        method: &'static JsonMethod,
+        allowance: Allowance,
+    ) -> Self {
+        Self { body, unread: Bytes::new(), method, allowance }
+    }
+
+    /// The JSON of the next response; `None` after the last one of a call that has succeeded.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        let Some(head) = self.take(5).await? else {
+            let trailers = self.body.trailers().await.map_err(broken)?;
+            return trailers.as_ref().and_then(failure).map_or(Ok(None), Err);
+        };
+        let length = head.slice(1..).get_u32() as usize;
+        let reserved = (length <= MESSAGE_BYTES_MAX)
+            .then(|| self.allowance.try_reserve(length * CONVERSION_FACTOR));
+        let converting = reserved.flatten().ok_or_else(|| too_large(length))?;
+        let message =
+            self.take(length).await?.ok_or_else(|| broken("it ended within a message"))?;
+        let method = self.method;
+        let json = match length > INLINE_BYTES_MAX {
+            true => tokio::task::spawn_blocking(move || to_json(method, message))
+                .await
+                .map_err(broken)?,
+            false => to_json(method, message),
+        };
+        let json = json.ok_or_else(|| Status::internal("the response has no JSON form"))?;
+        drop(converting);
+        let reserved =
+            self.allowance.try_reserve(json.capacity()).ok_or_else(|| too_large(length))?;
+        Ok(Some(guarded(json, reserved)))
+    }
+
+    /// The next bytes; `None` if there are fewer.
+    async fn take(&mut self, length: usize) -> Result<Option<Bytes>, Status> {
+        let mut all = Vec::new();
+        loop {
+            let piece = self.unread.split_to(self.unread.len().min(length - all.len()));
+            if piece.len() == length {
+                return Ok(Some(piece));
+            }
+            all.extend_from_slice(&piece);
+            if all.len() == length {
+                return Ok(Some(all.into()));
+            }
+            let Some(piece) = self.body.data().await else { return Ok(None) };
+            self.unread = piece.map_err(broken)?;
+            let _ = self.body.flow_control().release_capacity(self.unread.len());
+        }
+    }
+}
+
+/// Each response of a stream is one line.
+fn to_json(method: &JsonMethod, message: Bytes) -> Option<Vec<u8>> {
+    let (start, end) =
+        if method.has_response_stream() { ("{\"result\":", "}\n") } else { ("", "") };
+    let mut json = Vec::with_capacity(256 + message.len() * 3 / 2);
+    json.extend_from_slice(start.as_bytes());
+    (method.encode)(message, &mut json)?;
+    json.extend_from_slice(end.as_bytes());
+    Some(json)
+}
+
+/// The error in the headers or trailers of a call, if any.
+pub(super) fn failure(headers: &HeaderMap) -> Option<Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
+}
+
+/// The host has reset the call. These two errors have the code that does not promise that nothing was changed.
+pub(super) fn broken(why: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("the call broke off, and may have been executed: {why}"))
+}
+
+fn too_large(length: usize) -> Status {
+    Status::unavailable(format!(
+        "the call was executed, but the JSON gateway has no memory for its response of {length} bytes; request fewer \
+         keys, or use gRPC"
+    ))
+}
+
+/// A response with this JSON.
+pub(super) fn response(body: ResponseBody) -> Response<ResponseBody> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+pub(super) fn error(why: &Status, is_stream: bool) -> Response<ResponseBody> {
+    let mut response = response(Full::new(error_json(why, is_stream)).boxed_unsync());
+    *response.status_mut() = http_status(why.code());
+    response
+}
+
+/// An error whose HTTP status does not follow from its code.
+pub(super) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> {
+    let mut response = error(why, false);
+    *response.status_mut() = http;
+    response
+}
+
+/// It has the fields of etcd 3.5 and those of later versions, because clients read either.
+pub(super) fn error_json(why: &Status, is_stream: bool) -> Bytes {
+    let (code, message, http) = (why.code() as i32, why.message(), http_status(why.code()));
+    let json = match is_stream {
+        false => json!({ "error": message, "code": code, "message": message }),
+        true => json!({ "error": {
+            "code": code,
+            "grpc_code": code,
+            "http_code": http.as_u16(),
+            "http_status": http.canonical_reason(),
+            "message": message,
+        }}),
+    };
+    format!("{json}\n").into()
+}
+
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
+            StatusCode::BAD_REQUEST
+        }
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::REQUEST_TIMEOUT),
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+    }
+}

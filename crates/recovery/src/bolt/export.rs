@@ -1,0 +1,179 @@
+//! Encodes the keyspace `default` and the users as a snapshot that etcd's tools check and restore.
+
+use super::schema::{
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, AUTH_REVISION, COMPACTED, LEASES, META, ROLES,
+    StoredLease, TERM, USERS, VERSIONS, revision_key,
+};
+use super::users::{role_records, user_records};
+use super::write::{Element, PageWriter};
+use crate::backup::Encoder;
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use base::checksum::SHA256_BYTES;
+use base::{Index, KeyspaceId, Revision};
+use bytes::Bytes;
+use core::iter::from_fn;
+use core::mem::take;
+use etcd::store::REVISION_EMPTY;
+use etcd::{Data, StoredVersion};
+use metadata::users::Users;
+use model::chunk::SnapshotError;
+use model::machine::snapshot::Restore;
+use node::request::snapshot::{Snapshot, Source};
+use prost::Message;
+use proto::mvccpb::KeyValue;
+use service::StateSnapshot;
+
+/// The size of the parts in which the file is made.
+const PART_BYTES: usize = 256 << 10;
+
+type Elements = Box<dyn Iterator<Item = Element> + Send>;
+
+/// A snapshot for etcd that is being made. Its first pages describe the last ones, so all pages are made twice.
+pub struct EtcdExport {
+    /// The pass that only measures.
+    ahead: Pass,
+    first_pages: Option<Bytes>,
+    pass: Pass,
+}
+
+/// One pass over the buckets.
+struct Pass {
+    buckets: VecDeque<(&'static str, Elements)>,
+    pages: PageWriter,
+}
+
+impl EtcdExport {
+    /// The snapshot of this state of `default` with these users. A state that another node has sent is decoded first,
+    /// which takes long.
+    ///
+    /// # Errors
+    /// The snapshot is not one of `default`.
+    pub fn of(mut snapshot: Snapshot, users: &Users) -> Result<Self, SnapshotError> {
+        let index = snapshot.place().index;
+        if let Source::Service(frozen) = snapshot.source()
+            && let StateSnapshot::Etcd(frozen) = &**frozen
+        {
+            return Ok(Self::new(frozen.data(), index, users));
+        }
+        let mut restore = Restore::<Data>::new(KeyspaceId::DEFAULT);
+        from_fn(|| snapshot.next_chunk()).try_for_each(|chunk| restore.add(&chunk))?;
+        Ok(Self::new(&*restore.finish()?, index, users))
+    }
+
+    pub(super) fn new(data: &Data, index: Index, users: &Users) -> Self {
+        let pass = || Pass { buckets: buckets(data, index, users), pages: PageWriter::new() };
+        Self { ahead: pass(), first_pages: None, pass: pass() }
+    }
+}
+
+impl Encoder for EtcdExport {
+    fn measure(&mut self) -> Option<u64> {
+        self.ahead.fill();
+        self.ahead.pages.out.clear();
+        if !self.ahead.buckets.is_empty() {
+            return None;
+        }
+        let (first_pages, bytes) = self.ahead.pages.finish();
+        self.first_pages = Some(first_pages.into());
+        Some(bytes + SHA256_BYTES as u64)
+    }
+
+    fn next_part(&mut self) -> Option<Bytes> {
+        if self.first_pages.is_some() || self.pass.buckets.is_empty() {
+            return self.first_pages.take();
+        }
+        self.pass.fill();
+        if self.pass.buckets.is_empty() {
+            self.pass.pages.finish();
+        }
+        Some(take(&mut self.pass.pages.out).into())
+    }
+}
+
+impl Pass {
+    fn fill(&mut self) {
+        while self.pages.out.len() < PART_BYTES
+            && let Some((name, elements)) = self.buckets.front_mut()
+        {
+            match elements.next() {
+                Some(element) => self.pages.add(element),
+                None => {
+                    self.pages.end_bucket(name);
+                    self.buckets.pop_front();
+                }
+            }
+        }
+    }
+}
+
+/// All buckets that etcd expects, in the order of their names. A restore replaces the members.
+fn buckets(data: &Data, index: Index, users: &Users) -> VecDeque<(&'static str, Elements)> {
+    let listed = |elements: Vec<Element>| -> Elements { Box::new(elements.into_iter()) };
+    let number = |key: &str, number: u64| (key.into(), number.to_be_bytes().into());
+    let auth = [
+        (AUTH_ENABLED.into(), [users.enabled().into()].into()),
+        number(AUTH_REVISION, users.revision() + 1),
+    ];
+    let mut meta = Vec::from([number(APPLIED_INDEX, index.0)]);
+    if let Some(compacted) = data.store.compacted() {
+        meta.extend(COMPACTED.map(|key| (key.into(), revision_key(compacted, 0, false))));
+    }
+    // A term without a storage version stands for etcd 3.5, whose files later versions open too.
+    meta.push(number(TERM, 1));
+    VecDeque::from([
+        (ALARMS, listed(Vec::new())),
+        (AUTH, listed(auth.into())),
+        (ROLES, listed(role_records(users))),
+        (USERS, listed(user_records(users))),
+        ("cluster", listed(Vec::new())),
+        (VERSIONS, versions(data)),
+        (LEASES, leases(data)),
+        ("members", listed(Vec::new())),
+        ("members_removed", listed(Vec::new())),
+        (META, listed(meta)),
+    ])
+}
+
+fn versions(data: &Data) -> Elements {
+    let (mut versions, newest) = (data.by_revision(), data.store.revision());
+    let (mut last, mut place) = (REVISION_EMPTY, 0);
+    Box::new(from_fn(move || {
+        let Some(StoredVersion { kv, deleted }) = versions.next() else {
+            // etcdutl takes the last key for the revision. An empty value is how it marks one without changes.
+            let is_empty = core::mem::replace(&mut last, newest) < newest;
+            return is_empty.then(|| (revision_key(newest, 0, false), Vec::new()));
+        };
+        place = if kv.modified == last { place + 1 } else { 0 };
+        last = kv.modified;
+        let signed = |revision: Revision| revision.0.cast_signed();
+        let value = match deleted {
+            true => KeyValue { key: kv.key, ..KeyValue::default() },
+            false => KeyValue {
+                create_revision: signed(kv.create),
+                mod_revision: signed(kv.modified),
+                version: kv.version.cast_signed(),
+                lease: kv.lease,
+                key: kv.key,
+                value: kv.value,
+            },
+        };
+        Some((revision_key(last, place, deleted), value.encode_to_vec()))
+    }))
+}
+
+/// The keys compare as unsigned numbers, so negative ids come last.
+fn leases(data: &Data) -> Elements {
+    let between = |mut from: Option<i64>, last: i64| {
+        let leases = data.leases.clone();
+        from_fn(move || {
+            let lease = leases.times_from(from?).next().filter(|it| it.id <= last)?;
+            from = lease.id.checked_add(1);
+            let stored =
+                StoredLease { id: lease.id, ttl_s: lease.ttl_ms.div_ceil(1_000).cast_signed() };
+            Some((lease.id.to_be_bytes().into(), stored.encode_to_vec()))
+        })
+    };
+    Box::new(between(Some(0), i64::MAX).chain(between(Some(i64::MIN), -1)))
+}

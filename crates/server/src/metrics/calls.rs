@@ -1,0 +1,173 @@
+//! Counts and times gRPC calls by method and status code. All labels are constants: they are kept for ever, so they
+//! must not come from a client's path.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::Registry;
+use proto::CALLS;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+/// The service, the method and the kind of a call.
+type CallName = (&'static str, &'static str, &'static str);
+
+const UNKNOWN: CallName = ("unknown", "unknown", "unary");
+
+/// The names of the status codes, by number.
+const CODES: [&str; 17] = [
+    "OK",
+    "Canceled",
+    "Unknown",
+    "InvalidArgument",
+    "DeadlineExceeded",
+    "NotFound",
+    "AlreadyExists",
+    "PermissionDenied",
+    "ResourceExhausted",
+    "FailedPrecondition",
+    "Aborted",
+    "OutOfRange",
+    "Unimplemented",
+    "Internal",
+    "Unavailable",
+    "DataLoss",
+    "Unauthenticated",
+];
+const OK: i32 = 0;
+const CANCELED: i32 = 1;
+
+/// The codes that alerts take for failures of the server. Their series exist from the start, because Prometheus sees no
+/// increase in a series that begins at 1.
+const FAILURES: [i32; 7] = [2, 4, 8, 9, 13, 14, 15];
+
+type Labels<const N: usize> = [(&'static str, &'static str); N];
+
+/// The metrics of all methods.
+#[derive(Debug)]
+pub(crate) struct CallMeters {
+    families: Arc<Families>,
+    known: Vec<Arc<CallMeter>>,
+    unknown: Arc<CallMeter>,
+}
+
+#[derive(Debug)]
+struct Families {
+    started: Family<Labels<3>, Counter>,
+    handled: Family<Labels<4>, Counter>,
+    seconds: Family<Labels<3>, Histogram>,
+}
+
+/// The metrics of one method.
+#[derive(Debug)]
+pub(crate) struct CallMeter {
+    name: CallName,
+    families: Arc<Families>,
+    started: Counter,
+    succeeded: Counter,
+    /// Made at the first call, because it has many series.
+    seconds: OnceLock<Histogram>,
+}
+
+/// A call that is under way. It counts as handled when this is dropped, also with its connection.
+#[derive(Debug)]
+pub(crate) struct CountedCall {
+    meter: Arc<CallMeter>,
+    began: Instant,
+    /// Its gRPC code; `Canceled` until it has another.
+    pub(crate) code: i32,
+}
+
+impl CallMeters {
+    pub(super) fn new() -> Self {
+        // 0.25 ms, doubled 15 times.
+        let seconds = Family::<_, _>::new_with_constructor(|| {
+            Histogram::new(exponential_buckets(0.00025, 2.0, 16))
+        });
+        let families =
+            Arc::new(Families { started: Family::default(), handled: Family::default(), seconds });
+        let meter = |name: &CallName| {
+            FAILURES.into_iter().for_each(|code| drop(families.handled(*name, code)));
+            let started = families.started.get_or_create(&labels(*name)).clone();
+            let (succeeded, families) = (families.handled(*name, OK), Arc::clone(&families));
+            Arc::new(CallMeter {
+                name: *name,
+                families,
+                started,
+                succeeded,
+                seconds: OnceLock::new(),
+            })
+        };
+        Self { known: CALLS.iter().map(meter).collect(), unknown: meter(&UNKNOWN), families }
+    }
+
+    pub(super) fn register(&self, to: &mut Registry) {
+        let Families { started, handled, seconds } = &*self.families;
+        to.register("grpc_server_started", "Calls that began", started.clone());
+        to.register("grpc_server_handled", "Calls that ended", handled.clone());
+        to.register("grpc_server_handling_seconds", "Time of unary calls", seconds.clone());
+    }
+
+    /// The metrics of the call with this path.
+    pub(crate) fn of(&self, path: &str) -> &Arc<CallMeter> {
+        let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
+        self.known.iter().find(|it| Some((it.name.0, it.name.1)) == parts).unwrap_or(&self.unknown)
+    }
+}
+
+impl Families {
+    fn handled(&self, name: CallName, code: i32) -> Counter {
+        let code =
+            usize::try_from(code).ok().and_then(|code| CODES.get(code)).unwrap_or(&"Unknown");
+        let [kind, service, method] = labels(name);
+        self.handled.get_or_create(&[kind, service, method, ("grpc_code", code)]).clone()
+    }
+}
+
+const fn labels((service, method, kind): CallName) -> Labels<3> {
+    [("grpc_type", kind), ("grpc_service", service), ("grpc_method", method)]
+}
+
+impl CallMeter {
+    /// `unary`, `server_stream` or `bidi_stream`; `None` if there is no such call.
+    pub(crate) fn kind(&self) -> Option<&'static str> {
+        (self.name != UNKNOWN).then_some(self.name.2)
+    }
+
+    pub(crate) fn begin(self: &Arc<Self>) -> CountedCall {
+        self.started.inc();
+        CountedCall { meter: Arc::clone(self), began: Instant::now(), code: CANCELED }
+    }
+}
+
+impl Drop for CountedCall {
+    fn drop(&mut self) {
+        let CallMeter { name, families, succeeded, seconds, .. } = &*self.meter;
+        match self.code {
+            OK => succeeded.inc(),
+            code => families.handled(*name, code).inc(),
+        };
+        if name.2 == "unary" {
+            let seconds =
+                seconds.get_or_init(|| families.seconds.get_or_create(&labels(*name)).clone());
+            seconds.observe(self.began.elapsed().as_secs_f64());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_calls_that_exist_have_labels_of_their_own() {
+        let meters = CallMeters::new();
+        assert_eq!(
+            meters.of("/etcdserverpb.Watch/Watch").name,
+            ("etcdserverpb.Watch", "Watch", "bidi_stream")
+        );
+        for path in ["", "/", "/etcdserverpb.KV/Nothing", "/no.such.Service/Range", "x/y/z"] {
+            assert_eq!(meters.of(path).kind(), None, "{path}");
+        }
+    }
+}

@@ -24,7 +24,9 @@ Further checks:
   docs [FILE]...         Run the `console` blocks of the documentation and compare their output
   protocols [CRATE]...   Run the tests of node, server and cli under Multi-Paxos and Zab
   traces                 Check that a seed gives the same run in debug and release builds
-  interop                Run etcdctl and other third-party clients against Trimaran (needs PyPI)
+  interop [NAME [FLAG]...]
+                         Install other people's programs and run them against Trimaran: clients
+                         (the default), etcd, or, as root, kubernetes, patroni, prometheus or systemd
   mutants [--write] [NAME]...
                          Check that the tests detect every deliberate bug, or the named ones;
                          --write records the seeds that did, so that the next check starts there
@@ -59,7 +61,8 @@ fn run(args: &[&str]) -> Result {
         ["docs", files @ ..] => check::docs::run(files),
         ["protocols", crates @ ..] => check::protocols::run(crates),
         ["traces"] => check::traces::run(),
-        ["interop"] => check::interop::run(),
+        ["interop"] | ["interop", "clients"] => check::interop::clients(),
+        ["interop", name, flags @ ..] => check::interop::program(name, flags),
         ["mutants", args @ ..] => mutants::run(args),
         ["explore", worlds @ ..] => {
             shell::execute(shell::command("cargo run --release --quiet -p explore --").args(worlds))

@@ -82,9 +82,12 @@ fn as_etcd_tool(mut words: Vec<OsString>) -> Result<(), Failure> {
         ));
     }
     // etcd's tools take the flags of a command before its name too, and Kubernetes documents a restore so.
-    let restore = words.windows(2).position(|it| it[0] == "snapshot" && it[1] == "restore");
-    if let Some(at) = restore.filter(|_| has_data_dir) {
-        words[..at + 2].rotate_right(2);
+    let position = |word: &str| words.iter().position(|it| it == word).filter(|_| has_data_dir);
+    if let (Some(first), Some(second)) = (position("snapshot"), position("restore"))
+        && first < second
+    {
+        words[..=first].rotate_right(1);
+        words[1..=second].rotate_right(1);
     }
     client_command(&words)
 }

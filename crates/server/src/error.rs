@@ -123,7 +123,7 @@ pub enum ServerError {
 fn way_in(store: &str, path: &std::path::Path) -> String {
     match store {
         "etcd" => format!(
-            "trimaran import {} --data-dir DIR, and start there (docs/guides/move-from-etcd.md)",
+            "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/guides/move-from-etcd.md)",
             path.display()
         ),
         _ => {

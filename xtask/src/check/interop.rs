@@ -1,5 +1,6 @@
 //! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client, the last two
-//! also through `trimaran proxy`. Also tests our client library against etcd.
+//! also through `trimaran proxy`. Also tests our client library against etcd. Whole programs, such as Kubernetes, have
+//! a script each in `interop/programs`.
 
 use xtask::{Result, etcd, shell};
 
@@ -8,7 +9,28 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-pub(crate) fn run() -> Result {
+const PROGRAMS: [&str; 5] = ["etcd", "kubernetes", "patroni", "prometheus", "systemd"];
+
+/// Runs the script of a program. `TRIMARAN_PROGRAM` names a build to use in place of a new one.
+pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
+    if !PROGRAMS.contains(&name) {
+        return Err(
+            format!("unknown program `{name}`; expected clients, {}", PROGRAMS.join(", ")).into()
+        );
+    }
+    let trimaran = match std::env::var_os("TRIMARAN_PROGRAM") {
+        Some(program) => std::path::absolute(program)?,
+        None => {
+            shell::run(&[], "cargo build --locked --bin trimaran")?;
+            shell::target()?.join("debug/trimaran")
+        }
+    };
+    shell::execute(
+        shell::command(&format!("python3 -B interop/programs/{name}.py")).arg(trimaran).args(flags),
+    )
+}
+
+pub(crate) fn clients() -> Result {
     let target = shell::target()?.display().to_string();
     let (etcd, trimaran) = (etcd::install()?, format!("{target}/debug/trimaran"));
     let programs = [("TRIMARAN_ETCD", &*etcd.to_string_lossy()), ("TRIMARAN", &trimaran)];

@@ -23,6 +23,19 @@ impl Environment for ProcessEnv {
     }
 }
 
+/// An environment without variables.
+pub(crate) struct NoEnv;
+
+impl Environment for NoEnv {
+    fn get(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
 /// The value of an option, by precedence: flag, `TRIMARAN_…`, etcd's variable.
 pub(crate) fn resolve_option(
     flag: Option<&str>,

@@ -108,6 +108,9 @@ pub(crate) struct RestoreArgs {
     /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) skip_hash_check: Option<bool>,
+    /// Accepted for etcdutl's scripts; there is no memory map.
+    #[arg(long, hide = true)]
+    pub(crate) initial_memory_map_size: Option<u64>,
     /// Refused: the log is always in the data directory.
     #[arg(long, hide = true)]
     pub(crate) wal_dir: Option<String>,

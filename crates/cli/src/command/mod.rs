@@ -78,7 +78,9 @@ async fn dispatch(
         RootCommand::Node(command) => keyspace::node(command, context, out).await,
         RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
         RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
-        RootCommand::Import(args) => snapshot::restore::run(args, context, out),
+        RootCommand::Import(args) => {
+            snapshot::restore::run(snapshot::restore::Purpose::Import, args, context, out)
+        }
         RootCommand::Check(command) => load::check::run(command, context, out).await,
         RootCommand::Bench(command) => load::bench::run(command, context, out).await,
         RootCommand::Version(_) => write(out, Program::current().version()),

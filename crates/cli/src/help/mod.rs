@@ -7,6 +7,7 @@
 mod tests;
 
 use crate::failure::Failure;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, Parser};
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
@@ -32,9 +33,26 @@ const GROUPS: &[(&str, &[&str])] = &[
 pub(crate) fn parse<P: Parser>(words: &[impl AsRef<OsStr>]) -> Result<P, Failure> {
     let mut command = command::<P>();
     let name = OsString::from(command.get_name());
-    let words = std::iter::once(name).chain(words.iter().map(OsString::from));
-    let mut matches = command.try_get_matches_from_mut(words)?;
+    let mut words: Vec<_> = std::iter::once(name).chain(words.iter().map(OsString::from)).collect();
+    let mut matches = loop {
+        match command.try_get_matches_from_mut(&words) {
+            Err(error) if drop_switch_value(&error, &mut words).is_some() => {}
+            outcome => break outcome?,
+        }
+    };
     Ok(P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?)
+}
+
+/// etcd's programs take `--prefix=true` and `--prefix=false`. If that is the error, rewrites the argument.
+fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<()> {
+    let context = |kind| error.get(kind).filter(|_| error.kind() == ErrorKind::TooManyValues);
+    let (flag, value) = (
+        context(ContextKind::InvalidArg)?.to_string(),
+        context(ContextKind::InvalidValue)?.to_string(),
+    );
+    let at = words.iter().position(|word| *word == *format!("{flag}={value}"))?;
+    words.splice(at..=at, value.parse::<bool>().ok()?.then(|| flag.into()));
+    Some(())
 }
 
 fn command<P: Parser>() -> Command {

@@ -73,6 +73,7 @@ pub(crate) fn run<R>(
     let mut config = resolved.config;
     warn_of_loopback(&config);
     warn_of_unused(&config);
+    warn_of_changed(&config, &args, &settings);
     auto_tls::prepare(&config, resolved.validity)?;
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
@@ -102,6 +103,30 @@ fn reload(args: &ServerArgs, log: &log::Log) {
             "reopened the log and read its level; other settings need a restart"
         ),
         Err(why) => tracing::warn!(why, "reopened the log, but kept its level"),
+    }
+}
+
+/// Warns of flags that cannot have the effect that they ask for.
+fn warn_of_changed(config: &ServerConfig, args: &ServerArgs, settings: &Settings<'_>) {
+    for (value, flag, limit) in [
+        (&args.max_request_bytes, "max-request-bytes", config.request_limits.bytes),
+        (&args.max_txn_ops, "max-txn-ops", config.request_limits.txn_ops),
+    ] {
+        if settings.of(value, flag).is_some_and(|it| it.parse() != Ok(limit)) {
+            tracing::warn!(
+                flag,
+                limit,
+                "lowered a limit to its maximum; larger requests are refused"
+            );
+        }
+    }
+    let members = settings.list(&args.initial_cluster, "initial-cluster");
+    let has_others = members.iter().any(|it| it.split('=').next() != Some(&config.name));
+    if members.len() > 1 && has_others && server::config::is_restored_alone(&config.data_dir) {
+        tracing::warn!(
+            "--initial-cluster is ignored: this directory was restored as a cluster of one. Unless the other members \
+             have joined it with `member add`, they are not in its cluster"
+        );
     }
 }
 

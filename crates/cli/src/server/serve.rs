@@ -7,7 +7,12 @@ use server::Server;
 use server::config::{Address, ServerConfig};
 use server::error::ServerError;
 use std::convert::Infallible;
+use std::path::Path;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::timeout;
+
+const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs the node. SIGTERM and SIGINT stop it cleanly, and SIGHUP calls `reload`.
 pub(super) fn serve(config: ServerConfig, reload: impl Fn()) -> Result<(), Failure> {
@@ -16,11 +21,12 @@ pub(super) fn serve(config: ServerConfig, reload: impl Fn()) -> Result<(), Failu
         let mut stop = Stop::listen()?;
         let hangups = signal(SignalKind::hangup())
             .map_err(|why| Failure::io("install signal handlers", &why))?;
+        let data_dir = config.data_dir.clone();
         let supervise = async |server: &Server| {
             notify(&[NotifyState::Status("waiting for a quorum")]);
             tokio::select! {
                 () = stop.asked() => tracing::info!("stopping"),
-                (never, _) = async { tokio::join!(report(server, hangups, reload), feed_watchdog(server)) } => match never {},
+                (never, ..) = async { tokio::join!(report(server, hangups, reload), feed_watchdog(server), explain_wait(server, &data_dir)) } => match never {},
             }
             notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
         };
@@ -51,6 +57,19 @@ async fn report(server: &Server, mut hangups: Signal, reload: impl Fn()) -> Infa
         if is_ready {
             notify(&[NotifyState::Ready, NotifyState::Status("serving")]);
         }
+    }
+}
+
+/// Says again and again why a new or restored member does not serve, because no other line does.
+async fn explain_wait(server: &Server, data_dir: &Path) {
+    while timeout(EXPLAIN_AFTER, server.ready()).await.is_err()
+        && server::config::awaits_peers(data_dir)
+    {
+        tracing::warn!(
+            "this member has a new data directory, and votes only when enough others confirm that it never had another: \
+             a new or restored cluster needs 3 of 3 members, or 4 of 5. If one is lost, begin again without it. If this \
+             member should join a running cluster, empty its directory and use --initial-cluster-state=existing"
+        );
     }
 }
 

@@ -84,6 +84,37 @@ fn a_certificate_for_clients_only_does_not_open_the_peer_port_though_it_names_th
     logged(&log, "is for clients only");
 }
 
+/// The peers' CA is an intermediate of `ca.crt`, and no certificate file has the chain.
+#[test]
+fn nodes_dial_with_client_certificates_only_of_a_ca_that_signs_no_clients() {
+    let dir = authority("own-ca", &[]);
+    request(&dir, "other", "-days 1");
+    request(&dir, "sub", "-CA ca.crt -CAkey ca.key");
+    let signed = "-CA sub.crt -CAkey sub.key -addext basicConstraints=CA:FALSE -addext";
+    request(&dir, "listens", &format!("{signed} subjectAltName=IP:127.0.0.1"));
+    request(&dir, "dials", &format!("{signed} extendedKeyUsage=clientAuth"));
+    for (clients, expected) in [("other.crt", "ready to serve"), ("ca.crt", "is for clients only")]
+    {
+        let ([client1, peer1], [client2, peer2]) = (free(), free());
+        let start = |name: &str, client: &str, peer: &str| {
+            let peers = [
+                ("trusted-ca-file", clients),
+                ("peer-trusted-ca-file", "sub.crt"),
+                ("peer-cert-file", "listens.crt"),
+                ("peer-key-file", "listens.key"),
+                ("peer-client-cert-file", "dials.crt"),
+                ("peer-client-key-file", "dials.key"),
+            ];
+            let mut flags = files(&dir, &[&N1[..], &peers].concat());
+            flags.extend([format!("--name={name}"), format!("--listen-peer-urls=https://{peer}")]);
+            flags.push(format!("--initial-cluster=a=https://{peer1},b=https://{peer2}"));
+            server(&format!("own-ca-{name}"), client, &flags)
+        };
+        let ((_a, log), _b) = (start("a", &client1, &peer1), start("b", &client2, &peer2));
+        logged(&log, expected);
+    }
+}
+
 #[test]
 fn every_revocation_list_in_a_file_counts() {
     let dir = authority("two-lists", &["first", "second", "good"]);

@@ -7,29 +7,24 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 #[test]
-fn a_flag_of_etcd_that_is_not_implemented_is_refused_by_name() {
-    for (flag, name) in [
-        ("--wal-dir=wal", "--wal-dir"),
-        ("-enable-pprof", "--enable-pprof"),
-        ("--experimental-corrupt-check-time=1h", "--experimental-corrupt-check-time"),
-        ("--force-new-cluster", "--force-new-cluster"),
-        ("--max-txn-ops", "--max-txn-ops"),
-    ] {
-        let output = run(&["server", flag]);
-        assert_eq!(output.code, Some(4), "{output:?}");
-        assert!(output.err.contains(&format!("{name} is a flag of etcd")), "{output:?}");
-        assert!(output.err.contains("that is not implemented"), "{output:?}");
+fn one_start_names_every_refusal() {
+    let mut server = command();
+    server.env("ETCD_ENABLE_V2", "true").env("TRIMARAN_PROXY", "on").env("ETCD_METRICS", "basic");
+    let flags = [
+        "server",
+        "--wal-dir",
+        "wal",
+        "-force-new-cluster",
+        "--snapshot-count=1",
+        "--max-txn-ops=0",
+    ];
+    let output = crate::harness::output(server, &flags);
+    assert_eq!(output.code, Some(4), "{output:?}");
+    for name in ["--wal-dir", "--force-new-cluster", "ETCD_ENABLE_V2", "TRIMARAN_PROXY"] {
+        assert!(output.err.contains(&format!("{name} is refused: ")), "{output:?}");
     }
-}
-
-#[test]
-fn so_is_its_variable() {
-    for variable in ["ETCD_ENABLE_PPROF", "TRIMARAN_WAL_DIR", "ETCD_WAL_DIR"] {
-        let output: Output =
-            command().arg("server").env(variable, "x").output().expect("runs").into();
-        assert_eq!(output.code, Some(4), "{output:?}");
-        assert!(output.err.contains(variable), "{output:?}");
-    }
+    assert!(output.err.contains("--max-txn-ops is \"0\""), "{output:?}");
+    assert_eq!(output.err.lines().count(), 5, "{output:?}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! One program for all of these, because each test program links the whole server. What
 //! measures time or wants the machine for itself stands beside it.
 
+mod as_etcd;
 mod audit;
 mod backup;
 mod bench;
@@ -14,8 +15,10 @@ mod directories;
 mod doctor;
 mod each_shard;
 mod flags;
+mod gateway;
 #[path = "../harness/mod.rs"]
 mod harness;
+mod import;
 mod keyspace_ports;
 mod levels;
 mod library;

@@ -66,20 +66,31 @@ pub(super) async fn run(
     Ok(response)
 }
 
+/// Gives each header that is metadata the name that it has in gRPC. A host calls it before it looks for a token.
+pub fn strip_metadata_prefix(headers: &mut HeaderMap) {
+    let stripped = |(name, value): (&HeaderName, &HeaderValue)| {
+        let key = HeaderName::try_from(name.as_str().strip_prefix(METADATA_PREFIX)?)
+            .ok()
+            .filter(is_metadata)?;
+        Some((name.clone(), key, value.clone()))
+    };
+    for (name, key, value) in headers.iter().filter_map(stripped).collect::<Vec<_>>() {
+        headers.remove(name);
+        headers.append(key, value);
+    }
+}
+
+fn is_metadata(name: &HeaderName) -> bool {
+    name == AUTHORIZATION
+        || name.as_str().starts_with(OWN_PREFIX)
+        || ["token", "hasleader", "grpc-timeout"].contains(&name.as_str())
+}
+
 /// The headers of the gRPC call.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
-    let mut metadata = HeaderMap::new();
-    for (name, value) in headers {
-        let text = name.as_str();
-        let key = text.strip_prefix(METADATA_PREFIX).unwrap_or(text);
-        let is_known =
-            key.starts_with(OWN_PREFIX) || ["token", "hasleader", "grpc-timeout"].contains(&key);
-        if let Ok(key) = HeaderName::try_from(key)
-            && (is_known || key == AUTHORIZATION)
-        {
-            metadata.append(key, value.clone());
-        }
-    }
+    let known = headers.iter().filter(|(name, _)| is_metadata(name));
+    let mut metadata: HeaderMap =
+        known.map(|(name, value)| (name.clone(), value.clone())).collect();
     metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     metadata
 }

@@ -99,8 +99,8 @@ impl JsonRequests {
                 return Err(self
                     .allowance
                     .too_large
-                    .clone()
-                    .unwrap_or_else(|| Status::resource_exhausted(text)));
+                    .as_ref()
+                    .map_or_else(|| Status::resource_exhausted(text), |refuse| refuse()));
             }
             json.extend_from_slice(&piece);
             let reserved = self.reserve(json.capacity())?;

@@ -16,6 +16,9 @@ const VERSIONS: [&str; 3] = ["/v3/", "/v3beta/", "/v3alpha/"];
 /// An error may quote the request, so its text is cut off after so many characters.
 const TEXT_CHARS_MAX: usize = 200;
 
+/// What the generated decoder says about a wrong number.
+const NO_INTEGER: &str = "data did not match any variant of untagged enum Content";
+
 /// A call of the gateway.
 #[derive(Debug)]
 pub(super) struct JsonMethod {
@@ -122,7 +125,13 @@ pub(super) fn find(path: &str) -> Option<&'static JsonMethod> {
 fn decode<M: Message + DeserializeOwned>(json: &[u8]) -> Result<Vec<u8>, Status> {
     let message: M = serde_json::from_slice(json).or_else(|why| {
         let lenient = normalized(json).and_then(|json| serde_json::from_slice(&json).ok());
-        let text = || why.to_string().chars().take(TEXT_CHARS_MAX).collect::<String>();
+        let text = || {
+            why.to_string()
+                .replace(NO_INTEGER, "expected an integer of 64 bits")
+                .chars()
+                .take(TEXT_CHARS_MAX)
+                .collect::<String>()
+        };
         lenient.ok_or_else(|| Status::invalid_argument(format!("invalid JSON request: {}", text())))
     })?;
     let length = message.encoded_len();
@@ -137,8 +146,8 @@ fn encode<M: Message + Default + Serialize>(message: Bytes, out: &mut Vec<u8>) -
     serde_json::to_writer(out, &M::decode(message).ok()?).ok()
 }
 
-/// Removes the two forms that protobuf's JSON allows and the generated code does not read: `null` for a field that is
-/// not set, and `30.0` for an integer. `None` if there is neither.
+/// Removes the forms that etcd accepts and the generated code does not: `null` for a field that is not set, `30.0` for an
+/// integer, and line breaks in a key or value, which the program `base64` writes. `None` if there is none.
 fn normalized(json: &[u8]) -> Option<Vec<u8>> {
     /// Returns whether it changed anything.
     fn normalize(value: &mut Value) -> bool {
@@ -146,7 +155,13 @@ fn normalized(json: &[u8]) -> Option<Vec<u8>> {
             Value::Object(fields) => {
                 let count = fields.len();
                 fields.retain(|_, field| !field.is_null());
-                let has_changed = fields.len() < count;
+                let mut has_changed = fields.len() < count;
+                for name in ["key", "value", "range_end", "rangeEnd"] {
+                    if let Some(Value::String(text)) = fields.get_mut(name) {
+                        has_changed |= text.contains(['\r', '\n']);
+                        text.retain(|it| it != '\r' && it != '\n');
+                    }
+                }
                 fields.values_mut().fold(has_changed, |any, it| normalize(it) | any)
             }
             Value::Array(items) => items.iter_mut().fold(false, |any, it| normalize(it) | any),

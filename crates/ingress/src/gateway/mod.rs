@@ -10,6 +10,7 @@ mod output;
 mod policy;
 
 use bytes::Bytes;
+pub use call::strip_metadata_prefix;
 use h2::client::SendRequest;
 use http::request::Parts;
 use http::{Method, Response};
@@ -41,8 +42,8 @@ pub struct Allowance {
     pub reserve: Arc<dyn Fn(usize) -> Option<Reserved> + Send + Sync>,
     /// The limit on a request in gRPC's encoding. Its JSON may be half as large again.
     pub message_bytes_max: usize,
-    /// The error for a larger request, if that limit is low because the caller is not known.
-    pub too_large: Option<Status>,
+    /// Refuses a larger request, if that limit is low because the caller is not known.
+    pub too_large: Option<Arc<dyn Fn() -> Status + Send + Sync>>,
 }
 
 /// The gateway of one client connection.
@@ -77,10 +78,11 @@ impl Gateway {
     /// Serves one request. Dropping the future or the body of its response cancels the call.
     pub async fn serve(
         self: Arc<Self>,
-        parts: Parts,
+        mut parts: Parts,
         body: RequestBody,
         allowance: Allowance,
     ) -> Response<ResponseBody> {
+        strip_metadata_prefix(&mut parts.headers);
         let shared = match self.policy.check(&parts) {
             Ok(headers) => headers,
             Err((http, why)) => return output::refusal(http, &why),

@@ -18,6 +18,9 @@ use metadata::member::Role;
 use metadata::state::change::Change;
 use metadata::state::{DesiredMembers, MemberRole, Metadata};
 
+/// How many election timeouts a removed node that does not vote in `default` waits for that group's notice.
+const NOTICE_ELECTIONS: u32 = 20;
+
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]
 pub(crate) struct MembershipReconciler {
@@ -31,6 +34,8 @@ pub(crate) struct MembershipReconciler {
     nonce: Option<u64>,
     /// The groups that have verifiably removed this node.
     removed_from: BTreeSet<GroupId>,
+    /// When the metadata group has.
+    removed_at: Option<Time>,
 }
 
 impl MembershipReconciler {
@@ -189,9 +194,20 @@ impl MembershipReconciler {
             return;
         }
         self.removed_from.insert(group);
-        if host.groups.iter().all(|(group, _)| self.removed_from.contains(&group)) {
+        let removed_at = (group == GroupId::METADATA).then_some(now);
+        self.removed_at = self.removed_at.or(removed_at);
+        // All voters of `default` may have joined after this node, which believes only members that it knows. A leader
+        // that still needed its vote would have brought its log up to date meanwhile.
+        let has_waited = self
+            .removed_at
+            .is_some_and(|at| now.since(at) >= host.election_timeout() * NOTICE_ELECTIONS);
+        let is_done = |(group, it): (GroupId, &Replica)| {
+            self.removed_from.contains(&group)
+                || group == GroupId::DEFAULT && has_waited && !it.log.members().votes(it.log.me)
+        };
+        if host.groups.iter().all(is_done) {
             host.halt = Some(Halt::Removed);
-        } else if self.removed_from.contains(&GroupId::METADATA) {
+        } else if self.removed_at.is_some() {
             let heard = host.peers.ids().filter(|peer| host.connectivity.hears(now, *peer));
             let heard: Vec<NodeId> = heard.collect();
             host.for_all_replicas(now, out, |replica, turn| {

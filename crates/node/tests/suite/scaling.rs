@@ -320,6 +320,20 @@ fn the_vote_of_a_removed_member_goes_to_a_standby() {
     assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 3);
 }
 
+/// It waited for ever for a voter of `default`, which it may not know or reach.
+#[test]
+fn a_removed_standby_stops_on_the_word_of_another_standby() {
+    let mut cluster = cluster_of(5);
+    let gone = id(&cluster, 4);
+    cluster.kill(4);
+    cluster.run(|cluster| !metadata(cluster).has(gone));
+    wait(&mut cluster, Duration::from_secs(1));
+    assert!(!lane(&cluster, 3).holds(GroupId::DEFAULT));
+    (0..3).for_each(|voter| cluster.kill(voter));
+    cluster.start(4);
+    cluster.run(|cluster| cluster.removed == [4]);
+}
+
 /// A former voter's copy was shown like any other, and a standby's empty replica as a copy without keys.
 #[test]
 fn a_rescue_tells_a_former_voter_and_a_standby_from_a_voter() {

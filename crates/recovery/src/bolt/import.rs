@@ -3,8 +3,8 @@
 use super::error::{BoltError, check};
 use super::read::{Database, ReadAt};
 use super::schema::{
-    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, COMPACTED, LEASES, META, ROLES, StoredLease,
-    StoredRole, StoredUser, USERS, VERSIONS, read_revision_key,
+    ALARMS, APPLIED_INDEX, AUTH, AUTH_ENABLED, COMPACTED, LEASES, MEMBERS, META, ROLES,
+    StoredLease, StoredRole, StoredUser, USERS, VERSIONS, read_revision_key,
 };
 use super::users::from_records;
 use alloc::format;
@@ -36,6 +36,8 @@ pub struct EtcdDatabase {
     pub applied: u64,
     /// Whether etcd had found that its members hold different data.
     pub is_reported_corrupt: bool,
+    /// The number of members of its cluster.
+    pub members: usize,
     revision: Revision,
     compacted: Option<Revision>,
     versions: Vec<StoredVersion>,
@@ -75,6 +77,7 @@ impl EtcdDatabase {
                 let lease = SessionTime { id, ttl_ms, since: 0, fixed: false };
                 check(self.leases.restore(lease), "the id of a lease")?;
             }
+            MEMBERS => self.members += 1,
             USERS => self.users.push(decode(value, "a user")?),
             ROLES => self.roles.push(decode(value, "a role")?),
             ALARMS => {

@@ -14,6 +14,10 @@ use bytes::Bytes;
 /// Reads so many bytes at an offset of a file; `None` if they cannot be read.
 pub type ReadAt<'a> = &'a mut dyn FnMut(u64, usize) -> Option<Bytes>;
 
+/// A sparse file can be of any size. etcd advises against databases of more than 8 GiB.
+const FILE_BYTES_MAX: u64 = 256 << 30;
+const NODE_BYTES_MAX: u64 = 1 << 30;
+
 /// An open database.
 pub(super) struct Database<'a> {
     read_at: ReadAt<'a>,
@@ -50,6 +54,7 @@ impl<'a> Database<'a> {
         if meta.pages > file_bytes / meta.page_bytes {
             return Err(BoltError::Short);
         }
+        check(meta.pages * meta.page_bytes <= FILE_BYTES_MAX, "its size")?;
         let is_visited = vec![false; usize::try_from(meta.pages).map_err(|_| BoltError::Short)?];
         Ok(Self { read_at, meta, is_visited })
     }
@@ -123,6 +128,7 @@ impl<'a> Database<'a> {
         let first = (self.read_at)(id * page_bytes, page_bytes as usize).ok_or(BoltError::Short)?;
         let mut head = Reader::new(first.clone());
         let (own, _, further) = (head.u64()?, head.u32()?, head.u32()? as usize);
+        check(further as u64 * page_bytes < NODE_BYTES_MAX, "the size of a page")?;
         let visited = self.is_visited.get_mut(id as usize..=id as usize + further);
         let visited = visited.filter(|all| own == id && !all.contains(&true));
         visited.ok_or(BoltError::Damaged("a reference to a page"))?.fill(true);

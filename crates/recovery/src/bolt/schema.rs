@@ -11,6 +11,8 @@ pub(super) const VERSIONS: &str = "key";
 pub(super) const LEASES: &str = "lease";
 pub(super) const USERS: &str = "authUsers";
 pub(super) const ROLES: &str = "authRoles";
+/// The values are JSON.
+pub(super) const MEMBERS: &str = "members";
 /// The keys are `etcdserverpb.AlarmMember`.
 pub(super) const ALARMS: &str = "alarm";
 

@@ -100,6 +100,7 @@ impl Dispatcher {
         (authenticator, logins): (Arc<Authenticator>, Logins),
         closing: watch::Receiver<bool>,
     ) -> Result<Self, ServerError> {
+        node_view.is_joining.store(config.joining.is_some(), Ordering::Relaxed);
         let lost = metrics.counted.audit_lost.clone();
         let audit =
             config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
@@ -171,6 +172,11 @@ impl Dispatcher {
         {
             audit.unauthenticated(path, from, &why.text);
         }
+    }
+
+    /// Whether this node is about to get its role in the cluster that it has joined.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.node_view.is_joining.load(Ordering::Relaxed)
     }
 
     /// Whether a leader is known.

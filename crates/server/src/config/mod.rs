@@ -194,6 +194,26 @@ pub fn name_in(data_dir: &Path) -> Option<String> {
     node::lane::boot::name_in(&identity.into())
 }
 
+/// Whether the node in this directory has yet to learn from its peers that it may vote.
+#[must_use]
+pub fn awaits_peers(data_dir: &Path) -> bool {
+    data_dir.join(journal::identity::NON_VOTING_FILE).exists()
+}
+
+/// Whether a restore has made this directory for a cluster of one.
+#[must_use]
+pub fn is_restored_alone(data_dir: &Path) -> bool {
+    let identity =
+        std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).unwrap_or_default();
+    journal::identity::decode(&identity.into()).is_ok_and(|it| {
+        it.bootstrap.members.len() == 1
+            && String::from_utf8_lossy(&it.bootstrap.token).contains(RESTORED_FROM)
+    })
+}
+
+/// Joins the token of a restored cluster to what identifies its backup.
+pub(crate) const RESTORED_FROM: &str = " from ";
+
 /// The process that has locked this data directory, if any: `process 4711`.
 #[must_use]
 pub fn holder(data_dir: &Path) -> Option<String> {

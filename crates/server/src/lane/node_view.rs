@@ -3,7 +3,7 @@
 use crate::metrics::events::Events;
 use api::etcd::header::Header;
 use base::{ClusterId, NodeId, Revision};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -17,6 +17,8 @@ pub(crate) struct NodeView {
     revision: AtomicU64,
     /// Since when no leader has been known; `None` while there is one.
     leaderless: watch::Sender<Option<Instant>>,
+    /// Whether it was started to join a cluster, and does not have its role there yet.
+    pub(crate) is_joining: AtomicBool,
     /// Recent events on this node.
     pub(crate) events: Events,
 }
@@ -31,6 +33,7 @@ impl NodeView {
             term,
             revision,
             leaderless: watch::Sender::new(Some(Instant::now())),
+            is_joining: AtomicBool::new(false),
             events: Events::default(),
         }
     }

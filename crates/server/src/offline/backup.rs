@@ -1,7 +1,7 @@
 //! Reads a backup, ours or etcd's, and restores a new member's data directory from it. Needs no running server.
 
 use super::etcd_files::{self, is_etcd, unfit};
-use crate::config::ServerConfig;
+use crate::config::{RESTORED_FROM, ServerConfig};
 use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
@@ -36,6 +36,8 @@ pub struct Backup {
     pub partial: bool,
     /// Bytes of the file.
     pub size: u64,
+    /// The number of members that the cluster had, if the file is etcd's and says so; otherwise 0.
+    pub members: usize,
     /// What an operator should know about it, as whole sentences.
     pub remarks: Vec<String>,
 }
@@ -89,6 +91,8 @@ pub struct Selection<'a> {
     pub allow_missing: bool,
     /// Raises every revision by this much and discards the history, unless it is zero.
     pub bump: u64,
+    /// Whether the data of a cluster of several members may become a cluster of one.
+    pub allow_alone: bool,
     /// Whether a file of etcd may lack its SHA-256, or have a wrong one. Our own files are always verified.
     pub skip_hash_check: bool,
 }
@@ -137,6 +141,7 @@ pub enum BackupFault {
 
 /// Verifies the whole file and returns its summary.
 pub fn look(path: &Path) -> Result<Backup, BackupFault> {
+    refuse_pipe(path)?;
     if !is_etcd(path) {
         return read(path, &mut |_| {}, |_| Ok(()));
     }
@@ -145,6 +150,7 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
         keyspace: None,
         users: true,
         allow_missing: false,
+        allow_alone: true,
         bump: 0,
         skip_hash_check: !has_hash,
     };
@@ -152,6 +158,13 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
     let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
     backup.remarks.extend((!has_hash).then(|| unchecked.to_owned()));
     Ok(backup)
+}
+
+fn refuse_pipe(path: &Path) -> Result<(), BackupFault> {
+    match path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+        true => Err(unfit(path, "it is read twice, so it must be a regular file")),
+        false => Ok(()),
+    }
 }
 
 /// What etcd's file holds.
@@ -168,6 +181,17 @@ fn read_etcd(
     progress: Progress<'_>,
 ) -> Result<EtcdContents, BackupFault> {
     let mut database = etcd_files::read(path, !selection.skip_hash_check, progress)?;
+    let members = database.members;
+    if members > 1 && !selection.allow_alone {
+        return Err(unfit(
+            path,
+            format!(
+                "it is from a cluster of {members} members, and without --initial-cluster each would become a cluster of its \
+             own\n  try: the --name, --initial-cluster and --initial-advertise-peer-urls of this member; for a cluster \
+             of one, an --initial-cluster with only this member"
+            ),
+        ));
+    }
     progress(Stage::Writing);
     let (hash, index, bytes, had_users) =
         (database.hash, database.applied, database.bytes, database.is_auth_enabled());
@@ -192,8 +216,14 @@ fn read_etcd(
         bytes,
         partial: false,
     };
-    let backup =
-        Backup { parts: vec![part], missing: Vec::new(), partial: false, size: bytes, remarks };
+    let backup = Backup {
+        parts: vec![part],
+        missing: Vec::new(),
+        partial: false,
+        size: bytes,
+        members,
+        remarks,
+    };
     Ok(EtcdContents { backup, machine, users, had_users })
 }
 
@@ -253,6 +283,7 @@ pub fn restore(
     config: &ServerConfig,
     progress: Progress<'_>,
 ) -> Result<Restored, BackupFault> {
+    refuse_pipe(path)?;
     let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
     let disk = &mut RealDisk::of(directory.directory());
     let (importer, backup, had_users) = if is_etcd(path) {
@@ -324,13 +355,15 @@ fn import_options(
         &[contents, &bump.to_le_bytes(), &[users.into()], keyspace.unwrap_or_default().as_bytes()]
             .concat(),
     );
+    // Only members that must find each other need the same id.
+    let source = if config.initial_cluster.len() == 1 { clock::random() } else { source };
     let member = |(name, peer_urls): &(String, Vec<String>)| MemberSpec {
         name: name.clone(),
         peer_urls: peer_urls.clone(),
     };
     ImportOptions {
         name: config.name.clone(),
-        token: format!("{} from {source:016x}", config.token),
+        token: format!("{}{RESTORED_FROM}{source:016x}", config.token),
         members: config.initial_cluster.iter().map(member).collect(),
         protocol: config.protocol.unwrap_or_default(),
         quorums: config.quorums.clone().unwrap_or_default(),
@@ -393,7 +426,7 @@ fn read(
     let shard =
         |group: &GroupId| shards.iter().find(|it| it.group == *group).cloned().ok_or_else(unknown);
     let missing = file.missing.iter().map(shard).collect::<Result<_, _>>()?;
-    Ok(Backup { parts, missing, partial, size: file.size, remarks: Vec::new() })
+    Ok(Backup { parts, missing, partial, size: file.size, members: 0, remarks: Vec::new() })
 }
 
 /// Reads a single backup, or a sequence of backups that starts with that of the metadata group.

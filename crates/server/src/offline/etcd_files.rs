@@ -36,7 +36,15 @@ pub(super) fn read(
     let member = member
         .ok_or_else(|| unfit(path, "it is no data directory of etcd: it has no member/snap/db"))?;
     let database = read_file(&member.join("snap/db"), false, progress)?;
-    let doubt = match unapplied(&member.join("wal"), database.applied) {
+    let log = member.join("wal");
+    if !log.exists() {
+        let why = format!(
+            "{} is missing\n  try: if etcd ran with --wal-dir, a link to that directory there",
+            log.display()
+        );
+        return Err(unfit(path, why));
+    }
+    let doubt = match unapplied(&log, database.applied) {
         Ok(0) => return Ok(database),
         Ok(count) => format!(
             "its log has {count} entries that its database lacks, which may be acknowledged writes"

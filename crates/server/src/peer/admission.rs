@@ -19,7 +19,8 @@ pub(super) fn check<'a>(
             if !has_own_authority(peer, tls) {
                 return Err(describe_certificate(peer)
                     + ", and is for clients only: a node's has the extended key usages serverAuth and clientAuth, \
-                       a name in --peer-cert-allowed-cn, or a CA that --trusted-ca-file does not have");
+                       a name in --peer-cert-allowed-cn, or, if all nodes have --peer-client-cert-file, a CA that \
+                       --trusted-ca-file does not have");
             }
             if peer.certificate().is_some_and(|it| it.hosts.is_empty()) {
                 return Ok(());
@@ -40,10 +41,13 @@ pub(super) fn check<'a>(
     Err(describe_certificate(peer) + ", which is not an allowed peer name")
 }
 
-/// Whether the CA of this certificate serves only peers. If the client port verifies nobody, that is known only from
-/// this node dialling with such a certificate itself.
+/// Whether the CA of this certificate serves only peers. That the client port does not trust it is not enough: it may have
+/// until yesterday. This node must itself dial with such a certificate.
 fn has_own_authority(peer: &Peer, tls: &PeerTls) -> bool {
-    tls.clients.as_ref().map_or(tls.dialling.is_some(), |clients| !clients.has_issued(peer))
+    tls.dialling.as_ref().is_some_and(|dialling| {
+        dialling.is_for_clients_only()
+            && tls.clients.as_ref().is_none_or(|clients| !clients.has_issued(peer, dialling))
+    })
 }
 
 fn describe_certificate(peer: &Peer) -> String {

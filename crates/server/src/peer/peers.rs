@@ -117,6 +117,8 @@ impl RemoteNode {
         let received = if member { counted.received_from(peer.id) } else { Counter::default() };
         let unresolved = if member { counted.unresolved(peer.id) } else { Gauge::default() };
         let Peer { id, name, urls } = peer;
+        // A member that has not started has no name yet, and keeps its connections when it gets one.
+        let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
         let (orders, retired) = (watch::Sender::new(Connections::Keep), watch::Sender::new(false));
         Self { id, name, urls, unresolved, link, outbound, received, orders, retired }

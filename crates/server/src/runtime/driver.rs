@@ -167,8 +167,12 @@ impl Driver {
 
     fn count_failure(&self, id: RequestId, why: RequestError) {
         self.metrics.counted.refused(why);
-        let is_write =
-            self.waiting.requests.get(&id).and_then(|it| it.1).is_some_and(|it| it.is_write);
+        let is_write = self
+            .waiting
+            .requests
+            .get(&id)
+            .and_then(|it| it.1.as_ref())
+            .is_some_and(|it| it.is_write);
         if is_write && matches!(why, RequestError::Unavailable(_) | RequestError::Unknown(_)) {
             self.metrics.counted.proposals_failed.inc();
         }
@@ -184,7 +188,10 @@ impl Driver {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::Left => self.left.send_modify(|left| *left = true),
-            Note::Ready => self.ready.send_modify(|ready| *ready = true),
+            Note::Ready => {
+                self.node_view.is_joining.store(false, std::sync::atomic::Ordering::Relaxed);
+                self.ready.send_modify(|ready| *ready = true);
+            }
             _ => {}
         }
     }

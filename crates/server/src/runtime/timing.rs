@@ -3,9 +3,14 @@
 //! Requests share turns and syncs, so their phases are not timed one by one. The loop records how long it was busy and
 //! when the disk was slow, and a request's phases are derived from that only if it was slow.
 
-use base::Time;
-use node::event::{Body, Request};
+use base::{KeyspaceId, Time};
+use bytes::Bytes;
+use metadata::users::Need;
+use model::KeyRange;
+use model::contract::{Command, Operation};
+use node::event::{Body, Caller, Request, StateQuery};
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::time::Duration;
 use tracing::warn;
 
@@ -15,6 +20,9 @@ const DISK_OPS_KEPT: usize = 256;
 
 /// A write waits for the disk operation that is under way, and then for its own.
 const DISK_OPS_AWAITED: usize = 2;
+
+/// The start of a key is enough to tell whose it is.
+const KEY_BYTES_LOGGED: usize = 64;
 
 /// What the event loop has spent its time on.
 #[derive(Debug, Default)]
@@ -30,10 +38,16 @@ pub(crate) struct LoopTimes {
     slow_disk_ops: VecDeque<(Time, Time)>,
 }
 
-/// When a read or a write began.
-#[derive(Clone, Copy, Debug)]
+/// What a read or a write is, and when it began.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RequestTimes {
     pub(super) is_write: bool,
+    kind: &'static str,
+    keyspace: KeyspaceId,
+    /// Its first key, in two halves so that it has a default, and padded with zeros.
+    key: [[u8; KEY_BYTES_LOGGED / 2]; 2],
+    user: Bytes,
+    from: Option<IpAddr>,
     bytes: usize,
     queued: Time,
     taken: Time,
@@ -91,15 +105,50 @@ impl LoopTimes {
         bytes: usize,
         queued: Time,
     ) -> Option<RequestTimes> {
-        let is_write = matches!(request.body, Body::Write(_));
-        let times = RequestTimes {
+        let mut key = [[0; KEY_BYTES_LOGGED / 2]; 2];
+        let mut is_first = true;
+        let mut note_key = |need: Need<'_>| {
+            if let Need::Keys(keys, _) = need
+                && std::mem::take(&mut is_first)
+            {
+                let (KeyRange::One(start) | KeyRange::Span { start, .. } | KeyRange::From(start)) =
+                    &*keys;
+                key.as_flattened_mut().iter_mut().zip(start).for_each(|(to, byte)| *to = *byte);
+            }
+        };
+        let kind = match &request.body {
+            Body::Write(command) => {
+                command.each_need(&mut note_key);
+                command.name()
+            }
+            Body::Read(query) => {
+                if let StateQuery::Service(query) = query {
+                    query.each_need(&mut note_key);
+                }
+                "read"
+            }
+            _ => return None,
+        };
+        let user = if let Caller::User { name, .. } = &request.caller {
+            name.clone()
+        } else {
+            Bytes::new()
+        };
+        let (is_write, keyspace, from) =
+            (matches!(request.body, Body::Write(_)), request.keyspace, request.from);
+        let (taken, busy_before) = (self.turn_began, self.busy);
+        Some(RequestTimes {
             is_write,
+            kind,
+            keyspace,
+            key,
+            user,
+            from,
             bytes,
             queued,
-            taken: self.turn_began,
-            busy_before: self.busy,
-        };
-        (is_write || matches!(request.body, Body::Read(_))).then_some(times)
+            taken,
+            busy_before,
+        })
     }
 
     /// Logs a request that has ended in this turn, if it was slow.
@@ -112,9 +161,11 @@ impl LoopTimes {
         let Phases { queue, disk, apply, quorum } = self.phases(request, now);
         let [took_ms, queue_ms, disk_ms, quorum_ms, apply_ms] =
             [took, queue, disk, quorum, apply].map(|it| it.as_millis() as u64);
-        let (kind, bytes) = (if request.is_write { "write" } else { "read" }, request.bytes);
+        let RequestTimes { kind, keyspace, key, user, from, bytes, .. } = request;
+        let key =
+            key.as_flattened().split(|byte| *byte == 0).next().unwrap_or_default().escape_ascii();
         warn!(
-            kind,
+            kind, %keyspace, %key, user = %user.escape_ascii(), from = from.map(tracing::field::display),
             bytes, outcome, took_ms, queue_ms, disk_ms, quorum_ms, apply_ms, "a request was slow"
         );
     }
@@ -148,10 +199,9 @@ mod tests {
         let mut times = LoopTimes::default();
         let request = RequestTimes {
             is_write: true,
-            bytes: 0,
             queued: at(0),
             taken: at(10),
-            busy_before: Duration::ZERO,
+            ..RequestTimes::default()
         };
         times.begin_turn(at(10));
         times.end_turn(at(11));

@@ -50,7 +50,9 @@ fn read_all() -> Bytes {
 
 /// A client whose streams take so many bytes until they are read. With none it gets only headers.
 async fn connect_with_window(world: &World, bytes: u32) -> SendRequest<Bytes> {
-    let socket = TcpStream::connect(world.nodes[0].config.listen_client[0].address.tcp().unwrap()).await.unwrap();
+    let socket = TcpStream::connect(world.nodes[0].config.listen_client[0].address.tcp().unwrap())
+        .await
+        .unwrap();
     let handshake = h2::client::Builder::new()
         .initial_window_size(bytes)
         .initial_connection_window_size(8 << 20)

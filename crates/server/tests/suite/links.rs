@@ -72,7 +72,8 @@ fn a_client_that_is_gone_without_a_word_leaves_no_watch() {
     world.nodes[0].config.keepalive = Keepalive { interval, timeout, ..Keepalive::default() };
     world.nodes[0].start();
     world.ready();
-    let relay = Relay::new(world.nodes[0].config.listen_client[0].address.tcp().unwrap(), &world.runtime);
+    let relay =
+        Relay::new(world.nodes[0].config.listen_client[0].address.tcp().unwrap(), &world.runtime);
     let (_requests, _told) = world.run(async {
         let url = format!("http://{}", relay.address);
         let channel = Endpoint::from_shared(url).unwrap().connect().await.unwrap();

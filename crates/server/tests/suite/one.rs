@@ -173,11 +173,28 @@ fn what_is_refused_has_etcds_words() {
         assert!(matches!(larger.code(), Code::OutOfRange | Code::ResourceExhausted), "{larger}");
         let fits = kv.put(put("k", &"v".repeat(1_500_000))).await;
         assert_eq!(fits.unwrap().into_inner().header.unwrap().revision, 2);
-        assert_eq!(
-            unknown(&world, "/etcdserverpb.KV/RangeStream").await.code(),
-            Code::Unimplemented
-        );
         assert_eq!(unknown(&world, "/etcdserverpb.Lease/Grant").await.code(), Code::Unimplemented);
+    });
+}
+
+#[test]
+fn the_parts_of_a_range_stream_add_up_to_the_range() {
+    let world = World::new("range-stream", 1);
+    (0..40).for_each(|n| _ = world.put(0, &format!("k{n}"), &"v".repeat(100_000)));
+    world.run(async {
+        let mut kv = world.kv(0).max_decoding_message_size(8 << 20);
+        let request = wire::RangeRequest { range_end: "l".into(), limit: 35, ..range("k") };
+        let mut parts = kv.range_stream(request.clone()).await.unwrap().into_inner();
+        let (mut sum, mut count) = (wire::RangeResponse::default(), 0);
+        while let Some(part) = parts.message().await.unwrap() {
+            prost::Message::merge(
+                &mut sum,
+                &prost::Message::encode_to_vec(&part.range_response.unwrap())[..],
+            )
+            .unwrap();
+            count += 1;
+        }
+        assert!(count > 1 && sum == kv.range(request).await.unwrap().into_inner());
     });
 }
 

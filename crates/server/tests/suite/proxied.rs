@@ -153,8 +153,10 @@ async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -
 fn after_a_lost_response_a_put_counts_once_a_grant_is_not_repeated_and_an_observer_goes_on() {
     let (mut world, marker) = (World::new("proxy-once", 1), Arc::default());
     world.ready();
-    let url =
-        world.run(cutter(world.nodes[0].config.listen_client[0].address.tcp().unwrap(), Arc::clone(&marker)));
+    let url = world.run(cutter(
+        world.nodes[0].config.listen_client[0].address.tcp().unwrap(),
+        Arc::clone(&marker),
+    ));
     world.nodes[0].stop();
     world.nodes[0].config.advertise_client_urls = vec![url.clone()];
     world.nodes[0].start();

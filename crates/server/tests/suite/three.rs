@@ -103,7 +103,9 @@ fn strangers_on_the_peer_port_are_turned_away() {
     for words in
         [&b"GET / HTTP/1.1\r\nHost: here, and then some more to make it long\r\n\r\n"[..], b""]
     {
-        let mut line = TcpStream::connect(world.nodes[0].config.listen_peer[0].address.tcp().unwrap()).unwrap();
+        let mut line =
+            TcpStream::connect(world.nodes[0].config.listen_peer[0].address.tcp().unwrap())
+                .unwrap();
         line.set_read_timeout(Some(crate::world::LONG)).unwrap();
         line.write_all(words).unwrap();
         let mut said = Vec::new();
@@ -144,7 +146,8 @@ fn a_stranger_who_calls_himself_a_member_removes_nobody() {
     let cluster = ClusterId(members.header.unwrap().cluster_id);
     let (node, to, incarnation) = (id("n1"), id("n3"), Incarnation(1));
     let hello = Hello { cluster, node, incarnation, to, class: Class::Urgent };
-    let mut line = TcpStream::connect(world.nodes[2].config.listen_peer[0].address.tcp().unwrap()).unwrap();
+    let mut line =
+        TcpStream::connect(world.nodes[2].config.listen_peer[0].address.tcp().unwrap()).unwrap();
     line.set_read_timeout(Some(crate::world::LONG)).unwrap();
     line.write_all(&hello.encode()).unwrap();
     line.write_all(&farewells().repeat(10)).unwrap();

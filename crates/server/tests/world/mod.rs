@@ -182,7 +182,8 @@ impl World {
     pub(crate) fn page(&self, method: &str, target: &str) -> (String, String) {
         self.run(async {
             let mut socket =
-                TcpStream::connect(self.nodes[0].config.listen_client[0].address.tcp().unwrap()).await?;
+                TcpStream::connect(self.nodes[0].config.listen_client[0].address.tcp().unwrap())
+                    .await?;
             let asked =
                 format!("{method} {target} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n");
             // In two pieces: the first may be too little to know the language by.

@@ -23,7 +23,11 @@ impl Rules {
             return Err("--tls-min-version is above --tls-max-version".into());
         }
         let names = suites.split(',').map(str::trim).filter(|name| !name.is_empty());
-        let suites = names.map(suite).collect::<Result<Vec<_>, _>>()?;
+        // Leaving out a suite that is not implemented only narrows the choice.
+        let suites: Vec<String> = names.clone().filter_map(|name| suite(name).ok()).collect();
+        if suites.is_empty() {
+            names.map(suite).try_for_each(|unknown| unknown.map(drop))?;
+        }
         if without_12 && !suites.is_empty() {
             return Err(
                 "--cipher-suites has no meaning in TLS 1.3, whose suites are all good; leave \

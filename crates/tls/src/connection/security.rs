@@ -114,10 +114,21 @@ impl Security {
         read.contents.authorities.as_deref().map(Certificate::read_pem).unwrap_or_default()
     }
 
-    /// Whether one of those authorities has issued the certificate of the other side of a connection.
+    /// Whether one of those authorities has issued the certificate of the other side of a connection. The authorities of
+    /// `verifier`, which has accepted it, count as intermediates: the other side need not have sent those.
     #[must_use]
-    pub fn has_issued(&self, peer: &Peer) -> bool {
-        is_issued(&self.loaded.borrow().trust, &peer.chain, &self.options.rules)
+    pub fn has_issued(&self, peer: &Peer, verifier: &Self) -> bool {
+        let chain = [&peer.chain[..], &verifier.loaded.borrow().trust.authorities].concat();
+        is_issued(&self.loaded.borrow().trust, &chain, &self.options.rules)
+    }
+
+    /// Whether this side has a certificate that no server could present.
+    #[must_use]
+    pub fn is_for_clients_only(&self) -> bool {
+        let own = self.options.files.own(&self.state().contents).ok().flatten();
+        own.is_some_and(|(chain, _)| {
+            chain.iter().filter_map(|it| Certificate::read(it)).any(|it| !it.is_for_servers)
+        })
     }
 
     /// The earliest expiry in this side's certificate chain, in seconds since 1970.

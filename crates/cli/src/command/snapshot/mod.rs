@@ -23,7 +23,9 @@ pub(super) async fn run(
         SnapshotCommand::Save(args) => save(args, context, out).await,
         SnapshotCommand::Schedule(args) => schedule::run(args, context, out).await,
         SnapshotCommand::Status(args) => status(&args.words, context, out),
-        SnapshotCommand::Restore(args) => restore::run(args, context, out),
+        SnapshotCommand::Restore(args) => {
+            restore::run(restore::Purpose::Restore, args, context, out)
+        }
     }
 }
 

@@ -2,17 +2,27 @@
 
 use super::save::PROGRESS_INTERVAL;
 use super::{failure, shard_names};
-use crate::args::{RestoreArgs, env};
+use crate::args::RestoreArgs;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::{print, server as node};
 use diagnosis::size::size;
-use server::backup::{self, Backup, Selection, Stage};
+use server::backup::{self, Backup, Restored, Selection, Stage};
 use std::path::Path;
 use std::time::Instant;
 
+/// How a restore was asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::command) enum Purpose {
+    /// Without --initial-cluster it makes a cluster of one, as in etcd.
+    Restore,
+    /// The whole cluster is to go on here.
+    Import,
+}
+
 pub(in crate::command) fn run(
+    purpose: Purpose,
     args: &RestoreArgs,
     context: &ClientContext,
     out: Out<'_>,
@@ -28,25 +38,48 @@ pub(in crate::command) fn run(
     if (args.bump_revision > 0) != args.mark_compacted.unwrap_or(false) {
         return Err(Failure::arguments("--bump-revision and --mark-compacted need each other"));
     }
-    let (path, config) = (Path::new(path), node::restored(args, &env::ProcessEnv)?);
+    let (path, config) = (Path::new(path), node::restored(args)?);
     let selection = Selection {
         keyspace: context.keyspace.as_deref(),
         users: !args.without_users,
         allow_missing: args.allow_missing_shards,
+        allow_alone: purpose == Purpose::Restore
+            || args.initial_cluster.is_some()
+            || config.initial_cluster.len() > 1,
         bump: args.bump_revision,
         skip_hash_check: args.skip_hash_check.unwrap_or(false),
     };
     let restored = backup::restore(path, selection, &config, &mut progress()).map_err(failure)?;
-    let (Backup { parts, missing, remarks, .. }, cluster) = (restored.backup, restored.cluster);
-    let (contents, directory) = (print::restored(&parts), config.data_dir.display());
-    write(
-        out,
-        format!(
-            "Restored {contents} to {directory}, of member {} in the new cluster {cluster}\n",
-            config.name
-        ),
-    )?;
+    let (contents, directory) =
+        (print::restored(&restored.backup.parts), config.data_dir.display());
+    let (name, cluster, count) = (&config.name, restored.cluster, config.initial_cluster.len());
+    write(out, format!("Restored {contents} to {directory}, of member {name} (1 of {count}) in the new cluster {cluster}
+"))?;
+    advise(&restored, count, args, path);
+    Ok(())
+}
+
+/// Says what the operator must know before the start of a cluster of `count` members.
+fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
+    let Backup { parts, missing, remarks, members, .. } = &restored.backup;
     remarks.iter().for_each(|remark| note!("{remark}"));
+    if count > 1 {
+        note!(
+            "Restore every member from this same source. The first start needs more than a majority (3 of 3, 4 of 5): leave \
+             a lost machine out of --initial-cluster."
+        );
+    } else if *members > 1 {
+        note!(
+            "The old cluster had {members} members. Other directories that are restored like this are clusters of their own."
+        );
+    }
+    if *members > 1 && path.is_dir() {
+        note!(
+            "If other members of etcd ran longer than this one, they hold acknowledged writes that it lacks.
+  \
+             try: `trimaran snapshot status DIR` on each, and import the one with the highest revision"
+        );
+    }
     if args.bump_revision > 0 {
         note!(
             "Revisions continue {} higher, and all earlier ones are compacted.",
@@ -71,7 +104,6 @@ pub(in crate::command) fn run(
              try: --root-password-file at its first start"
         );
     }
-    Ok(())
 }
 
 /// Is silent for the first second. After that it reports once a second, and each stage that has no measure.

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::os::signals::Stop;
 use crate::output::{Out, note, write};
 use crate::print;
-use server::backup;
+use server::backup::{self, Backup};
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -91,7 +91,7 @@ async fn back_up(args: &ScheduleArgs, context: &ClientContext) -> Result<String,
     let renamed = fs::rename(&unverified, &path).and_then(|()| save::sync_parent(&path));
     renamed
         .map_err(|why| Failure::io(&format!("rename the backup to {}", path.display()), &why))?;
-    let deleted = prune(&args.directory, &path, args.keep.into())
+    let deleted = prune(&path, &contents, args.keep.into())
         .map_err(|why| Failure::io("delete an old backup", &why))?;
     Ok(format!(
         "Saved and verified {}: {}; deleted {deleted} older\n",
@@ -108,15 +108,27 @@ fn name(now: OffsetDateTime, extension: &str) -> String {
     )
 }
 
-/// Deletes all but `keep` backups of the format of `newest`, which stays even if the clock has gone back.
-fn prune(directory: &Path, newest: &Path, keep: usize) -> io::Result<usize> {
+/// Deletes the oldest backups of the format of `newest`, so that `keep` remain. Those with a later time do not count.
+fn prune(newest: &Path, contents: &Backup, keep: usize) -> io::Result<usize> {
     let shape = |path: &Path| {
         path.file_name().map(|it| it.to_string_lossy().replace(|it: char| it.is_ascii_digit(), "0"))
     };
-    let mut older: Vec<PathBuf> =
-        fs::read_dir(directory)?.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
-    older.retain(|path| path != newest && shape(path) == shape(newest));
+    let directory = fs::read_dir(newest.parent().unwrap_or(newest))?;
+    let mut older: Vec<PathBuf> = directory.map(|it| Ok(it?.path())).collect::<io::Result<_>>()?;
+    older.retain(|path| path.as_path() < newest && shape(path) == shape(newest));
     older.sort();
+    // A cluster that has lost its disks must not push out the only copy of its data.
+    let revisions =
+        |backup: &Backup| backup.parts.iter().map(|it| u128::from(it.revision)).sum::<u128>();
+    if let Some(last) =
+        older.pop_if(|last| backup::look(last).is_ok_and(|it| revisions(&it) > revisions(contents)))
+    {
+        let kept = format!("{}.kept", last.display());
+        fs::rename(&last, &kept)?;
+        note!(
+            "The revision has fallen since the last backup: the cluster was restored or has lost data. {kept} is never deleted."
+        );
+    }
     older.truncate((older.len() + 1).saturating_sub(keep));
     older.iter().try_for_each(fs::remove_file).map(|()| older.len())
 }

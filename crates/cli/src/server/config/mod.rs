@@ -12,7 +12,7 @@ pub(crate) mod users;
 use super::flags::ServerArgs;
 use crate::args::RestoreArgs;
 use crate::args::duration;
-use crate::args::env::Environment;
+use crate::args::env::{Environment, NoEnv, ProcessEnv};
 use crate::failure::Failure;
 use crate::os::program::Program;
 use server::config::{
@@ -57,10 +57,10 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
 /// finds its own identity there.
-pub(crate) fn restored(
-    args: &RestoreArgs,
-    environment: &dyn Environment,
-) -> Result<ServerConfig, Failure> {
+pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
+    // etcdutl does not read the server's variables.
+    let environment: &dyn Environment =
+        if Program::current() == Program::Trimaran { &ProcessEnv } else { &NoEnv };
     let server = ServerArgs {
         name: args.name.clone(),
         data_dir: args.data_dir.clone(),
@@ -164,14 +164,19 @@ fn check_exposure(config: &ServerConfig) -> Result<(), String> {
     if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
 }
 
-/// The sizes of requests, and the times after which they are logged.
+/// The sizes of requests, and the times after which they are logged. Many start lines ask for more than any client
+/// sends, so a size above the maximum is lowered.
 fn limits(
     config: &mut ServerConfig,
     args: &ServerArgs,
     settings: &Settings<'_>,
 ) -> Result<(), String> {
-    let limit = |flag, name, most, default| {
-        settings.of(flag, name).map_or(Ok(default), |it| scaling::number(name, &it, most))
+    let limit = |flag, name, most: usize, default| {
+        let given = settings
+            .of(flag, name)
+            .map(|it| scaling::number(name, &it, usize::MAX >> 1))
+            .transpose();
+        given.map(|it| it.unwrap_or(default).min(most))
     };
     let limits = &mut config.request_limits;
     limits.bytes =
@@ -343,7 +348,7 @@ fn retention(text: &str) -> Result<Option<Duration>, String> {
 /// `n1=http://a:1,n1=http://b:1,n2=…`: a member may have several URLs.
 fn members(text: &str) -> Result<Vec<(String, Vec<String>)>, String> {
     let mut members: Vec<(String, Vec<String>)> = Vec::new();
-    for part in text.split(',') {
+    for part in text.split(',').filter(|part| !part.trim().is_empty()) {
         let (name, url) = part.trim().split_once('=').ok_or_else(|| {
             format!(
                 "--initial-cluster: {part:?} is not NAME=URL, for example n1=http://10.0.0.1:2380"

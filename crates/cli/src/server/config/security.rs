@@ -118,9 +118,12 @@ fn peer(
     let authorities = settings.of(&args.peer_trusted_ca_file, "peer-trusted-ca-file");
     let is_wanted = settings.is_set(&args.peer_client_cert_auth, "peer-client-cert-auth")?;
     if settings.is_set(&args.peer_auto_tls, "peer-auto-tls")? && own.is_none() {
-        if is_wanted || authorities.is_some() {
-            return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth or \
-                        --peer-trusted-ca-file\n  try: --peer-cert-file and --peer-key-file".into());
+        if is_wanted
+            || authorities.is_some()
+            || settings.of(&args.peer_crl_file, "peer-crl-file").is_some()
+        {
+            return Err("--peer-auto-tls verifies no certificate, so it cannot honour --peer-client-cert-auth, \
+                        --peer-trusted-ca-file or --peer-crl-file\n  try: --peer-cert-file and --peer-key-file".into());
         }
         let files =
             Files { own: Some(auto_files(config, "peer")), authorities: None, revoked: None };

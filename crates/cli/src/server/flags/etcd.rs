@@ -57,8 +57,8 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ("warning-apply-duration", Done("the limit for one turn of the event loop")),
     ("auto-compaction-retention", Done("the default is 1h, unless the program is called `etcd`")),
     ("quota-backend-bytes", Done("the limit for each shard")),
-    ("max-request-bytes", Done("at most 10 MiB")),
-    ("max-txn-ops", Done("at most 65,536")),
+    ("max-request-bytes", Done("more than 10 MiB is lowered to that, with a warning")),
+    ("max-txn-ops", Done("more than 65,536 is lowered to that, with a warning")),
     ("cors", Done("no origin is allowed by default")),
     (
         "log-outputs",
@@ -103,7 +103,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ("unsafe-no-fsync?", Ignored("writes are always synced")),
     ("pre-vote? initial-election-tick-advance?", Ignored("elections always begin with a pre-vote")),
     ("strict-reconfig-check?", Ignored("membership changes are always checked")),
-    ("max-learners", Ignored("learners are limited only by the number of members")),
+    ("max-learners", Ignored("up to 16 members may be learners")),
     (
         "max-concurrent-streams",
         Ignored("streams are bounded by the memory of each caller; see docs/reference/bounds.md"),

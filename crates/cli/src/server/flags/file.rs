@@ -1,6 +1,7 @@
 //! Reads `--config-file`: etcd's YAML, whose keys are the names of flags, but for a few sections.
 
 use super::ServerArgs;
+use super::etcd::Flag;
 use clap::CommandFactory;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -57,12 +58,12 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         if flag.ends_with("-transport-security") && value.is_null() {
             continue;
         }
-        if !known.contains(&flag.as_str()) {
+        if !known.contains(&flag.as_str()) || key.contains('.') && Flag::named(&flag).is_none() {
             let nearest = known
                 .iter()
                 .map(|it| (strsim::levenshtein(it, &flag), it))
                 .min()
-                .filter(|it| it.0 <= 3);
+                .filter(|it| (1..=2).contains(&it.0));
             errors.push(format!(
                 "unknown key {key}{}",
                 nearest.map_or_else(String::new, |it| format!("; did you mean {}?", it.1))
@@ -106,6 +107,13 @@ fn text_of(flag: &str, value: &Value) -> Option<String> {
         || flag.ends_with("-notify-interval");
     match value {
         Value::Null => Some(String::new()),
+        Value::String(text) if Flag::named(flag).is_some_and(|it| it.is_boolean) => {
+            Some(match text.to_lowercase().as_str() {
+                "yes" | "on" => "true".into(),
+                "no" | "off" => "false".into(),
+                _ => text.clone(),
+            })
+        }
         Value::String(text) => Some(text.clone()),
         Value::Number(number) if is_duration => Some(format!("{number}ns")),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
@@ -124,7 +132,7 @@ mod tests {
     fn sections_lists_and_numbers_become_flags() {
         let values = parse(
             "name: n\nwal-dir:\nproxy: off\ngrpc-keepalive-timeout: 5000000000\nlog-outputs: [stderr, a.log]\n\
-             client-transport-security:\npeer-transport-security:\n  auto-tls: true\n  allowed-cn: [a, b]\n  key-file:\n",
+             client-transport-security:\npeer-transport-security:\n  auto-tls: yes\n  allowed-cn: [a, b]\n  key-file:\n",
         );
         let values: Vec<String> =
             values.unwrap().iter().map(|(flag, value)| format!("{flag}={value}")).collect();
@@ -153,6 +161,7 @@ mod tests {
             ),
             ("cert-file: a\nclient-transport-security:\n  cert-file: b\n", &["is set twice"]),
             ("name: [{a: b}]\n", &["must be a single value"]),
+            ("discovery-config: {insecure: true}\n", &["unknown key discovery-config.insecure"]),
             ("- a\n", &["expected lines of KEY: VALUE"]),
         ] {
             let error = parse(text).unwrap_err();

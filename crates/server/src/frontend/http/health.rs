@@ -69,7 +69,7 @@ impl HealthCheck {
             // Do not read a key: after a restart, a read waits until the state has caught up with earlier responses,
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
-            Self::LinearizableRead => probe.read().await,
+            Self::LinearizableRead => check_read(probe).await,
         }
     }
 }
@@ -126,7 +126,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
-    in_time(probe, until, probe.read()).await.map_err(|why| format!("RANGE ERROR:{why}"))
+    in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))
 }
 
 /// Runs a check with a deadline.
@@ -139,6 +139,15 @@ async fn in_time<T>(
         let why = if probe.dispatcher.has_leader() { Why::TIMED_OUT } else { Why::NO_LEADER };
         Err(why.text.into_owned())
     })
+}
+
+/// A member that joins can read before it votes. Whoever waits for its health will stop another member next.
+async fn check_read(probe: &Probe) -> Result<(), String> {
+    if probe.dispatcher.is_joining() {
+        Err("this member is still joining".into())
+    } else {
+        probe.read().await
+    }
 }
 
 async fn check_corruption(probe: &Probe) -> Result<(), String> {

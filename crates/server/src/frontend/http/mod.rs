@@ -72,7 +72,7 @@ impl HttpRoutes {
     pub(super) fn route(
         &self,
         (origin, shares, gateway): (&Origin, &mut Shares, Option<&Arc<Gateway>>),
-        parts: Parts,
+        mut parts: Parts,
         body: RequestBody,
     ) -> (Option<Arc<Share>>, impl Future<Output = Response> + Send + use<>) {
         let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
@@ -82,6 +82,7 @@ impl HttpRoutes {
                 response.left_future(),
             );
         };
+        gateway::strip_metadata_prefix(&mut parts.headers);
         // The gRPC call is refused and audited like any other. Until then a stranger gets little memory.
         let share = self
             .identify(origin, &parts)
@@ -93,7 +94,14 @@ impl HttpRoutes {
                 move |bytes| Some(Box::new(pool.try_charge(bytes).ok()?) as Reserved),
             ),
             message_bytes_max: charged.message_bytes_max,
-            too_large: share.clone().err().map(refusal),
+            too_large: share.clone().err().map(|why| {
+                let (dispatcher, uri) = (self.dispatcher.clone(), parts.uri.clone());
+                let from = origin.caller_address(&parts.headers);
+                Arc::new(move || {
+                    dispatcher.audit_stranger(uri.path(), from, &why);
+                    refusal(why.clone())
+                }) as _
+            }),
         };
         let response = Arc::clone(gateway).serve(parts, body, allowance).boxed();
         (share.ok(), response.map(|response| response.map(Body::new)).right_future())

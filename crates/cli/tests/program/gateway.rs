@@ -1,0 +1,124 @@
+//! etcd's JSON API, at a member and through the proxy.
+
+use crate::harness::{Cluster, PATIENCE, Running, command, run};
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+/// Sends a request of HTTP/1.0, whose response is not chunked. Returns the status, and the socket at the body.
+pub(crate) fn open(
+    endpoint: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> (u16, BufReader<TcpStream>) {
+    let mut socket = TcpStream::connect(endpoint).expect("it listens");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let (method, length) = (if path.starts_with("/v3") { "POST" } else { "GET" }, body.len());
+    let request = format!(
+        "{method} {path} HTTP/1.0\r\nhost: here\r\n{headers}content-length: {length}\r\n\r\n{body}"
+    );
+    socket.write_all(request.as_bytes()).expect("it reads");
+    let mut socket = BufReader::new(socket);
+    let head: Vec<String> =
+        socket.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    (head[0].split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"), socket)
+}
+
+fn next(socket: &mut impl BufRead) -> Value {
+    let line = socket.lines().next().expect("a message").expect("it can be read");
+    serde_json::from_str(&line).expect(&line)
+}
+
+fn post(endpoint: &str, path: &str, headers: &str, body: &str) -> (u16, Value) {
+    let (status, mut socket) = open(endpoint, &format!("/v3/{path}"), headers, body);
+    (status, next(&mut socket))
+}
+
+/// The member's endpoint and that of a proxy in front of it.
+fn both(cluster: &Cluster) -> ([String; 2], Running) {
+    let member = cluster.endpoints().remove(0);
+    let mut proxy = command();
+    proxy.args(["proxy", "--listen=127.0.0.1:0", "--log-level=error", "--endpoints", &member]);
+    let mut proxy = Running::start(proxy);
+    let address = proxy.line().rsplit("://").next().expect("an address").to_owned();
+    ([member, address], proxy)
+}
+
+#[test]
+fn calls_streams_and_errors_have_etcds_form() {
+    let cluster = Cluster::up("gateway-form", 1);
+    let (endpoints, _proxy) = both(&cluster);
+    for at in &endpoints {
+        let call = |path, body: Value| post(at, path, "", &body.to_string());
+        assert_eq!(next(&mut open(at, "/version", "", "").1)["etcdserver"], "3.7.0");
+        let (status, mut watch) = open(at, "/v3/watch", "", r#"{"create_request":{"key":"aw=="}}"#);
+        assert_eq!((status, &next(&mut watch)["result"]["created"]), (200, &json!(true)));
+        let lease = call("lease/grant", json!({"TTL": 600})).1["ID"].clone();
+        assert_eq!(call("lease/keepalive", json!({"ID": lease})).1["result"]["TTL"], "600");
+        let put =
+            call("kv/put", json!({"key": "aw==", "value": "dg==", "lease": lease, "unknown": [1]}));
+        let revision = &put.1["header"]["revision"];
+        assert_eq!(&next(&mut watch)["result"]["events"][0]["kv"]["mod_revision"], revision);
+        let compare =
+            json!([{"key": "aw==", "target": "MOD", "result": "EQUAL", "mod_revision": revision}]);
+        let txn = call(
+            "kv/txn",
+            json!({"compare": compare, "success": [{"request_range": {"key": "aw=="}}]}),
+        )
+        .1;
+        assert_eq!(txn["responses"][0]["response_range"]["kvs"][0]["lease"], lease, "{txn}");
+        call("lease/revoke", json!({"ID": lease}));
+        assert_eq!(next(&mut watch)["result"]["events"][0]["type"], "DELETE");
+        let (status, error) = call("kv/put", json!({"key": "aw==", "lease": lease}));
+        assert_eq!(
+            (status, &error["code"], &error["message"]),
+            (404, &json!(5), &json!("etcdserver: requested lease not found"))
+        );
+        let deep = format!(r#"{{"x":{}{}}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        for bad in [
+            r#"{"key":"!"}"#,
+            r#"{"key":"aw==","lease":99999999999999999999}"#,
+            r#"{"key":"aw==""#,
+            "[]",
+            &deep,
+        ] {
+            let (status, error) = post(at, "kv/put", "", bad);
+            assert_eq!((status, &error["code"]), (400, &json!(3)), "{error}");
+        }
+        assert_eq!(post(at, "kv/range", "origin: http://page\r\n", r#"{"key":"aw=="}"#).0, 403);
+    }
+}
+
+#[test]
+fn rights_are_those_of_grpc() {
+    let cluster = Cluster::up("gateway-rights", 1);
+    let (endpoints, _proxy) = both(&cluster);
+    for line in [
+        "user add root:secret",
+        "user grant-role root root",
+        "user add app:word",
+        "role add reader",
+        "role grant-permission reader read k",
+        "user grant-role app reader",
+        "auth enable",
+    ] {
+        run(&["--endpoints", &endpoints[0]].into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+            .ok();
+    }
+    for at in &endpoints {
+        let key = r#"{"key":"aw=="}"#;
+        assert_eq!(post(at, "kv/range", "", key).1["message"], "etcdserver: user name is empty");
+        assert_eq!(post(at, "kv/range", "authorization: forged\r\n", key).0, 401);
+        assert_eq!(
+            post(at, "auth/authenticate", "", r#"{"name":"app","password":"other"}"#).0,
+            400
+        );
+        let login = post(at, "auth/authenticate", "", r#"{"name":"app","password":"word"}"#).1;
+        let token = format!("authorization: {}\r\n", login["token"].as_str().expect("a token"));
+        assert_eq!(post(at, "kv/range", &token, key).0, 200);
+        let large = format!(r#"{{"key":"aw==","value":"{}"}}"#, "AAAA".repeat(3000));
+        assert_eq!(post(at, "kv/put", &format!("grpc-metadata-{token}"), &large).0, 403);
+        assert_eq!(post(at, "maintenance/snapshot", &token, "{}").0, 403);
+    }
+}

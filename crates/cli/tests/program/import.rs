@@ -1,0 +1,132 @@
+//! etcd's snapshot files in and out, restores that clients notice, and scheduled backups.
+
+use crate::as_etcd::{called, etcd, words};
+use crate::harness::{Cluster, Output, Running, command, directory, output, ports, run, text};
+use crate::tls::logged;
+use std::fs;
+use std::path::Path;
+
+/// Saved by etcd 3.7. It is compacted at revision 3 and ends at 6, and has a lease and two users.
+const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/golden/etcd/3.7.db");
+
+fn tool(name: &str, dir: &Path, line: &str) -> Output {
+    output(called(name, dir), &words(line))
+}
+
+/// Starts the member that was restored under this name, and returns its client.
+fn start<'a>(dir: &'a Path, name: &str) -> (Running, impl Fn(&str) -> Output + use<'a>) {
+    let [port] = ports();
+    let (server, log) = etcd(
+        dir,
+        name,
+        &format!(
+            "--listen-client-urls http://127.0.0.1:{port} --listen-peer-urls http://127.0.0.1:0"
+        ),
+    );
+    logged(&log, "ready to serve");
+    (server, move |line: &str| {
+        tool("etcdctl", dir, &format!("--endpoints 127.0.0.1:{port} --user root:secret {line}"))
+    })
+}
+
+#[test]
+fn etcds_snapshot_comes_in_and_goes_out_whole() {
+    let dir = directory("import-round");
+    let utl = |line: &str| tool("etcdutl", &dir, line);
+    utl("version").ok();
+    fs::write(dir.join("first.db"), SNAPSHOT).expect("it is written");
+    assert_eq!(utl("snapshot status first.db").ok(), "7df372be, 6, 2, 20 kB\n");
+    let mut clusters = Vec::new();
+    for (name, next) in [("first", "second"), ("second", "third")] {
+        let restored =
+            utl(&format!("--data-dir {name}.etcd snapshot restore {name}.db --name {name}"));
+        assert!(restored.err.contains("try: --bump-revision"), "{restored:?}");
+        clusters.push(restored.ok().rsplit(' ').next().map(str::to_owned));
+        let (_server, ctl) = start(&dir, name);
+        assert_eq!(
+            ctl("get a --rev 3").ok() + &ctl("get gone --rev 4").ok() + &ctl("get gone").ok(),
+            "a\n1\ngone\n1\n"
+        );
+        assert!(ctl("get a --rev 2").err.contains("has been compacted"));
+        assert!(
+            ctl("lease timetolive ff --keys=true --hex=false")
+                .ok()
+                .contains("attached keys([leased])")
+        );
+        assert_eq!(ctl("--user app:word get a").ok(), "a\n2\n");
+        assert!(ctl("--user app:word put a 3").err.contains("permission denied"));
+        ctl(&format!("snapshot save {next}.db")).ok();
+    }
+    assert_ne!(clusters[0], clusters[1]);
+    assert!(utl("snapshot restore third.db --bump-revision 1000").err.contains("need each other"));
+    utl("snapshot restore third.db --name third --bump-revision 1000 --mark-compacted").ok();
+    let (_server, ctl) = start(&dir, "third");
+    assert!(ctl("put b 1 -w json").ok().contains(r#""revision":1007"#));
+    assert!(ctl("watch a --rev 7").err.contains("compacted"));
+}
+
+#[test]
+fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
+    let dir = directory("import-damage");
+    let import = |bytes: &[u8], flags: &str| {
+        let mut import = called("trimaran", &dir);
+        fs::write(dir.join("source"), bytes).expect("it is written");
+        import.args(["import", "source"]);
+        output(import, &words(flags))
+    };
+    let mut flipped = SNAPSHOT.to_vec();
+    flipped[10_000] ^= 1;
+    let without_hash = &SNAPSHOT[..SNAPSHOT.len() - 32];
+    for (bytes, flags) in [
+        (&flipped[..], ""),
+        (without_hash, ""),
+        (&SNAPSHOT[..8192], "--skip-hash-check"),
+        (b"text", ""),
+    ] {
+        let refused = import(bytes, flags);
+        assert_eq!(refused.code, Some(1), "{refused:?}");
+        assert!(!dir.join("default.trimaran").exists(), "{refused:?}");
+    }
+    assert!(import(without_hash, "--skip-hash-check").ok().contains("revision 6 with 2 keys"));
+}
+
+#[test]
+fn a_schedule_keeps_the_newest_backups_and_deletes_nothing_else() {
+    let cluster = Cluster::up("import-schedule", 1);
+    let (dir, endpoints) =
+        (cluster.dir.join("backups"), format!("127.0.0.1:1,{}", cluster.endpoints()[0]));
+    fs::create_dir(&dir).expect("a directory");
+    let (old, others) =
+        ("backup-20200101T000000Z.snap", ["backup-2020.snap", "backup-20200101T000000Z.db"]);
+    others
+        .iter()
+        .chain([&old])
+        .for_each(|name| fs::write(dir.join(name), "").expect("it is written"));
+    let schedule = ["snapshot", "schedule", text(&dir), "--keep=2"];
+    assert_eq!(
+        run(&[&schedule[..], &["--keep=1", "--endpoints=127.0.0.1:1"]].concat()).code,
+        Some(2)
+    );
+    assert!(dir.join(old).exists());
+    let mut command = command();
+    command.args(schedule).args(["--every=1s", "--endpoints", &endpoints]);
+    let mut running = Running::start(command);
+    assert!(
+        running.line().ends_with("deleted 0 older") && running.line().ends_with("deleted 1 older")
+    );
+    assert!(run(&schedule).err.contains("another schedule"));
+    assert!(!dir.join(old).exists() && others.iter().all(|name| dir.join(name).exists()));
+    drop(running);
+    // Another cluster with fewer revisions stands for this one after the loss of its disk.
+    run(&["--endpoints", &endpoints, "put", "k", "v"]).ok();
+    let newest = dir.join("backup-20210101T000000Z.snap");
+    fs::remove_dir_all(&dir).and_then(|()| fs::create_dir(&dir)).expect("it is emptied");
+    run(&["--endpoints", &cluster.endpoints()[0], "snapshot", "save", text(&newest)]).ok();
+    let empty = Cluster::up("import-emptied", 1);
+    let after = run(&[&schedule[..], &["--keep=1", "--endpoints", &empty.endpoints()[0]]].concat());
+    assert!(
+        after.err.contains("has fallen") && newest.with_extension("snap.kept").exists(),
+        "{after:?}"
+    );
+    fs::remove_dir_all(dir).expect("it goes");
+}

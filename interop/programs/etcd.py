@@ -1,0 +1,264 @@
+"""Compares Trimaran with the newest etcd: flags, the JSON gateway, RangeStream, and snapshot files in both directions.
+
+With `--measure` it prints the cost of a JSON call and of an import instead.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import harness
+from harness import Cluster, Lab, Member, check, encoded, run, step, wait_for
+
+A, B, ALL = encoded("a"), encoded("b"), encoded("\0")
+
+# They run in this order, on an empty store.
+CALLS: list[tuple[str, Any]] = [
+    ("kv/range", {"key": A}),
+    ("kv/put", {"key": A, "value": B}),
+    ("kv/put", {"key": A, "value": "-_8", "prevKv": True, "unknown": {"a": [1]}, "lease": None}),
+    ("kv/range", {"key": "YQ\n==\n"}),
+    ("kv/put", {"key": "", "value": B}),
+    ("kv/put", {"key": "!"}),
+    ("kv/put", {"key": A, "lease": 1 << 70}),
+    ("kv/put", {"key": A, "lease": "7"}),
+    ("lease/grant", {"ID": 7, "TTL": 600.0}),
+    ("lease/grant", {"ID": "7", "TTL": "600"}),
+    ("kv/put", {"key": B, "lease": 7}),
+    ("lease/keepalive", {"ID": 7}),
+    ("lease/keepalive", {"ID": 8}),
+    ("lease/leases", {}),
+    ("kv/range", {"key": ALL, "range_end": ALL, "sort_order": "DESCEND", "sort_target": 3, "limit": 1}),
+    ("kv/range", {"key": ALL, "range_end": ALL, "count_only": True}),
+    ("kv/range", {"key": A, "revision": 99}),
+    ("kv/txn", {"compare": [{"key": A, "target": "VERSION", "version": 2}], "success": [{"request_range": {"key": A}}]}),
+    ("kv/txn", {"compare": [{"key": A, "target": "CREATE", "create_revision": 0}], "failure": [{"requestPut": {"key": A}}]}),
+    ("kv/deleterange", {"key": A, "prev_kv": True}),
+    ("kv/lease/revoke", {"ID": 7}),
+    ("lease/timetolive", {"ID": 7}),
+    ("kv/compaction", {"revision": 4}),
+    ("kv/range", {"key": A, "revision": 2}),
+    ("auth/status", {}),
+    ("auth/role/add", {"name": "r"}),
+    ("auth/role/grant", {"name": "r", "perm": {"permType": "READWRITE", "key": A}}),
+    ("auth/role/get", {"role": "r"}),
+    ("auth/user/get", {"name": "nobody"}),
+    ("auth/authenticate", {"name": "nobody", "password": "x"}),
+    ("election/leader", {"name": A}),
+    ("maintenance/alarm", {}),
+    ("kv/nothing", {}),
+]
+
+
+class Single(Member):
+    """A cluster of one member, of etcd or of Trimaran."""
+
+    def __init__(self, lab: Lab, name: str, programs: Path) -> None:
+        super().__init__(lab, name)
+        self.programs = programs
+        self.flags = [f"--initial-cluster={name}={self.peer_url}", "--bcrypt-cost=4", "--log-level=warn"]
+
+    def command(self) -> list[str | Path]:
+        return [self.programs / "etcd", *super().command()[1:]]
+
+    def serve(self) -> Single:
+        self.start()
+        while not self._answers():
+            check(self.is_running(), f"{self.name} has ended")
+            time.sleep(0.01)
+        return self
+
+    def _answers(self) -> bool:
+        try:
+            return self.is_healthy()
+        except (harness.Failure, OSError):
+            return False
+
+    def restore(self, source: Path, *flags: str) -> Single:
+        identity = [f"--name={self.name}", self.flags[0], f"--initial-advertise-peer-urls={self.peer_url}"]
+        run(self.programs / "etcdutl", "snapshot", "restore", source, f"--data-dir={self.data}", *identity, *flags)
+        return self
+
+    def connect(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.address, timeout=120)
+
+    def cpu_seconds(self) -> float:
+        assert self.process
+        fields = Path(f"/proc/{self.process.child.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def post(connection: http.client.HTTPConnection, path: str, request: object) -> tuple[int, bytes]:
+    connection.request("POST", f"/v3/{path}", json.dumps(request))
+    response = connection.getresponse()
+    return response.status, response.read()
+
+
+def masked(text: str | bytes) -> Any:
+    """The JSON without what differs between any two clusters, and without the decoder's own words."""
+
+    def mask(fields: dict[str, Any]) -> dict[str, Any]:
+        if "code" in fields:
+            fields.pop("error", None)  # Clients of etcd 3.5 read the message there.
+        if re.match("invalid JSON|proto:", str(fields.get("message"))):
+            fields["message"] = "malformed"
+        return {name: value for name, value in fields.items() if name not in ("cluster_id", "member_id", "raft_term")}
+
+    return json.loads(text, object_hook=mask)
+
+
+def compare_flags(real: Path) -> None:
+    usage = subprocess.run([real / "etcd", "--help"], capture_output=True, text=True)
+    flags = set(re.findall(r"^  --(?:experimental-)?([a-z0-9-]+)", usage.stdout + usage.stderr, re.MULTILINE))
+    known = set(re.findall(r"^\| `--([a-z0-9-]+)`", (harness.ROOT / "docs/reference/etcd-flags.md").read_text(), re.MULTILINE))
+    check(len(flags) > 80 and flags - known == {"version"}, f"the table lacks {flags - known}")
+
+
+def compare_gateways(ours: Single, theirs: Single) -> None:
+    differences = []
+    for path, request in CALLS:
+        responses = [post(member.connect(), path, request) for member in (ours, theirs)]
+        got, expected = [(status, masked(body)) for status, body in responses]
+        if got != expected:
+            differences.append(f"{path} {request}\n  here: {got}\n  etcd: {expected}")
+    check(not differences, "\n".join(differences))
+
+
+def fill(member: Single, keys: int, value_bytes: int) -> None:
+    """Writes in transactions of 100 keys."""
+
+    def write(first: int) -> None:
+        connection, value = member.connect(), encoded("v" * value_bytes)
+        for batch in range(first, keys // 100, 4):
+            puts = [{"request_put": {"key": encoded(f"key/{n:02}/{batch:06}"), "value": value}} for n in range(100)]
+            check(post(connection, "kv/txn", {"success": puts})[0] == 200, "a write has failed")
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(write, range(4)))
+
+
+def move_both_ways(lab: Lab, real: Path, source: Single) -> None:
+    def ctl(member: Member, *words: str | Path) -> str:
+        return run(real / "etcdctl", f"--endpoints={member.url}", "--user=root:secret", "--command-timeout=60s", *words)
+
+    def contents(member: Member) -> list[Any]:
+        reads = [["get", "", "--prefix"], ["get", "", "--prefix", "--rev=30"], ["get", "", "--prefix", "--stream"]]
+        reads += [["lease", "list"], ["role", "get", "r"], ["user", "get", "root"]]
+        return [[masked(line) for line in ctl(member, *words, "-w=json").splitlines()] for words in reads]
+
+    fill(source, 5000, 700)
+    source.call("kv/put", key=A, value=encoded("large" * 200_000), lease=source.call("lease/grant", TTL=9000)["ID"])
+    for words in ("del key/07 --prefix", "user add root:secret", "user grant-role root root", "auth enable"):
+        ctl(source, *words.split())
+    expected, first, second = contents(source), lab.directory / "first.db", lab.directory / "second.db"
+    with step("etcd's snapshot is restored here, with history, leases and users; RangeStream returns the same"):
+        ctl(source, "snapshot", "save", first)
+        here = Single(lab, "restored", lab.bin).restore(first).serve()
+        check(contents(here) == expected, "the contents differ")
+    with step("etcdctl's snapshot of Trimaran is checked and restored by etcdutl"):
+        ctl(here, "snapshot", "save", second)
+        statuses = [json.loads(run(it / "etcdutl", "snapshot", "status", second, "-w=json")) for it in (lab.bin, real)]
+        check(statuses[0].items() <= statuses[1].items(), f"the statuses differ: {statuses}")
+        check(contents(Single(lab, "back", real).restore(second).serve()) == expected, "the contents differ")
+    with step("etcd's data directory is refused while etcd runs, and imported once it has stopped"):
+        stopped = Single(lab, "stopped", lab.bin)
+        refused = subprocess.run([lab.trimaran, "import", source.data, f"--data-dir={stopped.data}"], capture_output=True)
+        check(refused.returncode == 1, f"it was not refused: {refused}")
+        assert source.process
+        source.process.stop()
+        check(contents(stopped.restore(source.data).serve()) == expected, "the contents differ")
+
+
+def import_of_three(lab: Lab, real: Path) -> None:
+    members = [Single(lab, f"old{number}", real) for number in (1, 2, 3)]
+    for member in members:
+        member.flags = ["--initial-cluster=" + ",".join(f"{it.name}={it.peer_url}" for it in members)]
+        member.start()
+    wait_for("a write", lambda: members[0].call("kv/put", key=A))
+    for member in members:
+        assert member.process
+        member.process.stop()
+    alone = [lab.trimaran, "import", members[0].data, f"--data-dir={lab.directory / 'alone'}"]
+    refused = subprocess.run(alone, capture_output=True, text=True)
+    check("from a cluster of 3 members" in refused.stderr and refused.returncode == 1, f"it was not refused: {refused}")
+
+
+def watch_through_a_failover(lab: Lab) -> None:
+    cluster = Cluster(lab)
+    cluster.start()
+    follower = next(member for member in cluster.members if member is not cluster.leader())
+    connection = http.client.HTTPConnection(follower.address, timeout=120)
+    connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": A}}))
+    events = connection.getresponse()
+    check(json.loads(events.readline())["result"]["created"], "the watch was not created")
+    cluster.kill_leader()
+    wait_for("a write", lambda: follower.call("kv/put", key=A, value=B))
+    check(json.loads(events.readline())["result"]["events"][0]["kv"]["value"] == B, "the event is wrong")
+
+
+def cost_of_a_call(member: Single, path: str) -> float:
+    """Microseconds of the server's CPU, with 16 clients."""
+
+    def call(client: int) -> None:
+        connection, value = member.connect(), {"value": encoded("v" * 256)} if path == "kv/put" else {}
+        for number in range(1500):
+            check(post(connection, path, {"key": encoded(f"{client}/{number}"), **value})[0] == 200, "a call has failed")
+
+    before = member.cpu_seconds()
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(call, range(16)))
+    return (member.cpu_seconds() - before) / (16 * 1500) * 1e6
+
+
+def measure(lab: Lab, real: Path) -> None:
+    def row(what: str, ours: float, theirs: float) -> None:
+        print(f"| {what} | {ours:.1f} | {theirs:.1f} | {ours / theirs:.2f} |", flush=True)
+
+    def import_seconds(member: Single) -> float:
+        began = time.monotonic()
+        count = member.restore(snapshot).serve().call("kv/range", key=encoded("key/99/009999"))["count"]
+        seconds = time.monotonic() - began
+        check(count == "1", "the last key is missing")
+        member.kill()
+        return seconds
+
+    ours, theirs = Single(lab, "ours", lab.bin).serve(), Single(lab, "theirs", real).serve()
+    print("| | Trimaran | etcd | ratio |\n|---|---|---|---|")
+    for path in ("kv/put", "kv/range"):
+        row(f"CPU for `/v3/{path}`, µs", cost_of_a_call(ours, path), cost_of_a_call(theirs, path))
+    fill(theirs, 1_000_000, 256)
+    snapshot = lab.directory / "million.db"
+    run(real / "etcdctl", f"--endpoints={theirs.url}", "snapshot", "save", snapshot)
+    lab.kill_all()
+    os.sync()
+    times = [import_seconds(Single(lab, name, programs)) for name, programs in (("here", lab.bin), ("there", real))]
+    row("restore of 1 M keys until it serves, s", *times)
+
+
+def test(lab: Lab) -> None:
+    real = harness.real_etcd()
+    if "--measure" in sys.argv:
+        return measure(lab, real)
+    with step("every flag in etcd's help is in the table"):
+        compare_flags(real)
+    theirs = Single(lab, "theirs", real).serve()
+    with step(f"{len(CALLS)} JSON calls get etcd's responses"):
+        compare_gateways(Single(lab, "ours", lab.bin).serve(), theirs)
+    move_both_ways(lab, real, theirs)
+    with step("one of three members is not imported as a cluster of one"):
+        import_of_three(lab, real)
+    with step("a JSON watch goes on when the leader is killed"):
+        watch_through_a_failover(lab)
+
+
+if __name__ == "__main__":
+    harness.main("etcd", test)

@@ -1,0 +1,51 @@
+"""Runs a Kubernetes control plane on Trimaran, set up by kubeadm on the machines of `tests/machines.sh`.
+
+There is no container runtime: the script does the kubelet's part and runs the commands in kubeadm's manifests.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+import harness
+from k8s import checks, measure, node
+
+PARTS = {"operate": checks.operate, "move": checks.move}
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
+    parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
+    parser.add_argument("--measure", action="store_true", help="compare the cost of a workload with etcd instead")
+    parser.add_argument("--objects", type=int, default=4000, help="size of the workload; the default takes 60 s")
+    return parser.parse_args()
+
+
+def test(lab: harness.Lab, tools: Path, arguments: argparse.Namespace) -> None:
+    node.prepare_machines()
+    if arguments.measure:
+        measure.measure(lab, tools, arguments.objects)
+        return
+    for name, part in PARTS.items():
+        if arguments.only in (None, name):
+            part(lab, tools)
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    tools = harness.real_etcd()
+    if "MACHINES" not in os.environ:
+        # The machines cannot reach a registry.
+        harness.apt_install({"iproute2": "/usr/sbin/ip", "curl": "curl"})
+        node.install()
+        machines = harness.ROOT / "tests" / "machines.sh"
+        os.execv(machines, [machines, sys.executable, "-B", *sys.argv])
+    harness.main("kubernetes", lambda lab: test(lab, tools, arguments))
+
+
+if __name__ == "__main__":
+    main()

@@ -166,7 +166,7 @@ def move(lab: Lab, tools: Path) -> None:
     with step("import of a stopped data directory keeps keys, history and leases"):
         contents, old = Contents(plane), lab.directory / "etcd-data"
         plane.stop_members()
-        shutil.copytree(plane.first.data, old)
+        shutil.copytree(max((node.data for node in plane.nodes), key=lambda data: revision_of(lab, data)), old)
         plane.replace_data(lab.trimaran, "import", old, "--data-dir", DATA)
         contents.check_on(lab.bin)
     with step("Kubernetes goes on with Trimaran, and with its leader killed"):
@@ -182,6 +182,10 @@ def move(lab: Lab, tools: Path) -> None:
     with step("import of etcd's snapshot keeps keys, history and leases"):
         move_by_snapshot(plane, lab.bin, lab.trimaran, "import", lab.directory / "move.db", "--data-dir", DATA)
     lab.kill_all()
+
+
+def revision_of(lab: Lab, data: Path) -> int:
+    return int(json.loads(run(lab.trimaran, "snapshot", "status", data, "--write-out=json"))["revision"])
 
 
 def move_by_snapshot(plane: ControlPlane, store: Path, *restore: str | Path) -> None:

@@ -1,5 +1,6 @@
 //! The program under etcd's names: start lines, configuration files, joining by peer URLs, and systemd.
 
+use crate::certificates::request;
 use crate::gateway::open;
 use crate::harness::{
     PATIENCE, Running, directory, output, ports, program, send, without_our_words,
@@ -127,7 +128,7 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     let dir = directory("as-etcd-join");
     certs(&dir, &["init"]).ok();
     certs(&dir, &["node", "member", "127.0.0.1"]).ok();
-    certs(&dir, &["node", "stranger", "127.0.0.9"]).ok();
+    request(&dir, "stranger", "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.9");
     let [client, first, second, third, spare] = ports();
     let url = |port| format!("https://127.0.0.1:{port}");
     let tls = |name| {
@@ -165,7 +166,7 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     ctl(&format!("--user root:secret member add b --learner --peer-urls {}", url(second)));
     ctl(&format!("--user root:secret member add c --peer-urls {}", url(third)));
     let impostor = refused("b", joining("b", second, spare, "stranger"));
-    assert!(impostor.code == Some(1) && impostor.err.contains("cannot join"), "{impostor:?}");
+    assert!(impostor.code == Some(1) && impostor.err.contains("covers no host"), "{impostor:?}");
     let members = [("b", second), ("c", third)]
         .map(|(name, port)| etcd(&dir, name, &joining(name, port, port, "member")));
     members.iter().for_each(|(_, log)| logged(log, READY));

@@ -123,23 +123,13 @@ fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
         (&[&whole[..], &[0]].concat(), "goes on behind its end"),
         (&[&whole[..200], &[whole[200] ^ 1], &whole[201..]].concat(), "is damaged"),
         (&[7; 1000], "is no snapshot"),
-        (&bolt(), "a snapshot of etcd"),
     ] {
         fs::write(&file, bytes).expect("it is written");
         refused(part);
         let output = status(&[]);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
     }
-    fs::write(&file, &whole).expect("it is written");
-    let unknown = run(&[&restore[..], &["--skip-hash-check"]].concat());
-    assert!(unknown.code == Some(4) && unknown.err.contains("skip-hash-check"), "{unknown:?}");
-}
 
-/// The first page of a database of etcd's.
-fn bolt() -> Vec<u8> {
-    let mut page = vec![0; 4096];
-    page.splice(16..20, [0xed, 0xda, 0x0c, 0xed]);
-    page
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) fn openssl(dir: &Path, words: &str) {
 }
 
 /// Makes `NAME.crt` and `NAME.key`; self-signed unless `more` names a CA.
-fn request(dir: &Path, name: &str, more: &str) {
+pub(crate) fn request(dir: &Path, name: &str, more: &str) {
     let files = format!("-keyout {name}.key -out {name}.crt");
     openssl(dir, &format!("req -x509 -newkey rsa:2048 -nodes -subj /CN={name} {files} {more}"));
 }

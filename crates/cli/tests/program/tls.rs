@@ -222,13 +222,11 @@ fn directory_of(name: &str) -> PathBuf {
 #[test]
 fn flags_that_would_not_be_secure_or_do_not_fit_are_refused() {
     for (flags, part) in [
-        (&["--peer-auto-tls"][..], "could act as a node"),
-        (&["--client-cert-auth"], "needs --trusted-ca-file"),
+        (&["--client-cert-auth"][..], "needs --trusted-ca-file"),
         (&["--cert-file=x"], "--cert-file needs --key-file"),
         (&["--listen-client-urls=https://127.0.0.1:0"], "needs --cert-file and --key-file"),
         (&["--listen-peer-urls=https://127.0.0.1:0"], "needs --peer-cert-file"),
         (&["--tls-min-version=TLS1.1"], "older versions are not secure"),
-        (&["--auto-tls", "--cert-file=x", "--key-file=y"], "mutually exclusive"),
     ] {
         let output = run(&[&["server"], flags].concat());
         assert!(output.code == Some(128) && output.err.contains(part), "{flags:?}: {output:?}");

@@ -74,7 +74,7 @@ fn errors_say_what_and_what_to_try() {
     );
     assert!(output.err.contains("try: "), "{output:?}");
     let output = ours("ftp://127.0.0.1:1", &["get", "foo"]);
-    assert!(output.err.contains("use http:// or https://"), "{output:?}");
+    assert!(output.err.contains("use http://, https:// or unix://"), "{output:?}");
 }
 
 #[test]

@@ -24,6 +24,8 @@ struct Cli {
 enum Command {
     /// Compare throughput, latency and CPU time with etcd
     Peers(peers::Args),
+    /// Measure throughput, CPU time and failover beside etcd, and draw them as a chart
+    Chart(peers::chart::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),
     /// Measure the effect of slow links and disks (needs root)
@@ -56,6 +58,7 @@ fn main() -> ExitCode {
     let Cli { command, setup } = Cli::parse();
     xtask::exit_code(match &command {
         Command::Peers(args) => peers::run(&setup, args),
+        Command::Chart(args) => peers::chart::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
         Command::Links(args) => links::run(&setup, args),
         Command::Watch(args) => watch::run(&setup, args),

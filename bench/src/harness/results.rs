@@ -55,7 +55,7 @@ impl Results {
         self.0.push(Run { subject, load, report });
     }
 
-    fn median(&self, subject: &str, load: &str, (_, value): Metric) -> f64 {
+    pub(crate) fn median(&self, subject: &str, load: &str, (_, value): Metric) -> f64 {
         let runs = self.0.iter().filter(|run| run.subject == subject && run.load == load);
         median(runs.map(|run| value(&run.report)).collect())
     }

@@ -75,7 +75,7 @@ pub(super) fn compare(setup: &Setup, times: usize, systems: &[System<'_>]) -> Re
 }
 
 /// Signals the leader, measures the outage, and brings the member back.
-fn outage_ms(cluster: &mut Cluster, signal: Signal) -> Result<f64> {
+pub(super) fn outage_ms(cluster: &mut Cluster, signal: Signal) -> Result<f64> {
     cluster.wait_until_converged()?;
     let pid = cluster.leader()?.pid();
     let outage = gap::measure(&cluster.endpoints(), pid, signal)?;

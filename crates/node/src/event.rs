@@ -222,6 +222,40 @@ impl Class {
     }
 }
 
+/// A change of leader, as one replica saw it. Times count from the last moment at which it knew the old leader to be at work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Failover {
+    /// The group.
+    pub group: GroupId,
+    /// The term of the new leader.
+    pub term: u64,
+    /// The old leader.
+    pub from: NodeId,
+    /// The new leader, which may be the same node.
+    pub to: NodeId,
+    /// Why the old leader was lost.
+    pub cause: FailoverCause,
+    /// Until the replica gave up the old leader.
+    pub detected: Duration,
+    /// Until it knew the new leader.
+    pub elected: Duration,
+    /// Until it applied the new leader's first entry.
+    pub outage: Duration,
+}
+
+/// Why a group lost its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailoverCause {
+    /// Its connections closed.
+    Disconnected,
+    /// Its heartbeats stopped.
+    Silent,
+    /// It handed over.
+    Transfer,
+    /// It was still there, but no longer led.
+    SteppedDown,
+}
+
 /// An event for operators, which the driver logs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Note {
@@ -234,6 +268,8 @@ pub enum Note {
         /// The leader, if known.
         leader: Option<NodeId>,
     },
+    /// A group has committed the first entry of a new leader.
+    Failover(Failover),
     /// The leader of `default` that this node names to its clients changed.
     DefaultLeader(Option<NodeId>),
     /// This node, as the metadata leader, has taken a step to keep the cluster whole.

@@ -9,7 +9,7 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 5] = ["etcd", "kubernetes", "patroni", "prometheus", "systemd"];
+const PROGRAMS: [&str; 6] = ["dashboard", "etcd", "kubernetes", "patroni", "prometheus", "systemd"];
 
 /// Runs the script of a program. `TRIMARAN_PROGRAM` names a build to use in place of a new one.
 pub(crate) fn program(name: &str, flags: &[&str]) -> Result {

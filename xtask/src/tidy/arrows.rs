@@ -24,6 +24,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("ingress", &["proto"]),
     ("diagnosis", &["proto"]),
+    ("dashboard", &["diagnosis", "proto"]),
     (
         "server",
         &[
@@ -39,6 +40,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "tls",
             "ingress",
             "diagnosis",
+            "dashboard",
         ],
     ),
     (
@@ -61,7 +63,21 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("explore", &["base", "consensus"]),
     ("client", &["base", "proto", "cluster", "tls"]),
     ("proxy", &["client", "ingress", "proto", "tls"]),
-    ("cli", &["cluster", "diagnosis", "server", "proxy", "sim", "sim-view", "client", "tls"]),
+    (
+        "cli",
+        &[
+            "cluster",
+            "dashboard",
+            "diagnosis",
+            "ingress",
+            "server",
+            "proxy",
+            "sim",
+            "sim-view",
+            "client",
+            "tls",
+        ],
+    ),
     ("xtask", &[]),
 ];
 

@@ -61,7 +61,7 @@ impl Report {
     }
 }
 
-fn machine() -> Option<String> {
+pub(crate) fn machine() -> Option<String> {
     let cpuinfo = read_to_string("/proc/cpuinfo").ok()?;
     let (_, model) =
         cpuinfo.lines().find(|line| line.starts_with("model name"))?.split_once(':')?;

@@ -1,15 +1,13 @@
 //! Draws the nodes' shares and the latency under each policy as an SVG chart.
 
+use crate::harness::svg::{bar, page, text};
+
 const TITLE: &str = "One of three nodes is 10 ms late: 1,000 eventual reads per second";
-const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1b1b1b}.b{font-weight:bold}.s{fill:#595959}\
-.on{fill:#000;text-anchor:middle}.paper{fill:#fff}\
-@media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}}";
 /// The nodes in the order of [`Row::shares`], with colours of Okabe and Ito.
 const NODES: [(&str, &str); 3] =
     [("leader", "#56b4e9"), ("follower", "#b5dcf4"), ("slow follower", "#e69f00")];
 const LATENCY_COLOUR: &str = "#8a8a8a";
 
-const WIDTH: f64 = 900.0;
 const TOP: f64 = 70.0;
 const ROW: f64 = 32.0;
 /// The left edge and the width of each panel.
@@ -31,13 +29,7 @@ pub(super) struct Row {
 
 pub(super) fn svg(rows: &[Row]) -> String {
     let bottom = TOP + ROW * rows.len() as f64;
-    let height = bottom + 36.0;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
-         <title>{TITLE}</title>\n<style>{STYLE}</style>\n\
-         <rect class=\"paper\" width=\"{WIDTH}\" height=\"{height}\"/>\n"
-    );
-    svg += &text("b", 12.0, 8.0, TITLE);
+    let mut svg = String::new();
     for ((x, _), name) in [(SHARES, "share of the reads"), (P50, "p50, ms"), (P99, "p99, ms")] {
         svg += &text("s", x, TOP - 28.0, name);
     }
@@ -66,14 +58,5 @@ pub(super) fn svg(rows: &[Row]) -> String {
         let x = SHARES.0 + 100.0 * index as f64;
         svg += &(bar(colour, x, bottom + 4.0, 14.0) + &text("s", x + 20.0, bottom + 4.0, name));
     }
-    svg + "</svg>\n"
-}
-
-fn bar(colour: &str, x: f64, y: f64, width: f64) -> String {
-    format!("<rect fill=\"{colour}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"22\"/>\n")
-}
-
-/// Text on the height of a bar at `y`.
-fn text(class: &str, x: f64, y: f64, text: &str) -> String {
-    format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{}\">{text}</text>\n", y + 16.0)
+    page(TITLE, bottom + 36.0, &svg)
 }

@@ -15,7 +15,8 @@ use crate::os::process::{Condition, Process};
 use crate::output::{Out, write};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use tokio::time::timeout;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 
 /// The timeout of a status request.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -99,6 +100,10 @@ pub(super) async fn removed(state: &DevState) -> Vec<DevNode> {
 pub(super) async fn start(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     let begun = Instant::now();
     let (state, member) = start_process(home, name)?;
+    // Even a node that cannot serve must listen before it is called started.
+    while member.alive().is_some() && TcpStream::connect(member.node.client()).await.is_err() {
+        sleep(Duration::from_millis(2)).await;
+    }
     let QuorumSizes { elect, commit } = state.quorums();
     if running(&state).len() < elect.max(commit) {
         return write(out, format!("{name} started; too few nodes are running for a quorum\n"));

@@ -27,6 +27,9 @@ pub(crate) struct DevArgs {
     /// Consensus protocol: raft, paxos or zab [default: raft, or that of the existing cluster]
     #[arg(long, value_name = "NAME")]
     pub(crate) protocol: Option<String>,
+    /// Put the nodes in these zones, in turn [default: none, or those of the existing cluster]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    pub(crate) zones: Vec<String>,
     /// Time between heartbeats, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 50)]
     pub(crate) heartbeat_interval: u64,
@@ -95,6 +98,9 @@ pub(crate) enum DevCommand {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<String>,
     },
+    /// Serve the dashboard with fault controls, on the socket that is standard input
+    #[command(hide = true)]
+    Page,
     /// Add a node to the running cluster
     Join,
     /// Remove a node from the cluster and delete its data

@@ -36,6 +36,7 @@ pub(super) fn ready(
         text.push('\n');
     }
     let log = state.nodes.first().map_or_else(|| home.dir.clone(), |it| home.log(&it.node));
+    text.push_str(&dashboards(state));
     text.push_str(&calling(home, state));
     text.push_str(&format!(
         "  Data       {}   (kept; `{}` deletes it)\n  \
@@ -52,6 +53,17 @@ pub(super) fn ready(
         },
     ));
     text
+}
+
+/// The dashboard of `dev`, and that of the first node.
+fn dashboards(state: &DevState) -> String {
+    let (Some((_, port)), Some(DevMember { node, .. })) = (state.page, state.nodes.first()) else {
+        return String::new();
+    };
+    let own = format!("{}://{}/ui", node.scheme(), node.client());
+    format!(
+        "  Dashboard  http://127.0.0.1:{port}/ui   (with fault controls; without them at {own})\n"
+    )
 }
 
 /// Connection instructions for other programs.

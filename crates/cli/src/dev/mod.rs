@@ -8,7 +8,7 @@ pub(crate) mod cluster;
 mod downtime;
 mod members;
 pub(crate) mod network;
-mod outage;
+mod page;
 mod prompt;
 mod stop;
 mod up;
@@ -50,6 +50,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
             runtime.block_on(prompt::client_command(&words, Some(node), &home, &mut out))
         }
+        DevCommand::Page => runtime.block_on(page::serve(home)),
         DevCommand::Join => runtime.block_on(members::join(&home, &mut out)),
         DevCommand::Leave { node } => runtime.block_on(members::leave(&home, node, &mut out)),
     }

@@ -22,6 +22,7 @@ pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     // The lock keeps other terminals from starting a node meanwhile.
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
+    page(&state);
     let live: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
     for process in &live {
         process.signal(Signal::TERM);
@@ -39,8 +40,18 @@ pub(super) fn nodes(home: &ClusterDir) -> Result<usize, Failure> {
     Ok(live.len())
 }
 
+/// Ends the process of the dashboard, and with it the load and the commands that it has started.
+pub(super) fn page(state: &DevState) {
+    let Some((page, _)) = state.page.filter(|(page, _)| page.alive()) else { return };
+    let nodes: Vec<_> = state.nodes.iter().filter_map(DevMember::alive).collect();
+    for process in page.descendants(&nodes).into_iter().chain([page]) {
+        process.signal(Signal::KILL);
+    }
+    page.wait_gone(TIMEOUT);
+}
+
 fn forget_processes(state: &mut DevState) {
-    state.foreground = None;
+    (state.foreground, state.page) = (None, None);
     state.faults = Faults::default();
     for member in &mut state.nodes {
         member.process = None;
@@ -76,6 +87,7 @@ pub(super) fn remove(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     if state.any_alive() {
         return Err(home.running());
     }
+    page(&state);
     for DevMember { node, .. } in &state.nodes {
         delete(home, node)?;
     }

@@ -5,7 +5,7 @@ use super::cluster::faults::Faults;
 use super::cluster::state::{ClusterDir, DevMember, DevState};
 use super::cluster::{plan, ports, ready, spawn};
 use super::prompt;
-use super::{banner, stop};
+use super::{banner, page, stop};
 use crate::failure::Failure;
 use crate::os::process::Process;
 use std::fs::File;
@@ -54,8 +54,14 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     if known.as_ref().is_some_and(DevState::any_alive) {
         return Err(home.running());
     }
+    known.iter().for_each(stop::page);
     let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
     let protocol = args.protocol.clone().or(kept);
+    let zones = known
+        .as_ref()
+        .filter(|_| args.zones.is_empty())
+        .map_or(&args.zones, |it| &it.zones)
+        .clone();
     let changed = known.as_ref().is_some_and(|known| known.changed);
     let secure = known.as_ref().map_or(args.secure, |known| known.secure);
     if args.secure && !secure {
@@ -90,7 +96,18 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     let known_by = ["name=", "listen-client-urls=", "listen-peer-urls="];
     let is_own = |flag: &String| known_by.iter().any(|it| flag.starts_with(it));
     let (relayed, faults) = (!args.direct && !args.more.iter().any(is_own), Faults::default());
-    Ok(DevState { foreground, times, more, changed, secure, relayed, faults, nodes })
+    Ok(DevState {
+        foreground,
+        times,
+        more,
+        zones,
+        changed,
+        secure,
+        relayed,
+        faults,
+        page: None,
+        nodes,
+    })
 }
 
 /// Nodes whose foreground was killed are about to end by themselves.
@@ -132,5 +149,7 @@ fn start_all(home: &ClusterDir, mut state: DevState) -> Result<DevState, Failure
         }
         home.store(&lock, &state)?;
     }
+    state.page = (state.ui() != "off").then(|| page::start(home, &state)).transpose()?;
+    home.store(&lock, &state)?;
     Ok(state)
 }

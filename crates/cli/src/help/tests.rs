@@ -46,7 +46,7 @@ fn help_texts() -> Vec<(String, String)> {
         let help = parser.clone().try_get_matches_from(line).unwrap_err().to_string();
         texts.push((path.to_owned(), help));
         let command = below.fold(parser, |command, name| command.find_subcommand(name).unwrap());
-        for inner in command.get_subcommands().filter(|_| words.len() > 1) {
+        for inner in command.get_subcommands().filter(|it| words.len() > 1 && !it.is_hide_set()) {
             add(texts, parser, &format!("{path} {}", inner.get_name()));
         }
     }

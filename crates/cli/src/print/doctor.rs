@@ -3,7 +3,7 @@
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::rows;
-use diagnosis::doctor::finding::{DoctorReport, Finding, Severity};
+use diagnosis::doctor::finding::{DoctorReport, Finding};
 use std::fmt::Write;
 
 const TITLES: [&str; 5] = ["Severity", "Check", "Problem", "Impact", "Remedy"];
@@ -12,7 +12,7 @@ const TITLES: [&str; 5] = ["Severity", "Check", "Problem", "Impact", "Remedy"];
 pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
     let row = |(check, finding): &(&str, Finding)| {
         let Finding { severity, problem, impact, remedy } = finding.clone();
-        [word(severity).to_owned(), (*check).to_owned(), problem, impact, remedy]
+        [severity.word().to_owned(), (*check).to_owned(), problem, impact, remedy]
     };
     let rows: Vec<_> = report.findings.iter().map(row).collect();
     match format {
@@ -23,11 +23,11 @@ pub(crate) fn report(format: Format, report: &DoctorReport) -> Vec<u8> {
                 let _ = writeln!(out, "{severity:<8} {problem}: {impact}\n         try: {remedy}");
             }
             let gap = if rows.is_empty() { "" } else { "\n" };
-            format!("{out}{gap}{}\n", sum(report)).into_bytes()
+            format!("{out}{gap}{}\n", report.summary()).into_bytes()
         }
         Format::Lines(Lines::Fields) | Format::Table => {
             let mut out = rows::print(format, TITLES, &rows);
-            out.extend(format!("{}\n", sum(report)).into_bytes());
+            out.extend(format!("{}\n", report.summary()).into_bytes());
             out
         }
     }
@@ -41,34 +41,10 @@ fn json(report: &DoctorReport, rows: &[[String; 5]]) -> Object {
         .with("unknown", Json::list(report.unknown.iter().copied()))
 }
 
-const fn word(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Critical => "critical",
-        Severity::Warning => "warning",
-        Severity::Notice => "notice",
-    }
-}
-
-fn sum(report: &DoctorReport) -> String {
-    let DoctorReport { checks, unknown, remark, .. } = report;
-    let mut out = match report.failed() {
-        0 if unknown.is_empty() => format!("{checks} checks, no problems found"),
-        0 => format!("{checks} checks, no problems found so far"),
-        1 => format!("1 of {checks} checks found a problem"),
-        failed => format!("{failed} of {checks} checks found problems"),
-    };
-    if !unknown.is_empty() {
-        let _ = write!(out, "; not enough data for: {}", unknown.join(", "));
-    }
-    if let Some(remark) = remark {
-        let _ = write!(out, "; {remark}");
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use diagnosis::doctor::finding::Severity;
 
     fn found(severity: Severity) -> (&'static str, Finding) {
         let [problem, impact, remedy] =
@@ -100,7 +76,7 @@ critical n3 is silent: it \"hurts\"
         let report = DoctorReport { checks: 9, findings: Vec::new(), unknown, remark };
         let expected =
             "9 checks, no problems found so far; not enough data for: clocks, data; it rains";
-        assert_eq!(sum(&report), expected);
+        assert_eq!(report.summary(), expected);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::rows;
-use diagnosis::health::{ClusterHealth, HealthState, KeyspaceHealth, NodeHealth};
+use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth, NodeSummary};
 use diagnosis::size::size;
 use std::fmt::Write;
 
@@ -13,18 +13,7 @@ const KEYSPACE_TITLES: [&str; 7] =
 
 /// A one-line summary, then one line per problem.
 pub(crate) fn headline(health: &ClusterHealth) -> String {
-    let mut out = match (health.state, health.spare) {
-        (HealthState::Unknown, _) => {
-            "unknown: cannot determine whether all keys can be written\n".into()
-        }
-        (HealthState::Split, _) => "split: clients may write to different clusters\n".into(),
-        (state, _) if state > HealthState::Unknown => {
-            format!("{}: some or all keys cannot be written\n", word(state))
-        }
-        (state, 0) => format!("{}: no node can be lost\n", word(state)),
-        (state, 1) => format!("{}: any one node can be lost\n", word(state)),
-        (state, spare) => format!("{}: any {spare} nodes can be lost\n", word(state)),
-    };
+    let mut out = format!("{}\n", health.sentence());
     for problem in &health.problems {
         let _ = writeln!(out, "  {problem}");
     }
@@ -45,7 +34,7 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
         Format::Lines(Lines::Json) => {
             let open = Vec::from_iter(health.exposures().iter().map(ToString::to_string));
             return Object::default()
-                .with("state", word(health.state))
+                .with("state", health.state.word())
                 .with("spare", health.spare)
                 .omit_empty("problems", Json::list(&health.problems))
                 .omit_empty("open", open.join("; "))
@@ -55,7 +44,7 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
         }
         Format::Lines(Lines::Fields) => format!(
             "\"State\" : {:?}\n\"Spare\" : {}\n\"Problems\" : {:?}\n\n",
-            word(health.state),
+            health.state.word(),
             health.spare,
             health.problems.join("; "),
         ),
@@ -70,65 +59,13 @@ pub(crate) fn cluster_health(format: Format, health: &ClusterHealth) -> Vec<u8> 
     out
 }
 
-const fn word(state: HealthState) -> &'static str {
-    match state {
-        HealthState::Healthy => "healthy",
-        HealthState::Degraded => "degraded",
-        HealthState::Unknown => "unknown",
-        HealthState::ReadOnly => "read-only",
-        HealthState::NoLeader => "no leader",
-        HealthState::NoQuorum => "no quorum",
-        HealthState::Split => "split",
-    }
-}
-
-/// The unknown values of an unresponsive member are `-`.
+/// What is not known is `-`.
 fn node_row(node: &NodeHealth, health: &ClusterHealth) -> [String; 6] {
-    let id = node.member.id;
-    let (name, address) = (node.name(), address(&node.member.client_urls));
-    let none = || "-".to_owned();
-    let Some(status) = &node.status else {
-        let state = node.silence().unwrap_or_default().trim_start_matches("is ").to_owned();
-        return [name, address, state, none(), none(), none()];
-    };
-    let state = match health.leader() {
-        _ if node.member.is_learner => "learner",
-        _ if node.has_no_vote() => "non-voting",
-        _ if node.has_no_leader() => "no leader",
-        _ if node.member.is_standby => "standby",
-        Some(leader) if leader == id => "leader",
-        _ => "follower",
-    };
-    let cluster_status = health.cluster_status.as_ref();
-    let drained = match cluster_status.filter(|cluster_status| cluster_status.drained.contains(&id))
-    {
-        None => "",
-        Some(cluster_status) if cluster_status.shards_at(id) == 0 => ", drained",
-        Some(_) => ", draining",
-    };
-    let count = |count: Option<usize>| count.map_or_else(none, |count| count.to_string());
-    let newest =
-        health.nodes.iter().filter_map(|node| Some(node.status.as_ref()?.raft_index)).max();
-    [
-        name,
-        address,
-        format!("{state}{drained}{}", if node.member.is_offline { ", offline" } else { "" }),
-        count(cluster_status.map(|cluster_status| {
-            cluster_status.shards_at(id) + usize::from(!node.member.is_standby)
-        })),
-        count(cluster_status.map(|cluster_status| {
-            cluster_status.led_by(id) + usize::from(health.leader() == Some(id))
-        })),
-        newest
-            .filter(|_| !node.member.is_standby)
-            .map_or_else(none, |it| it.saturating_sub(status.raft_applied_index).to_string()),
-    ]
-}
-
-/// The URLs in the form that `--endpoints` accepts.
-fn address(urls: &[String]) -> String {
-    let short = |url: &String| url.trim_start_matches("http://").to_owned();
-    urls.iter().map(short).collect::<Vec<_>>().join(",")
+    fn cell(count: Option<impl ToString>) -> String {
+        count.map_or_else(|| "-".to_owned(), |count| count.to_string())
+    }
+    let NodeSummary { address, state, shards, leads, behind } = health.summarize(node);
+    [node.name(), address, state, cell(shards), cell(leads), cell(behind)]
 }
 
 fn keyspace_row(served: &KeyspaceHealth) -> [String; 7] {

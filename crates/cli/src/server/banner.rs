@@ -16,13 +16,17 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
         keyspaces.map(|(name, url)| format!("Keyspace   {url} ({name})\n  ")).collect();
+    let is_beside_grpc = config.dashboard.is_some() && config.listen_http.is_empty();
+    let dashboard =
+        config.advertise_client_urls.iter().find(|url| is_beside_grpc && url.starts_with("http"));
+    let dashboard = dashboard.map_or_else(String::new, |url| format!("Dashboard  {url}/ui\n  "));
     // Without the flag the protocol comes from the data directory, which is not open yet.
     let spoken = config.protocol.map_or_else(String::new, |kind| format!(" · {}", kind.name()));
     format!(
         "trimaran {}  node {:?}  {members}{spoken}\n  \
          Clients    {}\n  \
          {keyspaces}Peers      {}\n  \
-         Data       {}\n  \
+         {dashboard}Data       {}\n  \
          etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
          {secured}   Ctrl-C stops\n",
         env!("CARGO_PKG_VERSION"),

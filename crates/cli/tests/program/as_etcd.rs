@@ -128,7 +128,11 @@ fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     let dir = directory("as-etcd-join");
     certs(&dir, &["init"]).ok();
     certs(&dir, &["node", "member", "127.0.0.1"]).ok();
-    request(&dir, "stranger", "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.9");
+    request(
+        &dir,
+        "stranger",
+        "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.9",
+    );
     let [client, first, second, third, spare] = ports();
     let url = |port| format!("https://127.0.0.1:{port}");
     let tls = |name| {

@@ -5,7 +5,6 @@ use crate::harness::{
 };
 use rustix::process::Signal;
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -129,7 +128,6 @@ fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
         let output = status(&[]);
         assert_eq!((output.code, output.err.contains(part)), (Some(1), true), "{part}: {output:?}");
     }
-
 }
 
 #[test]
@@ -213,9 +211,13 @@ fn a_restore_that_was_interrupted_is_done_again() {
     let home = home("backup-interrupted-home");
     let (file, slow, data) = (home.join("backup.snap"), home.join("slow"), home.join("data"));
     ours(&at, &["snapshot", "save", text(&file)]).ok();
-    let whole = fs::read(&file).expect("the file");
-    let made = Command::new("mkfifo").arg(&slow).status().expect("mkfifo runs");
-    assert!(made.success());
+    // A restore first hashes its file, and this sparse one takes long.
+    fs::copy(&file, &slow).expect("a copy");
+    fs::File::options()
+        .write(true)
+        .open(&slow)
+        .and_then(|it| it.set_len(1 << 40))
+        .expect("it grows");
     let restore = |file: &Path| {
         let mut restore = command();
         restore.args(["snapshot", "restore", text(file), "--data-dir", text(&data)]);
@@ -223,8 +225,6 @@ fn a_restore_that_was_interrupted_is_done_again() {
         restore
     };
     let mut interrupted = Running::start(restore(&slow));
-    let mut pipe = fs::File::options().write(true).open(&slow).expect("it reads");
-    pipe.write_all(&whole[..whole.len() / 2]).expect("it reads");
     let marker = data.join(".unfinished-restore");
     wait_until("it has begun", || marker.exists());
     let second = Output::from(restore(&file).output().expect("it runs"));
@@ -246,6 +246,9 @@ fn a_restore_that_was_interrupted_is_done_again() {
     assert!(output.starts_with("Restored revision 4 with 2 keys to "), "{output}");
     assert!(!marker.exists());
 
+    fs::remove_file(&slow).expect("it is there");
+    assert!(Command::new("mkfifo").arg(&slow).status().expect("mkfifo runs").success());
+    assert!(Output::from(restore(&slow).output().expect("it runs")).err.contains("regular file"));
     let output = ours(&at, &["snapshot", "save", text(&slow)]);
     assert!(
         output.code == Some(128) && fs::metadata(&slow).is_ok_and(|it| !it.is_file()),

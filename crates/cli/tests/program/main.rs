@@ -10,6 +10,7 @@ mod bench;
 mod certificates;
 mod connections;
 mod damage;
+mod dashboard;
 mod dev;
 mod directories;
 mod doctor;

@@ -91,7 +91,8 @@ impl<'a> Measured<'a> {
             pid: node.pid.expect("it runs"),
             endpoint: node.endpoint,
             memory: Series::new("memory", "MiB", 10.0, 16.0),
-            threads: Series::new("threads", "", 0.0, 2.0),
+            // Snapshots are encoded by a pool of threads, each of which ends after ten idle seconds.
+            threads: Series::new("threads", "", 0.0, 6.0),
             files: Series::new("open files", "", 0.0, 8.0),
             removed: Series::new("removed and open files", "", 0.0, 0.0),
             metrics: Series::new("series of metrics", "", 5.0, 0.0),

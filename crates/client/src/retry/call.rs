@@ -58,8 +58,8 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        // The last attempt is usually cut off by the deadline, which must not hide that a level was not met.
-        let (mut failed, mut not_met) = (0, None);
+        // The last attempt is usually cut off by the deadline, which must not hide why the others were refused.
+        let (mut failed, mut not_met, mut refusal) = (0, None, String::new());
         loop {
             let (mut tried, mut last_error) = (Vec::new(), None);
             for target in targets {
@@ -75,12 +75,13 @@ impl Client {
                     }
                     AttemptResult::Failed(status) => {
                         last_error = Some(status.message().to_owned());
+                        refusal = format!("; the last answer was: {}", status.message());
                         if let error @ Error::ConsistencyNotMet { .. } = Error::of(status) {
                             not_met = Some(error);
                         }
                     }
                     AttemptResult::Silent => {
-                        last_error = Some(format!("{name} did not respond in time"))
+                        last_error = Some(format!("{name} did not respond in time{refusal}"))
                     }
                 }
                 if !self.await_retry(&mut failed, deadline).await {

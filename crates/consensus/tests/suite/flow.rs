@@ -64,9 +64,9 @@ fn messages_are_split_by_count_and_by_bytes() {
     let sizes: Vec<usize> = appends(&world, 2).iter().map(Vec::len).collect();
     assert_eq!(sizes, [2, 1]);
     world.settle();
-    propose(&mut world, 2, ENTRY_BYTES_MAX);
+    propose(&mut world, 2, PROTOCOL_MESSAGE_BYTES_MAX + 1);
     let sizes: Vec<usize> = appends(&world, 2).iter().map(Vec::len).collect();
-    assert_eq!(sizes, [1, 1], "larger than a letter, and goes alone");
+    assert_eq!(sizes, [1, 1], "larger than a message, and goes alone");
 }
 
 #[test]

@@ -38,6 +38,17 @@ impl Finding {
 /// The findings of a check; `None` if it lacks the data.
 pub(super) type Found = Option<Vec<Finding>>;
 
+impl Severity {
+    /// Its name in output for people and for scripts.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+        }
+    }
+}
+
 /// A check function and its name for scripts.
 pub(super) type Check<F> = (&'static str, fn(&F) -> Found);
 
@@ -74,6 +85,22 @@ impl DoctorReport {
         names.sort();
         names.dedup();
         names.len()
+    }
+
+    /// One line about all checks.
+    pub fn summary(&self) -> String {
+        let Self { checks, unknown, remark, .. } = self;
+        let mut parts = vec![match self.failed() {
+            0 if unknown.is_empty() => format!("{checks} checks, no problems found"),
+            0 => format!("{checks} checks, no problems found so far"),
+            1 => format!("1 of {checks} checks found a problem"),
+            failed => format!("{failed} of {checks} checks found problems"),
+        }];
+        if !unknown.is_empty() {
+            parts.push(format!("not enough data for: {}", unknown.join(", ")));
+        }
+        parts.extend(remark.clone());
+        parts.join("; ")
     }
 
     /// Whether a finding is critical.

@@ -19,6 +19,8 @@ pub struct MemberMetrics {
     pub files: Option<(f64, f64)>,
     /// The memory of its machine, or the limit of its control group.
     pub memory_limit: Option<f64>,
+    /// The memory that it uses.
+    pub memory: Option<f64>,
     /// The free and the total bytes of its disk.
     pub disk: Option<(f64, f64)>,
     /// The days until its client or peer certificate expires, whichever is first.
@@ -56,6 +58,7 @@ impl MemberMetrics {
             history_kept: number("trimaran_history_kept_seconds"),
             files: number("process_open_fds").zip(number("process_max_fds")),
             memory_limit: number("trimaran_memory_limit_bytes").filter(|bytes| *bytes > 0.0),
+            memory: number("process_resident_memory_bytes"),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
             certificate: days_left(page),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")

@@ -4,6 +4,7 @@
 mod keyspace;
 mod node;
 mod quorum;
+mod summary;
 
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
@@ -16,6 +17,7 @@ use proto::trimaranpb::OpenPorts;
 pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
 use std::fmt;
+pub use summary::{NodeSummary, sort_members, with_names};
 
 /// What to do if the members of two clusters are mixed up.
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \
@@ -214,7 +216,7 @@ fn hint(state: HealthState, nodes: &[NodeHealth]) -> Option<String> {
         (HealthState::NoQuorum, [_, ..]) => format!("start {}", names.join(", ")),
         (HealthState::NoLeader | HealthState::Unknown, _) => "trimaran status --wait".into(),
         (HealthState::Degraded, [one, ..]) if one.member.is_offline => {
-            format!("start {0}, then: trimaran node online {0}", one.name())
+            format!("start {}, then: trimaran node online {}", one.name(), one.argument())
         }
         (HealthState::Degraded, [one, ..]) if one.member.is_dead && one.member.is_standby => {
             format!(

@@ -28,6 +28,14 @@ impl NodeHealth {
         }
     }
 
+    /// How a suggested command names it: by its id if a shell would interpret its name.
+    pub fn argument(&self) -> String {
+        let Member { name, id, .. } = &self.member;
+        let is_plain = name.starts_with(char::is_alphanumeric)
+            && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
+        if is_plain { name.clone() } else { format!("{id:x}") }
+    }
+
     /// Why it reported no status, if it did not.
     pub fn silence(&self) -> Option<&'static str> {
         match &self.status {

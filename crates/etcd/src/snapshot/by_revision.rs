@@ -87,8 +87,7 @@ impl Data {
         (revision, compacted): (Revision, Option<Revision>),
         mut leases: Sessions,
     ) -> Result<(Self, u64), SnapshotError> {
-        let mut by_key: Vec<_> = versions.iter().zip(0..).collect();
-        by_key.sort_by(|(a, _), (b, _)| a.kv.key.cmp(&b.kv.key));
+        let by_key = sorted_by_key(versions);
         let sub_revisions = sub_revisions(versions, &by_key, compacted.unwrap_or_default());
         let (mut store, mut orphans) = (StoreRestore::new(revision, compacted), 0);
         let mut kept =
@@ -115,6 +114,18 @@ impl Data {
         }
         Ok((Self { store: store.finish()?, leases, ..Self::default() }, orphans))
     }
+}
+
+/// The versions with their places, by key and then by place. It sorts copies of the keys: each original lies beside its
+/// value, so nearly every comparison would miss the cache.
+fn sorted_by_key(versions: &[StoredVersion]) -> Vec<(&StoredVersion, usize)> {
+    let mut copies = Vec::new();
+    versions.iter().for_each(|it| copies.extend_from_slice(&it.kv.key));
+    let mut rest = &copies[..];
+    let mut keys: Vec<_> =
+        versions.iter().map(|it| rest.split_off(..it.kv.key.len())).zip(0..).collect();
+    keys.sort_unstable();
+    keys.into_iter().filter_map(|(_, at)| Some((versions.get(at)?, at))).collect()
 }
 
 /// For each version, its place in its revision; `None` if it can no longer be read or watched.

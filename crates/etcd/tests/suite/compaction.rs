@@ -70,7 +70,7 @@ fn a_state_goes_on_at_revisions_that_nobody_has_heard_of() {
         assert_eq!(restore.finish().unwrap().hash(), keyspace.0.hash());
         keyspace.put(put("a", "3"));
         keyspace.0.validate();
-        assert_eq!(text(&keyspace.range(&at(1_010, all())).kvs), "a=3");
+        assert_eq!(text(&keyspace.range(&at(1_008, all())).kvs), "a=3");
     }
 }
 

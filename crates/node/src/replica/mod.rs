@@ -46,6 +46,7 @@ use consensus::repair::LogRepair;
 use core::time::Duration;
 use journal::checkpoint::Contents;
 use log::ReplicatedLog;
+use log::failover::FailoverTimer;
 use log::leadership::LeadershipPolicy;
 use model::{Unavailable, UnknownOutcome};
 use read::ReadPath;
@@ -74,6 +75,7 @@ pub(crate) struct Replica {
     pub(crate) watches: Watches,
     pub(crate) checkpoints: Checkpointer,
     pub(crate) leadership: LeadershipPolicy,
+    failover: FailoverTimer,
     pub(crate) quiescence: Quiescence,
     /// The members until the log or a checkpoint names others.
     initial_members: Members,
@@ -112,6 +114,7 @@ impl Replica {
             watches: Watches::default(),
             checkpoints: Checkpointer::new(state.stored, limits.checkpoint_bytes),
             leadership: LeadershipPolicy::new(setup),
+            failover: FailoverTimer::default(),
             quiescence: Quiescence::default(),
             initial_members,
             reconciled: Index::ZERO,
@@ -162,6 +165,7 @@ impl Replica {
             if let Some(commit) = self.log.outbox.commit.take() {
                 self.apply(turn, commit);
             }
+            self.failover.on_progress(turn, &self.log, self.state.place.ballot);
         }
         if !self.writes.outcomes.is_empty() {
             self.complete_writes(turn);
@@ -173,6 +177,7 @@ impl Replica {
     }
 
     fn on_leader_change(&mut self, turn: &mut TurnContext<'_>, lead: Lead) {
+        self.failover.on_leader_change(turn, &self.log, lead);
         (self.log.lead, self.log.lead_since) = (lead, turn.now);
         self.writes.on_leader_change(&self.log);
         let (group, term, leader) = (self.log.sender.group, self.log.term(), lead.leader);

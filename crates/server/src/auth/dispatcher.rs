@@ -405,7 +405,11 @@ impl Dispatcher {
     /// Recent events on this node, which any user may see.
     pub(crate) async fn events(&self, call: &Call) -> Result<Vec<RecordedEvent>, tonic::Status> {
         self.permit(call, Need::User, ("Events", "")).await?;
-        Ok(self.node_view.events.all())
+        Ok(self.node_view.events.newest(usize::MAX))
+    }
+
+    pub(super) fn node_view(&self) -> &NodeView {
+        &self.node_view
     }
 
     /// The header of a response that does not come from the lane.

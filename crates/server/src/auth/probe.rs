@@ -1,12 +1,18 @@
-//! The questions that health checks, metrics and joining nodes ask as the node, because their callers have no user. No response
-//! contains a key, a value or the name of a user.
+//! The questions that health checks, metrics, joining nodes and the dashboard ask as the node, because they have no single
+//! user. No response contains a key, a value or the name of a user.
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
+use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
-use base::KeyspaceId;
-use node::event::{Body, Consistency, KeyspaceLoad, Member, Response, StateQuery, Status};
+use base::{KeyspaceId, NodeId, Revision};
+use dashboard::report::FailoverRecord;
+use etcd::Query;
+use metadata::keyspace::Keyspace;
+use node::event::{
+    Body, Consistency, KeyspaceLoad, Member, Response, ShardStatus, StateQuery, Status,
+};
 use node::lane::boot::ProtocolKind;
 use proto::etcdserverpb::RangeRequest;
 
@@ -29,7 +35,7 @@ impl Probe {
     }
 
     /// What this node has served of each keyspace; nothing if it cannot tell.
-    pub(crate) async fn load(&self) -> Vec<KeyspaceLoad> {
+    async fn load(&self) -> Vec<KeyspaceLoad> {
         let request = Call::of_node(KeyspaceId::DEFAULT).request(Body::Load);
         match self.dispatcher.request(request).await {
             Ok((Response::Load(all), _)) => all,
@@ -39,13 +45,61 @@ impl Probe {
 
     /// The protocol and the members, as this node knows them. The cluster may need the new member for its quorum.
     pub(crate) async fn members(&self) -> Result<(ProtocolKind, Vec<Member>), String> {
-        let request = Call::of_node(KeyspaceId::DEFAULT)
-            .read(StateQuery::Members)
-            .with(Consistency::EVENTUAL);
-        match self.dispatcher.request(request).await.map_err(|why| why.message().to_owned())? {
-            (Response::Members(members), _) => Ok((self.node_status().await?.protocol, members)),
+        match self.read_locally(StateQuery::Members).await? {
+            Response::Members(members) => Ok((self.node_status().await?.protocol, members)),
             _ => Err(Failure::WRONG_RESPONSE.text.into()),
         }
+    }
+
+    /// The keyspaces and the drained members, as this node knows them.
+    pub(crate) async fn placement(&self) -> Result<(Vec<Keyspace>, Vec<NodeId>), String> {
+        match (
+            self.read_locally(StateQuery::Keyspaces).await?,
+            self.read_locally(StateQuery::Drained).await?,
+        ) {
+            (Response::Keyspaces(all), Response::Drained(drained)) => Ok((all, drained)),
+            _ => Err(Failure::WRONG_RESPONSE.text.into()),
+        }
+    }
+
+    /// The replicas of this node; none if it cannot tell.
+    pub(crate) async fn replicas(&self) -> Vec<ShardStatus> {
+        match self
+            .dispatcher
+            .request(Call::of_node(KeyspaceId::DEFAULT).request(Body::Shards))
+            .await
+        {
+            Ok((Response::Shards(all), _)) => all,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The response to `HashKV` about `default`.
+    pub(crate) async fn hash(&self, revision: Revision) -> Option<etcd::Response> {
+        let hash = Call::of_node(KeyspaceId::DEFAULT).read(Query::HashKv(Some(revision)));
+        self.dispatcher
+            .etcd(hash.with(Consistency::EVENTUAL))
+            .await
+            .ok()
+            .map(|(response, _)| response)
+    }
+
+    /// This node's newest events, up to `count`, and the changes of leader that it remembers.
+    pub(crate) fn history(&self, count: usize) -> (Vec<RecordedEvent>, Vec<FailoverRecord>) {
+        let view = self.dispatcher.node_view();
+        (view.events.newest(count), view.failovers.all())
+    }
+
+    /// This node's metrics in Prometheus's text format, unless it is stopping.
+    pub(crate) async fn metrics(&self) -> Option<String> {
+        let (status, load) = (self.node_status().await.ok()?, self.load().await);
+        Some(self.dispatcher.metrics().text(&status, &load, self.dispatcher.inbox_depth()).await)
+    }
+
+    async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {
+        let request = Call::of_node(KeyspaceId::DEFAULT).read(query).with(Consistency::EVENTUAL);
+        let response = self.dispatcher.request(request).await;
+        response.map(|(response, _)| response).map_err(|why| why.message().to_owned())
     }
 
     async fn status_of(&self, keyspace: KeyspaceId) -> Result<Status, String> {

@@ -9,6 +9,7 @@ pub use api::etcd::kv::RequestLimits;
 pub use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
+pub use dashboard::site::Site as DashboardConfig;
 pub use ingress::gateway::GatewayPolicy;
 pub use listen::{Address, Listen};
 pub use metadata::bootstrap::QuorumSpec;
@@ -34,6 +35,8 @@ pub struct ServerConfig {
     pub listen_http: Vec<Listen>,
     /// Who may call the JSON gateway; `None` turns it off.
     pub gateway: Option<GatewayPolicy>,
+    /// The dashboard, which is served wherever the gateway is; `None` turns it off.
+    pub dashboard: Option<DashboardConfig>,
     /// Where it listens for other nodes.
     pub listen_peer: Vec<Listen>,
     /// Where it serves only health and metrics, without requiring client certificates.
@@ -298,6 +301,7 @@ impl ServerConfig {
             listen_client: Vec::new(),
             listen_http: Vec::new(),
             gateway: Some(GatewayPolicy::default()),
+            dashboard: Some(DashboardConfig::default()),
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),
             client_tls: None,

@@ -2,6 +2,7 @@
 //! `lane`, `metrics`, `config` and `os`.
 
 mod admin;
+pub(crate) mod dashboard;
 mod etcd;
 mod grpc;
 pub(crate) mod http;

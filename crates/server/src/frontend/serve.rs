@@ -1,6 +1,7 @@
 //! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
 //! connection.
 
+use super::dashboard::Dashboard;
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::routes::routes;
@@ -65,6 +66,8 @@ pub(crate) struct Endpoint {
     /// Without these two it serves only health, metrics and versions.
     pub(crate) serves_grpc: bool,
     pub(crate) gateway: Option<Arc<GatewayPolicy>>,
+    /// It makes its calls through the gateway.
+    pub(crate) dashboard: Option<Arc<Dashboard>>,
 }
 
 impl Endpoint {
@@ -116,10 +119,11 @@ pub(crate) async fn serve(
     let routes = routes(&dispatcher);
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
+        let dashboard = endpoint.dashboard.clone().map(|it| (it, endpoint.security.is_some()));
         let shared = ServiceContext {
             dispatcher: dispatcher.clone(),
             routes: routes.clone(),
-            http: HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes),
+            http: HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes, dashboard),
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),

@@ -1,6 +1,6 @@
 //! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
 
-use crate::metrics::events::Events;
+use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::{ClusterId, NodeId, Revision};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,6 +21,7 @@ pub(crate) struct NodeView {
     pub(crate) is_joining: AtomicBool,
     /// Recent events on this node.
     pub(crate) events: Events,
+    pub(crate) failovers: Failovers,
 }
 
 impl NodeView {
@@ -35,6 +36,7 @@ impl NodeView {
             leaderless: watch::Sender::new(Some(Instant::now())),
             is_joining: AtomicBool::new(false),
             events: Events::default(),
+            failovers: Failovers::default(),
         }
     }
 

@@ -1,11 +1,13 @@
 //! Counts and times gRPC calls by method and status code. All labels are constants: they are kept for ever, so they
 //! must not come from a client's path.
 
+use super::recent::RecentLoad;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use proto::CALLS;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -36,6 +38,7 @@ const CODES: [&str; 17] = [
 ];
 const OK: i32 = 0;
 const CANCELED: i32 = 1;
+const FAILED_PRECONDITION: i32 = 9;
 
 /// The codes that alerts take for failures of the server. Their series exist from the start, because Prometheus sees no
 /// increase in a series that begins at 1.
@@ -65,6 +68,8 @@ pub(crate) struct CallMeter {
     families: Arc<Families>,
     started: Counter,
     succeeded: Counter,
+    /// Set for the calls on keys and leases.
+    recent: Option<Arc<RecentLoad>>,
     /// Made at the first call, because it has many series.
     seconds: OnceLock<Histogram>,
 }
@@ -79,7 +84,7 @@ pub(crate) struct CountedCall {
 }
 
 impl CallMeters {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(recent: &Arc<RecentLoad>) -> Self {
         // 0.25 ms, doubled 15 times.
         let seconds = Family::<_, _>::new_with_constructor(|| {
             Histogram::new(exponential_buckets(0.00025, 2.0, 16))
@@ -95,6 +100,9 @@ impl CallMeters {
                 families,
                 started,
                 succeeded,
+                recent: ["etcdserverpb.KV", "etcdserverpb.Lease"]
+                    .contains(&name.0)
+                    .then(|| Arc::clone(recent)),
                 seconds: OnceLock::new(),
             })
         };
@@ -142,7 +150,7 @@ impl CallMeter {
 
 impl Drop for CountedCall {
     fn drop(&mut self) {
-        let CallMeter { name, families, succeeded, seconds, .. } = &*self.meter;
+        let CallMeter { name, families, succeeded, recent, seconds, .. } = &*self.meter;
         match self.code {
             OK => succeeded.inc(),
             code => families.handled(*name, code).inc(),
@@ -150,7 +158,14 @@ impl Drop for CountedCall {
         if name.2 == "unary" {
             let seconds =
                 seconds.get_or_init(|| families.seconds.get_or_create(&labels(*name)).clone());
-            seconds.observe(self.began.elapsed().as_secs_f64());
+            let took = self.began.elapsed();
+            seconds.observe(took.as_secs_f64());
+            if let Some(recent) = recent {
+                recent.requests.observe(took);
+                if FAILURES.contains(&self.code) && self.code != FAILED_PRECONDITION {
+                    recent.errors.fetch_add(1, Ordering::Relaxed);
+                }
+            }
         }
     }
 }
@@ -161,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_calls_that_exist_have_labels_of_their_own() {
-        let meters = CallMeters::new();
+        let meters = CallMeters::new(&Arc::default());
         assert_eq!(
             meters.of("/etcdserverpb.Watch/Watch").name,
             ("etcdserverpb.Watch", "Watch", "bidi_stream")

@@ -1,7 +1,8 @@
 //! Keeps this node's recent events for operators. Each kind has a code that scripts can match.
 
 use crate::os::clock;
-use node::event::{Note, Reason, RepairStep};
+use dashboard::report::FailoverRecord;
+use node::event::{Failover, FailoverCause, Note, Reason, RepairStep};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
@@ -53,12 +54,59 @@ impl Events {
         kept.push_back(RecordedEvent { at_ms: clock::wall_ms(), code, text });
     }
 
-    /// All that are kept.
-    pub(crate) fn all(&self) -> Vec<RecordedEvent> {
+    /// The newest ones, in their order.
+    pub(crate) fn newest(&self, count: usize) -> Vec<RecordedEvent> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all: Vec<RecordedEvent> = kept.iter().flatten().cloned().collect();
+        let mut all: Vec<_> =
+            kept.iter().flat_map(|it| it.range(it.len().saturating_sub(count)..)).collect();
         all.sort_by_key(|event| event.at_ms);
-        all
+        all.split_off(all.len().saturating_sub(count)).into_iter().cloned().collect()
+    }
+}
+
+/// The newest changes of leader: those of the metadata and of `default`, and those of shards.
+#[derive(Debug, Default)]
+pub(crate) struct Failovers(Mutex<[VecDeque<FailoverRecord>; 2]>);
+
+impl Failovers {
+    /// How many each queue keeps.
+    const KEPT: usize = 200;
+
+    pub(crate) fn record(&self, failover: &Failover) {
+        let Failover { group, term, from, to, cause, detected, elected, outage } = *failover;
+        let [detected_us, elected_us, outage_us] =
+            [detected, elected, outage].map(|it| it.as_micros() as u64);
+        let [of_cluster, of_shards] = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = if group > base::GroupId::DEFAULT { of_shards } else { of_cluster };
+        if kept.len() == Self::KEPT {
+            kept.pop_front();
+        }
+        let (at_ms, group, from, to, cause) =
+            (clock::wall_ms(), group.0, from.0, to.0, name_cause(cause).into());
+        kept.push_back(FailoverRecord {
+            at_ms,
+            group,
+            term,
+            from,
+            to,
+            cause,
+            detected_us,
+            elected_us,
+            outage_us,
+        });
+    }
+
+    pub(crate) fn all(&self) -> Vec<FailoverRecord> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().cloned().collect()
+    }
+}
+
+pub(crate) const fn name_cause(cause: FailoverCause) -> &'static str {
+    match cause {
+        FailoverCause::Disconnected => "disconnected",
+        FailoverCause::Silent => "silent",
+        FailoverCause::Transfer => "transfer",
+        FailoverCause::SteppedDown => "stepped-down",
     }
 }
 
@@ -127,6 +175,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Dropped { .. }
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)
+        | Note::Failover(_)
         | Note::MemberRemoved { .. } => return None,
     })
 }
@@ -195,7 +244,7 @@ mod tests {
         let why = Reason::Dead { node: NodeId(2) };
         let (from, to) = (vec![NodeId(2)], vec![NodeId(3)]);
         events.note(&Note::Assigned { group: GroupId(5), from, to, leader: NodeId(3), why });
-        let all = events.all();
+        let all = events.newest(usize::MAX);
         assert_eq!((all.len(), all[0].text.as_str()), (KEPT + 1, "n3 leads g1 in term 2"));
         let last = all.last().map(|it| (it.code, it.text.as_str()));
         assert_eq!(last, Some(("assigned", "g5 goes from n2 to n3: n2 is dead")));

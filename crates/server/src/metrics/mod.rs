@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub(crate) mod events;
 pub(crate) mod other_cluster;
 mod queues;
+mod recent;
 mod scrape;
 
 use crate::config::ServerConfig;
@@ -18,6 +19,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 pub(crate) use queues::{BudgetMeter, InboxDepth, LiveMetrics, PeerMeter, class_name};
+use recent::RecentLoad;
 use scrape::Scrape;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -38,6 +40,7 @@ pub(crate) struct Metrics {
     appends: Histogram,
     checkpoint_files: Histogram,
     pub(crate) calls: CallMeters,
+    pub(crate) recent: Arc<RecentLoad>,
     received: Counter,
     sent: Counter,
     health: [Gauge<u64, AtomicU64>; 2],
@@ -52,6 +55,7 @@ impl Metrics {
         config: &ServerConfig,
         certificates: Vec<(&'static str, Arc<Security>)>,
     ) -> Self {
+        let recent = Arc::default();
         let mut metrics = Self {
             me,
             disk: DiskSampler::new(&config.data_dir),
@@ -63,7 +67,8 @@ impl Metrics {
             // etcd's buckets: 1 ms, doubled 13 times.
             appends: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
             checkpoint_files: Histogram::new(exponential_buckets(0.001, 2.0, 14)),
-            calls: CallMeters::new(),
+            calls: CallMeters::new(&recent),
+            recent,
             received: Counter::default(),
             sent: Counter::default(),
             health: Default::default(),
@@ -108,6 +113,7 @@ impl Metrics {
     /// Records the duration of a log write.
     pub(crate) fn appended(&self, took: Duration) {
         self.appends.observe(took.as_secs_f64());
+        self.recent.syncs.observe(took);
     }
 
     /// Counts bytes received from clients.

@@ -8,7 +8,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 type Number = Gauge<u64, AtomicU64>;
@@ -78,6 +80,7 @@ pub(crate) struct LiveMetrics {
     peer_received: Family<Labels<1>, Counter>,
     peer_unresolved: Family<Labels<1>, Gauge>,
     round_trips: RoundTripHistograms,
+    last_round_trips: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
 }
 
 /// Round-trip times per peer.
@@ -206,6 +209,7 @@ impl LiveMetrics {
         self.peer_sent.remove(&to);
         self.peer_unresolved.remove(&to);
         self.round_trips.0.remove(&to);
+        self.last_round_trips().remove(&peer);
         self.peer_received.remove(&[("From", peer.to_string())]);
     }
 
@@ -213,6 +217,12 @@ impl LiveMetrics {
     pub(crate) fn round_trip(&self, peer: NodeId, took: Duration) {
         let to = [("To", peer.to_string())];
         self.round_trips.0.get_or_create(&to).observe(took.as_secs_f64());
+        self.last_round_trips().insert(peer, took);
+    }
+
+    /// The newest round-trip time of each peer.
+    pub(crate) fn last_round_trips(&self) -> MutexGuard<'_, BTreeMap<NodeId, Duration>> {
+        self.last_round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The gauge that says whether DNS keeps this node from dialling a peer.

@@ -1,9 +1,10 @@
 //! Serves incoming peer connections: performs the handshake, checks the peer and reads frames.
 
 use super::frame;
-use super::handshake::{self, HandshakeError};
+use super::handshake::{self, HandshakeError, JOINING};
 use super::join;
 use super::peers::{HELLO_TIMEOUT, PeerConnections, RemoteNode, revoked};
+use super::report::{self, Reporter};
 use crate::auth::probe::Probe;
 use crate::metrics::class_name;
 use crate::os::process::files_max;
@@ -38,8 +39,8 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
-    /// Lists the members for nodes that join; without it none can.
-    probe: Option<Probe>,
+    /// These answer nodes that join and members that ask for a report.
+    answers: Option<(Probe, Arc<dyn Reporter>)>,
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
@@ -54,11 +55,14 @@ struct InboundStream {
 }
 
 impl PeerAcceptor {
-    pub(crate) fn new(peers: Arc<PeerConnections>, probe: Option<Probe>) -> Self {
+    pub(crate) fn new(
+        peers: Arc<PeerConnections>,
+        answers: Option<(Probe, Arc<dyn Reporter>)>,
+    ) -> Self {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
         let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
-        Self { peers, probe, handshakes, streams: Mutex::default() }
+        Self { peers, answers, handshakes, streams: Mutex::default() }
     }
 
     /// Serves one connection to its end.
@@ -79,7 +83,7 @@ impl PeerAcceptor {
         }
     }
 
-    /// `None` for a node that has asked to join, and has its answer.
+    /// `None` for a node that has asked a single question, and has its answer.
     async fn handshake(
         &self,
         socket: TcpStream,
@@ -95,10 +99,17 @@ impl PeerAcceptor {
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |node, peer: Option<&_>| self.peers.admit(node, peer);
             let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
-            if let (None, Some(probe)) = (hello, &self.probe) {
-                join::answer(&mut connection, &self.peers, probe).await?;
+            match &self.answers {
+                _ if hello.cluster != JOINING.cluster => return Ok(Some((connection, hello))),
+                Some((probe, _)) if hello.node == JOINING.node => {
+                    join::answer(&mut connection, &self.peers, probe).await?
+                }
+                Some((_, reporter)) => {
+                    report::answer(&mut connection, hello, &self.peers, &**reporter).await?
+                }
+                None => {}
             }
-            Ok::<_, HandshakeError>(hello.map(|hello| (connection, hello)))
+            Ok::<_, HandshakeError>(None)
         };
         let greeted =
             self.handshakes.run(from.ip(), exchange).await.ok_or(HandshakeError::Busy)??;

@@ -336,7 +336,7 @@ mod tests {
                 let mut connection = Stream::Plain(self.far.accept().await.unwrap().0);
                 let hello =
                     handshake::as_callee(&mut connection, identity(PEER), |_, _| Ok(())).await;
-                match hello.map(|hello| hello.unwrap().class) {
+                match hello.map(|hello| hello.class) {
                     Ok(Class::Bulk) => return connection,
                     // The others stay open.
                     _ => drop(tokio::spawn(async move {

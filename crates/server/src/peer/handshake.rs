@@ -4,6 +4,7 @@ use super::peers::{HELLO_TIMEOUT, LocalIdentity};
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::peer::hello::{Hello, HelloError};
+use prost::Message;
 use std::io;
 use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -78,22 +79,23 @@ pub(super) async fn as_caller(
 }
 
 /// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
-/// not respond if `admit` rejects the certificate. Returns `None` if a new node asks to join.
+/// not respond if `admit` rejects the certificate. A hello without a cluster begins a single question,
+/// and is returned as it is.
 pub(super) async fn as_callee(
     connection: &mut Stream,
     us: LocalIdentity,
     admit: impl Fn(NodeId, Option<&tls::Peer>) -> Result<(), String>,
-) -> Result<Option<Hello>, HandshakeError> {
+) -> Result<Hello, HandshakeError> {
     let exchange = async {
         let theirs = read_hello(connection).await?;
         if theirs.cluster == JOINING.cluster {
-            return Ok(None);
+            return Ok(theirs);
         }
         admit(theirs.node, connection.peer()).map_err(HandshakeError::Certificate)?;
         let own = us.hello(theirs.node, theirs.class);
         connection.write_all(&own.encode()).await?;
         theirs.check(&own)?;
-        Ok(Some(theirs))
+        Ok(theirs)
     };
     timeout(HELLO_TIMEOUT, exchange).await.unwrap_or(Err(HandshakeError::Slow))
 }
@@ -111,4 +113,30 @@ pub(super) async fn read_hello(connection: &mut Stream) -> Result<Hello, Handsha
     }
     connection.read_exact(rest).await?;
     Ok(Hello::decode(&bytes)?)
+}
+
+/// Sends a hello, and one message behind its length.
+pub(super) async fn send(
+    connection: &mut Stream,
+    mut hello: Vec<u8>,
+    message: &impl Message,
+) -> io::Result<()> {
+    hello.extend((message.encoded_len() as u32).to_le_bytes());
+    message.encode_raw(&mut hello);
+    connection.write_all(&hello).await?;
+    connection.flush().await
+}
+
+/// Receives a message that [`send`] has put behind a hello.
+pub(super) async fn receive<M: Message + Default>(
+    connection: &mut Stream,
+    bytes_max: usize,
+) -> io::Result<M> {
+    let length = connection.read_u32_le().await? as usize;
+    if length > bytes_max {
+        return Err(io::Error::other("a message is longer than allowed"));
+    }
+    let mut bytes = vec![0; length];
+    connection.read_exact(&mut bytes).await?;
+    M::decode(&bytes[..]).map_err(io::Error::other)
 }

@@ -9,7 +9,7 @@
 //! peer certificate that those URLs are its own.
 
 use super::admission;
-use super::handshake::{HandshakeError, JOINING, read_hello};
+use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
 use super::peers::{HELLO_TIMEOUT, PeerConnections};
 use crate::auth::probe::Probe;
 use crate::config::{Joining, Member, ProtocolKind, ServerConfig};
@@ -22,7 +22,6 @@ use prost::Message;
 use std::time::Duration;
 use std::{io, iter};
 use tls::{Stream, Target};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
@@ -190,25 +189,4 @@ fn admit(
     };
     let members = members.into_iter().map(to_wire).collect();
     Ok(JoinResponse { refusal: String::new(), id, protocol: protocol.name().into(), members })
-}
-
-async fn send(
-    connection: &mut Stream,
-    mut hello: Vec<u8>,
-    message: &impl Message,
-) -> io::Result<()> {
-    hello.extend((message.encoded_len() as u32).to_le_bytes());
-    message.encode_raw(&mut hello);
-    connection.write_all(&hello).await?;
-    connection.flush().await
-}
-
-async fn receive<M: Message + Default>(connection: &mut Stream, bytes_max: usize) -> io::Result<M> {
-    let length = connection.read_u32_le().await? as usize;
-    if length > bytes_max {
-        return Err(io::Error::other("a message is longer than allowed"));
-    }
-    let mut bytes = vec![0; length];
-    connection.read_exact(&mut bytes).await?;
-    M::decode(&bytes[..]).map_err(io::Error::other)
 }

@@ -11,6 +11,7 @@ mod handshake;
 pub(crate) mod join;
 mod link;
 mod peers;
+pub(crate) mod report;
 mod send_queue;
 
 pub(crate) use accept::PeerAcceptor;

@@ -10,13 +10,13 @@ use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
-use crate::metrics::events::{describe_reason, describe_repair, list};
+use crate::metrics::events::{describe_reason, describe_repair, list, name_cause};
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
-use node::event::{Action, Event, Events, Note, RequestError, Response, WatchEvent};
+use node::event::{Action, Event, Events, Failover, Note, RequestError, Response, WatchEvent};
 use node::job::Job;
 use node::lane::Lane;
 use std::collections::{HashMap, VecDeque};
@@ -186,6 +186,7 @@ impl Driver {
         Self::log_note(note);
         match note {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
+            Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Ready => {
@@ -202,6 +203,9 @@ impl Driver {
                 info!(%group, term, %leader, "leader changed");
             }
             Note::Lead { group, term, leader: None } => info!(%group, term, "no leader is known"),
+            Note::Failover(Failover { group, term, from, cause, outage, .. }) => {
+                info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
+            }
             Note::DefaultLeader(_) => {}
             Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
             Note::Repair(step) => {

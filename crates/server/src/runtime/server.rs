@@ -7,6 +7,7 @@ use crate::auth::probe::Probe;
 use crate::config::{Listen, ServerConfig};
 use crate::error::ServerError;
 use crate::frontend;
+use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
 use crate::frontend::{Endpoint, ServeOptions};
 use crate::lane::inbox::Inbox;
 use crate::lane::inbox::turns::LaneEnd;
@@ -357,7 +358,10 @@ fn open_sockets(
     options: ServeOptions,
 ) -> io::Result<JoinHandle<()>> {
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
-    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers), Some(probe)));
+    tokio::spawn(keep_sampling(probe.clone()));
+    let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(peers)).map(Arc::new);
+    let reporter = Arc::new(NodeReporter(probe.clone()));
+    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter))));
     for bound in listeners.peer {
         let (calls, (listener, listen)) = (Arc::clone(&calls), bound.register()?);
         tokio::spawn(listen::accept(listener, move |connection, from| {
@@ -377,7 +381,9 @@ fn open_sockets(
         for bound in all {
             let (listener, Listen { secure, keyspace, .. }) = bound.register()?;
             let (security, gateway) = (security.clone().filter(|_| secure), gateway.clone());
-            endpoints.push((listener, Endpoint { security, keyspace, serves_grpc, gateway }));
+            let dashboard = dashboard.clone().filter(|_| gateway.is_some());
+            endpoints
+                .push((listener, Endpoint { security, keyspace, serves_grpc, gateway, dashboard }));
         }
     }
     Ok(tokio::spawn(frontend::serve(endpoints, dispatcher, options)))

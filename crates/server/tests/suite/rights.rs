@@ -139,6 +139,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
     let no_role = wire::AuthUserRevokeRoleRequest { name: "new".into(), role: "other".into() };
     vec![
         ("etcdserverpb.KV/Range", For::KeysFromB, frame(&range("b1"))),
+        ("etcdserverpb.KV/RangeStream", For::KeysFromB, frame(&range("b1"))),
         ("etcdserverpb.KV/Put", For::KeysFromB, frame(&put("b2", "x"))),
         ("etcdserverpb.KV/DeleteRange", For::KeysFromB, frame(&delete)),
         ("etcdserverpb.KV/Txn", For::KeysFromB, frame(&txn)),
@@ -233,6 +234,11 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
         ("etcdserverpb.Maintenance/HashKV", For::Root, frame(&wire::HashKvRequest { revision: 0 })),
         ("etcdserverpb.Maintenance/Snapshot", For::Root, frame(&wire::SnapshotRequest {})),
         (
+            "trimaranpb.Backups/Save",
+            For::Root,
+            frame(&proto::trimaranpb::SaveRequest { group: 1, partial: false }),
+        ),
+        (
             "etcdserverpb.Maintenance/MoveLeader",
             For::Root,
             frame(&wire::MoveLeaderRequest { target_id: 1 }),
@@ -267,7 +273,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
             For::Everybody,
             frame(&wire::AuthenticateRequest { name: name(), password: "pw".into() }),
         ),
-        ("etcdserverpb.Auth/AuthStatus", For::Root, frame(&wire::AuthStatusRequest {})),
+        ("etcdserverpb.Auth/AuthStatus", For::Everybody, frame(&wire::AuthStatusRequest {})),
         ("etcdserverpb.Auth/AuthEnable", For::Root, frame(&wire::AuthEnableRequest {})),
         ("etcdserverpb.Auth/UserAdd", For::Root, frame(&user)),
         (
@@ -369,7 +375,7 @@ fn pages_are_for_everybody_and_have_no_keys() {
             assert!(!body.contains(secret), "{page} has {secret}: {body}");
         }
     }
-    for page in ["/", "/v3/kv/range", "/v2/keys", "/debug/pprof/"] {
+    for page in ["/", "/v2/keys", "/debug/pprof/"] {
         assert!(world.get_page(page).0.contains("404"), "{page}");
     }
 }

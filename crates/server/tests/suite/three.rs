@@ -194,7 +194,7 @@ fn only_who_shows_the_certificate_of_a_member_is_heard_on_the_peer_port() {
     };
     for (name, names, heard) in [
         ("secure", PeerNames::default(), [true, false, false]),
-        ("secure-named", named, [true, false, true]),
+        ("secure-named", named, [true, true, true]),
     ] {
         let world = World::secure(name, 3, &member, &names);
         world.ready();

@@ -13,6 +13,8 @@ const WIDTH: f64 = 1100.0;
 const LEFT: f64 = 44.0;
 const TOP: f64 = 56.0;
 const ROW: f64 = 110.0;
+/// A single node sends no messages. Its row is higher, and shows this many writes in flight.
+const WRITES_MAX: usize = 7;
 /// The approximate width of one character of an arrow's label.
 const CHAR_WIDTH: f64 = 5.8;
 /// Above this many messages, only election messages are labelled.
@@ -47,9 +49,14 @@ impl Scale {
         if self.bands > 1 { HEAD } else { 0.0 }
     }
 
+    /// The height of one protocol's band.
+    fn band_height(&self) -> f64 {
+        ROW * self.nodes.max(2) as f64 + self.head()
+    }
+
     /// Where the band begins.
     fn top(&self) -> f64 {
-        TOP + (ROW * self.nodes as f64 + self.head()) * self.band as f64
+        TOP + self.band_height() * self.band as f64
     }
 
     fn y(&self, node: usize) -> f64 {
@@ -57,7 +64,7 @@ impl Scale {
     }
 
     fn height(&self) -> f64 {
-        TOP + (ROW * self.nodes as f64 + self.head()) * self.bands as f64 + 40.0
+        TOP + self.band_height() * self.bands as f64 + 40.0
     }
 }
 
@@ -81,7 +88,16 @@ pub fn svg(reports: &[Report], window: Window) -> String {
         params(&mut out, &scale, report);
     }
     let one = Some(first.params.protocol).filter(|_| reports.len() == 1);
-    legend(&mut out, height, one);
+    let transfers = reports.iter().flat_map(|report| &report.timeline).any(|event| {
+        event.kind == EventKind::Transfer && (window.from..=window.to).contains(&event.at)
+    });
+    if scale.nodes == 1 {
+        let words =
+            "▾ committed. A blue bar is a client's write, from its request to its response.";
+        put(&mut out, format_args!("<text x=\"{LEFT}\" y=\"{}\">{words}</text>", height - 14.0));
+    } else {
+        legend(&mut out, height, one, transfers);
+    }
     out.push_str("</svg>\n");
     out
 }
@@ -102,16 +118,68 @@ fn params(out: &mut String, scale: &Scale, report: &Report) {
     let events: Vec<&TimelineEvent> = report.timeline.iter().filter(inside).collect();
     let few = events.iter().filter(|it| it.kind < EventKind::Lead).count() <= WORDS_MAX;
     out.push_str("<g clip-path=\"url(#run)\">\n");
-    for event in events {
+    for &event in &events {
         match (event.node, event.to) {
             (Some(from), Some(to)) if event.kind < EventKind::Lead => {
                 arrow(out, scale, event, (from, to), few || event.kind == EventKind::Vote);
             }
+            _ if scale.nodes == 1 && matches!(event.kind, EventKind::Sync | EventKind::Call) => {}
             (Some(node), None) => mark(out, scale, event, node),
             _ => {}
         }
     }
+    if scale.nodes == 1 {
+        syncs_and_writes(out, scale, &events);
+    }
+    for event in events {
+        caption(out, scale, event);
+    }
     out.push_str("</g>\n");
+}
+
+/// Draws a single node's syncs, and below them its writes, each on the first line that is free.
+fn syncs_and_writes(out: &mut String, scale: &Scale, events: &[&TimelineEvent]) {
+    let top = scale.y(0) + 48.0;
+    let mut free_from = [Time::ZERO; WRITES_MAX];
+    for event in events {
+        let Some(end) = event.end else { continue };
+        let x = scale.x(event.at);
+        // The gap separates neighbours.
+        let width = (scale.x(end) - x - 2.0).max(1.0);
+        let (y, height, fill) = if event.kind == EventKind::Sync {
+            if width > 30.0 {
+                let (x, y) = (x + 3.0, top + 13.0);
+                put(out, format_args!("<text x=\"{x:.1}\" y=\"{y}\">sync</text>"));
+            }
+            (top, 18, "#8a8a8a66")
+        } else if event.wrote {
+            let free = free_from.iter_mut().enumerate().find(|(_, from)| **from <= event.at);
+            let Some((line, from)) = free else { continue };
+            *from = end;
+            (top + 28.0 + 14.0 * line as f64, 9, ink(EventKind::Append))
+        } else {
+            continue;
+        };
+        let area = format!("x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{height}\"");
+        let title = escaped(&event.content);
+        put(out, format_args!("<rect {area} fill=\"{fill}\"><title>{title}</title></rect>"));
+    }
+}
+
+/// Names a fault, a start or a checkpoint, below its sign.
+fn caption(out: &mut String, scale: &Scale, event: &TimelineEvent) {
+    let word = match event.kind {
+        EventKind::Crash => "killed",
+        EventKind::Power => "power lost",
+        EventKind::Start => "starts",
+        EventKind::Pause => "paused",
+        EventKind::Checkpoint if event.content.contains("installed") => "checkpoint installed",
+        EventKind::Checkpoint => "checkpoint",
+        _ => return,
+    };
+    let Some(node) = event.node else { return };
+    let (x, y) = (scale.x(event.at.max(scale.window.from)), scale.y(node) + 38.0);
+    put(out, format_args!("<text class=\"b t\" x=\"{:.1}\" y=\"{y}\">{word}</text>", x - 4.0));
 }
 
 pub(super) fn put(out: &mut String, text: core::fmt::Arguments<'_>) {
@@ -318,16 +386,17 @@ fn mark(out: &mut String, scale: &Scale, event: &TimelineEvent, node: usize) {
     }
 }
 
-fn legend(out: &mut String, height: f64, protocol: Option<ProtocolKind>) {
+fn legend(out: &mut String, height: f64, protocol: Option<ProtocolKind>, transfers: bool) {
     let y = height - 14.0;
     let mut x = LEFT;
-    for kind in [
+    let always = [
         EventKind::Vote,
         EventKind::Append,
         EventKind::Heartbeat,
         EventKind::Read,
         EventKind::Forward,
-    ] {
+    ];
+    for kind in always.into_iter().chain(transfers.then_some(EventKind::Transfer)) {
         put(
             out,
             format_args!(

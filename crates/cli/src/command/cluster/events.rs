@@ -6,7 +6,7 @@ use crate::command::fan_out::{Reached, query_members};
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{self, MemberEvent};
-use client::wire::Member;
+use diagnosis::health::with_names;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -55,12 +55,4 @@ async fn events(context: &ClientContext) -> Result<Vec<MemberEvent>, Failure> {
     }
     all.sort_by_key(|event| event.at_ms);
     Ok(all)
-}
-
-/// Replaces member ids with names.
-fn with_names(text: &str, members: &[Member]) -> String {
-    let known = members.iter().filter(|member| !member.name.is_empty());
-    known.fold(text.to_owned(), |text, member| {
-        text.replace(&format!("{:x}", member.id), &member.name)
-    })
 }

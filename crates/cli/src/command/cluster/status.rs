@@ -13,7 +13,7 @@ use client::own::Held;
 use client::wire::{AuthStatusRequest, Member};
 use diagnosis::address::{address_of, is_loopback};
 use diagnosis::health::{
-    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
+    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum, sort_members,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,7 +51,7 @@ async fn healthy(context: &ClientContext) -> ClusterHealth {
 /// Requests the status of every member, each within the dial timeout.
 pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHealth, Failure> {
     let (mut members, source) = members(context).await?;
-    members.sort_by(|a, b| (a.name.len(), &a.name).cmp(&(b.name.len(), &b.name)));
+    sort_members(&mut members);
     let time_limit = context.timeouts.dial;
     let responses = join_all(members.iter().map(|member| {
         let reaching = reach(context, member);

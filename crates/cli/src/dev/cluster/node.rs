@@ -27,6 +27,11 @@ pub(crate) struct DevNode {
 }
 
 impl DevNode {
+    /// The number in its name.
+    pub(crate) fn number(&self) -> Option<usize> {
+        self.name.strip_prefix('n')?.parse().ok()
+    }
+
     /// `127.0.0.1:2379`.
     pub(crate) fn client(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)

@@ -31,8 +31,7 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Fa
 
 /// Plans one more node, with an unused name and the next ports.
 pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
-    let number = |node: &DevNode| node.name.strip_prefix('n')?.parse::<usize>().ok();
-    let number = nodes.iter().filter_map(number).max().unwrap_or_default() + 1;
+    let number = nodes.iter().filter_map(DevNode::number).max().unwrap_or_default() + 1;
     let taken: Vec<u16> = nodes.iter().map(|node| node.client_port).collect();
     let usual = ports::usual(NODES_MAX);
     let usual_only = taken.iter().all(|port| usual.iter().any(|(client, _)| client == port));

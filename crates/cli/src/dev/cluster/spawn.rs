@@ -98,7 +98,13 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
     // The user's flags override the defaults.
     let asked = |flag: &str| state.more.iter().any(|it| it.split('=').next() == Some(flag));
     let secured = node.certificates.iter().flat_map(|dir| certificates::flags(dir, &node.name));
-    let own = own.into_iter().chain(secured).filter(|(flag, _)| !asked(flag));
+    let zone =
+        node.number().and_then(|number| state.zones.iter().cycle().nth(number.saturating_sub(1)));
+    let own = own
+        .into_iter()
+        .chain(zone.map(|zone| ("zone", zone.clone())))
+        .chain(secured)
+        .filter(|(flag, _)| !asked(flag));
     let own = own.map(|(flag, value)| format!("--{flag}={value}"));
     own.chain(state.more.iter().map(|flag| format!("--{flag}"))).collect()
 }

@@ -33,6 +33,9 @@ pub(crate) struct DevState {
     pub(crate) times: (u64, u64),
     /// Further flags of every node, without their dashes.
     pub(crate) more: Vec<String>,
+    /// The zones that the nodes get in turn.
+    #[serde(default)]
+    pub(crate) zones: Vec<String>,
     /// Whether nodes joined or left since the cluster began.
     pub(crate) changed: bool,
     /// Whether the cluster uses TLS.
@@ -42,6 +45,9 @@ pub(crate) struct DevState {
     pub(crate) relayed: bool,
     #[serde(default)]
     pub(crate) faults: Faults,
+    /// The process that serves the dashboard with fault controls, and its port.
+    #[serde(default)]
+    pub(crate) page: Option<(Process, u16)>,
     pub(crate) nodes: Vec<DevMember>,
 }
 
@@ -63,6 +69,13 @@ impl DevState {
     /// The configured protocol, if any.
     pub(crate) fn protocol(&self) -> Option<&str> {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
+    }
+
+    /// The nodes' `--ui`.
+    pub(crate) fn ui(&self) -> &str {
+        let has_gateway = !self.more.iter().any(|flag| flag == "enable-grpc-gateway=false");
+        let given = self.more.iter().rev().find_map(|flag| flag.strip_prefix("ui="));
+        given.unwrap_or(if has_gateway { "on" } else { "off" })
     }
 
     pub(crate) fn quorums(&self) -> QuorumSizes {

@@ -16,8 +16,8 @@ use crate::args::env::{Environment, NoEnv, ProcessEnv};
 use crate::failure::Failure;
 use crate::os::program::Program;
 use server::config::{
-    GatewayPolicy, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX, ServerConfig, TXN_OPS_MAX,
-    has_node, name_in,
+    DashboardConfig, GatewayPolicy, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX,
+    ServerConfig, TXN_OPS_MAX, has_node, name_in,
 };
 use settings::Settings;
 use std::time::Duration;
@@ -105,12 +105,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         settings.optional_listen(&args.listen_metrics_urls, "listen-metrics-urls")?;
     config.listen_http =
         settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
-    let has_gateway =
-        settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
-    config.gateway = has_gateway.then(|| GatewayPolicy {
-        origins: settings.list(&args.cors, "cors"),
-        hosts: settings.list(&args.host_whitelist, "host-whitelist"),
-    });
+    resolve_http(&mut config, args, settings)?;
     security::resolve(&mut config, &args.tls, settings)?;
     users::resolve(&mut config, &args.users, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());
@@ -148,6 +143,37 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         config.segment_bytes = bytes("segment-bytes", &text, SEGMENT_BYTES_MIN)?;
     }
     Ok(config)
+}
+
+/// The JSON gateway and the dashboard.
+fn resolve_http(
+    config: &mut ServerConfig,
+    args: &ServerArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let has_gateway =
+        settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
+    let hosts = settings.list(&args.host_whitelist, "host-whitelist");
+    config.gateway = has_gateway.then(|| GatewayPolicy {
+        origins: settings.list(&args.cors, "cors"),
+        hosts: hosts.clone(),
+    });
+    let mode = settings.text(&args.ui, "ui", if has_gateway { "on" } else { "off" });
+    let is_read_only = mode == "read-only";
+    // In YAML, `on` and `off` are booleans.
+    config.dashboard = match mode.as_str() {
+        "off" | "false" => None,
+        "on" | "true" | "read-only" if has_gateway => {
+            Some(DashboardConfig { is_read_only, hosts, is_dev: false })
+        }
+        "on" | "true" | "read-only" => {
+            return Err(format!(
+                "--ui {mode} needs the JSON gateway, which --enable-grpc-gateway turns off"
+            ));
+        }
+        _ => return Err(format!("--ui {mode}: use on, read-only or off")),
+    };
+    Ok(())
 }
 
 /// Rejects listeners beyond loopback that authenticate no caller.

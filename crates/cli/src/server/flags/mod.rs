@@ -49,9 +49,13 @@ pub(crate) struct ServerArgs {
     /// Origins of the web pages that may call the JSON gateway, or `*` [default: none]
     #[arg(long, value_name = "ORIGIN,…")]
     pub(crate) cors: Option<String>,
-    /// Host names by which the JSON gateway may be called [default: any]
+    /// Host names by which the JSON gateway and the dashboard may be called [default: any for the gateway; for the
+    /// dashboard without TLS, IP addresses, localhost and the advertised names]
     #[arg(long, value_name = "HOST,…")]
     pub(crate) host_whitelist: Option<String>,
+    /// The dashboard at /ui, beside the JSON gateway: on, read-only or off [default: on]
+    #[arg(long, value_name = "MODE")]
+    pub(crate) ui: Option<String>,
     /// Listen for clients of this one keyspace, who then need no metadata; may be repeated
     #[arg(long, value_name = "KEYSPACE=URL,…")]
     pub(crate) listen_keyspace_urls: Vec<String>,

@@ -18,7 +18,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         (_, spare) => format!("only {spare} more can be lost"),
     };
     let finding = |node: &NodeHealth| {
-        let (name, id) = (node.name(), node.member.id);
+        let (name, argument, id) = (node.name(), node.argument(), node.member.id);
         if node.member.name.is_empty() {
             let (problem, endpoint) = (format!("{name} has never started"), cluster.endpoint());
             let remedy =
@@ -26,7 +26,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             return Finding::new(Severity::Critical, problem, impact.clone(), remedy);
         }
         if node.member.is_offline && cluster.health.state <= HealthState::Degraded {
-            let remedy = format!("start it, then: trimaran node online {name}");
+            let remedy = format!("start it, then: trimaran node online {argument}");
             return Finding::new(
                 Severity::Warning,
                 node.trouble().unwrap_or_default(),
@@ -37,8 +37,9 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
         let holds_nothing =
             cluster.health.cluster_status.as_ref().is_some_and(|it| it.shards_at(id) == 0);
         if node.member.is_dead && node.member.is_standby && holds_nothing {
-            let remedy =
-                format!("start it, or wait for --remove-after, or: trimaran member remove {name}");
+            let remedy = format!(
+                "start it, or wait for --remove-after, or: trimaran member remove {argument}"
+            );
             let impact = "others have taken over its vote and its shards";
             return Finding::new(Severity::Notice, format!("{name} is dead"), impact, remedy);
         }
@@ -50,7 +51,7 @@ pub(super) fn unreachable(cluster: &ClusterFacts) -> Found {
             }
             HealthState::NoQuorum => "start it".to_owned(),
             HealthState::Split => "first decide which cluster to keep".to_owned(),
-            _ => format!("start it; if it is permanently lost: trimaran member remove {name}"),
+            _ => format!("start it; if it is permanently lost: trimaran member remove {argument}"),
         };
         Finding::new(Severity::Critical, node.trouble().unwrap_or_default(), impact.clone(), remedy)
     };
@@ -156,7 +157,7 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                 let remedy = format!(
                     "start all other members; if this persists, its disk was replaced: trimaran member remove {}, \
                      then rejoin it with an empty directory",
-                    node.name()
+                    node.argument()
                 );
                 ("it adds no fault tolerance", remedy)
             } else {
@@ -179,7 +180,7 @@ pub(super) fn still_offline(cluster: &ClusterFacts) -> Found {
                 Severity::Notice,
                 format!("{name} is marked as offline"),
                 impact,
-                format!("trimaran node online {name}"),
+                format!("trimaran node online {}", node.argument()),
             )
         });
     Some(findings.collect())

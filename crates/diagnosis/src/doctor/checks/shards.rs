@@ -118,7 +118,7 @@ pub(super) fn hosts(cluster: &ClusterFacts) -> Found {
             eligible.iter().filter(holds).chain(eligible.iter().filter(|node| !holds(node)));
         let mut taken = BTreeSet::new();
         let apart = order.filter(|node| taken.insert(host(node))).take(shard.nodes.len());
-        let apart: Vec<String> = apart.map(|node| node.name()).collect();
+        let apart: Vec<String> = apart.map(|node| node.argument()).collect();
         let remedy = match apart.len() == shard.nodes.len() {
             true => format!("trimaran shard move {name} {number} {}", apart.join(" ")),
             false => cluster.join(),

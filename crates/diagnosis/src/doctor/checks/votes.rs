@@ -43,13 +43,14 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
     if cluster.is_for_development() {
         return Some(Vec::new());
     }
-    let mut homes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    let mut homes: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for node in cluster.voters() {
-        homes.entry(host(node)?).or_default().push(node.name());
+        homes.entry(host(node)?).or_default().push(node);
     }
     let all = cluster.voters().count();
-    let shared = homes.into_iter().filter(|(_, names)| names.len() > 1);
-    let findings = shared.map(|(home, names)| {
+    let shared = homes.into_iter().filter(|(_, nodes)| nodes.len() > 1);
+    let findings = shared.map(|(home, nodes)| {
+        let names: Vec<String> = nodes.iter().map(|node| node.name()).collect();
         let problem = format!("{} share the host {home}", names.join(", "));
         let (severity, impact) = match 2 * (all - names.len()) > all {
             true => {
@@ -57,7 +58,7 @@ pub(super) fn machines(cluster: &ClusterFacts) -> Found {
             }
             false => (Severity::Warning, "its failure stops all writes".to_owned()),
         };
-        let last = names.last().cloned().unwrap_or_default();
+        let last = nodes.last().map(|node| node.argument()).unwrap_or_default();
         let remedy = format!("{}; then: trimaran member remove {last}", cluster.join());
         Finding::new(severity, problem, impact, remedy)
     });
@@ -75,7 +76,12 @@ pub(super) fn learners(cluster: &ClusterFacts) -> Found {
         let name = node.name();
         let problem = format!("the learner {name} has caught up but was not promoted");
         let impact = "it adds no fault tolerance";
-        Finding::new(Severity::Notice, problem, impact, format!("trimaran member promote {name}"))
+        Finding::new(
+            Severity::Notice,
+            problem,
+            impact,
+            format!("trimaran member promote {}", node.argument()),
+        )
     });
     Some(findings.collect())
 }

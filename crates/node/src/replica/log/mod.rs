@@ -1,5 +1,6 @@
 //! The replicated log of one group: its consensus protocol, connected to the write-ahead log and the network.
 
+pub(crate) mod failover;
 pub(crate) mod leadership;
 pub(crate) mod pending_changes;
 pub(crate) mod retained_vote;

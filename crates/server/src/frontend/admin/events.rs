@@ -17,10 +17,14 @@ impl Events for EventsService {
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {
-        let event =
-            |RecordedEvent { at_ms, code, text }| wire::Event { at_ms, code: code.into(), text };
         let events =
-            self.dispatcher.events(&call_of(&request)?).await?.into_iter().map(event).collect();
+            self.dispatcher.events(&call_of(&request)?).await?.into_iter().map(to_wire).collect();
         Ok(Response::new(wire::RecentEventsResponse { events }))
     }
+}
+
+pub(in crate::frontend) fn to_wire(
+    RecordedEvent { at_ms, code, text }: RecordedEvent,
+) -> wire::Event {
+    wire::Event { at_ms, code: code.into(), text }
 }

@@ -134,7 +134,7 @@ fn parse_protocol(name: &str) -> Result<Option<ProtocolKind>, Status> {
     }
 }
 
-fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
+pub(in crate::frontend) fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     let Partition { delimiter, depth } = keyspace.partition;
     let partition = wire::Partition { delimiter: delimiter.into(), depth: depth.into() };
     let shard = |shard: metadata::keyspace::Shard| wire::Shard {
@@ -149,7 +149,7 @@ fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     wire::Keyspace { name: keyspace.name, partition: Some(partition), shards, protocol, replicas }
 }
 
-fn held_to_wire(held: ShardStatus) -> wire::Held {
+pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
     let ShardStatus { group, leader, term, revision, keys, bytes, non_voting, read_only, .. } =
         held;
     let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();

@@ -117,7 +117,7 @@ impl ClusterService {
     }
 }
 
-fn to_wire(member: event::Member) -> wire::Member {
+pub(in crate::frontend) fn to_wire(member: event::Member) -> wire::Member {
     let event::Member { id, name, peer_urls, client_urls, role, presence, site } = member;
     wire::Member {
         id: id.0,

@@ -35,8 +35,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<wire::StatusResponse>, Status> {
         let call = call_of(&request)?;
         let (status, header) = self.dispatcher.status(&call.about(call.listener())).await?;
-        let mut response = Response::new(etcd_api::status(&to_api(&status), header));
-        response.get_mut().errors.extend(self.dispatcher.metrics().counted.other_cluster.report());
+        let mut response = Response::new(status_to_wire(&self.dispatcher, &status, header));
         let protocol = MetadataValue::from_static(status.protocol.name());
         response.metadata_mut().insert(PROTOCOL, protocol);
         Ok(response)
@@ -153,14 +152,32 @@ impl MaintenanceService {
         revision: Option<Revision>,
     ) -> Result<(HashOfKv, Header), Status> {
         let hash = call.read(Query::HashKv(revision));
-        let (etcd::Response { revision, result }, header) =
-            self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await?;
-        let OpResult::HashKv { hash, at, compacted } = result.map_err(|why| refusal(why.into()))?
-        else {
-            return Err(mismatch());
-        };
-        Ok((HashOfKv { hash: short(hash), compacted, revision: at }, header.at(revision)))
+        let (response, header) = self.dispatcher.etcd(hash.with(Consistency::EVENTUAL)).await?;
+        hash_in(response, header)
     }
+}
+
+/// Reads the response to [`Query::HashKv`].
+pub(in crate::frontend) fn hash_in(
+    response: etcd::Response,
+    header: Header,
+) -> Result<(HashOfKv, Header), Status> {
+    let OpResult::HashKv { hash, at, compacted } =
+        response.result.map_err(|why| refusal(why.into()))?
+    else {
+        return Err(mismatch());
+    };
+    Ok((HashOfKv { hash: short(hash), compacted, revision: at }, header.at(response.revision)))
+}
+
+pub(in crate::frontend) fn status_to_wire(
+    dispatcher: &Dispatcher,
+    status: &event::Status,
+    header: Header,
+) -> wire::StatusResponse {
+    let mut response = etcd_api::status(&to_api(status), header);
+    response.errors.extend(dispatcher.metrics().counted.other_cluster.report());
+    response
 }
 
 /// Folds a 64-bit hash into 32 bits.

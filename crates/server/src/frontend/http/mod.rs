@@ -1,4 +1,4 @@
-//! Routes plain HTTP, over both versions of the protocol. Uses no other front end.
+//! Routes plain HTTP, over both versions of the protocol. Uses `dashboard`.
 //!
 //! The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
 //! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one. The
@@ -14,6 +14,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
+use crate::frontend::dashboard::Dashboard;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -22,7 +23,10 @@ use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::response::Response;
 use base::KeyspaceId;
+use bytes::Bytes;
+use dashboard::site::{self, Route};
 use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, ready};
 use http::request::Parts;
 use http::{Request, StatusCode};
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved};
@@ -38,6 +42,12 @@ pub(crate) fn client_routes() -> Router<Dispatcher> {
     Router::new()
 }
 
+/// The client of a connection, its shares of the budgets, and its JSON gateway.
+type Client<'a> = (&'a Origin, &'a mut Shares, Option<&'a Arc<Gateway>>);
+
+/// The share of a request's caller, and the response.
+type Routed = (Option<Arc<Share>>, BoxFuture<'static, Response>);
+
 /// The HTTP routes of one listener.
 #[derive(Clone, Debug)]
 pub(super) struct HttpRoutes {
@@ -45,6 +55,8 @@ pub(super) struct HttpRoutes {
     probes: Router,
     /// `None` on a metrics port.
     clients: Option<Router>,
+    /// The dashboard, if this listener has it, and whether the listener uses TLS.
+    dashboard: Option<(Arc<Dashboard>, bool)>,
 }
 
 impl HttpRoutes {
@@ -52,10 +64,12 @@ impl HttpRoutes {
         dispatcher: &Dispatcher,
         keyspace: KeyspaceId,
         clients: Option<Router<Dispatcher>>,
+        dashboard: Option<(Arc<Dashboard>, bool)>,
     ) -> Self {
         let probe = Probe { dispatcher: dispatcher.clone(), keyspace };
         Self {
             dispatcher: dispatcher.clone(),
+            dashboard,
             probes: probes::routes().fallback(NOT_FOUND).with_state(probe),
             clients: clients.map(|routes| {
                 // The layer runs before every route, whether or not its handler asks for the call.
@@ -69,17 +83,66 @@ impl HttpRoutes {
 
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
-    pub(super) fn route(
+    pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
+        if !site::has_path(parts.uri.path()) {
+            return self.route_api(client, parts, body);
+        }
+        let (share, response) = self.route_dashboard(client, parts, body);
+        let protected = response.map(|mut response| {
+            site::protect(response.headers_mut());
+            response
+        });
+        (share, protected.boxed())
+    }
+
+    fn route_dashboard(&self, client: Client<'_>, mut parts: Parts, body: RequestBody) -> Routed {
+        let done = |response: Response<Bytes>| (None, ready(response.map(Body::from)).boxed());
+        let Some((dashboard, is_secure)) = self.dashboard.clone() else {
+            return done(site::error(
+                StatusCode::NOT_FOUND,
+                "this port has no dashboard; see --ui",
+            ));
+        };
+        let is_session = match dashboard.site.route(&parts, is_secure) {
+            Route::Done(response) => return done(*response),
+            Route::Gateway(path) => {
+                site::address_to_gateway(&mut parts, path);
+                return self.route_api(client, parts, body);
+            }
+            Route::Session => true,
+            Route::Cluster | Route::Dev => false,
+        };
+        let ((origin, shares, _), dispatcher) = (client, self.dispatcher.clone());
+        let call = self.identify(origin, &parts);
+        // Every page asks for its session before its user has logged in.
+        if let Some(why) =
+            call.as_ref().err().filter(|why| !is_session || **why != Status::USER_EMPTY)
+        {
+            dispatcher.audit_stranger(parts.uri.path(), origin.caller_address(&parts.headers), why);
+        }
+        let share = call.as_ref().ok().map(|call| dispatcher.share_of(call, origin, shares));
+        let keyspace = origin.keyspace;
+        let response = async move {
+            match call {
+                call if is_session => dashboard.session(&dispatcher, keyspace, call.ok()).await,
+                Ok(call) => dashboard.cluster(&dispatcher, call).await,
+                Err(why) => site::error(StatusCode::UNAUTHORIZED, &why.text),
+            }
+        };
+        (share, response.map(|it| it.map(Body::from)).boxed())
+    }
+
+    fn route_api(
         &self,
-        (origin, shares, gateway): (&Origin, &mut Shares, Option<&Arc<Gateway>>),
+        (origin, shares, gateway): Client<'_>,
         mut parts: Parts,
         body: RequestBody,
-    ) -> (Option<Arc<Share>>, impl Future<Output = Response> + Send + use<>) {
+    ) -> Routed {
         let Some(gateway) = gateway.filter(|_| gateway::has_path(parts.uri.path())) else {
             let (call, response) = self.route_page(origin, parts);
             return (
                 call.map(|call| self.dispatcher.share_of(&call, origin, shares)),
-                response.left_future(),
+                response.boxed(),
             );
         };
         gateway::strip_metadata_prefix(&mut parts.headers);
@@ -103,8 +166,8 @@ impl HttpRoutes {
                 }) as _
             }),
         };
-        let response = Arc::clone(gateway).serve(parts, body, allowance).boxed();
-        (share.ok(), response.map(|response| response.map(Body::new)).right_future())
+        let response = Arc::clone(gateway).serve(parts, body, allowance);
+        (share.ok(), response.map(|response| response.map(Body::new)).boxed())
     }
 
     /// The call of a request, unless it comes from a stranger.

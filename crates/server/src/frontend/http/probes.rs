@@ -60,11 +60,9 @@ async fn version() -> Response {
 
 async fn metrics(State(probe): State<Probe>) -> Response {
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    let Ok(status) = probe.node_status().await else {
+    let Some(text) = probe.metrics().await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
     };
-    let (load, inbox) = (probe.load().await, probe.dispatcher.inbox_depth());
-    let text = probe.dispatcher.metrics().text(&status, &load, inbox).await;
     ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()
 }
 

@@ -167,3 +167,25 @@ async fn long_polls_and_probes_do_not_evict_each_other() {
         assert!(receive(poll).await.ends_with("changed"), "a long poll was evicted");
     }
 }
+
+/// Browsers use HTTP/2 with TLS. Its POSTs were taken for gRPC, so nobody could log in there.
+#[tokio::test]
+async fn the_dashboard_makes_its_calls_over_http2_too() {
+    let node = TestNode::start("ui", false, Router::new()).await;
+    let (mut client, connection) =
+        h2::client::handshake(TcpStream::connect(node.client).await.unwrap()).await.unwrap();
+    tokio::spawn(connection);
+    let mut call = async |path: &str, json: &'static str| {
+        let request = http::Request::post(format!("http://{}/ui/api/v3/{path}", node.client));
+        let request =
+            request.header("trimaran-dashboard", "1").header("origin", "http://127.0.0.1");
+        let (response, mut body) = client.send_request(request.body(()).unwrap(), false).unwrap();
+        body.send_data(json.into(), true).unwrap();
+        let response = response.await.unwrap();
+        assert_eq!(response.status(), 200, "{path}");
+        response.into_body()
+    };
+    let mut watch = call("watch", r#"{"create_request":{"key":"aw=="}}"#).await;
+    call("kv/txn", r#"{"success":[{"request_put":{"key":"aw=="}}]}"#).await;
+    while !watch.data().await.unwrap().unwrap().escape_ascii().to_string().contains("events") {}
+}

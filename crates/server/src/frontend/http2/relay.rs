@@ -89,8 +89,11 @@ pub(super) struct HttpRequest {
 impl HttpRequest {
     pub(super) fn of(parts: &Parts) -> Self {
         let path = parts.uri.path();
-        let shape =
-            if ingress::gateway::has_path(path) { Shape::Stream } else { shape(path, "unary") };
+        let shape = if ingress::gateway::has_path(path.strip_prefix("/ui/api").unwrap_or(path)) {
+            Shape::Stream
+        } else {
+            shape(path, "unary")
+        };
         Self { shape, head_bytes: head_bytes(parts) }
     }
 }

@@ -152,7 +152,7 @@ impl Checkpoints {
             self.groups.values_mut().for_each(|group| group.spare = false);
         }
         if blind || unwritten {
-            let what = if blind { "is not noticed" } else { "is made up" };
+            let what = if blind { "is not noticed" } else { "is reported where none was injected" };
             return Some(Violation::new("corruption", format!("damage {what}: {report}")));
         }
         self.checkpoints_on_start(report)

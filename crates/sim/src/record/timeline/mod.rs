@@ -215,6 +215,10 @@ impl Timeline {
     ) {
         let word = term_word(self.protocol);
         let known = |id: &NodeId| nodes.get(id).copied();
+        // The timeline shows its steps.
+        if matches!(note, Note::Failover(_)) {
+            return;
+        }
         self.add(|| {
             let at = |kind, content: String| TimelineEvent::new(kind, now, Some(node), content);
             match note {

@@ -1,12 +1,14 @@
 //! Reports how long writes were unavailable after a node failure.
 
+mod outage;
+
 use super::cluster::node::DevNode;
 use super::cluster::plan::QuorumSizes;
 use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::DevState;
-use crate::dev::outage::{LIMIT, TIMEOUT, first_write};
 use crate::failure::Failure;
 use crate::output::{Out, write};
+use outage::{LIMIT, TIMEOUT, first_write};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 

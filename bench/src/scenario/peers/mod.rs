@@ -2,6 +2,8 @@
 //!
 //! Every run gets a new cluster. The systems alternate, so that noise on the machine affects both.
 
+pub(crate) mod chart;
+
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::results::{CPU, Metric, P50, P99, Results, THROUGHPUT, Target, rotated};
 use crate::harness::setup::{LoadFlags, Setup, work_dir};

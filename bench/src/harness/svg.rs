@@ -1,0 +1,30 @@
+//! The parts of an SVG chart: a page for light and dark backgrounds, bars and text.
+
+pub(crate) const WIDTH: f64 = 900.0;
+const STYLE: &str = "text{font:13px system-ui,sans-serif;fill:#1b1b1b}.b{font-weight:bold}.s{fill:#595959}\
+.on{fill:#000;text-anchor:middle}.paper{fill:#fff}\
+@media(prefers-color-scheme:dark){text{fill:#ececec}.s{fill:#b3b3b3}.paper{fill:#16181b}}";
+
+/// A whole chart, with its title as the first line.
+pub(crate) fn page(title: &str, height: f64, content: &str) -> String {
+    let heading = text("b", 12.0, 8.0, title);
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n\
+         <title>{}</title>\n<style>{STYLE}</style>\n\
+         <rect class=\"paper\" width=\"{WIDTH}\" height=\"{height}\"/>\n{heading}{content}</svg>\n",
+        escaped(title)
+    )
+}
+
+pub(crate) fn bar(colour: &str, x: f64, y: f64, width: f64) -> String {
+    format!("<rect fill=\"{colour}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"22\"/>\n")
+}
+
+/// Text on the height of a bar at `y`. The classes are `b` (bold), `s` (grey) and `on` (centred on a bar).
+pub(crate) fn text(class: &str, x: f64, y: f64, text: &str) -> String {
+    format!("<text class=\"{class}\" x=\"{x:.1}\" y=\"{}\">{}</text>\n", y + 16.0, escaped(text))
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;")
+}

@@ -1,0 +1,136 @@
+//! Merges what the members remember: events, and changes of leader.
+
+use super::{DEFAULT, METADATA, Survey};
+use crate::report::{EVENTS_MAX, FailoverRecord};
+use diagnosis::health::with_names;
+use proto::trimaranpb::Event;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+const FAILOVERS_MAX: usize = 200;
+
+/// The keyspace and the number of each group's shard. The metadata has no keyspace.
+type Shards<'a> = BTreeMap<u64, (Option<&'a str>, u32)>;
+
+fn shards(survey: &Survey) -> Shards<'_> {
+    let mut shards = Shards::from([(METADATA, (None, 0)), (DEFAULT, (Some("default"), 0))]);
+    for keyspace in &survey.keyspaces {
+        let numbered = keyspace.shards.iter().zip(0..);
+        shards.extend(
+            numbered.map(|(shard, number)| (shard.group, (Some(keyspace.name.as_str()), number))),
+        );
+    }
+    shards
+}
+
+/// Replaces the groups in the text of an event, such as `g17`, with what they hold.
+fn with_shards(text: &str, shards: &Shards<'_>) -> String {
+    let named = |word: &str| {
+        let bare = word.trim_end_matches([':', ',', ' ']);
+        let group = bare.strip_prefix('g')?.parse().ok()?;
+        let name = match *shards.get(&group)? {
+            (None, _) => "the metadata".into(),
+            (Some(keyspace), _) if group == DEFAULT => keyspace.into(),
+            (Some(keyspace), number) => format!("shard {number} of {keyspace}"),
+        };
+        Some(word.replacen(bare, &name, 1))
+    };
+    text.split_inclusive(' ').map(|word| named(word).unwrap_or_else(|| word.into())).collect()
+}
+
+pub(super) fn events(survey: &Survey) -> Value {
+    let of_members = survey
+        .reports
+        .iter()
+        .flat_map(|(id, (_, it))| it.events.iter().map(move |event| (*id, event)));
+    let mut all: Vec<_> = of_members.collect();
+    all.sort_by_key(|(_, event)| event.at_ms);
+    let shards = shards(survey);
+    let event = |(id, Event { at_ms, code, text }): (u64, &Event)| json!({ "at_ms": at_ms, "node": survey.name(id), "code": code, "text": with_names(&with_shards(text, &shards), &survey.members) });
+    all.into_iter().rev().take(EVENTS_MAX).map(event).collect()
+}
+
+pub(super) fn failovers(survey: &Survey) -> Value {
+    let shards = shards(survey);
+    let mut all = best_records(survey);
+    all.retain(|it| shards.contains_key(&it.group));
+    // One dead node changes the leaders of hundreds of shards, which must not displace those of `default`.
+    all.sort_by_key(|it| Reverse(it.at_ms));
+    let (mut kept, of_shards): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| it.group <= DEFAULT);
+    kept.truncate(FAILOVERS_MAX / 2);
+    kept.extend(of_shards.into_iter().take(FAILOVERS_MAX - kept.len()));
+    kept.sort_by_key(|it| Reverse(it.at_ms));
+    let ms = |micros: u64| micros as f64 / 1000.0;
+    let failover = |it: &FailoverRecord| {
+        let (keyspace, shard) = shards.get(&it.group).copied().unwrap_or_default();
+        json!({
+            "at_ms": it.at_ms,
+            "keyspace": keyspace,
+            "shard": shard,
+            "term": it.term,
+            "from": survey.name(it.from),
+            "to": survey.name(it.to),
+            "cause": it.cause,
+            "detected_ms": ms(it.detected_us),
+            "elected_ms": ms(it.elected_us),
+            "outage_ms": ms(it.outage_us),
+        })
+    };
+    kept.into_iter().map(failover).collect()
+}
+
+/// One record for each change. The new leader knows best, then the follower that was first to apply its entry. The old
+/// leader's record is worthless if another node took over: it may have been paused or cut off all the time.
+fn best_records(survey: &Survey) -> Vec<&FailoverRecord> {
+    let of_members = survey
+        .reports
+        .iter()
+        .flat_map(|(id, (_, it))| it.failovers.iter().map(move |record| (*id, record)));
+    let mut all: Vec<_> = of_members.filter(|(id, it)| *id == it.to || *id != it.from).collect();
+    all.sort_by_key(|(id, it)| (it.group, it.term, *id != it.to, it.at_ms));
+    all.dedup_by_key(|(_, it)| (it.group, it.term));
+    all.into_iter().map(|(_, record)| record).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::MemberReport;
+
+    /// The outage that is shown for a change from node 1 to node 2, if these nodes report it. Each reports its id.
+    fn shown(reporters: &[u64]) -> Vec<u64> {
+        let report = |id: &u64| {
+            let record = FailoverRecord {
+                from: 1,
+                to: 2,
+                at_ms: 9 - id,
+                outage_us: *id,
+                ..FailoverRecord::default()
+            };
+            (*id, (0, MemberReport { failovers: vec![record], ..MemberReport::default() }))
+        };
+        let survey =
+            Survey { reports: reporters.iter().map(report).collect(), ..Survey::default() };
+        best_records(&survey).iter().map(|it| it.outage_us).collect()
+    }
+
+    #[test]
+    fn events_name_shards_and_not_groups() {
+        let shards =
+            Shards::from([(0, (None, 0)), (1, (Some("default"), 0)), (17, (Some("orders"), 15))]);
+        assert_eq!(
+            with_shards("g0, g1 goes g17: g170", &shards),
+            "the metadata, default goes shard 15 of orders: g170"
+        );
+    }
+
+    #[test]
+    fn a_change_is_shown_once_as_its_best_witness_saw_it() {
+        assert_eq!(
+            [shown(&[1, 2, 3, 4]), shown(&[1, 3, 4]), shown(&[1])],
+            [vec![2], vec![4], vec![]]
+        );
+    }
+}

@@ -1,0 +1,87 @@
+// Carries all watches of the page on one stream, because a browser opens only six connections to a host.
+
+import { ApiError, Code, send } from "./api.js";
+import { toPair, wireRange } from "./etcd.js";
+
+/**
+ * @typedef {object} Watcher
+ * @property {string} keyspace the same for all watchers at a time
+ * @property {import("../lib/bytes.js").Range} range
+ * @property {() => void} onStart the watch has begun, or begun again; earlier changes may have been missed
+ * @property {(changes: {pair: object, isDeletion: boolean}[]) => void} onChanges
+ * @property {(reason: "busy" | "shards" | "broken") => void} onEnd
+ */
+
+/** What a watcher may receive in one window. Beyond it, polling is cheaper for the node. */
+const BUDGET = { windowMs: 4000, events: 40, bytes: 256 * 1024 };
+
+const watchers = new Set();
+let stream = new AbortController();
+let timer;
+
+/** Starts a watch. */
+export function watch(watcher) {
+  watchers.add(watcher);
+  reopenSoon();
+}
+
+/** Ends a watch without calling its `onEnd`. */
+export function unwatch(watcher) {
+  if (watchers.delete(watcher)) reopenSoon();
+}
+
+/** A browser cannot add to a request that it has sent, so every change of the watchers needs a new stream. */
+function reopenSoon() {
+  stream.abort();
+  clearTimeout(timer);
+  if (watchers.size) timer = setTimeout(open, 50);
+}
+
+function end(watcher, reason) {
+  unwatch(watcher);
+  watcher.onEnd(reason);
+}
+
+async function open() {
+  const { signal } = (stream = new AbortController());
+  const all = [...watchers];
+  const body = all.map((it) => JSON.stringify({ create_request: wireRange(it.range) })).join("\n");
+  const [unconfirmed, byId] = [[...all], new Map()];
+  let reason = "broken";
+  try {
+    const response = await send("v3/watch", { body, signal, headers: { "trimaran-keyspace": all[0].keyspace } });
+    for await (const line of lines(response.body)) {
+      const { result } = JSON.parse(line);
+      if (!result || signal.aborted) break;
+      const id = result.watch_id ?? "0";
+      if (result.created) byId.set(id, { watcher: unconfirmed.shift(), since: 0 });
+      deliver(byId.get(id), result, line.length);
+    }
+  } catch (error) {
+    if (error instanceof RangeError) reason = "busy";
+  }
+  if (!signal.aborted) all.forEach((watcher) => end(watcher, reason));
+}
+
+function deliver(usage, { created, canceled, cancel_reason = "", events = [] }, length) {
+  const { watcher } = usage;
+  if (canceled) return end(watcher, new ApiError(Code.UNKNOWN, cancel_reason).spansShards ? "shards" : "broken");
+  if (created) return watcher.onStart();
+  if (Date.now() - usage.since > BUDGET.windowMs) Object.assign(usage, { since: Date.now(), events: 0, bytes: 0 });
+  usage.events += events.length;
+  usage.bytes += length;
+  if (usage.events > BUDGET.events || usage.bytes > BUDGET.bytes) return end(watcher, "busy");
+  watcher.onChanges(events.map((it) => ({ pair: toPair(it.kv), isDeletion: it.type === "DELETE" })));
+}
+
+/** The lines of a response. Throws a `RangeError` as soon as one exceeds the budget. */
+async function* lines(body) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const complete = (rest + chunk.value).split("\n");
+    rest = complete.pop();
+    yield* complete;
+    if (rest.length > BUDGET.bytes) throw new RangeError("the response is too long");
+  }
+}

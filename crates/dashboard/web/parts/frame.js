@@ -1,0 +1,95 @@
+// Draws what surrounds every view: the navigation, the state of the cluster, and the warning about stale data.
+
+import { token } from "../data/api.js";
+import { cluster, now } from "../data/cluster.js";
+import { logOut, needsLogin, session } from "../data/session.js";
+import { h } from "../lib/dom.js";
+import { capital, duration, millis } from "../lib/format.js";
+import { address, route } from "../lib/route.js";
+import { badge, button, iconButton, notice, pollError } from "./widgets.js";
+
+const THEMES = ["system", "light", "dark"];
+const THEME = "trimaran-theme";
+/** Data counts as stale once the next response is this late. The node itself waits 2 s for a silent member. */
+const LATE_SECONDS = 4;
+const ANNOUNCED_MS = 60_000;
+
+const root = document.documentElement;
+root.dataset.theme = localStorage.getItem(THEME) ?? "system";
+
+/** The tone of a state of health. */
+export function healthTone(state) {
+  return { healthy: "good", degraded: "warn", unknown: "warn" }[state] ?? "bad";
+}
+
+/** The whole page around the content of the `current` view. `panel` stands beside it. */
+export function frame(views, current, content, panel) {
+  const isOpen = !needsLogin();
+  return [
+    h("button.skip", { type: "button", onclick: () => document.querySelector("main").focus() }, "Skip to content"),
+    h("header.top",
+      h("a.brand", { href: "#/" }, h("img", { src: "logo.svg", alt: "", width: 26, height: 26 }), "Trimaran"),
+      isOpen && navigation(views, current),
+      h("div.controls", isOpen && [health(), account()], themeSwitch())),
+    h("div.columns",
+      h("main", { tabindex: -1, class: [isOpen && isStale() && "stale"] },
+        isOpen && h("div.staleness", staleness()), content, isOpen && footer()),
+      panel),
+    h("div.unseen", { role: "log", "aria-label": "Announcements" }, isOpen && announcement()),
+  ];
+}
+
+function navigation(views, current) {
+  const { keyspace } = route().parameters;
+  return h("nav", { "aria-label": "Views" }, views.map((it) =>
+    h("a", { href: address(it.path, { keyspace }), "aria-current": it === current ? "page" : null,
+      "aria-label": it.title },
+    h("span.wide-only", it.title), h("span.narrow-only", it.short ?? it.title))));
+}
+
+function isStale() {
+  return Boolean(cluster.value && (cluster.error || cluster.age > cluster.value.interval_ms / 1000 + LATE_SECONDS));
+}
+
+function staleness() {
+  if (cluster.error) return pollError(cluster);
+  if (!session.value) return pollError(session);
+  return isStale() && notice("warn", "The node is slow to answer.",
+    h("span", { "aria-live": "off" }, `This data is stale: ${duration(cluster.age)} old.`));
+}
+
+function health() {
+  const state = cluster.value?.health.state;
+  return state && h("a.health", { href: "#/overview" },
+    isStale() ? badge("warn", "Stale") : badge(healthTone(state), capital(state)));
+}
+
+function account() {
+  const { user, is_read_only } = session.value ?? {};
+  return [
+    is_read_only && badge("plain", "Read-only", "lock"),
+    user && h("span.user", user),
+    user && token.get() && button("Log out", logOut, { kind: "quiet" }),
+  ];
+}
+
+function themeSwitch() {
+  const index = Math.max(0, THEMES.indexOf(root.dataset.theme));
+  const next = THEMES[(index + 1) % THEMES.length];
+  return iconButton(THEMES[index], `Theme: ${THEMES[index]}. Switch to ${next}`, () => {
+    root.dataset.theme = next;
+    localStorage.setItem(THEME, next);
+  });
+}
+
+function footer() {
+  return cluster.value && h("footer", `Trimaran ${session.value.version} · as seen from ${cluster.value.seen_from}`);
+}
+
+/** Screen readers read this out when it appears. */
+function announcement() {
+  const incident = cluster.value?.incidents.find((it) => it.isFailure);
+  if (!incident || now() - incident.at_ms > ANNOUNCED_MS) return null;
+  const { from, to, outage_ms } = incident.worst;
+  return h("p", { key: incident.id }, `Failover from ${from} to ${to}. Writes were out for ${millis(outage_ms)}.`);
+}

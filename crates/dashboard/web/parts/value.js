@@ -1,0 +1,99 @@
+// Shows a value as text, JSON or hex, and the differences between two values. Only a bounded part reaches the DOM.
+
+import { toArray, toHex, toText } from "../lib/bytes.js";
+import { diff } from "../lib/diff.js";
+import { h } from "../lib/dom.js";
+import { count, size } from "../lib/format.js";
+
+/** The characters of a value that each format shows. */
+const SHOWN = { text: 65_536, json: 32_768, hex: 4096 };
+const DIFF_LINES_MAX = 300;
+/** Longer lines are compared in pieces, so that a change at their end is shown. */
+const LINE_PIECES = /.{1,400}/gsu;
+/** A string may lack its end, where the value was cut. Otherwise each of its quotes would start another search. */
+const JSON_TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:"]+/g;
+const INDENT_MAX = 16;
+const HIGHLIGHTED_TOKENS_MAX = 4000;
+
+/** The formats that fit a value, with their labels. The first is the best. */
+export function formatsOf(bytes) {
+  const text = toText(bytes);
+  return { ...(isJson(text) && { json: "JSON" }), ...(text !== null && { text: "Text" }), hex: "Hex" };
+}
+
+/** Shows a value in one of its formats. */
+export function valueBlock(bytes, format) {
+  if (bytes === "") return h("p.value.muted", "The value is empty.");
+  const whole = format === "hex" ? bytes : toText(bytes);
+  const part = whole.slice(0, SHOWN[format]);
+  const content = { hex: () => hexLines(part).join("\n"), json: () => highlighted(indented(part)), text: () => part };
+  return [
+    h("pre.value", { class: [format], tabindex: 0, role: "group", "aria-label": "Value" }, content[format]()),
+    part.length < whole.length && h("p.muted.small", `Only the start of ${size(bytes.length)} is shown. `,
+      h("button.link", { type: "button", onclick: () => download(bytes) }, "Download the value")),
+  ];
+}
+
+/** Shows the lines that differ between two values. */
+export function diffBlock(before, after) {
+  if (before === after) return h("p.muted.small", "The value is the same.");
+  const lines = diff(...comparable(before, after));
+  const hidden = lines.length - DIFF_LINES_MAX;
+  const signs = { same: "  ", gap: "  ", removed: "− ", added: "+ " };
+  return [
+    h("pre.value.diff", { tabindex: 0, role: "group", "aria-label": "Differences" },
+      lines.slice(0, DIFF_LINES_MAX).map(({ kind, text }) => h("span", { class: [kind] }, signs[kind], text))),
+    hidden > 0 && h("p.muted.small", `${count(hidden, "more line")} not shown.`),
+  ];
+}
+
+/** Both values as lines, in the best format that they share and that shows a difference. */
+function comparable(...values) {
+  let texts = values.map(toText);
+  if (texts.includes(null)) return values.map(hexLines);
+  if (texts.every((it) => it === "" || (it.length <= SHOWN.json && isJson(it)))) {
+    const pretty = texts.map((it) => indented(it).join(""));
+    if (pretty[0] !== pretty[1]) texts = pretty;
+  }
+  return texts.map((text) => (text ? text.split("\n").flatMap((line) => line.match(LINE_PIECES) ?? [""]) : []));
+}
+
+function isJson(text) {
+  try {
+    return /^\s*[{[]/.test(text) && Boolean(JSON.parse(text));
+  } catch {
+    return false;
+  }
+}
+
+/** The tokens of JSON with white space between them. Parsing and printing it would round numbers of 64 bits. */
+function indented(json) {
+  let depth = 0;
+  const newline = () => `\n${"  ".repeat(Math.min(Math.max(depth, 0), INDENT_MAX))}`;
+  return (json.match(JSON_TOKENS) ?? []).map((token) => {
+    if (token === "{" || token === "[") depth++;
+    if (token === "}" || token === "]") depth--;
+    if (["{", "[", ","].includes(token)) return token + newline();
+    if (["}", "]"].includes(token)) return newline() + token;
+    return token === ":" ? ": " : token;
+  });
+}
+
+function highlighted(tokens) {
+  if (tokens.length > HIGHLIGHTED_TOKENS_MAX) return tokens.join("");
+  return tokens.map((token, index) => {
+    if (token.startsWith('"')) return h("span", { class: [tokens[index + 1] === ": " ? "property" : "string"] }, token);
+    return /^[\w-]/.test(token) ? h("span.literal", token) : token;
+  });
+}
+
+function hexLines(bytes) {
+  return (bytes.match(/.{1,16}/gs) ?? []).map((row, index) =>
+    `${(index * 16).toString(16).padStart(6, "0")}  ${toHex(row).padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`);
+}
+
+function download(bytes) {
+  const href = URL.createObjectURL(new Blob([toArray(bytes)], { type: "application/octet-stream" }));
+  Object.assign(document.createElement("a"), { href, download: "value" }).click();
+  URL.revokeObjectURL(href);
+}

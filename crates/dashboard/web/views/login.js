@@ -1,0 +1,34 @@
+// The login, which stands in place of every view while the node does not know the user.
+
+import { logIn, session } from "../data/session.js";
+import { h } from "../lib/dom.js";
+import { capital } from "../lib/format.js";
+import { button, notice } from "../parts/widgets.js";
+
+export class Login {
+  #error;
+  #isBusy = false;
+
+  draw() {
+    const previous = session.value?.user;
+    const focus = (element) => element.focus();
+    return h("form.card.login", { onsubmit: (event) => this.#submit(event.target.elements) },
+      h("img", { src: "logo.svg", alt: "", width: 44, height: 44 }),
+      h("h1", "Log in to Trimaran"),
+      previous
+        ? notice("info", "Your login has ended.", "Log in again to go on. Unsaved edits are kept.")
+        : h("p.muted", "This cluster has users. Your roles decide which keys you see."),
+      h("label.field", "User", h("input", { name: "user", autocomplete: "username", autocapitalize: "off",
+        required: true, initial: previous ?? "", onmount: previous ? null : focus })),
+      h("label.field", "Password", h("input", { name: "password", type: "password", autocomplete: "current-password",
+        required: true, onmount: previous ? focus : null })),
+      this.#error && notice("bad", `${capital(this.#error.message)}.`),
+      button("Log in", null, { kind: "primary", isOff: this.#isBusy }));
+  }
+
+  async #submit({ user, password }) {
+    [this.#error, this.#isBusy] = [undefined, true];
+    await logIn(user.value, password.value).catch((error) => (this.#error = error));
+    this.#isBusy = false;
+  }
+}

@@ -1,0 +1,70 @@
+//! Measures a change of leader: why the old one was lost, and how long it took until the group committed again.
+
+use super::ReplicatedLog;
+use crate::event::{Action, Failover, FailoverCause, Note};
+use crate::replica::turn::TurnContext;
+use base::{Ballot, NodeId, Time};
+use consensus::contract::Lead;
+
+/// The loss of a leader, until a successor has committed an entry. Times are by the node's clock.
+#[derive(Clone, Copy, Debug)]
+struct Outage {
+    leader: NodeId,
+    ballot: Ballot,
+    cause: FailoverCause,
+    /// The last moment at which the leader was known to be at work.
+    began: Time,
+    detected: Time,
+}
+
+/// Reports [`Note::Failover`]. It only observes.
+#[derive(Debug, Default)]
+pub(crate) struct FailoverTimer(Option<Outage>);
+
+impl FailoverTimer {
+    /// Notes that `new` replaces the leadership that `log` still has.
+    pub(in crate::replica) fn on_leader_change(
+        &mut self,
+        turn: &TurnContext<'_>,
+        log: &ReplicatedLog,
+        new: Lead,
+    ) {
+        let Lead { leader: Some(leader), ballot } = log.lead else { return };
+        if self.0.is_some() || new == log.lead {
+            return;
+        }
+        let (now, links) = (turn.now, turn.connectivity);
+        let (cause, began) = match links.heard(leader).filter(|_| leader != log.me) {
+            Some(heard) if !links.reaches(now, leader) => {
+                let is_closed = links.is_up(leader) == Some(false);
+                let cause =
+                    if is_closed { FailoverCause::Disconnected } else { FailoverCause::Silent };
+                (cause, if links.hears(now, leader) { now } else { heard })
+            }
+            // Only a transfer skips the pre-vote, during which the ballot stays.
+            _ if new.ballot > ballot => (FailoverCause::Transfer, now),
+            _ => (FailoverCause::SteppedDown, now),
+        };
+        self.0 = Some(Outage { leader, ballot, cause, began, detected: now });
+    }
+
+    /// Ends the outage once an entry of the present leader is applied. `applied` is the ballot of the last such entry.
+    pub(in crate::replica) fn on_progress(
+        &mut self,
+        turn: &mut TurnContext<'_>,
+        log: &ReplicatedLog,
+        applied: Ballot,
+    ) {
+        let Some(Outage { leader: from, ballot, cause, began, detected }) = self.0 else { return };
+        let Some(to) = log.leader().filter(|_| applied >= log.lead.ballot) else { return };
+        self.0 = None;
+        // With the same ballot the suspicion was wrong.
+        if log.lead.ballot > ballot {
+            let [detected, elected, outage] =
+                [detected, log.lead_since, turn.now].map(|at| at.since(began));
+            let (group, term) = (log.sender.group, log.term());
+            let failover = Failover { group, term, from, to, cause, detected, elected, outage };
+            turn.out.push(Action::Note(Note::Failover(failover)));
+        }
+    }
+}

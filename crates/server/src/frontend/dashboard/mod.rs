@@ -1,0 +1,110 @@
+//! Serves the dashboard under `/ui`. The crate `dashboard` has its files and rules. Uses `etcd` and `admin` for the messages of
+//! a report, and `peer` to ask the other members.
+
+mod report;
+mod survey;
+
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::probe::Probe;
+use crate::config::ServerConfig;
+use crate::peer::PeerConnections;
+use base::KeyspaceId;
+use bytes::Bytes;
+use dashboard::site::{self, Site};
+use http::{Response, StatusCode};
+use metadata::users::Need;
+use node::event::Caller;
+pub(crate) use report::{NodeReporter, keep_sampling};
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+use survey::Surveyor;
+use tokio::time::Instant;
+use tonic::Code;
+
+/// How long the check of a caller's rights may wait, for example while the node cannot confirm its copy of the users.
+const RIGHTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The dashboard of one node.
+#[derive(Debug)]
+pub(crate) struct Dashboard {
+    pub(super) site: Site,
+    name: String,
+    /// The name and the first URL of each keyspace that has a listener.
+    endpoints: Vec<(String, String)>,
+    surveyor: Arc<Surveyor>,
+}
+
+impl Dashboard {
+    /// `None` if it is turned off.
+    pub(crate) fn new(
+        config: &ServerConfig,
+        probe: Probe,
+        peers: Arc<PeerConnections>,
+    ) -> Option<Self> {
+        let default =
+            config.advertise_client_urls.iter().map(|url| ("default".to_owned(), url.clone()));
+        let endpoints: Vec<_> =
+            default.chain(config.advertise_keyspace_urls.iter().cloned()).collect();
+        let mut site = config.dashboard.clone()?;
+        site.hosts.extend(endpoints.iter().map(|(_, url)| tls::Target::new(url).host().to_owned()));
+        let surveyor = Arc::new(Surveyor::new(probe, peers));
+        Some(Self { site, name: config.name.clone(), endpoints, surveyor })
+    }
+
+    /// Says who calls at the listener of this keyspace. `call` is `None` for a stranger.
+    pub(super) async fn session(
+        &self,
+        dispatcher: &Dispatcher,
+        keyspace: KeyspaceId,
+        call: Option<Call>,
+    ) -> Response<Bytes> {
+        let endpoint = self.endpoints.iter().find(|(name, _)| KeyspaceId::named(name) == keyspace);
+        let (mut user, mut is_confirmed) = (None, true);
+        if let Some(call) = call
+            && let Caller::User { name, .. } = call.caller().clone()
+        {
+            // The user may have been deleted, or have a new password.
+            let refusal = check_user(dispatcher, call).await.err().map(|(status, _)| status);
+            is_confirmed = refusal != Some(StatusCode::SERVICE_UNAVAILABLE);
+            user = (refusal.is_none() || !is_confirmed)
+                .then(|| String::from_utf8_lossy(&name).into_owned());
+        }
+        let session = json!({
+            "version": env!("CARGO_PKG_VERSION"),
+            "node": self.name,
+            "endpoint": endpoint.map(|(_, url)| url),
+            "keyspace": endpoint.filter(|_| keyspace != KeyspaceId::DEFAULT).map(|(name, _)| name),
+            "is_read_only": self.site.is_read_only,
+            "has_users": dispatcher.requires_users(),
+            "user": user,
+            "is_confirmed": is_confirmed,
+        });
+        site::json(session.to_string())
+    }
+
+    /// The view of the cluster, which any user may see, like the calls that `status` and `events` make.
+    pub(super) async fn cluster(&self, dispatcher: &Dispatcher, call: Call) -> Response<Bytes> {
+        if let Err((status, why)) = check_user(dispatcher, call).await {
+            return site::error(status, &why);
+        }
+        match Arc::clone(&self.surveyor).view().await {
+            Ok(view) => site::json(view),
+            Err(why) => site::error(StatusCode::SERVICE_UNAVAILABLE, &why),
+        }
+    }
+}
+
+/// Checks that the caller is a user, if it must be one.
+async fn check_user(dispatcher: &Dispatcher, call: Call) -> Result<(), (StatusCode, String)> {
+    let call = call.until(Some(Instant::now() + RIGHTS_TIMEOUT));
+    dispatcher.permit(&call, Need::User, ("Dashboard", "")).await.map_err(|why| {
+        let status = match why.code() {
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::Unauthenticated | Code::InvalidArgument => StatusCode::UNAUTHORIZED,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, why.message().to_owned())
+    })
+}

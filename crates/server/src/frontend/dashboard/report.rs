@@ -1,0 +1,73 @@
+//! Makes this node's report for the dashboards of all members, and takes the samples for it.
+
+use crate::auth::probe::Probe;
+use crate::frontend::admin::{events, keyspaces};
+use crate::frontend::etcd::maintenance::{hash_in, status_to_wire};
+use crate::os::clock;
+use crate::peer::report::Reporter;
+use base::Revision;
+use dashboard::report::{EVENTS_MAX, MemberReport};
+use futures_util::future::{BoxFuture, FutureExt};
+use proto::trimaranpb::KeyspacesResponse;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Most lines of the metrics begin like this, and `doctor` reads none of them.
+const UNUSED_METRICS: [&str; 4] = ["#", "grpc_", "etcd_network_", "trimaran_peer_queue"];
+
+/// Adding up the size of all replicas costs more than a sample, so it is done only every so many seconds.
+const SIZE_EVERY: u64 = 5;
+
+#[derive(Debug)]
+pub(crate) struct NodeReporter(pub(crate) Probe);
+
+impl Reporter for NodeReporter {
+    fn report(&self, hash_revision: u64) -> BoxFuture<'_, Option<MemberReport>> {
+        report(&self.0, hash_revision).boxed()
+    }
+}
+
+pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberReport> {
+    let (dispatcher, status) = (&probe.dispatcher, probe.node_status().await.ok()?);
+    let header = dispatcher.header_in(status.term).at(status.state.revision);
+    let held = probe.replicas().await.into_iter().map(keyspaces::held_to_wire).collect();
+    let has_revision = (1..=status.state.revision.0).contains(&hash_revision);
+    let hash = if has_revision { probe.hash(Revision(hash_revision)).await } else { None };
+    let hash = hash.and_then(|response| hash_in(response, header).ok());
+    let metrics = probe.metrics().await?;
+    let is_used = |line: &&str| !UNUSED_METRICS.iter().any(|start| line.starts_with(start));
+    let (events, failovers) = probe.history(EVENTS_MAX);
+    let round_trips = dispatcher.metrics().counted.last_round_trips().clone();
+    Some(MemberReport {
+        now_ms: clock::wall_ms(),
+        status: status_to_wire(dispatcher, &status, header),
+        protocol: status.protocol.name().into(),
+        keyspaces: KeyspacesResponse {
+            held,
+            open_ports: Some(dispatcher.open_ports()),
+            ..Default::default()
+        },
+        metrics: metrics.split_inclusive('\n').filter(is_used).collect(),
+        hash: hash.map(|(hash, header)| api::etcd::maintenance::hashed_kv(hash, header)),
+        events: events.into_iter().map(events::to_wire).collect(),
+        failovers,
+        samples: dispatcher.metrics().recent.samples(),
+        round_trips_us: round_trips
+            .into_iter()
+            .map(|(peer, took)| (peer.0, took.as_micros() as u64))
+            .collect(),
+    })
+}
+
+/// Ends a sample at each full second of the clock, for as long as the node runs.
+pub(crate) async fn keep_sampling(probe: Probe) {
+    let mut bytes = None;
+    loop {
+        sleep(Duration::from_millis(1_001 - clock::wall_ms() % 1_000)).await;
+        let second = clock::wall_ms() / 1_000;
+        if bytes.is_none() || second.is_multiple_of(SIZE_EVERY) {
+            bytes = Some(probe.replicas().await.iter().map(|it| it.bytes).sum());
+        }
+        probe.dispatcher.metrics().recent.end_second(second, bytes.unwrap_or_default());
+    }
+}

@@ -1,0 +1,108 @@
+//! Asks all members for their reports when a page wants a view and the last one is old. All pages share that work, and there is
+//! none while no page is open.
+
+use super::report::report;
+use crate::auth::probe::Probe;
+use crate::frontend::admin::keyspaces;
+use crate::frontend::etcd::cluster;
+use crate::os::clock;
+use crate::peer::PeerConnections;
+use crate::peer::report::{REPORT_TIMEOUT, ask};
+use base::NodeId;
+use bytes::Bytes;
+use dashboard::view::Survey;
+use diagnosis::health::sort_members;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+
+/// A page that asks once in an interval gets a new view each time, also if its timer is a little early.
+const TOLERANCE: Duration = Duration::from_millis(100);
+
+/// How long an error is served before the node tries again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Surveyor {
+    probe: Probe,
+    peers: Arc<PeerConnections>,
+    /// Locked during a survey.
+    last: Arc<Mutex<Option<CachedView>>>,
+}
+
+#[derive(Debug)]
+struct CachedView {
+    view: Result<Bytes, String>,
+    valid_until: Instant,
+    /// The revision at which the next survey compares hashes; 0 for none.
+    hash_revision: u64,
+}
+
+impl Surveyor {
+    pub(super) fn new(probe: Probe, peers: Arc<PeerConnections>) -> Self {
+        Self { probe, peers, last: Arc::default() }
+    }
+
+    /// The JSON view of the cluster.
+    pub(super) async fn view(self: Arc<Self>) -> Result<Bytes, String> {
+        let mut last = Arc::clone(&self.last).lock_owned().await;
+        if let Some(cached) = last.as_ref().filter(|it| Instant::now() < it.valid_until) {
+            return cached.view.clone();
+        }
+        // A task, so that a caller cannot cause one survey after the other by going away.
+        let refresh = tokio::spawn(async move {
+            let refreshed = self.refresh(last.as_ref().map_or(0, |it| it.hash_revision)).await;
+            let failed = |why| CachedView {
+                view: Err(why),
+                valid_until: Instant::now() + RETRY_AFTER,
+                hash_revision: 0,
+            };
+            last.insert(refreshed.unwrap_or_else(failed)).view.clone()
+        });
+        refresh.await.map_err(|why| why.to_string())?
+    }
+
+    async fn refresh(&self, hash_revision: u64) -> Result<CachedView, String> {
+        let mut survey = timeout(REPORT_TIMEOUT, self.own_knowledge())
+            .await
+            .map_err(|_| "the node is busy")??;
+        let report_of = async |id: u64| {
+            let report = match id == survey.me {
+                true => timeout(REPORT_TIMEOUT, report(&self.probe, hash_revision)).await.ok()?,
+                false => ask(&self.peers, NodeId(id), hash_revision).await,
+            };
+            Some((id, (clock::wall_ms(), report?)))
+        };
+        let reports =
+            join_all(Vec::from_iter(survey.members.iter().map(|it| report_of(it.id)))).await;
+        survey.reports = reports.into_iter().flatten().collect();
+        let hash_revision = survey.common_revision().map_or(0, i64::unsigned_abs);
+        let interval = survey.interval();
+        // With thousands of shards this takes milliseconds, for which no client should wait.
+        let view = spawn_blocking(move || survey.view()).await.map_err(|why| why.to_string())?;
+        Ok(CachedView {
+            view: Ok(view.into()),
+            valid_until: Instant::now() + interval - TOLERANCE,
+            hash_revision,
+        })
+    }
+
+    async fn own_knowledge(&self) -> Result<Survey, String> {
+        let ((_, members), (keyspaces, drained)) =
+            (self.probe.members().await?, self.probe.placement().await?);
+        let mut members: Vec<_> = members.into_iter().map(cluster::to_wire).collect();
+        sort_members(&mut members);
+        Ok(Survey {
+            me: self.probe.dispatcher.header().member_id.0,
+            at_ms: clock::wall_ms(),
+            members,
+            keyspaces: keyspaces.into_iter().map(keyspaces::to_wire).collect(),
+            drained: drained.into_iter().map(|node| node.0).collect(),
+            has_users: self.probe.dispatcher.requires_users(),
+            ..Survey::default()
+        })
+    }
+}

@@ -1,0 +1,1 @@
+"""The parts of `dashboard.py`: a browser, clusters, the checks, the screenshots and the measurement."""

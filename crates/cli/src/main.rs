@@ -86,8 +86,8 @@ fn as_etcd_tool(mut words: Vec<OsString>) -> Result<(), Failure> {
     if let (Some(first), Some(second)) = (position("snapshot"), position("restore"))
         && first < second
     {
-        words[..=first].rotate_right(1);
-        words[1..=second].rotate_right(1);
+        let (restore, snapshot) = (words.remove(second), words.remove(first));
+        words.splice(..0, [snapshot, restore]);
     }
     client_command(&words)
 }

@@ -9,3 +9,4 @@ pub mod doctor;
 pub mod health;
 pub mod memory;
 pub mod size;
+pub mod summary;

@@ -55,7 +55,9 @@ pub enum ServerError {
     #[error("cannot listen on {address}: {why}")]
     Listen {
         /// The address.
-        address: crate::config::Address,
+        address: String,
+        /// Its port, unless it is a Unix socket.
+        port: Option<u16>,
         /// The OS error.
         why: io::Error,
     },

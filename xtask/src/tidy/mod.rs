@@ -20,6 +20,7 @@ const IMPURE_CRATES: &[&str] = &[
     "bench",
     "cli",
     "client",
+    "dashboard",
     "diagnosis",
     "explore",
     "ingress",

@@ -3,8 +3,9 @@
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::rows;
-use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth, NodeSummary};
+use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
 use diagnosis::size::size;
+use diagnosis::summary::NodeSummary;
 use std::fmt::Write;
 
 const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use crate::os::signals::Stop;
 use sd_notify::NotifyState;
 use server::Server;
-use server::config::{Address, ServerConfig};
+use server::config::ServerConfig;
 use server::error::ServerError;
 use std::convert::Infallible;
 use std::path::Path;
@@ -91,10 +91,9 @@ fn notify(states: &[NotifyState<'_>]) {
 
 fn failure(error: ServerError) -> Failure {
     let help = match &error {
-        ServerError::Listen { address: Address::Tcp(address), .. } => format!(
-            "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{}'`), or choose other \
-             --listen-client-urls and --listen-peer-urls",
-            address.port()
+        ServerError::Listen { port: Some(port), .. } => format!(
+            "\n  try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or choose other \
+             --listen-client-urls and --listen-peer-urls"
         ),
         ServerError::InUse(_) => "\n  try: another --data-dir".to_owned(),
         _ => String::new(),

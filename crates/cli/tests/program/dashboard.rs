@@ -1,5 +1,7 @@
 //! The dashboard's API, at nodes and at `dev`. `cargo xtask interop dashboard` drives the page in a browser.
 
+#![expect(clippy::indexing_slicing, reason = "a missing field of JSON is null")]
+
 use crate::harness::{Cluster, PATIENCE, lives, run, text, wait_until};
 use serde_json::{Value, json};
 use std::fs;

@@ -22,7 +22,15 @@ pub(crate) fn open(
     let mut socket = BufReader::new(socket);
     let head: Vec<String> =
         socket.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    (head[0].split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status"), socket)
+    (
+        head.first()
+            .expect("a head")
+            .split(' ')
+            .nth(1)
+            .and_then(|it| it.parse().ok())
+            .expect("a status"),
+        socket,
+    )
 }
 
 fn next(socket: &mut impl BufRead) -> Value {

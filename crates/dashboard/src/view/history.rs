@@ -2,7 +2,7 @@
 
 use super::{DEFAULT, METADATA, Survey};
 use crate::report::{EVENTS_MAX, FailoverRecord};
-use diagnosis::health::with_names;
+use diagnosis::summary::with_names;
 use proto::trimaranpb::Event;
 use serde_json::{Value, json};
 use std::cmp::Reverse;

@@ -4,7 +4,6 @@
 mod keyspace;
 mod node;
 mod quorum;
-mod summary;
 
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
@@ -17,7 +16,6 @@ use proto::trimaranpb::OpenPorts;
 pub use quorum::FLEXIBLE_PROTOCOL;
 use std::collections::BTreeMap;
 use std::fmt;
-pub use summary::{NodeSummary, sort_members, with_names};
 
 /// What to do if the members of two clusters are mixed up.
 pub const SPLIT_REMEDY: &str = "save a snapshot of each cluster, stop the members of the one that you do not keep \

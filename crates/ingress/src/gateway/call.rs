@@ -1,9 +1,9 @@
 //! Makes the gRPC call for one JSON call.
 
+use super::allowance::Allowance;
 use super::input::{JsonRequests, MESSAGE_TIMEOUT, RequestBody, late};
 use super::methods::JsonMethod;
-use super::output::{self, JsonResponses, broken};
-use super::{Allowance, ResponseBody};
+use super::output::{self, JsonResponses, ResponseBody, broken};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::unfold;

@@ -1,7 +1,7 @@
 //! Reads the JSON messages in the body of a request, one after the other, within the caller's allowance.
 
+use super::allowance::{Allowance, Reserved, guarded};
 use super::methods::JsonMethod;
-use super::{Allowance, Reserved, guarded};
 use bytes::{Buf, Bytes};
 use futures_util::stream::{BoxStream, StreamExt, poll_fn};
 use h2::RecvStream;

@@ -3,21 +3,22 @@
 //! Each call is translated to gRPC and sent over an HTTP/2 connection in memory, which the host serves like that of the
 //! same client from the network. Rights, budgets, retries and the audit log therefore cannot differ from those of gRPC.
 
+mod allowance;
 mod call;
 mod input;
 mod methods;
 mod output;
 mod policy;
 
+pub use allowance::{Allowance, Reserved};
 use bytes::Bytes;
 pub use call::strip_metadata_prefix;
 use h2::client::SendRequest;
 use http::request::Parts;
 use http::{Method, Response};
-use http_body_util::combinators::UnsyncBoxBody;
 pub use input::RequestBody;
+pub use output::ResponseBody;
 pub use policy::GatewayPolicy;
-use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 use tokio::io::{DuplexStream, duplex};
@@ -28,23 +29,6 @@ use tonic::Status;
 const PIPE_BYTES: usize = 64 << 10;
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-
-/// The body of a response.
-pub type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
-
-/// Memory of a budget, released on drop.
-pub type Reserved = Box<dyn Send + Sync>;
-
-/// What the caller of one call may use.
-#[derive(Clone)]
-pub struct Allowance {
-    /// Reserves so many bytes, unless the caller has used up its share.
-    pub reserve: Arc<dyn Fn(usize) -> Option<Reserved> + Send + Sync>,
-    /// The limit on a request in gRPC's encoding. Its JSON may be half as large again.
-    pub message_bytes_max: usize,
-    /// Refuses a larger request, if that limit is low because the caller is not known.
-    pub too_large: Option<Arc<dyn Fn() -> Status + Send + Sync>>,
-}
 
 /// The gateway of one client connection.
 pub struct Gateway {
@@ -124,28 +108,4 @@ impl Gateway {
         tokio::spawn(driver);
         connection.insert(sender).clone().ready().await
     }
-}
-
-impl Allowance {
-    /// The host charges for each call, and that covers a small message.
-    const FREE_BYTES: usize = 4 << 10;
-
-    /// `None` if the caller has used up its share.
-    fn try_reserve(&self, bytes: usize) -> Option<Reserved> {
-        if bytes <= Self::FREE_BYTES { Some(Box::new(())) } else { (self.reserve)(bytes) }
-    }
-}
-
-/// Attaches the memory to the data, so that it is released when the last byte has been sent.
-fn guarded(data: Vec<u8>, reserved: Reserved) -> Bytes {
-    struct Guarded {
-        data: Vec<u8>,
-        _reserved: Reserved,
-    }
-    impl AsRef<[u8]> for Guarded {
-        fn as_ref(&self) -> &[u8] {
-            &self.data
-        }
-    }
-    Bytes::from_owner(Guarded { data, _reserved: reserved })
 }

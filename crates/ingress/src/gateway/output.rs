@@ -1,13 +1,15 @@
 //! Turns the responses and errors of a gRPC call into JSON, in the forms that etcd's gateway has.
 
+use super::allowance::{Allowance, guarded};
 use super::methods::JsonMethod;
-use super::{Allowance, ResponseBody, guarded};
 use bytes::{Buf, Bytes};
 use h2::RecvStream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use serde_json::json;
+use std::convert::Infallible;
 use tonic::{Code, Status};
 
 /// The largest response, in gRPC's encoding. It is converted as a whole.
@@ -18,6 +20,9 @@ const CONVERSION_FACTOR: usize = 4;
 
 /// A larger response is converted on a blocking thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// The body of a response.
+pub type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
 /// The responses of one call.
 pub(super) struct JsonResponses {

@@ -200,7 +200,7 @@ pub fn name_in(data_dir: &Path) -> Option<String> {
 /// Whether the node in this directory has yet to learn from its peers that it may vote.
 #[must_use]
 pub fn awaits_peers(data_dir: &Path) -> bool {
-    data_dir.join(journal::identity::NON_VOTING_FILE).exists()
+    data_dir.join(node::lane::boot::NON_VOTING_FILE).exists()
 }
 
 /// Whether a restore has made this directory for a cluster of one.
@@ -208,10 +208,8 @@ pub fn awaits_peers(data_dir: &Path) -> bool {
 pub fn is_restored_alone(data_dir: &Path) -> bool {
     let identity =
         std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).unwrap_or_default();
-    journal::identity::decode(&identity.into()).is_ok_and(|it| {
-        it.bootstrap.members.len() == 1
-            && String::from_utf8_lossy(&it.bootstrap.token).contains(RESTORED_FROM)
-    })
+    node::lane::boot::origin_in(&identity.into())
+        .is_some_and(|(token, members)| members == 1 && token.contains(RESTORED_FROM))
 }
 
 /// Joins the token of a restored cluster to what identifies its backup.

@@ -1,12 +1,13 @@
 //! Reads a backup, ours or etcd's, and restores a new member's data directory from it. Needs no running server.
 
-use super::etcd_files::{self, is_etcd, unfit};
+use super::etcd_files::{self, is_etcd};
+pub use super::reading::{BackupFault, Progress, Stage};
+use super::reading::{hash_of, unfit};
 use crate::config::{RESTORED_FROM, ServerConfig};
-use crate::error::ServerError;
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
-use base::checksum::{Digest, SHA256_BYTES, Sha256, hash64};
+use base::checksum::hash64;
 use base::{ClusterId, GroupId, KeyspaceId};
 use bytes::Bytes;
 use metadata::bootstrap::MemberSpec;
@@ -14,9 +15,9 @@ use metadata::state::Metadata;
 use metadata::users::Users;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{Head, ShardOf, end, missing};
-use recovery::import::{ImportError, ImportOptions, Importer};
+use recovery::import::{ImportOptions, Importer};
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 /// The keyspace id under which the metadata group is backed up.
@@ -63,23 +64,6 @@ pub struct BackupPart {
     pub partial: bool,
 }
 
-/// What a restore is doing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the fields count bytes")]
-pub enum Stage {
-    /// It computes the file's SHA-256.
-    Hashing { done: u64, total: u64 },
-    /// It reads the file.
-    Reading { done: u64, total: u64 },
-    /// It builds the state from etcd's versions, and writes it.
-    Writing,
-    /// It reads the new directory back.
-    Verifying,
-}
-
-/// Is told of each step of a restore.
-pub type Progress<'a> = &'a mut dyn FnMut(Stage);
-
 /// What to restore of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Selection<'a> {
@@ -106,37 +90,6 @@ pub struct Restored {
     pub cluster: ClusterId,
     /// Authentication was enabled in the old one, and is not in the new one.
     pub lost_users: bool,
-}
-
-/// Why reading or restoring a backup failed. Nothing is left on disk.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum BackupFault {
-    /// The file cannot be read.
-    #[error("{}: {why}", path.display())]
-    File {
-        /// The path.
-        path: PathBuf,
-        /// The OS error.
-        why: io::Error,
-    },
-    /// The file is not a usable backup.
-    #[error("{}: {why}", path.display())]
-    Unfit {
-        /// The path.
-        path: PathBuf,
-        /// The cause.
-        why: String,
-    },
-    /// The backup lacks these shards of the selected keyspaces.
-    #[error("the backup lacks {} shards", .0.len())]
-    Incomplete(Vec<ShardOf>),
-    /// The new directory cannot be used.
-    #[error("{0}")]
-    Server(ServerError),
-    /// The requested cluster member cannot be bootstrapped from the file.
-    #[error("cannot restore: {0}")]
-    Found(ImportError),
 }
 
 /// Verifies the whole file and returns its summary.
@@ -225,23 +178,6 @@ fn read_etcd(
         remarks,
     };
     Ok(EtcdContents { backup, machine, users, had_users })
-}
-
-/// The SHA-256 of the first bytes of a file.
-pub(super) fn hash_of(
-    file: &File,
-    total: u64,
-    progress: Progress<'_>,
-) -> io::Result<[u8; SHA256_BYTES]> {
-    let (mut sum, mut buffer, mut done) = (Sha256::new(), vec![0; 1 << 20], 0);
-    while done < total {
-        buffer.truncate(usize::try_from(total - done).unwrap_or(usize::MAX));
-        std::os::unix::fs::FileExt::read_exact_at(file, &mut buffer, done)?;
-        sum.update(&buffer);
-        done += buffer.len() as u64;
-        progress(Stage::Hashing { done, total });
-    }
-    Ok(sum.finalize().into())
 }
 
 /// Parses the header from the first bytes of a download. `None` if it is not a Trimaran backup.

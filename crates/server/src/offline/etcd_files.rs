@@ -1,6 +1,6 @@
 //! Opens etcd's snapshot file or stopped data directory, without changing it.
 
-use super::backup::{BackupFault, Progress, Stage, hash_of};
+use super::reading::{BackupFault, Progress, Stage, hash_of, unfit};
 use base::checksum::SHA256_BYTES;
 use bytes::Bytes;
 use recovery::bolt::{BoltError, EtcdDatabase, UnappliedEntries, is_bolt};
@@ -132,8 +132,4 @@ fn unapplied(log: &Path, applied: u64) -> io::Result<usize> {
         entries.add(fs::read(file)?.into()).map_err(io::Error::other)?;
     }
     if files.is_empty() { Err(io::Error::other("it has no files")) } else { Ok(entries.count()) }
-}
-
-pub(super) fn unfit(path: &Path, why: impl ToString) -> BackupFault {
-    BackupFault::Unfit { path: path.into(), why: why.to_string() }
 }

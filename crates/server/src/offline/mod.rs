@@ -2,4 +2,5 @@
 
 pub mod backup;
 mod etcd_files;
+mod reading;
 pub mod rescue;

@@ -100,8 +100,11 @@ fn bind_all(all: &[Listen]) -> Result<Vec<Bound>, ServerError> {
             Address::Tcp(address) => bind(*address),
             Address::Unix(path) => bind_unix(path),
         };
-        let socket =
-            socket.map_err(|why| ServerError::Listen { address: listen.address.clone(), why })?;
+        let socket = socket.map_err(|why| ServerError::Listen {
+            address: listen.address.to_string(),
+            port: listen.address.tcp().map(|it| it.port()),
+            why,
+        })?;
         let actual = socket.local_addr().ok().and_then(|address| address.as_socket());
         let address = actual.map_or_else(|| listen.address.clone(), Address::Tcp);
         Ok(Bound { socket, listen: Listen { address, ..*listen } })

@@ -6,7 +6,7 @@ use crate::command::fan_out::{Reached, query_members};
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{self, MemberEvent};
-use diagnosis::health::with_names;
+use diagnosis::summary::with_names;
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -13,8 +13,9 @@ use client::own::Held;
 use client::wire::{AuthStatusRequest, Member};
 use diagnosis::address::{address_of, is_loopback};
 use diagnosis::health::{
-    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum, sort_members,
+    ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
 };
+use diagnosis::summary::sort_members;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

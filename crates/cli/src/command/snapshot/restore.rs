@@ -96,7 +96,7 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
         note!("The snapshot is partial: writes that were acknowledged after it may be missing.");
     }
     if !missing.is_empty() {
-        note!("Not in the snapshot, and now empty: {}.", shard_names(&missing));
+        note!("Not in the snapshot, and now empty: {}.", shard_names(missing));
     }
     if restored.lost_users {
         note!(

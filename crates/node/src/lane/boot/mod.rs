@@ -55,6 +55,16 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
     identity::decode(identity).ok().map(|identity| identity.name)
 }
 
+/// The file that exists while a node with a new data directory must not vote.
+pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
+
+/// Returns the token and the number of members with which the cluster began, from the content of [`IDENTITY_FILE`].
+#[must_use]
+pub fn origin_in(identity: &Bytes) -> Option<(String, usize)> {
+    let bootstrap = identity::decode(identity).ok()?.bootstrap;
+    Some((String::from_utf8_lossy(&bootstrap.token).into(), bootstrap.members.len()))
+}
+
 /// The startup options of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BootOptions {

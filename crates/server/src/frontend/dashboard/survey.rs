@@ -11,7 +11,7 @@ use crate::peer::report::{REPORT_TIMEOUT, ask};
 use base::NodeId;
 use bytes::Bytes;
 use dashboard::view::Survey;
-use diagnosis::health::sort_members;
+use diagnosis::summary::sort_members;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;

@@ -186,6 +186,6 @@ async fn the_dashboard_makes_its_calls_over_http2_too() {
         response.into_body()
     };
     let mut watch = call("watch", r#"{"create_request":{"key":"aw=="}}"#).await;
-    call("kv/txn", r#"{"success":[{"request_put":{"key":"aw=="}}]}"#).await;
+    drop(call("kv/txn", r#"{"success":[{"request_put":{"key":"aw=="}}]}"#).await);
     while !watch.data().await.unwrap().unwrap().escape_ascii().to_string().contains("events") {}
 }

@@ -1,6 +1,6 @@
 //! Says in words and counts what `status` and the dashboard show of a cluster's health.
 
-use super::{ClusterHealth, HealthState, NodeHealth};
+use crate::health::{ClusterHealth, HealthState, NodeHealth};
 use proto::etcdserverpb::Member;
 
 /// One member in the table of `status`. What is not known is `None`.

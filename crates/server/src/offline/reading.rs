@@ -1,0 +1,78 @@
+//! What the readers of our backups and of etcd's files share: progress, errors, and the hash of a file.
+
+use crate::error::ServerError;
+use base::checksum::{Digest, SHA256_BYTES, Sha256};
+use recovery::backup::ShardOf;
+use recovery::import::ImportError;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// What a restore is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the fields count bytes")]
+pub enum Stage {
+    /// It computes the file's SHA-256.
+    Hashing { done: u64, total: u64 },
+    /// It reads the file.
+    Reading { done: u64, total: u64 },
+    /// It builds the state from etcd's versions, and writes it.
+    Writing,
+    /// It reads the new directory back.
+    Verifying,
+}
+
+/// Is told of each step of a restore.
+pub type Progress<'a> = &'a mut dyn FnMut(Stage);
+
+/// Why reading or restoring a backup failed. Nothing is left on disk.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupFault {
+    /// The file cannot be read.
+    #[error("{}: {why}", path.display())]
+    File {
+        /// The path.
+        path: PathBuf,
+        /// The OS error.
+        why: io::Error,
+    },
+    /// The file is not a usable backup.
+    #[error("{}: {why}", path.display())]
+    Unfit {
+        /// The path.
+        path: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The backup lacks these shards of the selected keyspaces.
+    #[error("the backup lacks {} shards", .0.len())]
+    Incomplete(Vec<ShardOf>),
+    /// The new directory cannot be used.
+    #[error("{0}")]
+    Server(ServerError),
+    /// The requested cluster member cannot be bootstrapped from the file.
+    #[error("cannot restore: {0}")]
+    Found(ImportError),
+}
+
+/// The SHA-256 of the first bytes of a file.
+pub(super) fn hash_of(
+    file: &File,
+    total: u64,
+    progress: Progress<'_>,
+) -> io::Result<[u8; SHA256_BYTES]> {
+    let (mut sum, mut buffer, mut done) = (Sha256::new(), vec![0; 1 << 20], 0);
+    while done < total {
+        buffer.truncate(usize::try_from(total - done).unwrap_or(usize::MAX));
+        std::os::unix::fs::FileExt::read_exact_at(file, &mut buffer, done)?;
+        sum.update(&buffer);
+        done += buffer.len() as u64;
+        progress(Stage::Hashing { done, total });
+    }
+    Ok(sum.finalize().into())
+}
+
+pub(super) fn unfit(path: &Path, why: impl ToString) -> BackupFault {
+    BackupFault::Unfit { path: path.into(), why: why.to_string() }
+}

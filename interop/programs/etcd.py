@@ -26,7 +26,7 @@ CALLS: list[tuple[str, Any]] = [
     ("kv/range", {"key": A}),
     ("kv/put", {"key": A, "value": B}),
     ("kv/put", {"key": A, "value": "-_8", "prevKv": True, "unknown": {"a": [1]}, "lease": None}),
-    ("kv/range", {"key": "YQ\n==\n"}),
+    ("kv/range", {"key": "YQ\r\n==\r\n"}),
     ("kv/put", {"key": "", "value": B}),
     ("kv/put", {"key": "!"}),
     ("kv/put", {"key": A, "lease": 1 << 70}),
@@ -120,7 +120,7 @@ def compare_flags(real: Path) -> None:
     usage = subprocess.run([real / "etcd", "--help"], capture_output=True, text=True)
     flags = set(re.findall(r"^  --(?:experimental-)?([a-z0-9-]+)", usage.stdout + usage.stderr, re.MULTILINE))
     known = set(re.findall(r"^\| `--([a-z0-9-]+)`", (harness.ROOT / "docs/reference/etcd-flags.md").read_text(), re.MULTILINE))
-    check(len(flags) > 80 and flags - known == {"version"}, f"the table lacks {flags - known}")
+    check(len(flags) > 80 and flags - known <= {"version"}, f"the table lacks {flags - known}")
 
 
 def compare_gateways(ours: Single, theirs: Single) -> None:

@@ -119,7 +119,9 @@ class Tab:
 
     def _on_console(self, message: ConsoleMessage) -> None:
         # Chromium also logs each call that fails, which the tests cause on purpose. It asks for the icon at any time.
-        is_expected = "/api/" in message.location["url"] or "CONNECTION_REFUSED" in message.text
+        is_expected = "/api/" in message.location["url"] or (
+            "CONNECTION_REFUSED" in message.text and message.location["url"].endswith("/logo.svg")
+        )
         is_failed_call = message.text.startswith("Failed to load resource") and is_expected
         if message.type == "error" and not is_failed_call:
             self.problems.append(f"{message.text} ({message.location['url']})")

@@ -11,8 +11,8 @@ use http::header::{
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
+use ingress::authority::host_of;
 use serde_json::json;
 use std::net::IpAddr;
 
@@ -99,15 +99,9 @@ impl Site {
     }
 
     fn knows_host(&self, parts: &Parts) -> bool {
-        let named = parts.headers.get(HOST).and_then(|it| Authority::try_from(it.as_bytes()).ok());
-        let host = parts
-            .uri
-            .authority()
-            .or(named.as_ref())
-            .map_or("", Authority::host)
-            .trim_matches(['[', ']']);
+        let host = host_of(parts);
         let mut names = self.hosts.iter().map(String::as_str).chain(["localhost"]);
-        host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host))
+        host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(&host))
     }
 
     fn file(&self, parts: &Parts) -> Response<Bytes> {

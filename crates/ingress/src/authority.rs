@@ -1,14 +1,17 @@
-//! Overwrites the `:authority` of every request before the HTTP/2 library reads it.
+//! Overwrites an `:authority` that is not a valid host before the HTTP/2 library reads it.
 //!
-//! The library resets a call whose `:authority` is not a valid host. etcd ignores the value, so its clients send
-//! anything: a URL, an endpoint with a trailing slash, a list of addresses. Trimaran ignores it too. It is
-//! overwritten in place with filler bytes, so that no length changes and nothing is copied. An empty value must
-//! grow by a byte, and with it its frame, so a frame with headers is held back until it is whole.
+//! The library resets such a call. etcd ignores the value, so its clients send anything: a URL, an endpoint with a
+//! trailing slash, a list of addresses. It is overwritten in place with filler bytes, so that no length changes and
+//! nothing is copied. An empty value must grow by a byte, and with it its frame, so a frame with headers is held back
+//! until it is whole. A valid host stays, because `--host-whitelist` and the dashboard check it.
 //!
 //! Every header block is scanned, because a client resends the value once it has been evicted from the dynamic table
 //! (RFC 7541 section 2.3).
 
 use bytes::Bytes;
+use http::uri::Authority;
+use loona_hpack::huffman::HuffmanDecoder;
+use std::cell::RefCell;
 use tokio::io::ReadBuf;
 
 /// Length of the connection preface (RFC 9113 section 3.4).
@@ -47,6 +50,14 @@ const FILLED_FIELD: &[u8] = &[NUMBER, 1, FILLER];
 /// client's and may evict an entry early; a reference to that entry closes the connection. Encoders use
 /// [`EMPTY_FIELD`], which is shorter.
 const FILLED_VALUE: &[u8] = &[1, FILLER];
+
+/// A longer value is no host name with a port (RFC 1035 section 2.3.4).
+const HOST_BYTES_MAX: usize = 262;
+
+thread_local! {
+    /// It takes microseconds to build.
+    static HUFFMAN: RefCell<HuffmanDecoder> = RefCell::new(HuffmanDecoder::new());
+}
 
 /// Scans the bytes of one connection for `:authority` values, and counts calls and pings.
 #[derive(Debug)]
@@ -168,8 +179,18 @@ impl AuthorityRewriter {
             let padded = usize::from(flags & PADDED != 0);
             skipped = padded + if flags & PRIORITY == 0 { 0 } else { PRIORITY_BYTES };
         }
-        let mut found = None;
-        for (at, byte) in payload.iter_mut().enumerate().skip(skipped) {
+        let (mut found, mut is_first) = (None, true);
+        for at in skipped..payload.len() {
+            // Only one value of a frame is decoded, and only one that began in it.
+            if let HpackState::Text { text: Text::Value(true), coded, left } = self.next
+                && at > skipped
+                && std::mem::take(&mut is_first)
+                && payload.get(at..at + left).is_some_and(|value| is_host(value, coded))
+            {
+                self.next = HpackState::Text { text: Text::Value(false), coded, left };
+            }
+            let Some(byte) = payload.get_mut(at) else { break };
+            is_first &= !matches!(self.next, HpackState::Text { text: Text::Value(true), .. });
             match (self.next, *byte) {
                 (HpackState::Field, EMPTY_FIELD) => found = found.or(Some((at, FILLED_FIELD))),
                 (HpackState::Length(Text::Value(true)), 0 | 0x80) => {
@@ -181,6 +202,22 @@ impl AuthorityRewriter {
         }
         found
     }
+}
+
+/// Whether the library accepts this value, which may be Huffman-coded.
+fn is_host(value: &[u8], coded: bool) -> bool {
+    let is_valid = |text: &[u8]| Authority::try_from(text).is_ok();
+    let decoded = || HUFFMAN.with_borrow_mut(|it| it.decode(value));
+    value.len() <= HOST_BYTES_MAX
+        && if coded { decoded().is_ok_and(|text| is_valid(&text)) } else { is_valid(value) }
+}
+
+/// The host that a request names, without its port and brackets; empty if it names none.
+pub fn host_of(parts: &http::request::Parts) -> String {
+    let header = parts.headers.get(http::header::HOST);
+    let named = header.and_then(|it| Authority::try_from(it.as_bytes()).ok());
+    let host = parts.uri.authority().or(named.as_ref()).map_or("", Authority::host);
+    host.trim_matches(['[', ']']).into()
 }
 
 /// What the next byte of a header block is.
@@ -299,7 +336,7 @@ mod tests {
             b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
             frame(4, 0, b""),
             frame(HEADERS, 4, headers),
-            frame(0, 1, b"\x41\x03a:1"),
+            frame(0, 1, b"\x41\x03a/1"),
             frame(HEADERS, 4 | PRIORITY, &priority),
             frame(HEADERS, 4 | PADDED, &padded),
             frame(HEADERS, 0, first),
@@ -309,22 +346,24 @@ mod tests {
     }
 
     #[test]
-    fn every_authority_is_overwritten_and_nothing_else_whatever_the_pieces() {
+    fn an_invalid_authority_is_overwritten_and_nothing_else_whatever_the_pieces() {
         let long = [b"\x41\x7f\x03", &[b'/'; 130][..]].concat();
         let long_after = [b"\x41\x7f\x03", &[FILLER; 130][..]].concat();
-        let table: [(&[u8], &[u8]); 10] = [
+        let table: [(&[u8], &[u8]); 12] = [
             (b"\x81", b"\x01\x01X"),
             (b"\x41\x00", b"\x41\x01X"),
             (b"\x00\x0a:authority\x80", b"\x00\x0a:authority\x01X"),
-            (b"\x41\x03a:1", b"\x41\x03XXX"),
-            (b"\x01\x03a:1", b"\x01\x03XXX"),
-            (b"\x41\x82\x9d\x7f", b"\x41\x82\xfc\xfc"),
-            (b"\x40\x0a:authority\x03a:1", b"\x40\x0a:authority\x03XXX"),
+            (b"\x41\x03a/1", b"\x41\x03XXX"),
+            (b"\x01\x03a/1", b"\x01\x03XXX"),
+            (b"\x41\x82\x9d\x8f", b"\x41\x82\xfc\xfc"),
+            (b"\x41\x82\x9d\x7f", b"\x41\x82\x9d\x7f"),
+            (b"\x41\x03a:1", b"\x41\x03a:1"),
+            (b"\x40\x0a:authority\x03a/1", b"\x40\x0a:authority\x03XXX"),
             (
                 b"\x10\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x01/",
                 b"\x10\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x01X",
             ),
-            (b"\x40\x0a:authoritx\x03a:1\x42\x01/", b"\x40\x0a:authoritx\x03a:1\x42\x01/"),
+            (b"\x40\x0a:authoritx\x03a/1\x42\x01/", b"\x40\x0a:authoritx\x03a/1\x42\x01/"),
             (&long, &long_after),
         ];
         for (before, after) in table {

@@ -24,7 +24,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("tls", &[]),
     ("ingress", &["proto"]),
     ("diagnosis", &["proto"]),
-    ("dashboard", &["diagnosis", "proto"]),
+    ("dashboard", &["diagnosis", "ingress", "proto"]),
     (
         "server",
         &[

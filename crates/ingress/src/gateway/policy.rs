@@ -3,12 +3,12 @@
 //! A browser sends `Origin` with every POST, also after DNS rebinding. Such a request is refused unless the operator has
 //! listed the origin; etcd allows all origins by default.
 
+use crate::authority::host_of;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ORIGIN, VARY,
 };
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use tonic::Status;
 
@@ -27,14 +27,9 @@ impl GatewayPolicy {
         let is_listed = |list: &[String], name: &[u8]| {
             list.iter().any(|it| it == "*" || it.as_bytes().eq_ignore_ascii_case(name))
         };
-        if !self.hosts.is_empty() {
-            let named =
-                parts.headers.get(HOST).and_then(|it| Authority::try_from(it.as_bytes()).ok());
-            let host = parts.uri.authority().or(named.as_ref()).map_or("", Authority::host);
-            if !is_listed(&self.hosts, host.trim_matches(['[', ']']).as_bytes()) {
-                let why = Status::permission_denied("this host name is not in --host-whitelist");
-                return Err((StatusCode::MISDIRECTED_REQUEST, why));
-            }
+        if !self.hosts.is_empty() && !is_listed(&self.hosts, host_of(parts).as_bytes()) {
+            let why = Status::permission_denied("this host name is not in --host-whitelist");
+            return Err((StatusCode::MISDIRECTED_REQUEST, why));
         }
         let Some(origin) = parts.headers.get(ORIGIN) else { return Ok(HeaderMap::new()) };
         if !is_listed(&self.origins, origin.as_bytes()) {

@@ -72,14 +72,18 @@ impl Eligibility {
 
     /// Whether the responses now rule out an earlier incarnation, given the `members` of the metadata group. False
     /// while those are unknown.
-    pub(crate) fn proves(&mut self, members: &Members) -> bool {
+    pub(crate) fn is_uncontested(&self, members: &Members) -> bool {
         let Self::Asking { heard, .. } = self else { return false };
-        let any = !members.voters().is_empty();
-        let proven = any && members.are_needed(Quorum::Commit, |id| heard.contains(&id));
-        if proven {
-            *self = Self::Proven;
+        !members.voters().is_empty() && members.are_needed(Quorum::Commit, |id| heard.contains(&id))
+    }
+
+    /// Ends an uncontested query, given the incarnation in this node's metadata. Returns whether the node may vote.
+    pub(crate) fn conclude(&mut self, registered: Option<Incarnation>) -> bool {
+        if let Self::Asking { incarnation, .. } = *self {
+            let is_own = registered.is_none_or(|it| it == incarnation);
+            *self = if is_own { Self::Proven } else { Self::Lost };
         }
-        proven
+        *self == Self::Proven
     }
 
     /// The eligibility is now durable.
@@ -103,9 +107,21 @@ mod tests {
     fn of_two_the_other_one_is_enough() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         assert!(!eligibility.on_answer(NodeId(1), INCARNATION, None));
-        assert!(!eligibility.proves(&of(0)), "who votes is not known");
-        assert!(eligibility.proves(&of(2)));
-        assert_eq!(eligibility, Eligibility::Proven);
+        assert!(!eligibility.is_uncontested(&of(0)), "who votes is not known");
+        assert!(eligibility.is_uncontested(&of(2)) && eligibility.conclude(None));
+    }
+
+    #[test]
+    fn of_two_processes_with_one_id_only_the_registered_one_may_vote() {
+        for (own, expected) in
+            [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Lost)]
+        {
+            let mut eligibility = Eligibility::non_voting(own);
+            eligibility.on_answer(NodeId(1), own, None);
+            assert!(eligibility.is_uncontested(&of(2)));
+            eligibility.conclude(Some(INCARNATION));
+            assert_eq!(eligibility, expected);
+        }
     }
 
     #[test]
@@ -113,7 +129,7 @@ mod tests {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         let answer = |eligibility: &mut Eligibility, from, incarnation, known| {
             assert!(!eligibility.on_answer(NodeId(from), incarnation, known));
-            eligibility.proves(&of(3))
+            eligibility.is_uncontested(&of(3))
         };
         assert!(!answer(&mut eligibility, 1, INCARNATION, None));
         assert!(!answer(&mut eligibility, 1, INCARNATION, None), "one voice counts once");
@@ -124,7 +140,7 @@ mod tests {
                 && !eligibility.awaits_answer_from(NodeId(1))
         );
         assert!(answer(&mut eligibility, 2, INCARNATION, Some(INCARNATION)));
-        assert_eq!(eligibility, Eligibility::Proven);
+        assert!(eligibility.conclude(None));
         eligibility.on_written();
         assert_eq!(eligibility, Eligibility::Voter);
     }
@@ -136,7 +152,7 @@ mod tests {
         for from in [1, 2] {
             assert!(!eligibility.on_answer(NodeId(from), INCARNATION, None));
         }
-        assert!(!eligibility.proves(&of(3)));
+        assert!(!eligibility.is_uncontested(&of(3)));
         assert_eq!(eligibility, Eligibility::Lost);
     }
 }

@@ -78,7 +78,7 @@ impl ControlPlane {
         out: &mut Vec<Action>,
     ) {
         self.repair.write_marker(out);
-        self.repair.check_eligibility(host, out);
+        self.repair.check_eligibility(host, now, out);
         self.membership.reconcile(host, now, out);
         move_leaders_off_full_disk(host, now, out);
         self.shards.reconcile(host, watches, out);

@@ -138,8 +138,13 @@ impl Repair {
 
     /// Asks the peers that have not answered whether they know an earlier disk of this node. It asks at every
     /// tick, because the messages are tiny and the voters may have changed.
-    pub(super) fn check_eligibility(&mut self, host: &mut ReplicaHost, out: &mut Vec<Action>) {
-        self.conclude_eligibility(host, out);
+    pub(super) fn check_eligibility(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        out: &mut Vec<Action>,
+    ) {
+        self.conclude_eligibility(host, now, out);
         let peers: Vec<_> =
             host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
         peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::IncarnationQuery));
@@ -161,7 +166,8 @@ impl Repair {
     /// Handles a peer's answer.
     pub(crate) fn on_you_are(
         &mut self,
-        host: &ReplicaHost,
+        host: &mut ReplicaHost,
+        now: Time,
         from: NodeId,
         asked: Incarnation,
         known: Option<Incarnation>,
@@ -170,13 +176,23 @@ impl Repair {
         if self.eligibility.on_answer(from, asked, known) {
             return out.push(Action::Note(Note::NonVoting));
         }
-        self.conclude_eligibility(host, out);
+        self.conclude_eligibility(host, now, out);
     }
 
-    fn conclude_eligibility(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
-        let replica = host.groups.get(GroupId::METADATA);
-        if replica.is_some_and(|it| self.eligibility.proves(it.log.members())) {
+    /// Two processes may start as one added member, and both may hear that it had no earlier disk. So a node that has
+    /// joined first registers its disk, and only the one that the metadata names may vote.
+    fn conclude_eligibility(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
+        if !self.eligibility.is_uncontested(replica.log.members()) {
+            return;
+        }
+        let registered = replica.machine().incarnation(host.own.me);
+        if registered.is_none() && host.own.bootstrap.joined.is_some() {
+            host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);
+        } else if self.eligibility.conclude(registered) {
             out.push(Action::Job(Job::regain_vote()));
+        } else {
+            out.push(Action::Note(Note::NonVoting));
         }
     }
 

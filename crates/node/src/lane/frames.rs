@@ -103,7 +103,7 @@ impl Lane {
             }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {
-                control.repair.on_you_are(host, from, asked, known, out)
+                control.repair.on_you_are(host, now, from, asked, known, out)
             }
             PeerMessage::VerifyRemoval { nonce } => {
                 control.membership.on_verify_removal(host, from, group, nonce)

@@ -349,6 +349,14 @@ impl Replica {
         }
     }
 
+    /// Proposes the incarnation of this node's disk to the metadata, unless a write is under way.
+    pub(crate) fn register_disk(&mut self, turn: &mut TurnContext<'_>) {
+        let is_ready = self.log.leader().is_some() && self.writes.is_idle();
+        if let Some(body) = self.machine().housekeeping(turn.own, false).filter(|_| is_ready) {
+            self.write(turn, WriteOrigin::Housekeeping, body);
+        }
+    }
+
     /// Makes this replica an ordinary voter: the node has established that it has lost no vote.
     pub(crate) fn regain_vote(&mut self, turn: &mut TurnContext<'_>) {
         (self.non_voting, self.healing) = (false, None);

@@ -97,7 +97,15 @@ impl PeerAcceptor {
             let accepted = timeout(HELLO_TIMEOUT, tls::accept(security, socket));
             let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
-            let admit = |node, peer: Option<&_>| self.peers.admit(node, peer);
+            let admit = |hello: &Hello, peer: Option<&_>| {
+                self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
+                let remote =
+                    self.peers.get(hello.node).filter(|_| hello.cluster == identity.cluster);
+                match remote.is_some_and(|it| it.is_other_than(hello.incarnation)) {
+                    true => Err(HandshakeError::Duplicate(hello.node)),
+                    false => Ok(()),
+                }
+            };
             let hello = handshake::as_callee(&mut connection, *identity, admit).await?;
             match &self.answers {
                 _ if hello.cluster != JOINING.cluster => return Ok(Some((connection, hello))),
@@ -130,6 +138,7 @@ impl PeerAcceptor {
         let why = tokio::select! {
             why = receiving => why.map_or("replaced by a newer one".into(), |why| why.to_string()),
             () = revoked => "its certificate was revoked".into(),
+            () = remote.replaced(hello.incarnation) => "another process answers at its peer URL".into(),
             () = remote.retired() => "it was removed or its address changed".into(),
         };
         remote.link.incoming_closed(hello.class);
@@ -260,5 +269,31 @@ mod tests {
         send(&new, "the new one is used").await;
         assert_eq!(next(&inbox).await, "the new one is used");
         assert_eq!(old.read(&mut [0]).await.unwrap_or(0), 0);
+    }
+
+    /// Two processes that had joined as one member replaced each other's connections, and no error said so.
+    #[tokio::test]
+    async fn only_the_process_at_the_peer_url_is_the_member() {
+        let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
+        let (inbox, counted) = (Arc::new(Inbox::new()), LiveMetrics::default());
+        let peers = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted).0;
+        let remote = peers.get_or_add_unknown(CALLER).unwrap();
+        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers), None));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((connection, from)) = listener.accept().await {
+                let calls = Arc::clone(&calls);
+                tokio::spawn(async move { calls.serve(connection, false, from).await });
+            }
+        });
+        let mut early = call(address).await;
+        remote.incarnation.send_replace(Some(Incarnation(2)));
+        assert_eq!(early.read(&mut [0]).await.unwrap(), 0);
+        let mut late = Stream::Plain(TcpStream::connect(address).await.unwrap());
+        let refused = handshake::as_caller(&mut late, identity(CALLER), CALLEE, Class::Bulk).await;
+        assert!(matches!(refused, Err(HandshakeError::Duplicate(CALLER))), "{refused:?}");
+        remote.incarnation.send_replace(None);
+        call(address).await;
     }
 }

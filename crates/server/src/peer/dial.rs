@@ -7,7 +7,6 @@ use super::{admission, frame};
 use crate::lane::event_loop::Execution;
 use crate::metrics::class_name;
 use crate::os::{clock, socket};
-use base::NodeId;
 use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::event::{Class, Connections};
@@ -19,7 +18,7 @@ use tls::{Stream, Target};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::info;
+use tracing::{error, info};
 
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -90,7 +89,7 @@ async fn maintain_connection(
             }
             Err(why) => {
                 report_closed(class, remote);
-                log_failure(&mut last_failure, why.to_string(), class, remote);
+                log_failure(&mut last_failure, &why, class, remote);
             }
         }
         pause = if began.elapsed() > GOOD_AFTER { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
@@ -134,7 +133,7 @@ async fn attempt(
     let mut outcome = Err(HandshakeError::NoAddress);
     let count = remote.urls.len();
     for url in remote.urls.iter().cycle().skip(number % count.max(1)).take(count) {
-        outcome = resolve_and_call(peers, remote.id, class, url).await;
+        outcome = resolve_and_call(peers, remote, class, url).await;
         if outcome.is_ok() {
             break;
         }
@@ -145,7 +144,7 @@ async fn attempt(
 /// The lookup and the connection have separate time limits, and an error says if DNS may be its cause.
 async fn resolve_and_call(
     peers: &PeerConnections,
-    to: NodeId,
+    to: &RemoteNode,
     class: Class,
     url: &Target,
 ) -> Result<Stream, HandshakeError> {
@@ -159,7 +158,7 @@ async fn resolve_and_call(
 
 async fn call(
     peers: &PeerConnections,
-    to: NodeId,
+    to: &RemoteNode,
     class: Class,
     url: &Target,
 ) -> Result<Stream, HandshakeError> {
@@ -169,16 +168,29 @@ async fn call(
     // The TLS handshake has already verified that the certificate covers the host.
     admission::check(connection.peer(), tls, iter::once(url))
         .map_err(HandshakeError::Certificate)?;
-    handshake::as_caller(&mut connection, peers.identity, to, class).await?;
+    let incarnation = handshake::as_caller(&mut connection, peers.identity, to.id, class).await?;
+    if class == Class::Urgent {
+        to.incarnation.send_replace(Some(incarnation));
+    }
     Ok(connection)
 }
 
 /// Logs a failure only if it differs from the previous one.
-fn log_failure(last: &mut String, why: String, class: Class, remote: &RemoteNode) {
-    if *last != why {
-        info!(peer = remote.name, class = class_name(class), why, "cannot reach a peer; retrying");
-        *last = why;
+fn log_failure(last: &mut String, failure: &HandshakeError, class: Class, remote: &RemoteNode) {
+    let why = failure.to_string();
+    match failure {
+        _ if *last == why => {}
+        HandshakeError::Duplicate(_) => {
+            error!(peer = remote.name, why, "a peer refuses this process")
+        }
+        _ => info!(
+            peer = remote.name,
+            class = class_name(class),
+            why,
+            "cannot reach a peer; retrying"
+        ),
     }
+    *last = why;
 }
 
 /// Sends until the connection breaks or the node replaces it. Returns the replacement.
@@ -271,6 +283,7 @@ async fn dial_standby(
 
 fn report_closed(class: Class, remote: &RemoteNode) {
     if class == Class::Urgent {
+        remote.incarnation.send_replace(None);
         remote.link.outgoing_closed();
     }
 }
@@ -294,7 +307,7 @@ mod tests {
     use crate::lane::item::InboxItem;
     use crate::metrics::LiveMetrics;
     use crate::transport::certificates::PeerTls;
-    use base::{ClusterId, Incarnation};
+    use base::{ClusterId, Incarnation, NodeId};
     use bytes::Bytes;
     use node::event::Event;
     use node::lane::boot::Peer;

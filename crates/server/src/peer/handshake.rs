@@ -23,6 +23,9 @@ pub(super) const JOINING: Hello = Hello {
     class: Class::Urgent,
 };
 
+/// In place of the receiver in a response: the caller is not the process that answers at its member's peer URL.
+const DUPLICATE: NodeId = NodeId(0);
+
 /// Why a peer handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
@@ -50,6 +53,10 @@ pub(super) enum HandshakeError {
     StaleAddress { why: Box<Self>, dns: tls::DnsFailure },
     #[error("it asks to join, but {0}")]
     Join(String),
+    #[error(
+        "two processes run as the member {0}, and the other one answers at its peer URL; stop one of them"
+    )]
+    Duplicate(NodeId),
     #[error("no address")]
     NoAddress,
 }
@@ -64,18 +71,25 @@ impl HandshakeError {
     }
 }
 
-/// The dialling side sends first. The caller applies the timeout.
+/// The dialling side sends first, and learns the incarnation of the other. The caller applies the timeout.
 pub(super) async fn as_caller(
     connection: &mut Stream,
     us: LocalIdentity,
     to: NodeId,
     class: Class,
-) -> Result<(), HandshakeError> {
+) -> Result<Incarnation, HandshakeError> {
     let own = us.hello(to, class);
     connection.write_all(&own.encode()).await?;
     let theirs = read_hello(connection).await?;
+    if theirs.to == DUPLICATE {
+        return Err(HandshakeError::Duplicate(us.me));
+    }
     theirs.check(&own)?;
-    if theirs.node == to { Ok(()) } else { Err(HelloError::WrongNode(theirs.node).into()) }
+    if theirs.node == to {
+        Ok(theirs.incarnation)
+    } else {
+        Err(HelloError::WrongNode(theirs.node).into())
+    }
 }
 
 /// The accepting side responds even to a hello that it rejects, so that the other node can log the reason. It does
@@ -84,14 +98,18 @@ pub(super) async fn as_caller(
 pub(super) async fn as_callee(
     connection: &mut Stream,
     us: LocalIdentity,
-    admit: impl Fn(NodeId, Option<&tls::Peer>) -> Result<(), String>,
+    admit: impl Fn(&Hello, Option<&tls::Peer>) -> Result<(), HandshakeError>,
 ) -> Result<Hello, HandshakeError> {
     let exchange = async {
         let theirs = read_hello(connection).await?;
         if theirs.cluster == JOINING.cluster {
             return Ok(theirs);
         }
-        admit(theirs.node, connection.peer()).map_err(HandshakeError::Certificate)?;
+        let admitted = admit(&theirs, connection.peer());
+        if matches!(admitted, Err(HandshakeError::Duplicate(_))) {
+            connection.write_all(&us.hello(DUPLICATE, theirs.class).encode()).await?;
+        }
+        admitted?;
         let own = us.hello(theirs.node, theirs.class);
         connection.write_all(&own.encode()).await?;
         theirs.check(&own)?;

@@ -91,6 +91,8 @@ pub(crate) struct RemoteNode {
     pub(super) received: Counter,
     /// The lane's latest order for the connections.
     orders: watch::Sender<Connections>,
+    /// The disk of the process that answers at its URLs, while this node is connected to it.
+    pub(super) incarnation: watch::Sender<Option<Incarnation>>,
     /// Set to close its connections when it is removed or its URLs change.
     retired: watch::Sender<bool>,
 }
@@ -121,7 +123,20 @@ impl RemoteNode {
         let name = urls.first().filter(|_| name.is_empty()).cloned().unwrap_or(name);
         let urls = urls.iter().map(|url| Target::new(url)).collect();
         let (orders, retired) = (watch::Sender::new(Connections::Keep), watch::Sender::new(false));
-        Self { id, name, urls, unresolved, link, outbound, received, orders, retired }
+        let incarnation = watch::Sender::new(None);
+        Self { id, name, urls, unresolved, link, outbound, received, orders, incarnation, retired }
+    }
+
+    /// Whether a process with another disk than this one answers at its URLs. Only that process is the member.
+    pub(super) fn is_other_than(&self, incarnation: Incarnation) -> bool {
+        self.incarnation.borrow().is_some_and(|it| it != incarnation)
+    }
+
+    /// Waits until [`Self::is_other_than`] holds.
+    pub(super) async fn replaced(&self, incarnation: Incarnation) {
+        let is_other = |it: &Option<Incarnation>| it.is_some_and(|it| it != incarnation);
+        // Cannot fail: `self` holds the sender.
+        let _ = self.incarnation.subscribe().wait_for(is_other).await;
     }
 
     /// Subscribes to the lane's orders for the connections.

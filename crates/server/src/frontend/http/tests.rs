@@ -30,10 +30,10 @@ impl TestNode {
         fs::create_dir_all(&home).unwrap();
         fs::write(home.join("password"), "pw").unwrap();
         let any = || vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
-        // In HTTP/2 the server sees filler bytes in place of the host name.
-        let hosts = (1..=20).map(|length| "X".repeat(length)).collect();
+        let hosts = vec!["t".to_owned(), "127.0.0.1".to_owned()];
         let config = ServerConfig {
-            dashboard: Some(dashboard::site::Site { hosts, ..Default::default() }),
+            dashboard: Some(dashboard::site::Site { hosts: hosts.clone(), ..Default::default() }),
+            gateway: Some(ingress::gateway::GatewayPolicy { hosts, origins: Vec::new() }),
             listen_client: any(),
             listen_metrics: any(),
             initial_cluster: vec![(name.into(), vec!["http://127.0.0.1:1".into()])],

@@ -1,4 +1,4 @@
-//! Lists the files of the page, so that the crate can embed them.
+//! Lists the files of the page, so that the crate can embed them, and computes their version.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -9,14 +9,15 @@ fn main() -> io::Result<()> {
     let mut files = files_in(Path::new("web"))?;
     files.sort();
     let mut list = String::from("&[\n");
+    let mut hasher = DefaultHasher::new();
     for file in files {
-        let mut hasher = DefaultHasher::new();
+        file.hash(&mut hasher);
         fs::read(&file)?.hash(&mut hasher);
-        let (path, tag) =
-            (file.strip_prefix("web").unwrap_or(&file), format!("\"{:x}\"", hasher.finish()));
+        let path = file.strip_prefix("web").unwrap_or(&file);
         let text = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {file:?}))");
-        list.push_str(&format!("WebFile {{ path: {path:?}, tag: {tag:?}, text: {text} }},\n"));
+        list.push_str(&format!("WebFile {{ path: {path:?}, text: {text} }},\n"));
     }
+    println!("cargo::rustc-env=WEB_VERSION={:x}", hasher.finish());
     fs::write(
         PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default()).join("files.rs"),
         list + "]",

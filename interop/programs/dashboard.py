@@ -46,6 +46,8 @@ def test(lab: Lab) -> None:
     # These modules import Playwright.
     from ui import browser, measure, pictures
 
+    if options.screenshots:
+        pictures.install()
     with browser.launch() as chromium:
         if options.screenshots:
             pictures.take(lab, chromium, options.screenshots)

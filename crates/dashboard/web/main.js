@@ -60,6 +60,7 @@ function content() {
 
 navigate();
 addEventListener("hashchange", navigate);
+addEventListener("resize", redraw);
 mount(document.getElementById("page"), () => frame(VIEWS, current.entry, content(), !needsLogin() && lab?.draw()));
 setInterval(redraw, 1000); // Ages grow while nothing arrives.
 setTimeout(() => Promise.allSettled(VIEWS.map((it) => it.load())), PRELOAD_AFTER_MS);

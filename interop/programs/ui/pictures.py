@@ -39,11 +39,15 @@ class Album:
         page.set_viewport_size(WIDE)
 
 
-def take(lab: Lab, chromium: Browser, directory: Path) -> None:
+def install() -> None:
+    """Must run before Chromium starts, because that reads the list of fonts only once."""
     # Without a sans-serif font of the system, Chromium falls back to a very wide one.
     if "Inter" not in harness.run("fc-list", ":", "family"):
         harness.apt_install({"fonts-inter": "fonts-inter"})
     harness.apt_install({"pngquant": "pngquant"})
+
+
+def take(lab: Lab, chromium: Browser, directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     with step(f"the README's picture is {directory / 'dashboard.png'}"):
         readme_picture(lab, chromium, directory / "dashboard.png")

@@ -14,11 +14,17 @@ const LINE_PIECES = /.{1,400}/gsu;
 const JSON_TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"?|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:"]+/g;
 const INDENT_MAX = 16;
 const HIGHLIGHTED_TOKENS_MAX = 4000;
+const PHONE = matchMedia("(width < 600px)");
 
 /** The formats that fit a value, with their labels. The first is the best. */
 export function formatsOf(bytes) {
   const text = toText(bytes);
   return { ...(isJson(text) && { json: "JSON" }), ...(text !== null && { text: "Text" }), hex: "Hex" };
+}
+
+/** The bytes in a line of hex. */
+export function hexWidth() {
+  return PHONE.matches ? 8 : 16;
 }
 
 /** Shows a value in one of its formats. */
@@ -88,8 +94,11 @@ function highlighted(tokens) {
 }
 
 function hexLines(bytes) {
-  return (bytes.match(/.{1,16}/gs) ?? []).map((row, index) =>
-    `${(index * 16).toString(16).padStart(6, "0")}  ${toHex(row).padEnd(47)}  ${row.replace(/[^ -~]/g, ".")}`);
+  const width = hexWidth();
+  return (bytes.match(new RegExp(`.{1,${width}}`, "gs")) ?? []).map((row, index) => {
+    const offset = (index * width).toString(16).padStart(6, "0");
+    return `${offset}  ${toHex(row).padEnd(3 * width - 1)}  ${row.replace(/[^ -~]/g, ".")}`;
+  });
 }
 
 function download(bytes) {

@@ -112,7 +112,7 @@ export default class Locks {
     ];
     return card("Leases", numberedPager(this.#first, PAGE_LEASES, total, (it) => this.#turnTo(it)),
       leases.length === 0 ? empty("No leases found")
-        : table("Leases", columns.filter(Boolean), leases, (it) => ({ key: it.id })),
+        : table("Leases", columns.filter(Boolean), leases, (it) => ({ key: it.id, class: ["lease"] })),
       command(trimaran(["lease", "list"], this.#keyspace)));
   }
 

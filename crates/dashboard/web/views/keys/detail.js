@@ -8,7 +8,7 @@ import { escaped, keyRange } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
 import { shortened, size } from "../../lib/format.js";
 import { command, onKeys } from "../../parts/command.js";
-import { diffBlock, formatsOf, valueBlock } from "../../parts/value.js";
+import { diffBlock, formatsOf, hexWidth, valueBlock } from "../../parts/value.js";
 import { button, choice, empty, facts, liveness, pollError } from "../../parts/widgets.js";
 import { Editor } from "./editor.js";
 
@@ -110,7 +110,7 @@ export class Detail {
         choice("Show", { value: "Value", history: "History" }, this.#tab, showTab),
         this.#tab === "value" && choice("Format", formats, format, (it) => (this.#format = it))),
       this.#tab === "history" ? this.#history(this.#live.value) : [
-        h("div.padded", once(pair, format, () => valueBlock(pair.value, format))),
+        h("div.padded", once(pair, `${format} ${hexWidth()}`, () => valueBlock(pair.value, format))),
         command(onKeys(this.#place.keyspace, "get", [this.key], format === "hex" ? ["--hex"] : [])),
       ],
     ];

@@ -233,7 +233,7 @@ impl World {
                     }
                     self.mail[at].push(Event::JobDone(job.finish()));
                 }
-                Action::Note(_) | Action::Watch { .. } => {}
+                Action::Note(_) | Action::Watch { .. } | Action::Client { .. } => {}
                 Action::Respond { response, .. } => panic!("not done: {response:?}"),
                 Action::Identity(_) => {}
                 Action::Halt(why) => panic!("{} stopped: {why:?}", NAMES[at]),

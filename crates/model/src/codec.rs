@@ -2,8 +2,11 @@
 //!
 //! Input is untrusted: a count is bounded by the remaining bytes, and an undefined value is an error that names its field.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::Revision;
 use base::codec::{CodecError, Reader, Writer};
+use bytes::Bytes;
 
 /// The result of decoding.
 pub type Read<T> = Result<T, CodecError>;
@@ -24,6 +27,67 @@ impl Codec for i64 {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         reader.u64().map(u64::cast_signed)
+    }
+}
+
+impl Codec for i32 {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u32(self.cast_unsigned());
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        reader.u32().map(u32::cast_signed)
+    }
+}
+
+impl Codec for u64 {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_varint(*self);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        reader.varint()
+    }
+}
+
+impl Codec for bool {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u8(u8::from(*self));
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok(read_flags(reader, 1, "boolean")? != 0)
+    }
+}
+
+impl Codec for Revision {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_u64(self.0);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        read_number(reader, "revision").map(Self)
+    }
+}
+
+/// The result is a slice of the input. Copy it before you keep it.
+impl Codec for Bytes {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_bytes(self);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        reader.bytes()
+    }
+}
+
+impl<T: Codec> Codec for Arc<[T]> {
+    fn put(&self, out: &mut Vec<u8>) {
+        write_list(out, self.iter(), |out, item| item.put(out));
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Vec::take(reader).map(Self::from)
     }
 }
 

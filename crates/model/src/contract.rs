@@ -64,6 +64,12 @@ pub trait Command: Operation {
         None
     }
 
+    /// Whether a caller without a user may send it while authentication is enabled. Only for a protocol in which a
+    /// session begins before its client can log in.
+    fn precedes_login(&self) -> bool {
+        false
+    }
+
     /// Whether its response waits until [`DataModel::is_swept`].
     fn waits_for_sweep(&self) -> bool {
         false

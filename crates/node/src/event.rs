@@ -8,7 +8,7 @@ pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Index, NodeId, RequestId, WatchKey};
+use base::{GroupId, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
 use consensus::members::Members;
 use core::time::Duration;
@@ -16,11 +16,13 @@ use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};
 pub use metadata::users::Caller;
 use metadata::users::Identity;
+use model::contract::{Change as _, Response as _};
+pub use model::session::ConnectionId;
 pub use model::{
     BadRequest, Consistency, Forbidden, KeyRange, Need, RequestError, Summary, Unavailable,
     UnknownOutcome,
 };
-pub use service::{Command, Events, Filter, Query, ServiceResponse};
+pub use service::{Change, Command, Events, Filter, Query, ServiceResponse};
 
 /// An input to a lane.
 ///
@@ -84,6 +86,13 @@ pub enum Event {
     Forget {
         /// The request.
         id: RequestId,
+    },
+    /// Something has happened on an ordered connection of a client.
+    Client {
+        /// The connection.
+        id: ConnectionId,
+        /// What has happened.
+        input: ClientInput,
     },
     /// Opens a watch.
     Watch {
@@ -155,6 +164,13 @@ pub enum Action {
         /// The response.
         response: Response,
     },
+    /// Pass this on to an ordered connection, in the order of the actions.
+    Client {
+        /// The connection.
+        id: ConnectionId,
+        /// What it gets.
+        output: ClientOutput,
+    },
     /// Deliver a watch event.
     Watch {
         /// Which watch.
@@ -168,6 +184,66 @@ pub enum Action {
     Note(Note),
     /// The lane has stopped permanently and acknowledges nothing more.
     Halt(Halt),
+}
+
+/// An input of an ordered connection. Its requests take effect and are answered in the order in which they came, and a
+/// watch event comes before any response that shows its change.
+#[derive(Clone, Debug)]
+pub enum ClientInput {
+    /// The connection begins.
+    Open(KeyspaceId),
+    /// A write or a read of that keyspace's service. The driver bounds how many have no response yet.
+    Request(Box<Request>),
+    /// The client is alive, and wants to hear that its session is.
+    Ping,
+    /// The client has received outputs with so many [`ClientOutput::bytes`].
+    Credit(u64),
+    /// The connection has ended. Its session goes on, and a write that was begun may still take effect.
+    Close,
+}
+
+/// An output of an ordered connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClientOutput {
+    /// The response to the oldest request without one. After an error the request has had no effect.
+    Response(Result<ServiceResponse, RequestError>),
+    /// A watch has fired.
+    Event(Change),
+    /// The response to a ping.
+    Pong,
+    /// The node has ended the connection. The requests without a response may have taken effect.
+    Closed(CloseReason),
+}
+
+/// Why a node ends an ordered connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CloseReason {
+    /// No leader has confirmed the session for two thirds of its timeout.
+    Unconfirmed,
+    /// The session has expired, or another connection has taken it up.
+    Detached,
+    /// The outcome of a write is unknown, so no later request may begin.
+    OutcomeUnknown,
+    /// Watch events were lost, or the client does not take them.
+    EventsLost,
+    /// Its watches may no longer be allowed.
+    RightsChanged,
+    /// It began without a leader, and now there is one.
+    LeaderFound,
+    /// This node has stopped serving.
+    Stopped,
+}
+
+impl ClientOutput {
+    /// The credit that it takes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        match self {
+            Self::Response(Ok(response)) => response.bytes(),
+            Self::Event(change) => change.bytes(),
+            Self::Response(Err(_)) | Self::Pong | Self::Closed(_) => size_of::<Self>() as u64,
+        }
+    }
 }
 
 /// Another node of the cluster.

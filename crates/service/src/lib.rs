@@ -8,6 +8,7 @@
 
 extern crate alloc;
 
+pub mod connection;
 pub mod counter;
 mod list;
 pub mod request;

@@ -16,13 +16,15 @@ pub enum ServiceKind {
     Etcd = etcd::Data::SERVICE,
     /// A counter.
     Counter = crate::counter::Data::SERVICE,
+    /// ZooKeeper's data model.
+    ZooKeeper = zookeeper::Data::SERVICE,
 }
 
 impl ServiceKind {
     /// The kind with this number.
     #[must_use]
     pub fn from_u8(number: u8) -> Option<Self> {
-        [Self::Etcd, Self::Counter].into_iter().find(|kind| *kind as u8 == number)
+        [Self::Etcd, Self::Counter, Self::ZooKeeper].into_iter().find(|kind| *kind as u8 == number)
     }
 
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
@@ -35,10 +37,10 @@ impl ServiceKind {
 /// `Data`.
 macro_rules! per_service {
     ($(#[$attribute:meta])* $enum:ident: $name:ident) => {
-        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name),);
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name), ZooKeeper(zookeeper::$name),);
     };
     ($(#[$attribute:meta])* $enum:ident: $wrapper:ident<Data>) => {
-        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd($wrapper<etcd::Data>), Counter($wrapper<$crate::counter::Data>),);
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd($wrapper<etcd::Data>), Counter($wrapper<$crate::counter::Data>), ZooKeeper($wrapper<zookeeper::Data>),);
     };
     (@ $(#[$attribute:meta])* $enum:ident, $($service:ident($type:ty),)*) => {
         $(#[$attribute])*
@@ -80,13 +82,15 @@ macro_rules! each {
         match ($value, $($values,)*) {
             ($enum::Etcd($it), $($other::Etcd($more),)*) => $crate::list::each!(@ etcd, $body),
             ($enum::Counter($it), $($other::Counter($more),)*) => $crate::list::each!(@ $crate::counter, $body),
-            $(($enum::Etcd(_) | $enum::Counter(_), ..) => $mismatch,)?
+            ($enum::ZooKeeper($it), $($other::ZooKeeper($more),)*) => $crate::list::each!(@ zookeeper, $body),
+            $(($enum::Etcd(_) | $enum::Counter(_) | $enum::ZooKeeper(_), ..) => $mismatch,)?
         }
     };
     ($kind:expr => $body:expr) => {
         match $kind {
             $crate::list::ServiceKind::Etcd => $crate::list::each!(@ etcd, $body),
             $crate::list::ServiceKind::Counter => $crate::list::each!(@ $crate::counter, $body),
+            $crate::list::ServiceKind::ZooKeeper => $crate::list::each!(@ zookeeper, $body),
         }
     };
     (@ $module:path, $body:expr) => {{
@@ -113,9 +117,9 @@ mod tests {
     /// A keyspace of a kind that cannot be read back would stop every node.
     #[test]
     fn every_kind_of_service_is_read_back() {
-        for kind in [ServiceKind::Etcd, ServiceKind::Counter] {
+        for kind in [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper] {
             // Does not compile if a kind is missing here: add it above as well.
-            let (ServiceKind::Etcd | ServiceKind::Counter) = kind;
+            let (ServiceKind::Etcd | ServiceKind::Counter | ServiceKind::ZooKeeper) = kind;
             assert_eq!(ServiceKind::from_u8(kind as u8), Some(kind));
         }
     }

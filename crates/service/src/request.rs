@@ -137,6 +137,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.ended_session())
     }
 
+    fn precedes_login(&self) -> bool {
+        each!(Command(it) = self => it.precedes_login())
+    }
+
     fn waits_for_sweep(&self) -> bool {
         each!(Command(it) = self => it.waits_for_sweep())
     }

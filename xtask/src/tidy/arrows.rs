@@ -10,11 +10,12 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("consensus", &["base"]),
     ("model", &["base", "cluster"]),
     ("etcd", &["base", "model"]),
+    ("zookeeper", &["base", "model"]),
     ("cluster", &["base"]),
     ("journal", &["base"]),
     ("proto", &[]),
-    ("api", &["base", "model", "etcd", "proto"]),
-    ("service", &["base", "model", "etcd"]),
+    ("api", &["base", "model", "etcd", "zookeeper", "proto"]),
+    ("service", &["base", "model", "etcd", "zookeeper"]),
     ("metadata", &["base", "consensus", "cluster", "journal", "model", "service"]),
     ("node", &["base", "consensus", "cluster", "journal", "model", "service", "metadata"]),
     (
@@ -31,6 +32,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "base",
             "model",
             "etcd",
+            "zookeeper",
             "journal",
             "metadata",
             "node",
@@ -50,6 +52,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
             "consensus",
             "model",
             "etcd",
+            "zookeeper",
             "journal",
             "service",
             "metadata",
@@ -84,6 +87,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Dependencies for tests only: from, to, reason.
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "etcd", "its tests send commands of etcd's data model"),
+    ("node", "zookeeper", "its tests of ordered connections send ZooKeeper's commands"),
     ("node", "recovery", "its tests restore clusters"),
     ("server", "proxy", "its tests of rights and failures run through a proxy too"),
     ("cli", "base", "its torture test draws faults from a seed"),
@@ -121,7 +125,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
     ("journal", &["bytes", "thiserror"]),
     ("proto", &["pbjson", "prost", "serde", "tonic", "tonic-prost"]),
     ("recovery", &["bytes", "prost"]),
-    ("api", &["bytes", "prost"]),
+    ("api", &["base64", "bytes", "md-5", "prost", "sha1"]),
     ("sim", &["bytes", "prost", "tikv-jemallocator"]),
     ("explore", &["bytes"]),
 ];

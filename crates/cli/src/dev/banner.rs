@@ -38,6 +38,7 @@ pub(super) fn ready(
     let log = state.nodes.first().map_or_else(|| home.dir.clone(), |it| home.log(&it.node));
     text.push_str(&dashboards(state));
     text.push_str(&calling(home, state));
+    text.push_str(&zookeeper(state));
     text.push_str(&format!(
         "  Data       {}   (kept; `{}` deletes it)\n  \
          Logs       {}\n  \
@@ -86,6 +87,16 @@ fn calling(home: &ClusterDir, state: &DevState) -> String {
          user       this certificate belongs to root, which has full access; its password is in\n  \
          \x20          {dir}/{PASSWORD}\n"
     )
+}
+
+/// The command for ZooKeeper's shell.
+fn zookeeper(state: &DevState) -> String {
+    let servers: Vec<String> = state.nodes.iter().filter_map(|it| it.node.zookeeper()).collect();
+    if servers.is_empty() {
+        return String::new();
+    }
+    let note = if state.secure { "   (needs TLS and the same certificate)" } else { "" };
+    format!("  ZooKeeper  zkCli.sh -server {}{note}\n", servers.join(","))
 }
 
 /// The table of `ps`.

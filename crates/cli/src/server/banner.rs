@@ -16,6 +16,7 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
         keyspaces.map(|(name, url)| format!("Keyspace   {url} ({name})\n  ")).collect();
+    let zookeeper = zookeeper(config);
     let is_beside_grpc = config.dashboard.is_some() && config.listen_http.is_empty();
     let dashboard =
         config.advertise_client_urls.iter().find(|url| is_beside_grpc && url.starts_with("http"));
@@ -25,7 +26,7 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     format!(
         "trimaran {}  node {:?}  {members}{spoken}\n  \
          Clients    {}\n  \
-         {keyspaces}Peers      {}\n  \
+         {keyspaces}{zookeeper}Peers      {}\n  \
          {dashboard}Data       {}\n  \
          etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
          {secured}   Ctrl-C stops\n",
@@ -38,10 +39,25 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     )
 }
 
+/// One line for each listener for ZooKeeper's clients.
+fn zookeeper(config: &ServerConfig) -> String {
+    let local = config.zookeeper.listen.iter().map(|it| (it, ""));
+    let linearizable =
+        config.zookeeper.listen_linearizable.iter().map(|it| (it, " (linearizable reads)"));
+    let mut lines = String::new();
+    for (listen, note) in local.chain(linearizable) {
+        let scheme = if listen.secure { "tls" } else { "tcp" };
+        lines.push_str(&format!("ZooKeeper  {scheme}://{}{note}\n  ", listen.address));
+    }
+    lines
+}
+
 /// A summary of the TLS settings.
 fn secured(config: &ServerConfig) -> &'static str {
     let peers = config.listen_peer.iter().all(|listen| listen.secure);
-    let clients = config.listen_client.iter().all(|listen| listen.secure);
+    let zookeeper = &config.zookeeper;
+    let clients = [&config.listen_client, &zookeeper.listen, &zookeeper.listen_linearizable];
+    let clients = clients.into_iter().flatten().all(|listen| listen.secure);
     let asks = config.client_tls.as_ref().is_some_and(|tls| tls.files.authorities.is_some());
     match (clients && peers, asks) {
         (false, _) if clients => "TLS for clients, none between nodes.",

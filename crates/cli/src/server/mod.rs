@@ -64,6 +64,10 @@ pub(crate) fn run<R>(
     for (setting, why) in suspect {
         tracing::warn!(setting, why, "ignored a setting");
     }
+    if !settings.zoo_cfg.ignored.is_empty() {
+        let keys = settings.zoo_cfg.ignored.join(",");
+        tracing::info!(keys, "ignored settings of zoo.cfg that only tune ZooKeeper");
+    }
     // Those who run etcd parse every line of its output.
     if settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout") {
         // A closed stdout must not stop the node.

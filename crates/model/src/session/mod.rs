@@ -12,3 +12,7 @@ mod timers;
 pub use leader::{SessionChange, SessionLeader, SessionOutcome};
 pub use table::{Sessions, fingerprint_keys};
 pub use time::{ALL_SESSIONS, SessionQuery, SessionStatus, SessionTime};
+
+/// An open connection of a client to this node. The driver chooses it, and never reuses one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ConnectionId(pub u64);

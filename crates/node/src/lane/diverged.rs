@@ -4,7 +4,8 @@
 use super::Lane;
 use crate::control::failure_detector::on_link;
 use crate::event::{
-    Action, Body, Consistency, Event, NO_TERM, Request, RequestError, StateQuery, WatchEvent,
+    Action, Body, ClientInput, ClientOutput, CloseReason, Consistency, Event, NO_TERM, Request,
+    RequestError, StateQuery, WatchEvent,
 };
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -26,15 +27,22 @@ impl Lane {
             self.expire(now, group, &waiting, out);
         }
         self.watches.fail(|_| true, NO_TERM, REFUSAL, out);
+        self.clients.stop(out);
     }
 }
 
-/// Whether a node that has diverged does not handle this event. Refuses a new watch.
+/// Whether a node that has diverged does not handle this event. Refuses a new watch or connection.
 pub(super) fn ignores(event: &Event, out: &mut Vec<Action>) -> bool {
     if let Event::Watch { key, .. } = event {
         out.push(Action::Watch { key: *key, term: NO_TERM, event: WatchEvent::Error(REFUSAL) });
     }
-    matches!(event, Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. })
+    if let Event::Client { id, input: ClientInput::Open(_) } = *event {
+        out.push(Action::Client { id, output: ClientOutput::Closed(CloseReason::Stopped) });
+    }
+    matches!(
+        event,
+        Event::Client { .. } | Event::Watch { .. } | Event::Frame { .. } | Event::Link { .. }
+    )
 }
 
 /// Whether such a node serves this request: it does what an operator needs to log in and see its status.

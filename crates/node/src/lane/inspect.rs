@@ -16,6 +16,12 @@ impl Lane {
         Some(self.host.groups.get(group)?.machine().applied())
     }
 
+    /// How many admitted requests have no response yet.
+    #[must_use]
+    pub fn pending_requests(&self) -> usize {
+        self.host.requests.pending().0
+    }
+
     /// The local revision of the keyspace `default`.
     #[must_use]
     pub fn revision(&self) -> Revision {

@@ -19,10 +19,14 @@ pub(crate) mod requests;
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
 use crate::control::scheduler::JobScheduler;
-use crate::event::{Action, Class, Event, Halt, NO_TERM, Note, RequestError, Response, WatchEvent};
+use crate::event::{
+    Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM, Note,
+    RequestError, Response, WatchEvent,
+};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::pipeline::authorizer::{Authorizer, confirm_rights};
+use crate::pipeline::connection::{Clients, Context};
 use crate::pipeline::revocations::Revocations;
 use crate::pipeline::router::Router;
 use crate::pipeline::subrequests::Subrequests;
@@ -47,6 +51,7 @@ pub struct Lane {
     revocations: Revocations,
     subrequests: Subrequests,
     watches: WatchTable,
+    clients: Clients,
     detector: FailureDetector,
     scheduler: JobScheduler,
     control: ControlPlane,
@@ -76,6 +81,7 @@ impl Lane {
             revocations: Revocations::default(),
             subrequests: Subrequests::default(),
             watches: WatchTable::default(),
+            clients: Clients::default(),
             detector: FailureDetector::new(host.factory.timing),
             scheduler: JobScheduler::default(),
             lifecycle: Lifecycle::New,
@@ -113,6 +119,9 @@ impl Lane {
             Event::Request { id, request } => {
                 self.on_request(now, id, request, out);
                 self.run_subrequests(now, out);
+            }
+            Event::Client { id, input } => {
+                self.with_clients(now, out, |clients, cx| clients.on_input(cx, id, input));
             }
             Event::Forget { id } => host.requests.abandon(id),
             Event::Frame { from, frame } => self.on_frame(now, from, frame, out),
@@ -177,6 +186,7 @@ impl Lane {
             groups.deadline(),
             self.control.deadline(),
             self.watches.deadline(),
+            self.clients.deadline(),
         ]
         .into_iter()
         .fold(Some(connectivity.deadline()), earliest)
@@ -190,7 +200,9 @@ impl Lane {
             self.watches.tick(&mut self.host, now, out);
             self.retry_requests(now, out);
             confirm_rights(&mut self.host, now);
+            self.with_clients(now, out, Clients::tick);
         }
+        self.with_clients(now, out, Clients::on_timeout);
         // At a tick every replica checks its timers: some wait for a peer to fall silent, not for a deadline.
         let selection = if is_tick { Selection::Awake } else { Selection::Due(now) };
         self.host.for_replicas(selection, now, out, Replica::on_timeout);
@@ -202,6 +214,18 @@ impl Lane {
             self.router.remote.extend_polls(&mut self.host, now, &mut ids);
             self.expire(now, group, &ids, out);
         }
+    }
+
+    /// Runs `work` on the ordered connections, and then the requests that it has begun.
+    fn with_clients(
+        &mut self,
+        now: Time,
+        out: &mut Vec<Action>,
+        work: impl FnOnce(&mut Clients, &mut Context<'_>),
+    ) {
+        let Self { host, subrequests, clients, .. } = self;
+        work(clients, &mut Context { host, subrequests, now, out });
+        self.run_subrequests(now, out);
     }
 
     /// Ends requests that still wait.
@@ -219,6 +243,7 @@ impl Lane {
 
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
+        self.clients.begin_turn_end();
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {
             self.run_subrequests(now, out);
@@ -233,7 +258,7 @@ impl Lane {
         let Self { host, watches, authorizer, router, subrequests, .. } = self;
         watches.end_turn(host, (authorizer, router, subrequests), now, out);
         // Polls and their responses leave after the messages of the logs.
-        self.run_subrequests(now, out);
+        self.with_clients(now, out, Clients::end_turn);
         self.deliver_responses(now, out);
         self.router.quiescent.end_turn(&mut self.host, now);
         self.flush_frames(out);
@@ -282,6 +307,7 @@ impl Lane {
             });
         }
         self.watches.fail(|_| true, NO_TERM, RequestError::Unknown(UnknownOutcome::Stopped), out);
+        self.clients.stop(out);
         out.push(Action::Halt(why));
     }
 }
@@ -291,6 +317,12 @@ fn reject_after_halt(event: &Event, out: &mut Vec<Action>) {
         Event::Request { id, .. } => {
             let response = Response::Error(RequestError::Unknown(UnknownOutcome::Stopped));
             out.push(Action::Respond { id: *id, served: None, response });
+        }
+        Event::Client { id, input: ClientInput::Open(_) } => {
+            out.push(Action::Client {
+                id: *id,
+                output: ClientOutput::Closed(CloseReason::Stopped),
+            });
         }
         Event::Watch { key, .. } => {
             let event = WatchEvent::Error(RequestError::Unknown(UnknownOutcome::Stopped));

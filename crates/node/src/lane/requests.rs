@@ -46,6 +46,7 @@ impl Lane {
             Ok(None) => return,
             Ok(Some(Response::Status(mut status))) => {
                 self.watches.count(&mut status.queues);
+                status.queues.watches += self.clients.watches();
                 status.queues.part_bytes = self.router.remote.part_bytes();
                 Response::Status(status)
             }
@@ -213,6 +214,17 @@ impl Lane {
             },
             Continuation::Poll(group, number) => {
                 watches.on_polled(host, (group, number), (served, response), out);
+            }
+            Continuation::Client(id) => {
+                self.with_clients(now, out, |it, cx| it.on_response(cx, id, served, response));
+            }
+            Continuation::Renewal(id) => {
+                self.with_clients(now, out, |it, cx| it.on_renewal(cx, id, &response));
+            }
+            Continuation::Feed(keyspace, number) => {
+                self.with_clients(now, out, |it, cx| {
+                    it.on_polled(cx, (keyspace, number), served, response)
+                });
             }
             Continuation::Ignore => {}
         }

@@ -42,6 +42,9 @@ pub(crate) fn write(
         let Replica { log, state, .. } = replica;
         let fits_quota = state.check_quota(&command);
         log.dirty |= !fits_quota;
+        if !fits_quota && command.is_ordered() {
+            return Err(Unavailable::NoSpace.into());
+        }
         // A numbered write goes to the log in any case: a rejected command uses up its number too.
         if !numbered
             && let Some(error) = state.service().and_then(|it| it.rejection(&command, fits_quota))

@@ -2,6 +2,7 @@
 //! the [`watch_table`]. The stages reach replicas through `host`, and may use everything below it.
 
 pub(crate) mod authorizer;
+pub(crate) mod connection;
 pub(crate) mod execute;
 mod relays;
 pub(crate) mod revocations;

@@ -8,6 +8,7 @@ use crate::request::{Request, WatchOpen};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{GroupId, KeyspaceId, NodeId, RequestId, WatchKey};
+use model::session::ConnectionId;
 use service::sharding::MissingReferences;
 
 /// Set in the id of every subrequest, and in no id of a client's request.
@@ -36,6 +37,12 @@ pub(crate) enum Continuation {
     Watch { key: WatchKey, open: WatchOpen },
     /// It has changes for the relayed watches of this shard. The number identifies the poll.
     Poll(GroupId, u64),
+    /// It answers the oldest requests of an ordered connection.
+    Client(ConnectionId),
+    /// It confirms the session of an ordered connection.
+    Renewal(ConnectionId),
+    /// It has the changes for the ordered connections to a keyspace. The number identifies the feed.
+    Feed(KeyspaceId, u64),
     /// It is dropped. The sender retries by itself.
     Ignore,
 }

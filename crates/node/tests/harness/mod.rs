@@ -95,6 +95,7 @@ pub(crate) struct Cluster {
     pub(crate) responses: BTreeMap<RequestId, Response>,
     pub(crate) served: BTreeMap<RequestId, event::Served>,
     pub(crate) watched: Vec<(WatchKey, WatchEvent)>,
+    pub(crate) outputs: BTreeMap<event::ConnectionId, VecDeque<event::ClientOutput>>,
     pub(crate) disks_work: bool,
     /// Which disks fail at what; whoever sets it has to look at `halts`.
     pub(crate) sick: Option<Sick>,
@@ -164,6 +165,7 @@ impl Cluster {
             responses: BTreeMap::new(),
             served: BTreeMap::new(),
             watched: Vec::new(),
+            outputs: BTreeMap::new(),
             disks_work: true,
             sick: None,
             halts: Vec::new(),
@@ -304,6 +306,9 @@ impl Cluster {
                 Action::Halt(Halt::Removed) => {
                     self.removed.push(at);
                     self.nodes[at] = None;
+                }
+                Action::Client { id, output } => {
+                    self.outputs.entry(id).or_default().push_back(output)
                 }
                 Action::Watch { key, event, .. } => self.watched.push((key, event)),
                 Action::Halt(why) if self.sick.is_some() => self.halts.push((at, why)),

@@ -14,6 +14,7 @@ mod backup;
 mod backup_all;
 mod checkpoints;
 mod cluster;
+mod connections;
 mod consistency;
 mod deleted;
 mod duplicates;

@@ -65,6 +65,11 @@ impl Call {
         self.origin.map(|(address, _)| address)
     }
 
+    /// The same call by a user who has logged in.
+    pub(super) fn by(&self, caller: Caller) -> Self {
+        Self { caller, ..self.clone() }
+    }
+
     /// The same call about another keyspace.
     pub(crate) fn about(&self, keyspace: KeyspaceId) -> Self {
         Self { keyspace, ..self.clone() }

@@ -34,7 +34,7 @@ use node::event::{
     WatchOpen,
 };
 use proto::trimaranpb::OpenPorts;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -54,7 +54,7 @@ const KEY_LIST_FREE: usize = 64;
 /// The services' shared handle to the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Dispatcher {
-    inbox: Arc<Inbox>,
+    pub(super) inbox: Arc<Inbox>,
     node_view: Arc<NodeView>,
     metrics: Arc<Metrics>,
     next: Arc<AtomicU64>,
@@ -171,6 +171,16 @@ impl Dispatcher {
             && [Status::INVALID_TOKEN, Status::USER_EMPTY].contains(why)
         {
             audit.unauthenticated(path, from, &why.text);
+        }
+    }
+
+    /// Logs and audits certificate errors, but not closed connections.
+    pub(crate) fn log_tls_failure(&self, from: SocketAddr, why: &std::io::Error) {
+        if let Some(why) = tls::TlsFailure::of(why) {
+            tracing::warn!(%from, %why, "refused a client");
+            if let Some(audit) = self.audit() {
+                audit.refused_handshake(from.ip(), &why.to_string());
+            }
         }
     }
 
@@ -462,7 +472,7 @@ impl Dispatcher {
         async move { drop(closing.wait_for(|closing| *closing).await) }
     }
 
-    fn number(&self) -> u64 {
+    pub(super) fn number(&self) -> u64 {
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 }

@@ -10,6 +10,8 @@ pub(crate) mod call;
 pub(crate) mod dispatcher;
 mod keys;
 pub(crate) mod logins;
+pub(crate) mod ordered;
 pub(crate) mod probe;
 pub(crate) mod status;
 pub(crate) mod users;
+pub(crate) mod zookeeper;

@@ -13,6 +13,9 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
             response.result.as_ref().err().copied().map(Status::from)
         }
         Response::Service(ServiceResponse::Counter(_)) => None,
+        Response::Service(ServiceResponse::ZooKeeper(response)) => {
+            response.failure().map(zookeeper_status)
+        }
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),
@@ -26,6 +29,14 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Status(_)
         | Response::Snapshot(_)
         | Response::Done => None,
+    }
+}
+
+/// For the audit log, which always has a line for a denied request.
+pub(super) fn zookeeper_status(code: zookeeper::Code) -> Status {
+    match code {
+        zookeeper::Code::NoAuth => RequestError::from(model::Forbidden::Denied).into(),
+        _ => Status { code: error::Code::FailedPrecondition, text: format!("{code:?}").into() },
     }
 }
 

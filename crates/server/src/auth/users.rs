@@ -85,6 +85,20 @@ pub(crate) async fn login(
     name: &str,
     password: String,
 ) -> Result<String, Status> {
+    let token = |revision| async move {
+        ensure_secret(dispatcher).await?;
+        dispatcher.authenticator.token(name, revision).map_err(refusal)
+    };
+    with_password(dispatcher, call, (name, password), token).await
+}
+
+/// Checks a user's password and passes the auth revision to `grant`. The audit log gets the result.
+pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    (name, password): (&str, String),
+    grant: impl FnOnce(u64) -> F,
+) -> Result<T, Status> {
     let from = call.address().ok_or_else(mismatch)?;
     let query = StateQuery::Users(UsersQuery::Login(name.to_owned().into()));
     let user = match dispatcher.users(Call::of_node(KeyspaceId::DEFAULT).read(query)).await {
@@ -96,19 +110,18 @@ pub(crate) async fn login(
         Err(why) if why.message() == error::Status::USER_NOT_FOUND.text => Ok((None, 0)),
         Err(why) => return Err(why),
     };
-    let token = async {
+    let granted = async {
         let (hash, revision) = user.map_err(refusal)?;
         // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
         let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
         dispatcher.logins().check((name, from), password, hash).await.map_err(refusal)?;
-        ensure_secret(dispatcher).await?;
-        dispatcher.authenticator.token(name, revision).map_err(refusal)
+        grant(revision).await
     };
-    let token = token.await;
+    let granted = granted.await;
     if let Some(audit) = dispatcher.audit() {
-        audit.login(name, from, token.as_ref().map(drop).map_err(Status::message));
+        audit.login(name, from, granted.as_ref().map(drop).map_err(Status::message));
     }
-    token
+    granted
 }
 
 /// Ensures that the cluster has a signing secret. The first login after a restore creates it.

@@ -2,7 +2,11 @@
 
 pub(crate) mod bounds;
 mod listen;
+mod zookeeper;
 
+pub use self::zookeeper::{
+    ZOOKEEPER_KEYSPACE, ZOOKEEPER_WORDS, ZooKeeperConfig, ZooKeeperSettings,
+};
 use crate::error::ServerError;
 pub use api::etcd::VERSION as API_VERSION;
 pub use api::etcd::kv::RequestLimits;
@@ -41,6 +45,8 @@ pub struct ServerConfig {
     pub listen_peer: Vec<Listen>,
     /// Where it serves only health and metrics, without requiring client certificates.
     pub listen_metrics: Vec<Listen>,
+    /// Where and how it serves ZooKeeper's clients.
+    pub zookeeper: ZooKeeperConfig,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
     /// Whether the common name of a verified client certificate is a user.
@@ -259,7 +265,9 @@ impl ServerConfig {
     /// How this node listens beyond loopback.
     pub(crate) fn open_ports(&self) -> OpenPorts {
         let is_remote = |listen: &&Listen| !listen.address.is_local();
-        let mut clients = self.listen_client.iter().chain(&self.listen_http).filter(is_remote);
+        let ZooKeeperConfig { listen, listen_linearizable, .. } = &self.zookeeper;
+        let clients = [&self.listen_client, &self.listen_http, listen, listen_linearizable];
+        let mut clients = clients.into_iter().flatten().filter(is_remote);
         let verifies = |tls: &Option<tls::Options>| {
             tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
         };
@@ -302,6 +310,7 @@ impl ServerConfig {
             dashboard: Some(DashboardConfig::default()),
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),
+            zookeeper: ZooKeeperConfig::default(),
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),

@@ -8,5 +8,6 @@ mod grpc;
 pub(crate) mod http;
 mod http2;
 mod serve;
+pub(crate) mod zookeeper;
 
 pub(crate) use serve::{Endpoint, ServeOptions, serve};

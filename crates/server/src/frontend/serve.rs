@@ -6,9 +6,10 @@ use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
 use super::http2::routes::routes;
 use super::http2::unary::Method;
+use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
-use crate::config::Keepalive;
+use crate::config::{Keepalive, ZooKeeperSettings};
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
@@ -93,6 +94,7 @@ pub(crate) struct ServeOptions {
 /// Serves clients on all sockets until the dispatcher closes and the last one has gone.
 pub(crate) async fn serve(
     listeners: Vec<(Listener, Endpoint)>,
+    zookeeper: (Vec<(Listener, zookeeper::Port)>, ZooKeeperSettings),
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) {
@@ -138,6 +140,7 @@ pub(crate) async fn serve(
         })
     });
     let mut tasks: JoinSet<()> = accepting.collect();
+    zookeeper::serve(&mut tasks, zookeeper, &dispatcher, (&slots, &budgets));
     if dispatcher.open_ports().unverified_clients {
         tasks.spawn(users::warn_when_open(dispatcher.clone()));
     }
@@ -163,7 +166,7 @@ async fn serve_connection(
     let (socket, start, protocol) = tokio::select! {
         sniffed = sniffed => match sniffed {
             Some(Ok(Ok(sniffed))) => sniffed,
-            Some(Ok(Err(why))) => return log_tls_failure(&shared.dispatcher, from, &why),
+            Some(Ok(Err(why))) => return shared.dispatcher.log_tls_failure(from, &why),
             // Silent for too long.
             Some(Err(_)) => return,
             None => {
@@ -239,16 +242,6 @@ async fn accept_and_sniff(
     let mut start = SniffedPrefix::default();
     let protocol = start.read(&mut socket).await?;
     Ok((socket, start, protocol))
-}
-
-/// Logs certificate errors, but not closed connections.
-fn log_tls_failure(dispatcher: &Dispatcher, from: SocketAddr, why: &io::Error) {
-    if let Some(why) = tls::TlsFailure::of(why) {
-        warn!(%from, %why, "refused a client");
-        if let Some(audit) = dispatcher.audit() {
-            audit.refused_handshake(from.ip(), &why.to_string());
-        }
-    }
 }
 
 /// Serves a connection, and moves it to the watch runtime at its first watch.

@@ -2,9 +2,10 @@
 
 use crate::lane::responses::Responder;
 use crate::lane::watch_queue::WatchQueue;
-use base::{RequestId, Time, WatchKey};
-use node::event::{Event, Request, WatchOpen};
+use base::{KeyspaceId, RequestId, Time, WatchKey};
+use node::event::{ClientOutput, ConnectionId, Event, Request, WatchOpen};
 use std::sync::Arc;
+use tokio::sync::mpsc::UnboundedSender;
 
 /// An input for the lane.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub(crate) enum InboxItem {
     Watch { key: WatchKey, open: WatchOpen, events: Arc<WatchQueue> },
     /// A stream closes a watch.
     Unwatch(WatchKey),
+    /// An ordered connection begins. Its credit bounds `outputs`.
+    Client { id: ConnectionId, keyspace: KeyspaceId, outputs: UnboundedSender<ClientOutput> },
     /// The process ends.
     Stop,
 }

@@ -16,13 +16,17 @@ use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
 use base::{GroupId, RequestId, Time, WatchKey};
 use journal::disk::DiskOp;
-use node::event::{Action, Event, Events, Failover, Note, RequestError, Response, WatchEvent};
+use node::event::{
+    Action, ClientInput, ClientOutput, ConnectionId, Event, Events, Failover, Note, RequestError,
+    Response, WatchEvent,
+};
 use node::job::Job;
 use node::lane::Lane;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, SyncSender};
 use std::time::Duration;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
@@ -68,6 +72,7 @@ pub(crate) struct Waiters {
     /// Queues that received a response in this turn and have not been woken yet.
     to_wake: Vec<Arc<ResponseQueue>>,
     watches: HashMap<WatchKey, Arc<WatchQueue>>,
+    clients: HashMap<ConnectionId, UnboundedSender<ClientOutput>>,
     /// The last batch sent to a watch in this turn.
     event_batch: LastBatch,
 }
@@ -102,7 +107,10 @@ impl EventLoop for Driver {
             self.metrics.counted.round_trip(peer, took);
         }
         self.last_turn = now;
-        if self.waiting.requests.len() > IDLE_REQUESTS_MAX || self.writing > IDLE_WRITE_BYTES_MAX {
+        let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
+        if self.waiting.requests.len() + ordered > IDLE_REQUESTS_MAX
+            || self.writing > IDLE_WRITE_BYTES_MAX
+        {
             self.under_load_until = now + LOAD_HOLD_TIME;
         }
         Ok(LoopControl::Turn)
@@ -154,6 +162,12 @@ impl Driver {
                     // Wake first, so that responses do not wait behind many watch events.
                     self.waiting.wake();
                     self.waiting.notify_watch(key, term, event);
+                }
+                Action::Client { id, output } => {
+                    // A connection that has ended says so with its next input.
+                    if let Some(client) = self.waiting.clients.get(&id) {
+                        drop(client.send(output));
+                    }
                 }
                 Action::Note(note) => self.note(&note),
                 Action::Halt(halt) => halted = Err(halt.into()),
@@ -278,7 +292,16 @@ impl Waiters {
     /// Converts an item to an event and registers the receiver of its response.
     pub(crate) fn register(&mut self, item: InboxItem) -> Option<Event> {
         Some(match item {
-            InboxItem::Event(event) => event,
+            InboxItem::Event(event) => {
+                if let Event::Client { id, input: ClientInput::Close } = &event {
+                    self.clients.remove(id);
+                }
+                event
+            }
+            InboxItem::Client { id, keyspace, outputs } => {
+                self.clients.insert(id, outputs);
+                Event::Client { id, input: ClientInput::Open(keyspace) }
+            }
             InboxItem::Request { id, request, responder, bytes, queued } => {
                 self.requests
                     .insert(id, (responder, self.times.begin_request(&request, bytes, queued)));

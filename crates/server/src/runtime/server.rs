@@ -386,5 +386,16 @@ fn open_sockets(
                 .push((listener, Endpoint { security, keyspace, serves_grpc, gateway, dashboard }));
         }
     }
-    Ok(tokio::spawn(frontend::serve(endpoints, dispatcher, options)))
+    let mut ports = Vec::new();
+    for (all, is_linearizable) in
+        [(listeners.zookeeper, false), (listeners.zookeeper_linearizable, true)]
+    {
+        for bound in all {
+            let (listener, listen) = bound.register()?;
+            let security = transport.client.clone().filter(|_| listen.secure);
+            ports.push((listener, frontend::zookeeper::Port { security, is_linearizable }));
+        }
+    }
+    let zookeeper = (ports, config.zookeeper.settings.clone());
+    Ok(tokio::spawn(frontend::serve(endpoints, zookeeper, dispatcher, options)))
 }

@@ -47,6 +47,11 @@ impl Origin {
         Self { peer, common_name: common_name.map(Into::into), ..self }
     }
 
+    /// The subject of its certificate.
+    pub(crate) fn subject(&self) -> Option<String> {
+        Some(self.peer.as_ref()?.certificate()?.subject)
+    }
+
     /// Trusts the client if `proxies` has its common name or its address.
     pub(crate) fn among(self, proxies: &[String]) -> Self {
         let trust = |proxy: &String| match proxy.parse::<IpAddr>() {

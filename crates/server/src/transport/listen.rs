@@ -26,6 +26,8 @@ pub struct Listeners {
     pub(crate) http: Vec<Bound>,
     pub(crate) peer: Vec<Bound>,
     pub(crate) metrics: Vec<Bound>,
+    pub(crate) zookeeper: Vec<Bound>,
+    pub(crate) zookeeper_linearizable: Vec<Bound>,
 }
 
 /// A listening socket.
@@ -74,6 +76,8 @@ impl Listeners {
             http: bind_all(&config.listen_http)?,
             peer: bind_all(&config.listen_peer)?,
             metrics: bind_all(&config.listen_metrics)?,
+            zookeeper: bind_all(&config.zookeeper.listen)?,
+            zookeeper_linearizable: bind_all(&config.zookeeper.listen_linearizable)?,
         })
     }
 
@@ -81,6 +85,12 @@ impl Listeners {
     #[must_use]
     pub fn client_addresses(&self) -> Vec<Listen> {
         addresses(&self.client)
+    }
+
+    /// The bound addresses for ZooKeeper's clients with local reads.
+    #[must_use]
+    pub fn zookeeper_addresses(&self) -> Vec<Listen> {
+        addresses(&self.zookeeper)
     }
 
     /// The bound peer addresses.

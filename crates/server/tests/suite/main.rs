@@ -26,3 +26,4 @@ mod rights;
 mod service;
 mod three;
 mod upkeep;
+mod zookeeper;

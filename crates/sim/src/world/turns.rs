@@ -89,6 +89,8 @@ impl World {
                 });
                 self.observed.push(Observed::Watch { key, event });
             }
+            // No workload opens an ordered connection.
+            Action::Client { .. } => {}
             Action::Note(note) => self.on_note(node, &note),
             // The simulator needs no peer addresses, and requests carry their caller's identity.
             Action::Peers(_) | Action::Identity(_) => {}

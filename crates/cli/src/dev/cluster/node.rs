@@ -21,6 +21,9 @@ pub(crate) struct DevNode {
     pub(crate) name: String,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
+    /// The port for ZooKeeper's clients, which no relay serves. Nodes that an older version planned have none.
+    #[serde(default)]
+    pub(crate) zookeeper_port: Option<u16>,
     /// The directory of the certificates, if it uses TLS.
     #[serde(skip)]
     pub(crate) certificates: Option<PathBuf>,
@@ -40,6 +43,17 @@ impl DevNode {
     /// `127.0.0.1:2380`.
     pub(crate) fn peer(&self) -> String {
         format!("127.0.0.1:{}", self.peer_port)
+    }
+
+    /// `127.0.0.1:2181`.
+    pub(crate) fn zookeeper(&self) -> Option<String> {
+        self.zookeeper_port.map(|port| format!("127.0.0.1:{port}"))
+    }
+
+    /// Its ports, each with its purpose.
+    pub(crate) fn ports(&self) -> impl Iterator<Item = (u16, &'static str)> {
+        let zookeeper = self.zookeeper_port.map(|port| (port, "ZooKeeper's clients"));
+        [(self.client_port, "clients"), (self.peer_port, "peers")].into_iter().chain(zookeeper)
     }
 
     /// The scheme of its URLs.

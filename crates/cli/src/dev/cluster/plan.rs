@@ -19,14 +19,15 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Fa
         Some("auto") => ports::free(count)?,
         Some(list) => ports::read(count, list)?,
     };
-    let numbered = ports.into_iter().zip(1..);
-    let node = |((client_port, peer_port), number)| DevNode {
-        name: format!("n{number}"),
-        client_port,
-        peer_port,
-        certificates: None,
-    };
-    Ok(numbered.map(node).collect())
+    let mut planned: Vec<u16> = ports.iter().flat_map(|(client, peer)| [*client, *peer]).collect();
+    let mut nodes = Vec::new();
+    for ((client_port, peer_port), number) in ports.into_iter().zip(1..) {
+        let (name, zookeeper_port) =
+            (format!("n{number}"), ports::zookeeper(client_port, &planned));
+        planned.extend(zookeeper_port);
+        nodes.push(DevNode { name, client_port, peer_port, zookeeper_port, certificates: None });
+    }
+    Ok(nodes)
 }
 
 /// Plans one more node, with an unused name and the next ports.
@@ -40,7 +41,10 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
         next.map_or_else(|| ports::free(1).map(|free| free.first().copied()), |it| Ok(Some(it)));
     let (client_port, peer_port) = next?.ok_or_else(|| Failure::error("no port is free"))?;
     let certificates = nodes.first().and_then(|node| node.certificates.clone());
-    Ok(DevNode { name: format!("n{number}"), client_port, peer_port, certificates })
+    let planned = nodes.iter().flat_map(DevNode::ports).map(|(port, _)| port);
+    let planned: Vec<u16> = planned.chain([client_port, peer_port]).collect();
+    let zookeeper_port = ports::zookeeper(client_port, &planned);
+    Ok(DevNode { name: format!("n{number}"), client_port, peer_port, zookeeper_port, certificates })
 }
 
 /// The client addresses, separated by commas.

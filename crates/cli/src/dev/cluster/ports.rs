@@ -11,6 +11,8 @@ pub(crate) type Pair = (u16, u16);
 /// All are below 32768, where Linux's ephemeral ports begin: any outgoing connection can occupy one of those, and
 /// keeps it for a minute after it has closed.
 const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
+/// The default port of the first node for ZooKeeper's clients; the other nodes count up.
+const USUAL_ZOOKEEPER: u16 = 2181;
 /// The range for free ports. It is below the ephemeral ports, so that a restarted node finds its ports still free.
 const FREE_FROM: u16 = 11_000;
 const FREE_TO: u16 = 32_000;
@@ -33,13 +35,26 @@ pub(crate) fn read(count: usize, list: &str) -> Result<Vec<Pair>, Failure> {
     ports.chunks(2).map(pair).collect::<Option<_>>().ok_or_else(bad)
 }
 
-/// Finds unused ports. Each process starts at another offset, so that concurrent clusters rarely collide.
-pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
+/// The range for free ports. Each process starts at another offset, so that concurrent clusters rarely collide.
+fn candidates() -> impl Iterator<Item = u16> {
     let span = u32::from(FREE_TO - FREE_FROM);
     let start = std::process::id().wrapping_mul(37) % span;
-    let candidates = (0..span).filter_map(|step| u16::try_from((start + step) % span).ok());
+    let offsets = (0..span).filter_map(move |step| u16::try_from((start + step) % span).ok());
+    offsets.map(|offset| FREE_FROM + offset)
+}
+
+/// Finds a port for ZooKeeper's clients that none of `planned` has. A node on a default client port prefers
+/// ZooKeeper's default ports.
+pub(crate) fn zookeeper(client_port: u16, planned: &[u16]) -> Option<u16> {
+    let usual = USUAL.into_iter().zip(USUAL_ZOOKEEPER..).find(|(it, _)| *it == client_port);
+    let mut all = usual.map(|(_, port)| port).into_iter().chain(candidates());
+    all.find(|it| !planned.contains(it) && TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok())
+}
+
+/// Finds unused ports.
+pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
     let mut held = Vec::new();
-    for candidate in candidates.map(|offset| FREE_FROM + offset) {
+    for candidate in candidates() {
         if held.len() == 2 * count {
             break;
         }
@@ -54,7 +69,7 @@ pub(crate) fn free(count: usize) -> Result<Vec<Pair>, Failure> {
 /// Fails with the first port that is in use.
 pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
     for node in nodes {
-        for (port, what) in [(node.client_port, "clients"), (node.peer_port, "peers")] {
+        for (port, what) in node.ports() {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 return Err(Failure::error(format!(
                     "port {port}, which {} needs for {what}, is in use: {error}\n  \
@@ -86,7 +101,13 @@ mod tests {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let taken = holder.local_addr().expect("its number").port();
         let (_, peer_port) = free(1).expect("ports").remove(0);
-        let node = DevNode { name: "n1".into(), client_port: taken, peer_port, certificates: None };
+        let node = DevNode {
+            name: "n1".into(),
+            client_port: taken,
+            peer_port,
+            zookeeper_port: None,
+            certificates: None,
+        };
         let output = check_free(&[node]).expect_err("it is taken").words();
         assert!(output.contains(&format!("port {taken}, which n1 needs for clients")), "{output}");
     }

@@ -100,9 +100,11 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
     let secured = node.certificates.iter().flat_map(|dir| certificates::flags(dir, &node.name));
     let zone =
         node.number().and_then(|number| state.zones.iter().cycle().nth(number.saturating_sub(1)));
+    let scheme = if node.certificates.is_some() { "tls" } else { "tcp" };
     let own = own
         .into_iter()
         .chain(zone.map(|zone| ("zone", zone.clone())))
+        .chain(node.zookeeper().map(|it| ("listen-zookeeper-urls", format!("{scheme}://{it}"))))
         .chain(secured)
         .filter(|(flag, _)| !asked(flag));
     let own = own.map(|(flag, value)| format!("--{flag}={value}"));

@@ -1,7 +1,7 @@
 //! Resolves the listeners that serve one keyspace.
 
 use super::settings::{Listening, Settings};
-use super::urls;
+use super::{urls, zookeeper};
 use crate::server::flags::ServerArgs;
 use server::config::{KeyspaceId, Listen, ServerConfig, URL_BYTES_MAX, URLS_MAX, is_keyspace_name};
 use std::collections::BTreeMap;
@@ -46,7 +46,8 @@ pub(super) fn client_listeners(
         if it.keyspace == KeyspaceId::DEFAULT { "listen-client-urls" } else { LISTEN }
     };
     let grpc = config.listen_client.iter().map(move |it| (flag(it), it));
-    grpc.chain(config.listen_http.iter().map(|it| ("listen-client-http-urls", it)))
+    let http = config.listen_http.iter().map(|it| ("listen-client-http-urls", it));
+    grpc.chain(http).chain(zookeeper::listeners(config))
 }
 
 /// Parses `orders=http://a:1,orders=http://b:1,carts=…`.

@@ -8,6 +8,7 @@ pub(super) mod security;
 pub(crate) mod settings;
 pub(crate) mod urls;
 pub(crate) mod users;
+mod zookeeper;
 
 use super::flags::ServerArgs;
 use crate::args::RestoreArgs;
@@ -106,6 +107,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     config.listen_http =
         settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
     resolve_http(&mut config, args, settings)?;
+    zookeeper::resolve(&mut config, &args.zookeeper, settings)?;
     security::resolve(&mut config, &args.tls, settings)?;
     users::resolve(&mut config, &args.users, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());
@@ -323,12 +325,13 @@ fn protocol(text: &str) -> Result<ProtocolKind, String> {
 fn exposure(flag: &str, listen: &Listen, asks: bool) -> Option<String> {
     let address =
         listen.address.tcp().filter(|it| !(it.ip().is_loopback() || listen.secure && asks))?;
-    let (port, scheme) = (address.port(), if listen.secure { "https" } else { "http" });
+    let (plain, secure) = zookeeper::schemes(flag);
+    let (port, scheme) = (address.port(), if listen.secure { secure } else { plain });
     let name = if flag == keyspaces::LISTEN { "KEYSPACE=" } else { "" };
     Some(format!(
         "--{flag}: {scheme}://{address} can be reached from other machines without authentication over TLS: anyone \
          who can reach it has full access\n  \
-         try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or an https URL with certificates \
+         try: --{flag} {name}{scheme}://127.0.0.1:{port} to stay on this machine, or {secure}:// with certificates \
          (`trimaran certs --help`) and a CA or --root-password-file, or add --insecure (TRIMARAN_INSECURE=true) if the network is trusted"
     ))
 }
@@ -486,6 +489,26 @@ mod tests {
         }
         let stray = resolved(&["--advertise-keyspace-urls", "a=http://a:1"], &[]);
         assert!(stray.is_err_and(|error| error.contains("has no listener")));
+    }
+
+    #[test]
+    fn zookeeper_listeners_follow_the_rules_of_client_listeners() {
+        let (local, linearizable) =
+            ("--listen-zookeeper-urls", "--listen-zookeeper-linearizable-urls");
+        let config = resolved(&[local, "tcp://localhost:1,tcp://127.0.0.1:1"], &[]);
+        assert_eq!(config.map(|it| it.zookeeper.listen.len()), Ok(1));
+        for (flags, part) in [
+            ([local, "tcp://10.0.0.1:1"], "tcp://10.0.0.1:1 can be reached"),
+            ([linearizable, "tcp://0.0.0.0:1"], "tcp://0.0.0.0:1 can be reached"),
+            ([local, "tls://127.0.0.1:1"], "has a tls URL"),
+            ([local, "http://127.0.0.1:1"], "expected tcp://IP:PORT"),
+            (["--zookeeper-min-session-timeout", "199"], "200 <= minimum"),
+            (["--zookeeper-max-session-timeout", "1s"], "minimum <= maximum"),
+            (["--zookeeper-words", "ruok,dump"], "has \"dump\""),
+        ] {
+            let error = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(error.contains(part), "{flags:?}: {error}");
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::keyspaces::client_listeners;
 use super::settings::Settings;
+use super::zookeeper::schemes;
 use crate::server::flags::tls::ServerTlsArgs;
 use server::config::{PeerNames, ServerConfig};
 use std::net::IpAddr;
@@ -166,8 +167,10 @@ fn dialling(
 }
 
 fn missing(flag: &str, needed: &str) -> String {
+    let (_, secure) = schemes(flag);
+    let article = if secure == "https" { "an" } else { "a" };
     format!(
-        "--{flag} has an https URL, which needs {needed}\n  \
+        "--{flag} has {article} {secure} URL, which needs {needed}\n  \
          try: create certificates with `trimaran certs`"
     )
 }

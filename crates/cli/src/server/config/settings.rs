@@ -4,6 +4,7 @@ use super::urls;
 use crate::args::env::{Environment, resolve_option, variable};
 use crate::os::program::Program;
 use crate::server::flags::etcd::{EXPERIMENTAL, Flag, Treatment, boolean};
+use crate::server::flags::zoo_cfg::{self, ZooCfg};
 use crate::server::flags::{ServerArgs, file, milliseconds};
 use clap::CommandFactory;
 use server::config::Listen;
@@ -52,13 +53,14 @@ impl Listening {
 }
 
 /// Looks up settings: in the flags, then in `TRIMARAN_…`, then in `ETCD_…`. A configuration file takes the place of
-/// `ETCD_…`, and is the only source of the settings that etcd has too.
+/// `ETCD_…`, and is the only source of the settings that etcd has too. A `zoo.cfg` comes last.
 pub(crate) struct Settings<'a> {
     pub(crate) program: Program,
     environment: &'a dyn Environment,
     /// etcd's flags on the command line.
     given: &'a BTreeMap<String, String>,
     file: Option<BTreeMap<String, String>>,
+    pub(crate) zoo_cfg: ZooCfg,
 }
 
 /// What must be said about the settings that have no effect.
@@ -73,16 +75,22 @@ pub(crate) struct Unused {
 }
 
 impl<'a> Settings<'a> {
-    /// Reads the configuration file, if one is named.
+    /// Reads the configuration files that are named.
     pub(crate) fn new(
         args: &'a ServerArgs,
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
-        let plain =
-            Self { program: Program::current(), environment, given: &args.etcd.0, file: None };
+        let (program, given) = (Program::current(), &args.etcd.0);
+        let plain = Self { program, environment, given, file: None, zoo_cfg: ZooCfg::default() };
         let file =
             plain.of(&args.config_file, "config-file").map(|path| file::read(&path)).transpose()?;
-        Ok(Self { file, ..plain })
+        let mut settings = Self { file, ..plain };
+        if let Some(path) = settings.of(&args.zookeeper.zookeeper_config, "zookeeper-config") {
+            let has_peer_tls = settings.of(&args.tls.peer_cert_file, "peer-cert-file").is_some()
+                || settings.is_set(&args.tls.peer_auto_tls, "peer-auto-tls")?;
+            settings.zoo_cfg = zoo_cfg::read(&path, if has_peer_tls { "https" } else { "http" })?;
+        }
+        Ok(settings)
     }
 
     /// An empty value selects the default.
@@ -92,6 +100,7 @@ impl<'a> Settings<'a> {
         self.find(flag.as_deref(), name)
             .or_else(|| self.find(old_flag, &old_name))
             .filter(|it| !it.is_empty())
+            .or_else(|| self.zoo_cfg.values.get(name).cloned())
     }
 
     fn find(&self, flag: Option<&str>, name: &str) -> Option<String> {

@@ -2,8 +2,11 @@
 
 pub(crate) mod etcd;
 pub(crate) mod file;
+pub(crate) mod jaas;
 pub(crate) mod tls;
 pub(crate) mod users;
+pub(crate) mod zoo_cfg;
+pub(crate) mod zookeeper;
 
 use crate::args::duration;
 use clap::Parser;
@@ -11,6 +14,7 @@ use etcd::EtcdArgs;
 use std::time::Duration;
 use tls::ServerTlsArgs;
 use users::UsersArgs;
+use zookeeper::ZooKeeperArgs;
 
 /// Run a node
 ///
@@ -186,6 +190,8 @@ pub(crate) struct ServerArgs {
     pub(crate) tls: ServerTlsArgs,
     #[command(flatten)]
     pub(crate) users: UsersArgs,
+    #[command(flatten)]
+    pub(crate) zookeeper: ZooKeeperArgs,
 }
 
 /// Parses milliseconds: a bare number, as in etcd, or a duration with a unit.

@@ -41,7 +41,7 @@ pub(crate) struct ReplicatedLog {
     pub(super) retained: RetainedVote,
     pub(super) lead: Lead,
     /// When `lead` last changed, by the node's clock.
-    pub(super) lead_since: Time,
+    pub(crate) lead_since: Time,
     /// The newest write.
     written: Lsn,
     /// The protocol knows that writes up to here are durable.

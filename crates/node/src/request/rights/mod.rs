@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use base::KeyspaceId;
 use bytes::Bytes;
 use metadata::users::{Access as Allowed, Caller, ROOT, Scope, User, Users, UsersQuery};
-use model::contract::{Filter, Operation};
+use model::contract::{Command as _, Filter, Operation};
 use model::{Access, Forbidden, KeyRange, Need, RequestError};
 
 /// The capacity of the permission cache.
@@ -78,7 +78,9 @@ impl Rights {
         self.check(users, caller, *keyspace, |need| match body {
             Body::Write(command) => {
                 // Even a write without keys takes a log entry and a sequence number.
-                need(Need::User);
+                if !command.precedes_login() {
+                    need(Need::User);
+                }
                 command.each_need(need);
             }
             Body::Fence(_) | Body::Poll(_) => need(Need::Node),

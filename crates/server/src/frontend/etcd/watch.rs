@@ -286,7 +286,9 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
             WatchEvent::Changes { revision, encoded }
         }
         // This API opens no watch on another service.
-        event::WatchEvent::Changes { changes: Events::Counter(_), .. } => {
+        event::WatchEvent::Changes {
+            changes: Events::Counter(_) | Events::ZooKeeper(_), ..
+        } => {
             return Err(Status::WRONG_RESPONSE);
         }
         event::WatchEvent::NotRetained { oldest } => WatchEvent::Compacted { oldest },

@@ -116,6 +116,16 @@ impl Inbox {
         }
     }
 
+    /// Queues the inputs of an ordered connection, which has charged their `bytes` to its client's budget.
+    pub(crate) fn push_all(&self, items: impl Iterator<Item = InboxItem>, bytes: usize) {
+        let mut queue = self.lock();
+        if !queue.closed {
+            queue.items.extend(items);
+            queue.request_bytes += bytes;
+            self.added(queue, Execution::Inline);
+        }
+    }
+
     /// Queues a request unless the queue is full.
     pub(crate) fn push_request(&self, item: InboxItem) -> Result<(), Full> {
         let mut queue = self.lock();

@@ -1,0 +1,149 @@
+//! Identities: their names on the wire, digests, the ACLs that clients send, and SASL DIGEST-MD5 (RFC 2831).
+
+use super::settings::Settings;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use md5::Md5;
+use sha1::{Digest, Sha1};
+use zookeeper::{Acl, Acls, Code, Identity, Scheme};
+
+const SCHEMES: [(&str, Scheme); 6] = [
+    ("world", Scheme::World),
+    ("digest", Scheme::Digest),
+    ("ip", Scheme::Ip),
+    ("sasl", Scheme::Sasl),
+    ("x509", Scheme::X509),
+    ("super", Scheme::Super),
+];
+
+/// Every request is checked against the ACLs on its path, so these must be small.
+const ACL_ENTRIES_MAX: usize = 1024;
+
+/// The realm that ZooKeeper's clients expect.
+const REALM: &str = "zk-sasl-md5";
+
+pub(super) fn name_of(scheme: Scheme) -> &'static [u8] {
+    SCHEMES.iter().find(|it| it.1 == scheme).map_or(&[], |it| it.0.as_bytes())
+}
+
+/// The part before the first colon.
+pub(super) fn user_in(text: &[u8]) -> &[u8] {
+    text.split(|byte| *byte == b':').next().unwrap_or_default()
+}
+
+/// The identity of `user:password`.
+pub(super) fn digest(credentials: &[u8]) -> Identity {
+    let hash = BASE64_STANDARD.encode(Sha1::digest(credentials));
+    Identity {
+        scheme: Scheme::Digest,
+        id: [user_in(credentials), b":", hash.as_bytes()].concat().into(),
+    }
+}
+
+/// Validates the permissions, schemes and ids that a client sent, removes duplicates, and replaces the scheme `auth` by
+/// the identities that the client has proven.
+pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Result<Acls, Code> {
+    let (mut acls, mut seen) = (Vec::new(), BTreeSet::new());
+    for (permissions, scheme, id) in sent {
+        let identities: Vec<Identity> = if scheme == "auth" {
+            own.iter()
+                .filter(|it| !matches!(it.scheme, Scheme::Ip | Scheme::Super))
+                .cloned()
+                .collect()
+        } else {
+            let scheme = SCHEMES.iter().find(|it| scheme == it.0).map(|it| it.1);
+            scheme
+                .map(|scheme| Identity { scheme, id })
+                .filter(Identity::is_valid)
+                .into_iter()
+                .collect()
+        };
+        if identities.is_empty() || acls.len() >= ACL_ENTRIES_MAX {
+            return Err(Code::InvalidAcl);
+        }
+        let new = identities.into_iter().map(|identity| Acl { permissions, identity });
+        acls.extend(new.filter(|acl| seen.insert(acl.clone())));
+    }
+    if acls.is_empty() { Err(Code::InvalidAcl) } else { Ok(acls.into()) }
+}
+
+/// The server's first message.
+pub(super) fn challenge(nonce: &str) -> String {
+    format!(r#"realm="{REALM}",nonce="{nonce}",qop="auth",charset=utf-8,algorithm=md5-sess"#)
+}
+
+/// Checks the client's answer to [`challenge`] (RFC 2831 section 2.1.2). Returns the user and the server's proof.
+pub(super) fn verify(settings: &Settings, nonce: &str, answer: &[u8]) -> Option<(String, String)> {
+    let fields = directives(str::from_utf8(answer).ok()?)?;
+    let field = |name: &str| fields.get(name).map(String::as_str);
+    let (user, cnonce, uri) = (field("username")?, field("cnonce")?, field("digest-uri")?);
+    let password = settings.sasl_users.get(user)?;
+    let is_plain = field("nonce")? == nonce
+        && field("nc")? == "00000001"
+        && field("qop").is_none_or(|it| it == "auth")
+        && field("authzid").is_none_or(|it| it == user);
+    let secret = Md5::digest(format!("{user}:{}:{password}", field("realm").unwrap_or_default()));
+    let acting = field("authzid").map(|it| format!(":{it}")).unwrap_or_default();
+    let first = Md5::new()
+        .chain_update(secret)
+        .chain_update(format!(":{nonce}:{cnonce}{acting}"))
+        .finalize();
+    let proof = |method: &str| {
+        let second = Md5::digest(format!("{method}:{uri}"));
+        format!("{:x}", Md5::digest(format!("{first:x}:{nonce}:00000001:{cnonce}:auth:{second:x}")))
+    };
+    // A connection has one attempt and its own nonce, so the time of this comparison tells nothing.
+    (is_plain && field("response")? == proof("AUTHENTICATE"))
+        .then(|| (user.into(), format!("rspauth={}", proof(""))))
+}
+
+/// Parses `name=value,name="quoted value"`.
+fn directives(text: &str) -> Option<BTreeMap<String, String>> {
+    let (mut fields, mut chars) = (BTreeMap::new(), text.chars().peekable());
+    while chars.peek().is_some() {
+        let name: String = chars.by_ref().take_while(|it| *it != '=').collect();
+        let (mut value, mut is_quoted) = (String::new(), false);
+        while let Some(next) = chars.next() {
+            match next {
+                '"' => is_quoted = !is_quoted,
+                '\\' if is_quoted => value.push(chars.next()?),
+                ',' if !is_quoted => break,
+                other => value.push(other),
+            }
+        }
+        if fields.insert(name.trim().to_ascii_lowercase(), value).is_some() {
+            return None;
+        }
+    }
+    Some(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_of_rfc_2831_passes_and_a_wrong_password_does_not() {
+        let answer = concat!(
+            r#"charset=utf-8,username="chris",realm="elwood.innosoft.com",nonce="OA6MG9tEQGm2hh",nc=00000001,"#,
+            r#"cnonce="OA6MHXh6VqTrRk",digest-uri="imap/elwood.innosoft.com","#,
+            "response=d388dad90d4bbd760a152321f2143af7,qop=auth"
+        );
+        let check = |password: &str, nonce| {
+            let settings = Settings {
+                sasl_users: [("chris".into(), password.into())].into(),
+                ..Settings::default()
+            };
+            verify(&settings, nonce, answer.as_bytes()).map(|(_, proof)| proof)
+        };
+        assert_eq!(
+            check("secret", "OA6MG9tEQGm2hh").unwrap(),
+            "rspauth=ea40f60335c427b5527b84dbabcdfffd"
+        );
+        assert_eq!((check("other", "OA6MG9tEQGm2hh"), check("secret", "replayed")), (None, None));
+    }
+}

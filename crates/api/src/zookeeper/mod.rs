@@ -1,0 +1,18 @@
+//! ZooKeeper's client protocol, version 3.9. [`Connection`] turns frames into commands and queries, and their responses
+//! into frames. `node` keeps them in order.
+
+mod auth;
+mod connection;
+mod reply;
+mod request;
+mod settings;
+mod wire;
+mod words;
+
+pub use connection::{Connection, Disconnect, Login, Peer, Step};
+pub use settings::{Settings, WORDS};
+pub use wire::{FRAME_BYTES_MAX, frame_length};
+pub use words::{Report, answer_word, word_in};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! Encodes replies and watch events.
+
+use super::auth;
+use super::wire::opcode::{
+    ADD_WATCH, CREATE, CREATE_CONTAINER, CREATE_TTL, CREATE2, ERROR, GET_CHILDREN2, MULTI,
+};
+use super::wire::{Output, frame};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use zookeeper::{Code, Event, Outcome, Path};
+
+/// The `xid` of a watch event, and the state `SyncConnected` that it always has.
+const EVENT_XID: i32 = -1;
+const CONNECTED: i32 = 3;
+
+/// Appends a reply. One with an error has no body.
+pub(super) fn reply(
+    out: &mut Vec<u8>,
+    (xid, zxid): (i32, i64),
+    error: Option<Code>,
+    body: impl FnOnce(&mut Output<'_>),
+) {
+    frame(out, |out| {
+        out.int(xid).long(zxid).int(error.map_or(0, |code| code as i32));
+        if error.is_none() {
+            body(out);
+        }
+    });
+}
+
+pub(super) fn event(out: &mut Vec<u8>, zxid: i64, event: Event, path: &Path) {
+    let kind = match event {
+        Event::Created => 1,
+        Event::Deleted => 2,
+        Event::Data => 3,
+        Event::Children => 4,
+        Event::Other | Event::Detached { .. } => return,
+    };
+    reply(out, (EVENT_XID, zxid), None, |out| {
+        _ = out.int(kind).int(CONNECTED).string(path.bytes())
+    });
+}
+
+/// The body for one operation that has succeeded.
+pub(super) fn outcome(out: &mut Output<'_>, opcode: i32, outcome: &Outcome) {
+    let strings = |out: &mut Output<'_>, all: &[Bytes]| {
+        out.count(all.len());
+        all.iter().for_each(|it| _ = out.string(it));
+    };
+    match outcome {
+        Outcome::Created { path, .. } if opcode == CREATE => _ = out.string(path),
+        Outcome::Created { path, stat } => _ = out.string(path).stat(stat),
+        Outcome::Stat { stat } => _ = out.stat(stat),
+        Outcome::Data { data, stat } => _ = out.buffer(data.as_deref()).stat(stat),
+        Outcome::Children { names, stat } => {
+            strings(out, names);
+            if opcode == GET_CHILDREN2 {
+                out.stat(stat);
+            }
+        }
+        Outcome::Paths { paths } => strings(out, paths),
+        Outcome::Acl { acls, stat } => {
+            out.count(acls.len());
+            for acl in acls.iter() {
+                out.int(acl.permissions)
+                    .string(auth::name_of(acl.identity.scheme))
+                    .string(&acl.identity.id);
+            }
+            out.stat(stat);
+        }
+        Outcome::Count { count } => _ = out.int(i32::try_from(*count).unwrap_or(i32::MAX)),
+        Outcome::Done if opcode == ADD_WATCH => _ = out.int(0),
+        _ => {}
+    }
+}
+
+/// The body for a `multi` or a `multiRead`. If a `multi` has failed, all its results are errors, some with the code 0.
+pub(super) fn multi(out: &mut Output<'_>, opcode: i32, parts: &[i32], outcomes: &[Outcome]) {
+    let is_undone =
+        opcode == MULTI && outcomes.iter().any(|it| matches!(it, Outcome::Failed { .. }));
+    for (part, it) in parts.iter().copied().zip(outcomes) {
+        let error = if let Outcome::Failed { code } = it { *code as i32 } else { 0 };
+        if is_undone || error != 0 {
+            out.int(ERROR).boolean(false).int(error).int(error);
+        } else {
+            let part = if matches!(part, CREATE_CONTAINER | CREATE_TTL) { CREATE2 } else { part };
+            outcome(out.int(part).boolean(false).int(0), part, it);
+        }
+    }
+    out.int(-1).boolean(true).int(-1);
+}

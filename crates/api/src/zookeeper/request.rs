@@ -1,0 +1,146 @@
+//! Decodes the bodies of the requests that read or change znodes.
+
+use super::auth;
+use super::wire::Input;
+use super::wire::opcode::{
+    ADD_WATCH, CHECK, CHECK_WATCHES, CREATE, CREATE_CONTAINER, CREATE_TTL, CREATE2, DELETE, EXISTS,
+    GET_ACL, GET_ALL_CHILDREN_NUMBER, GET_CHILDREN, GET_CHILDREN2, GET_DATA, GET_EPHEMERALS,
+    REMOVE_WATCHES, SET_ACL, SET_DATA, SET_WATCHES2,
+};
+use alloc::vec::Vec;
+use zookeeper::{Acls, Code, Identity, Mode, Op, Read, WatchKind};
+
+/// The longest time to live of a znode.
+const TTL_MS_MAX: u64 = (1 << 40) - 1;
+
+/// The most that the ACLs of one request may hold after the scheme `auth` is replaced.
+const ACL_BYTES_MAX: usize = 4 << 20;
+
+/// Decodes the operations of one request.
+#[derive(Debug)]
+pub(super) struct Decoder<'a> {
+    pub(super) input: &'a mut Input,
+    pub(super) credentials: &'a [Identity],
+    pub(super) acl_bytes: usize,
+    /// In a `multi`, invalid flags make the whole request malformed.
+    pub(super) is_multi: bool,
+}
+
+impl Decoder<'_> {
+    pub(super) fn op(&mut self, opcode: i32) -> Result<Op, Code> {
+        let path = self.input.path()?;
+        Ok(match opcode {
+            CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => {
+                let (data, acls, flags) = (self.input.buffer()?, self.acls()?, self.input.int()?);
+                let ttl = (opcode == CREATE_TTL).then(|| self.input.long()).transpose()?;
+                if self.is_multi && mode(flags, ttl).is_none() {
+                    return Err(Code::MarshallingError);
+                }
+                let has_parent = path.bytes().contains(&b'/') && !path.bytes().contains(&0);
+                match (mode(flags, ttl).filter(|_| has_parent), acls) {
+                    (Some(mode), Ok(acls)) => Op::Create {
+                        path,
+                        data,
+                        acls,
+                        mode,
+                        is_sequential: matches!(flags, 2 | 3 | 6),
+                    },
+                    (Some(_), Err(code)) => Op::Fail { code },
+                    (None, _) => Op::Fail { code: Code::BadArguments },
+                }
+            }
+            DELETE => Op::Delete { path, version: self.input.int()? },
+            SET_DATA => {
+                Op::SetData { path, data: self.input.buffer()?, version: self.input.int()? }
+            }
+            CHECK => Op::Check { path, version: self.input.int()? },
+            SET_ACL => match (self.acls()?, self.input.int()?) {
+                _ if !path.is_legal() => Op::Fail { code: Code::BadArguments },
+                (Ok(acls), version) => Op::SetAcl { path, acls, version },
+                (Err(code), _) => Op::Fail { code },
+            },
+            _ => return Err(Code::MarshallingError),
+        })
+    }
+
+    /// The outer error is one of the frame, the inner one of the operation.
+    fn acls(&mut self) -> Result<Result<Acls, Code>, Code> {
+        let sent = self.input.list(|it| Ok((it.int()?, it.string()?, it.string()?)))?;
+        let acls = auth::resolve(sent, self.credentials);
+        self.acl_bytes +=
+            acls.iter().flat_map(|it| it.iter()).map(|it| 16 + it.identity.id.len()).sum::<usize>();
+        if self.acl_bytes > ACL_BYTES_MAX { Err(Code::MarshallingError) } else { Ok(acls) }
+    }
+}
+
+fn mode(flags: i32, ttl: Option<i64>) -> Option<Mode> {
+    match (flags, ttl.filter(|ms| *ms >= 0).map(i64::cast_unsigned)) {
+        (0 | 2, None) => Some(Mode::Persistent),
+        (1 | 3, None) => Some(Mode::Ephemeral),
+        (4, None) => Some(Mode::Container),
+        (5 | 6, Some(ms @ 1..=TTL_MS_MAX)) => Some(Mode::Ttl { ms }),
+        _ => None,
+    }
+}
+
+/// Decodes a read.
+pub(super) fn read(input: &mut Input, opcode: i32) -> Result<Read, Code> {
+    use WatchKind::{Children, Data, Persistent, Recursive};
+    let path = input.path()?;
+    Ok(match opcode {
+        EXISTS if path.bytes().contains(&0) => return Err(Code::BadArguments),
+        EXISTS => Read::Exists { path, watch: input.boolean()? },
+        GET_DATA => Read::Data { path, watch: input.boolean()? },
+        GET_CHILDREN | GET_CHILDREN2 => Read::Children { path, watch: input.boolean()? },
+        GET_ACL => Read::Acl { path },
+        GET_ALL_CHILDREN_NUMBER => Read::Descendants { path },
+        GET_EPHEMERALS => Read::Ephemerals { prefix: path.bytes().clone() },
+        ADD_WATCH => match input.int()? {
+            0 => Read::Watch { path, kind: Persistent, since: 0 },
+            1 => Read::Watch { path, kind: Recursive, since: 0 },
+            _ => return Err(Code::MarshallingError),
+        },
+        CHECK_WATCHES | REMOVE_WATCHES => {
+            let kinds: &[WatchKind] = match input.int()? {
+                1 => &[Children],
+                2 => &[Data],
+                3 => &[Children, Data, Persistent, Recursive],
+                4 => &[Persistent],
+                5 => &[Recursive],
+                _ => return Err(Code::MarshallingError),
+            };
+            Read::FindWatch { path, kinds: kinds.into(), remove: opcode == REMOVE_WATCHES }
+        }
+        _ => return Err(Code::MarshallingError),
+    })
+}
+
+/// Decodes the watches that a client sets again after it has reconnected.
+pub(super) fn watches(input: &mut Input, opcode: i32) -> Result<Vec<Read>, Code> {
+    use WatchKind::{Children, Data, Exists, Persistent, Recursive};
+    let (since, mut all) = (input.long()?, Vec::new());
+    for kind in [Data, Exists, Children, Persistent, Recursive]
+        .into_iter()
+        .take(if opcode == SET_WATCHES2 { 5 } else { 3 })
+    {
+        all.extend(input.list(|it| Ok(Read::Watch { path: it.path()?, kind, since }))?);
+    }
+    Ok(all)
+}
+
+/// Decodes the list of a `multi` or `multiRead`: the operation codes, and what `item` makes of each.
+pub(super) fn multi<T>(
+    input: &mut Input,
+    allowed: &[i32],
+    mut item: impl FnMut(&mut Input, i32) -> Result<T, Code>,
+) -> Result<(Vec<i32>, Vec<T>), Code> {
+    let mut all = (Vec::new(), Vec::new());
+    while let (opcode, false, _) = (input.int()?, input.boolean()?, input.int()?) {
+        if !allowed.contains(&opcode) {
+            return Err(Code::MarshallingError);
+        }
+        all.0.push(opcode);
+        all.1.push(item(input, opcode)?);
+    }
+    Ok(all)
+}

@@ -1,0 +1,50 @@
+//! What an operator can set.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The four-letter words that a node can answer. None of them shows a path, a session or a client's address.
+pub const WORDS: [&str; 8] = ["conf", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"];
+
+/// The settings that all connections of a node share.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Settings {
+    /// The shortest session timeout that a client gets, whatever it asks for.
+    pub session_timeout_min: Duration,
+    /// The longest.
+    pub session_timeout_max: Duration,
+    /// Whether a node without a leader serves reads to clients that accept that.
+    pub has_read_only_mode: bool,
+    /// The digest identity that passes every ACL: `user:base64(sha1(user:password))`.
+    pub super_digest: Option<String>,
+    /// The SASL users and certificate subjects that pass every ACL.
+    pub super_users: Vec<String>,
+    /// The names and passwords of SASL users.
+    pub sasl_users: BTreeMap<String, String>,
+    /// The four-letter words that are answered, of [`WORDS`].
+    pub words: Vec<String>,
+}
+
+impl Default for Settings {
+    /// The timeouts of ZooKeeper's sample configuration.
+    fn default() -> Self {
+        Self {
+            session_timeout_min: Duration::from_secs(4),
+            session_timeout_max: Duration::from_secs(40),
+            has_read_only_mode: false,
+            super_digest: None,
+            super_users: Vec::new(),
+            sasl_users: BTreeMap::new(),
+            words: WORDS.map(String::from).into(),
+        }
+    }
+}
+
+/// Omits the passwords.
+impl core::fmt::Debug for Settings {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Settings").field("words", &self.words).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,114 @@
+//! A connection on a state machine, without a node.
+
+use super::wire::{Output, frame};
+use super::{Connection, Disconnect, Peer, Settings, Step, frame_length};
+use base::KeyspaceId;
+use base::prng::Prng;
+use bytes::Bytes;
+use model::contract::DataModel;
+use std::sync::Arc;
+use zookeeper::Machine;
+
+fn body(write: impl FnOnce(&mut Output<'_>)) -> Vec<u8> {
+    let mut out = Vec::new();
+    frame(&mut out, write);
+    out.split_off(4)
+}
+
+fn call(
+    connection: &mut Connection,
+    machine: &mut Machine,
+    request: Vec<u8>,
+) -> (Vec<u8>, Result<(), Disconnect>) {
+    let mut out = Vec::new();
+    let result = connection.on_frame(Bytes::from(request), 0).and_then(|(step, _)| {
+        let response = match step {
+            Step::Write(command) => {
+                let (index, body) = (machine.applied().next(), machine.encode_own(&command));
+                machine.apply(index, 0, &body, &|| true).unwrap().unwrap().unwrap()
+            }
+            Step::Read(query) | Step::Sync(query) => machine.query(&query),
+            Step::Ping => return Ok(()),
+        };
+        connection.on_response(Ok(response), &mut out)
+    });
+    (out, result)
+}
+
+fn connection() -> Connection {
+    let peer = Peer { address: [127, 0, 0, 1].into(), subject: None, random: [[7; 16]; 2] };
+    Connection::new(Arc::new(Settings::default()), peer)
+}
+
+fn connect(session: i64) -> Vec<u8> {
+    body(|out| _ = out.int(0).long(0).int(1).long(session).string(&[0; 16]))
+}
+
+#[test]
+fn an_old_client_gets_the_old_response_and_a_wrong_password_looks_like_an_expiry() {
+    let mut machine = Machine::new(KeyspaceId(2));
+    let (old, _) = call(&mut connection(), &mut machine, connect(0));
+    assert_eq!(
+        old.get(4..).unwrap(),
+        body(|out| _ = out.int(0).int(4000).long(1).string(&[7; 16]))
+    );
+    let (new, result) = call(&mut connection(), &mut machine, [connect(1), vec![0]].concat());
+    assert_eq!(
+        new.get(4..).unwrap(),
+        body(|out| _ = out.int(0).int(0).long(0).string(&[0; 16]).boolean(false))
+    );
+    assert!(result.is_err());
+    assert_eq!(
+        [-1, 0, 1 << 20].map(|it: i32| frame_length(it.to_be_bytes())),
+        [None, Some(0), None]
+    );
+}
+
+/// Valid requests with another operation code, damaged bytes or a missing end.
+#[test]
+fn whatever_a_client_sends_it_gets_its_reply_or_is_disconnected() {
+    let create = |out: &mut Output<'_>| {
+        out.string(b"/a").string(b"data").int(1).int(31).string(b"world").string(b"anyone").int(2);
+    };
+    let samples = [
+        body(|out| create(out.int(5).int(1))),
+        body(|out| {
+            create(out.int(5).int(14).int(1).boolean(false).int(-1));
+            out.int(2)
+                .boolean(false)
+                .int(-1)
+                .string(b"/a0000000000")
+                .int(-1)
+                .int(-1)
+                .boolean(true)
+                .int(-1);
+        }),
+        body(|out| _ = out.int(5).int(4).string(b"/zookeeper").int(1).int(1)),
+        body(|out| _ = out.int(5).int(101).long(0).int(1).string(b"/").int(0).int(1).string(b"/x")),
+        body(|out| _ = out.int(5).int(100).int(0).string(b"digest").string(b"a:b")),
+    ];
+    let (mut prng, mut machine, mut open, mut succeeded) =
+        (Prng::new(1), Machine::new(KeyspaceId(2)), None, 0);
+    let mut below = |end: usize| prng.next() as usize % end;
+    for sample in samples.iter().cycle().take(20_000) {
+        let connection = open.get_or_insert_with(|| {
+            let mut new = connection();
+            call(&mut new, &mut machine, connect(0)).1.unwrap();
+            new
+        });
+        let mut request = sample.clone();
+        match below(4) {
+            0 => request.truncate(below(sample.len())),
+            1 => *request.get_mut(7).unwrap() = below(108) as u8,
+            _ => (0..below(3)).for_each(|_| {
+                *request.get_mut(8 + below(sample.len() - 8)).unwrap() = below(256) as u8
+            }),
+        }
+        let is_ping = request.get(7) == Some(&11);
+        let (reply, result) = call(connection, &mut machine, request);
+        assert!(result.is_err() || is_ping || reply.windows(4).any(|it| it == [0, 0, 0, 5]));
+        succeeded += usize::from(reply.get(16..20) == Some(&[0; 4]));
+        open.take_if(|_| result.is_err());
+    }
+    assert!(succeeded > 2000 && machine.summary().keys > 100);
+}

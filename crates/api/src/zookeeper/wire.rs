@@ -1,0 +1,125 @@
+//! Jute, ZooKeeper's encoding: big-endian numbers, and strings and lists after their length, where -1 is null.
+
+use alloc::vec::Vec;
+use bytes::{Buf, Bytes};
+use zookeeper::{Code, Path, Stat};
+
+/// The largest frame that a client may send: the default of `jute.maxbuffer`.
+pub const FRAME_BYTES_MAX: usize = (1 << 20) - 1;
+
+/// The length of the frame that follows these four bytes; `None` if it is negative or too large.
+#[must_use]
+pub fn frame_length(prefix: [u8; 4]) -> Option<usize> {
+    usize::try_from(i32::from_be_bytes(prefix)).ok().filter(|length| *length <= FRAME_BYTES_MAX)
+}
+
+/// Reads the fields of a frame. A frame that is too short gives [`Code::MarshallingError`].
+#[derive(Debug)]
+pub(super) struct Input(pub(super) Bytes);
+
+impl Input {
+    pub(super) fn int(&mut self) -> Result<i32, Code> {
+        self.0.try_get_i32().map_err(|_| Code::MarshallingError)
+    }
+
+    pub(super) fn long(&mut self) -> Result<i64, Code> {
+        self.0.try_get_i64().map_err(|_| Code::MarshallingError)
+    }
+
+    pub(super) fn boolean(&mut self) -> Result<bool, Code> {
+        self.0.try_get_u8().map(|byte| byte != 0).map_err(|_| Code::MarshallingError)
+    }
+
+    pub(super) fn buffer(&mut self) -> Result<Option<Bytes>, Code> {
+        match self.int()? {
+            -1 => Ok(None),
+            length => {
+                let length = usize::try_from(length).ok().filter(|it| *it <= self.0.len());
+                Ok(Some(self.0.split_to(length.ok_or(Code::MarshallingError)?)))
+            }
+        }
+    }
+
+    pub(super) fn string(&mut self) -> Result<Bytes, Code> {
+        self.buffer().map(Option::unwrap_or_default)
+    }
+
+    pub(super) fn path(&mut self) -> Result<Path, Code> {
+        self.string().map(Path::from)
+    }
+
+    /// Allocates only for items that are there, whatever the count says.
+    pub(super) fn list<T>(
+        &mut self,
+        mut item: impl FnMut(&mut Self) -> Result<T, Code>,
+    ) -> Result<Vec<T>, Code> {
+        (0..self.int()?).map(|_| item(self)).collect()
+    }
+}
+
+/// Appends fields to a frame.
+#[derive(Debug)]
+pub(super) struct Output<'a>(&'a mut Vec<u8>);
+
+/// Appends a frame with the fields that `write` gives it.
+pub(super) fn frame(out: &mut Vec<u8>, write: impl FnOnce(&mut Output<'_>)) {
+    let start = out.len();
+    out.extend([0; 4]);
+    write(&mut Output(out));
+    let length = (out.len() - start - 4) as u32;
+    out.iter_mut().skip(start).zip(length.to_be_bytes()).for_each(|(byte, new)| *byte = new);
+}
+
+impl Output<'_> {
+    pub(super) fn int(&mut self, value: i32) -> &mut Self {
+        self.0.extend(value.to_be_bytes());
+        self
+    }
+
+    pub(super) fn long(&mut self, value: i64) -> &mut Self {
+        self.0.extend(value.to_be_bytes());
+        self
+    }
+
+    pub(super) fn boolean(&mut self, value: bool) -> &mut Self {
+        self.0.push(value.into());
+        self
+    }
+
+    pub(super) fn count(&mut self, count: usize) -> &mut Self {
+        self.int(i32::try_from(count).unwrap_or(i32::MAX))
+    }
+
+    pub(super) fn string(&mut self, bytes: &[u8]) -> &mut Self {
+        self.count(bytes.len()).0.extend_from_slice(bytes);
+        self
+    }
+
+    pub(super) fn buffer(&mut self, bytes: Option<&[u8]>) -> &mut Self {
+        match bytes {
+            Some(bytes) => self.string(bytes),
+            None => self.int(-1),
+        }
+    }
+
+    pub(super) fn stat(&mut self, it: &Stat) -> &mut Self {
+        self.long(it.czxid).long(it.mzxid).long(it.ctime).long(it.mtime);
+        self.int(it.version).int(it.cversion).int(it.aversion).long(it.ephemeral_owner);
+        self.int(it.data_length).int(it.num_children).long(it.pzxid)
+    }
+}
+
+/// The operation codes of `ZooDefs.OpCode`.
+pub(super) mod opcode {
+    macro_rules! opcodes {
+        ($($name:ident = $code:literal),*) => { $(pub(in crate::zookeeper) const $name: i32 = $code;)* };
+    }
+
+    opcodes! {
+        CREATE = 1, DELETE = 2, EXISTS = 3, GET_DATA = 4, SET_DATA = 5, GET_ACL = 6, SET_ACL = 7, GET_CHILDREN = 8,
+        SYNC = 9, PING = 11, GET_CHILDREN2 = 12, CHECK = 13, MULTI = 14, CREATE2 = 15, RECONFIG = 16, CHECK_WATCHES = 17,
+        REMOVE_WATCHES = 18, CREATE_CONTAINER = 19, CREATE_TTL = 21, MULTI_READ = 22, AUTH = 100, SET_WATCHES = 101,
+        SASL = 102, GET_EPHEMERALS = 103, GET_ALL_CHILDREN_NUMBER = 104, SET_WATCHES2 = 105, ADD_WATCH = 106,
+        WHO_AM_I = 107, CLOSE_SESSION = -11, ERROR = -1
+    }
+}

@@ -1,0 +1,125 @@
+//! Resolves the flags for ZooKeeper's clients.
+
+use super::settings::{Listening, Settings};
+use crate::server::flags::jaas;
+use crate::server::flags::zookeeper::ZooKeeperArgs;
+use server::config::{Listen, ServerConfig, ZOOKEEPER_WORDS, ZooKeeperSettings, has_node};
+use std::time::Duration;
+
+const LISTEN: &str = "listen-zookeeper-urls";
+const LISTEN_LINEARIZABLE: &str = "listen-zookeeper-linearizable-urls";
+const TIMEOUT_MIN: &str = "zookeeper-min-session-timeout";
+const TIMEOUT_MAX: &str = "zookeeper-max-session-timeout";
+
+const SESSION_TIMEOUT_MIN: Duration = Duration::from_millis(200);
+/// The protocol carries a timeout as a signed 32-bit number of milliseconds.
+const SESSION_TIMEOUT_MAX: Duration = Duration::from_millis(0x7fff_ffff);
+
+pub(super) fn resolve(
+    config: &mut ServerConfig,
+    args: &ZooKeeperArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    if let Some(old) = settings.zoo_cfg.old_data.as_ref().filter(|_| !has_node(&config.data_dir)) {
+        return Err(format!(
+            "{} holds ZooKeeper's data, which Trimaran cannot import: this node would start with an empty tree\n  \
+             try: if that is intended, move this directory away",
+            old.display()
+        ));
+    }
+    let listen = |flag: &Option<String>, name: &str| listen(name, &settings.list(flag, name));
+    config.zookeeper.listen = listen(&args.listen_zookeeper_urls, LISTEN)?;
+    config.zookeeper.listen_linearizable =
+        listen(&args.listen_zookeeper_linearizable_urls, LISTEN_LINEARIZABLE)?;
+    let shared = &mut config.zookeeper.settings;
+    resolve_timeouts(shared, args, settings)?;
+    resolve_users(shared, args, settings)?;
+    shared.has_read_only_mode =
+        settings.is_set(&args.zookeeper_read_only_mode, "zookeeper-read-only-mode")?;
+    let words = settings.list(&args.zookeeper_words, "zookeeper-words");
+    if let Some(word) =
+        words.iter().find(|it| *it != "*" && !ZOOKEEPER_WORDS.contains(&it.as_str()))
+    {
+        let known = ZOOKEEPER_WORDS.join(", ");
+        return Err(format!("--zookeeper-words has {word:?}; expected * or some of {known}"));
+    }
+    if !words.is_empty() && !words.iter().any(|it| it == "*") {
+        shared.words = words;
+    }
+    Ok(())
+}
+
+/// Every listener for ZooKeeper's clients, after the flag that it comes from.
+pub(super) fn listeners(config: &ServerConfig) -> impl Iterator<Item = (&'static str, &Listen)> {
+    let local = config.zookeeper.listen.iter().map(|it| (LISTEN, it));
+    local.chain(config.zookeeper.listen_linearizable.iter().map(|it| (LISTEN_LINEARIZABLE, it)))
+}
+
+/// The plain and the secure URL scheme of a listen flag.
+pub(super) fn schemes(flag: &str) -> (&'static str, &'static str) {
+    if [LISTEN, LISTEN_LINEARIZABLE].contains(&flag) { ("tcp", "tls") } else { ("http", "https") }
+}
+
+fn listen(flag: &str, urls: &[String]) -> Result<Vec<Listen>, String> {
+    let wrong = |url: &String| {
+        format!(
+            "--{flag} has {url:?}; expected tcp://IP:PORT or tls://IP:PORT, for example tcp://127.0.0.1:2181"
+        )
+    };
+    let mut places = Vec::new();
+    for url in urls {
+        let as_http = match url.split_once("://") {
+            Some(("tcp", address)) => format!("http://{address}"),
+            Some(("tls", address)) => format!("https://{address}"),
+            _ => return Err(wrong(url)),
+        };
+        let mut found = Listening::of(flag, vec![as_http]).map_err(|_| wrong(url))?.places;
+        found.retain(|it| !places.contains(it));
+        places.append(&mut found);
+    }
+    Ok(places)
+}
+
+fn resolve_timeouts(
+    shared: &mut ZooKeeperSettings,
+    args: &ZooKeeperArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    let (min, max) = (&args.zookeeper_min_session_timeout, &args.zookeeper_max_session_timeout);
+    let min = settings.milliseconds(min, TIMEOUT_MIN, shared.session_timeout_min)?;
+    let max = settings.milliseconds(max, TIMEOUT_MAX, shared.session_timeout_max)?;
+    if min < SESSION_TIMEOUT_MIN || max < min || SESSION_TIMEOUT_MAX < max {
+        return Err(format!(
+            "--{TIMEOUT_MIN} is {} and --{TIMEOUT_MAX} is {}; expected {} <= minimum <= maximum <= {}",
+            min.as_millis(),
+            max.as_millis(),
+            SESSION_TIMEOUT_MIN.as_millis(),
+            SESSION_TIMEOUT_MAX.as_millis(),
+        ));
+    }
+    (shared.session_timeout_min, shared.session_timeout_max) = (min, max);
+    Ok(())
+}
+
+fn resolve_users(
+    shared: &mut ZooKeeperSettings,
+    args: &ZooKeeperArgs,
+    settings: &Settings<'_>,
+) -> Result<(), String> {
+    shared.super_digest = settings.of(&args.zookeeper_super_digest, "zookeeper-super-digest");
+    if shared.super_digest.as_ref().is_some_and(|it| !it.contains(':')) {
+        return Err("--zookeeper-super-digest must be USER:HASH".into());
+    }
+    // A certificate's subject has commas.
+    let names = settings.text(&args.zookeeper_super_users, "zookeeper-super-users", "");
+    let separator = if names.contains(';') { ';' } else { ',' };
+    let names = names.split(separator).map(str::trim).filter(|it| !it.is_empty());
+    shared.super_users = names.map(str::to_owned).collect();
+    if let Some(path) = settings.of(&args.zookeeper_sasl_users, "zookeeper-sasl-users") {
+        let text = std::fs::read_to_string(&path).map_err(|why| why.to_string());
+        shared.sasl_users = text
+            .and_then(|text| jaas::parse(&text))
+            .map_err(|why| format!("--zookeeper-sasl-users {path}: {why}"))?;
+    }
+    Ok(())
+}

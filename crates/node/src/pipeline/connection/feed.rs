@@ -1,0 +1,146 @@
+//! Puts the changes of a keyspace and the responses of its connections into one order, that of their revisions.
+//!
+//! The changes come from the local replica, or by polls from a node that holds the shard.
+
+use crate::event::{Response, Served};
+use crate::host::ReplicaHost;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::request::poll::{Poll, PollMode};
+use crate::request::{Body, Request};
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use base::{GroupId, Index, KeyspaceId, Revision};
+use model::contract::{Change as _, NotRetained};
+use model::session::ConnectionId;
+use service::connection::Subscriptions;
+use service::{Change, ServiceResponse};
+
+/// The feed of one keyspace. It exists while the keyspace has connections here.
+#[derive(Debug)]
+pub(super) struct Feed {
+    /// Tells its polls from those of an earlier feed.
+    pub(super) number: u64,
+    pub(super) group: GroupId,
+    pub(super) subscriptions: Subscriptions,
+    /// How many connections use it.
+    pub(super) users: usize,
+    /// The changes after `passed`, up to `known`. A replica that has applied `index` has them all.
+    changes: VecDeque<Change>,
+    passed: Revision,
+    known: Revision,
+    index: Index,
+    /// Responses that wait for the changes that they show. `None` holds the feed back for a read that is repeated.
+    waiting: BTreeMap<(Revision, ConnectionId), Option<ServiceResponse>>,
+    is_polling: bool,
+    /// The last poll failed. The next one waits for a tick.
+    pub(super) has_failed: bool,
+}
+
+/// What comes next.
+#[derive(Debug)]
+pub(super) enum Next {
+    Change(Change),
+    Response(ConnectionId, ServiceResponse),
+}
+
+impl Feed {
+    /// Begins after the state that gave a response.
+    pub(super) fn new(number: u64, served: &Served, revision: Revision) -> Self {
+        Self {
+            number,
+            group: served.group,
+            subscriptions: Subscriptions::default(),
+            users: 0,
+            changes: VecDeque::new(),
+            passed: revision,
+            known: revision,
+            index: served.index,
+            waiting: BTreeMap::new(),
+            is_polling: false,
+            has_failed: false,
+        }
+    }
+
+    /// Whether a watch that is set at this revision would miss a change.
+    pub(super) fn has_passed(&self, revision: Revision) -> bool {
+        revision < self.passed
+    }
+
+    /// Holds the feed back for a read that must be repeated. Returns its place, and the index that it must wait for.
+    pub(super) fn hold(&mut self, id: ConnectionId) -> (Revision, Index) {
+        self.waiting.insert((self.known, id), None);
+        (self.known, self.index)
+    }
+
+    pub(super) fn add(&mut self, place: (Revision, ConnectionId), response: ServiceResponse) {
+        self.waiting.insert(place, Some(response));
+    }
+
+    pub(super) fn cancel(&mut self, place: (Revision, ConnectionId)) {
+        self.waiting.remove(&place);
+    }
+
+    /// Takes the next change or response. Changes that no waiting response shows come only at the end of a turn, because
+    /// until then a response from an earlier state may be on its way.
+    pub(super) fn next(&mut self, ends_turn: bool) -> Option<Next> {
+        let first = self.waiting.first_key_value().map(|((revision, _), _)| *revision);
+        let limit = first.or(ends_turn.then_some(self.known))?.min(self.known);
+        if self.changes.front().is_some_and(|change| change.revision() <= limit) {
+            return self.changes.pop_front().map(Next::Change);
+        }
+        self.passed = self.passed.max(limit);
+        let entry =
+            self.waiting.first_entry().filter(|it| it.key().0 <= limit && it.get().is_some())?;
+        let ((_, id), response) = entry.remove_entry();
+        Some(Next::Response(id, response?))
+    }
+
+    /// Gets the new changes of the local replica, or polls for them. Fails if some are lost.
+    pub(super) fn fill(
+        &mut self,
+        host: &ReplicaHost,
+        subrequests: &mut Subrequests,
+        keyspace: KeyspaceId,
+    ) -> Result<(), NotRetained> {
+        let replica = host.groups.get(self.group).filter(|_| host.can_serve(self.group));
+        let Some(state) = replica.and_then(|it| it.state.service()) else {
+            if !self.is_polling && !self.has_failed {
+                self.is_polling = true;
+                let (filter, from) = (self.subscriptions.filter(), Some(self.known.next()));
+                let poll = Poll { node: host.own.me, filter, from, mode: PollMode::Wait };
+                let request = Request::of_node(self.group, Body::Poll(Box::new(poll)));
+                subrequests.submit_to(
+                    self.group,
+                    request,
+                    Continuation::Feed(keyspace, self.number),
+                );
+            }
+            return Ok(());
+        };
+        if state.revision() <= self.known {
+            return Ok(());
+        }
+        let read = state.each_change(self.known.next(), |change| self.changes.push_back(change));
+        (self.known, self.index) = (state.revision(), state.applied());
+        read
+    }
+
+    /// Handles the response to a poll. Fails if changes are lost.
+    pub(super) fn on_polled(
+        &mut self,
+        served: Option<Served>,
+        response: Response,
+    ) -> Result<(), NotRetained> {
+        self.is_polling = false;
+        let (Some(served), Response::Changes(polled)) = (served, response) else {
+            self.has_failed = true;
+            return Ok(());
+        };
+        let (known, revision) = (self.known, polled.revision);
+        self.index = self.index.max(served.index);
+        let (changes, next) = polled.changes.inspect_err(|_| self.known = known.max(revision))?;
+        self.changes.extend(changes.into_iter().filter(|change| change.revision() > known));
+        self.known = known.max(Revision(next.0.saturating_sub(1)));
+        Ok(())
+    }
+}

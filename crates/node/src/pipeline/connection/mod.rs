@@ -1,0 +1,444 @@
+//! Ordered connections of clients ([`ClientInput`], docs/decisions/0061-zookeeper.md).
+//!
+//! ```text
+//!   request --> queue --> the request pipeline --> feed --> session --> output
+//!                                  changes ---------^
+//! ```
+
+mod feed;
+mod queue;
+mod session;
+
+use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Served};
+use crate::host::ReplicaHost;
+use crate::pipeline::authorizer::users_are_fresh;
+use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::replica::Replica;
+use crate::request::{Body, Request};
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::time::earliest;
+use base::{KeyspaceId, Revision, Time};
+use feed::{Feed, Next};
+use metadata::users::Caller;
+use model::contract::Response as _;
+use model::session::ConnectionId;
+use model::{BadRequest, RequestError, Unavailable};
+use queue::RequestQueue;
+use service::connection::Notice;
+use service::{Change, ServiceResponse};
+use session::SessionKeeper;
+
+/// No request of a connection begins while its client has yet to receive more than this.
+const WINDOW_BYTES: u64 = 256 << 10;
+
+/// A connection is closed at an event if its client has yet to receive more than the first of these. It is also closed
+/// if it is beyond its window, and all clients together have yet to receive more than the second.
+const UNSENT_BYTES_MAX: u64 = 64 << 20;
+const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
+
+/// A new session is refused at once when there has been no leader for so many election timeouts.
+const LEADERLESS_TIMEOUTS: u32 = 2;
+
+/// The parts of the lane that connections use while they handle an event.
+#[derive(Debug)]
+pub(crate) struct Context<'a> {
+    pub(crate) host: &'a mut ReplicaHost,
+    pub(crate) subrequests: &'a mut Subrequests,
+    pub(crate) now: Time,
+    pub(crate) out: &'a mut Vec<Action>,
+}
+
+/// The ordered connections of a lane.
+#[derive(Default, Debug)]
+pub(crate) struct Clients {
+    all: BTreeMap<ConnectionId, Client>,
+    feeds: BTreeMap<KeyspaceId, Feed>,
+    last_feed: u64,
+    /// The `alarm` of each.
+    alarms: BTreeSet<(Time, ConnectionId)>,
+    /// Those that were refused a session for lack of a leader.
+    leaderless: BTreeSet<ConnectionId>,
+    /// The sum of their `unsent`.
+    unsent: u64,
+    /// The revocation fence of the users against which their watches were authorized.
+    fence: u64,
+    /// A request has begun since the replicas last ended a turn.
+    needs_turn: bool,
+}
+
+#[derive(Debug)]
+struct Client {
+    keyspace: KeyspaceId,
+    opened: Time,
+    queue: RequestQueue,
+    session: Option<SessionKeeper>,
+    uses_feed: bool,
+    /// Its place among the responses that wait in the feed.
+    place: Option<Revision>,
+    /// Outputs that wait until the session is confirmed.
+    held: Vec<ClientOutput>,
+    /// The bytes of the outputs for which no credit has come.
+    unsent: u64,
+    alarm: Option<Time>,
+}
+
+impl Clients {
+    pub(crate) fn on_input(&mut self, cx: &mut Context<'_>, id: ConnectionId, input: ClientInput) {
+        if let ClientInput::Open(keyspace) = input {
+            let (queue, session, place, held, alarm) = Default::default();
+            let opened = cx.now;
+            self.all.insert(
+                id,
+                Client {
+                    keyspace,
+                    opened,
+                    queue,
+                    session,
+                    uses_feed: false,
+                    place,
+                    held,
+                    unsent: 0,
+                    alarm,
+                },
+            );
+        }
+        let Some(client) = self.all.get_mut(&id) else { return };
+        if let (Some(session), ClientInput::Request(_) | ClientInput::Ping) =
+            (&mut client.session, &input)
+        {
+            session.on_heard();
+        }
+        match input {
+            ClientInput::Open(_) => {}
+            ClientInput::Request(request) => self.on_request(cx, id, request),
+            ClientInput::Ping => self.send(cx, id, ClientOutput::Pong),
+            ClientInput::Credit(bytes) => {
+                let bytes = bytes.min(client.unsent);
+                (client.unsent, self.unsent) = (client.unsent - bytes, self.unsent - bytes);
+            }
+            ClientInput::Close => self.remove(id),
+        }
+        self.advance(cx, id);
+    }
+
+    fn on_request(&mut self, cx: &mut Context<'_>, id: ConnectionId, request: Box<Request>) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
+        let is_leaderless =
+            |it: &Replica| it.log.leader().is_none() && cx.now.since(it.log.lead_since) >= patience;
+        let is_first_write = client.is_unused() && matches!(request.body, Body::Write(_));
+        if is_first_write && replica_of(cx.host, client.keyspace).is_some_and(is_leaderless) {
+            self.leaderless.insert(id);
+            return self.send(cx, id, ClientOutput::Response(Err(Unavailable::NoLeader.into())));
+        }
+        client.queue.push(request);
+    }
+
+    /// Starts what is due for a connection, and sets its alarm.
+    fn advance(&mut self, cx: &mut Context<'_>, id: ConnectionId) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        if client.session.as_ref().is_some_and(|it| it.end() <= cx.now) {
+            return self.close(cx.out, id, CloseReason::Unconfirmed);
+        }
+        if let Some(renewal) = client.session.as_mut().and_then(|it| it.start_renewal(cx.now)) {
+            let request = Request::new(Caller::Node, client.keyspace, Body::Read(renewal.into()));
+            cx.subrequests.submit(request, Continuation::Renewal(id));
+            self.needs_turn = true;
+        }
+        // A read that holds the feed back must not wait for its client.
+        let may_start = client.unsent <= WINDOW_BYTES || client.place.is_some();
+        if may_start && let Some(request) = client.queue.start(cx.now, &mut cx.host.prng) {
+            self.needs_turn |= !request.consistency.is_weak();
+            cx.subrequests.submit(request, Continuation::Client(id));
+        }
+        let retry = client.queue.deadline().filter(|_| may_start);
+        let alarm = earliest(client.session.as_ref().map(SessionKeeper::deadline), retry);
+        if alarm != client.alarm {
+            client.alarm.map(|at| self.alarms.remove(&(at, id)));
+            self.alarms.extend(alarm.map(|at| (at, id)));
+            client.alarm = alarm;
+        }
+    }
+
+    /// Handles the response to the running attempt of a connection.
+    pub(crate) fn on_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: ConnectionId,
+        served: Option<Served>,
+        response: Response,
+    ) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let keyspace = client.keyspace;
+        match (served, response) {
+            (Some(served), Response::Service(response)) => {
+                self.on_served(cx, id, &served, response)
+            }
+            (_, Response::Error(why)) => self.on_error(cx, id, why),
+            _ => self.on_error(cx, id, BadRequest::NoSuchKeyspace.into()),
+        }
+        self.run_feed(cx, keyspace, false);
+        self.advance(cx, id);
+    }
+
+    fn on_served(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: ConnectionId,
+        served: &Served,
+        response: ServiceResponse,
+    ) {
+        let Some(keyspace) = self.all.get(&id).map(|it| it.keyspace) else { return };
+        if self.feeds.get(&keyspace).is_some_and(|feed| feed.group != served.group) {
+            // The keyspace was deleted and created again.
+            self.close_if(cx.out, CloseReason::Detached, |_, _, it| {
+                it.keyspace == keyspace && it.uses_feed
+            });
+        }
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let revision = response.revision();
+        let feed = self.feeds.entry(keyspace).or_insert_with(|| {
+            self.last_feed += 1;
+            Feed::new(self.last_feed, served, revision)
+        });
+        feed.users += usize::from(!core::mem::replace(&mut client.uses_feed, true));
+        client.place.into_iter().for_each(|place| feed.cancel((place, id)));
+        if feed.has_passed(revision)
+            && client.queue.query().is_some_and(service::Query::sets_watches)
+        {
+            let (place, index) = feed.hold(id);
+            client.place = Some(place);
+            client.queue.observe(served.group, index);
+            client.queue.repeat();
+        } else {
+            client.place = Some(revision);
+            client.queue.observe(served.group, served.index);
+            feed.add((revision, id), response);
+        }
+    }
+
+    fn on_error(&mut self, cx: &mut Context<'_>, id: ConnectionId, why: RequestError) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let mut feed = self.feeds.get_mut(&client.keyspace);
+        if let (Some(feed), Some(place)) = (&mut feed, client.place.take()) {
+            feed.cancel((place, id));
+        }
+        let is_local = feed.is_some_and(|feed| cx.host.can_serve(feed.group));
+        match client.queue.fail(cx.now, why, is_local) {
+            Ok(true) => self.send(cx, id, ClientOutput::Response(Err(why))),
+            Ok(false) => {}
+            Err(reason) => self.close(cx.out, id, reason),
+        }
+    }
+
+    pub(crate) fn on_renewal(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: ConnectionId,
+        response: &Response,
+    ) {
+        let Some(Client { session: Some(session), held, .. }) = self.all.get_mut(&id) else {
+            return;
+        };
+        match response {
+            Response::Service(response) if response.is_ok() => session.on_renewed(),
+            Response::Service(_) => return self.close(cx.out, id, CloseReason::Detached),
+            _ => session.on_renewal_failed(cx.now),
+        }
+        if session.may_send(cx.now) {
+            cx.out.extend(held.drain(..).map(|output| Action::Client { id, output }));
+        } else if !held.is_empty() {
+            session.on_heard();
+        }
+        self.advance(cx, id);
+    }
+
+    pub(crate) fn on_polled(
+        &mut self,
+        cx: &mut Context<'_>,
+        (keyspace, number): (KeyspaceId, u64),
+        served: Option<Served>,
+        response: Response,
+    ) {
+        let Some(feed) = self.feeds.get_mut(&keyspace).filter(|it| it.number == number) else {
+            return;
+        };
+        if feed.on_polled(served, response).is_err() {
+            self.close_watchers(cx.out, Some(keyspace), CloseReason::EventsLost);
+        }
+        self.run_feed(cx, keyspace, false);
+    }
+
+    /// Passes on the changes and responses of a keyspace that are ready.
+    fn run_feed(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, ends_turn: bool) {
+        if self
+            .feeds
+            .get_mut(&keyspace)
+            .is_some_and(|it| it.fill(cx.host, cx.subrequests, keyspace).is_err())
+        {
+            self.close_watchers(cx.out, Some(keyspace), CloseReason::EventsLost);
+        }
+        while let Some(next) = self.feeds.get_mut(&keyspace).and_then(|it| it.next(ends_turn)) {
+            match next {
+                Next::Change(change) => self.notify(cx, keyspace, &change),
+                Next::Response(id, response) => self.respond(cx, id, response),
+            }
+        }
+    }
+
+    fn notify(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, change: &Change) {
+        let (Some(feed), mut notices) = (self.feeds.get_mut(&keyspace), Vec::new()) else { return };
+        feed.subscriptions.on_change(change, &mut |id, notice| notices.push((id, notice)));
+        for (id, notice) in notices {
+            let most =
+                if self.unsent > ALL_UNSENT_BYTES_MAX { WINDOW_BYTES } else { UNSENT_BYTES_MAX };
+            match notice {
+                Notice::Detached => self.close(cx.out, id, CloseReason::Detached),
+                Notice::Event if self.all.get(&id).is_some_and(|it| it.unsent > most) => {
+                    self.close(cx.out, id, CloseReason::EventsLost);
+                }
+                Notice::Event => self.send(cx, id, ClientOutput::Event(change.clone())),
+            }
+        }
+    }
+
+    fn respond(&mut self, cx: &mut Context<'_>, id: ConnectionId, mut response: ServiceResponse) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        if let Some(feed) = self.feeds.get_mut(&client.keyspace) {
+            feed.subscriptions.on_response(id, client.queue.query(), &mut response);
+        }
+        if let Some(held) = response.held_session() {
+            let session = client.session.insert(SessionKeeper::new(held, client.opened));
+            if !session.may_send(cx.now) {
+                session.on_heard();
+            }
+        }
+        client.place = None;
+        client.queue.finish();
+        for response in response.split() {
+            self.send(cx, id, ClientOutput::Response(Ok(response)));
+        }
+        self.advance(cx, id);
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>, id: ConnectionId, output: ClientOutput) {
+        let Some(client) = self.all.get_mut(&id) else { return };
+        let bytes = output.bytes();
+        (client.unsent, self.unsent) = (client.unsent + bytes, self.unsent + bytes);
+        if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
+            cx.out.push(Action::Client { id, output });
+        } else {
+            client.held.push(output);
+        }
+    }
+
+    /// The replicas are about to end a turn.
+    pub(crate) const fn begin_turn_end(&mut self) {
+        self.needs_turn = false;
+    }
+
+    /// Passes on the changes that no response has shown. All queued responses must have been delivered.
+    pub(crate) fn end_turn(&mut self, cx: &mut Context<'_>) {
+        for keyspace in self.feeds.keys().copied().collect::<Vec<_>>() {
+            self.run_feed(cx, keyspace, true);
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        earliest(self.alarms.first().map(|(at, _)| *at), self.needs_turn.then_some(Time::ZERO))
+    }
+
+    pub(crate) fn on_timeout(&mut self, cx: &mut Context<'_>) {
+        let due = self.alarms.iter().take_while(|(at, _)| *at <= cx.now);
+        for id in due.map(|(_, id)| *id).collect::<Vec<_>>() {
+            self.advance(cx, id);
+        }
+    }
+
+    /// Runs once per heartbeat interval.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        self.feeds.values_mut().for_each(|feed| feed.has_failed = false);
+        if let Some(users) = cx.host.users() {
+            let is_revoked = core::mem::replace(&mut self.fence, users.fence()) < users.fence();
+            if is_revoked || users.enabled() && !users_are_fresh(cx.host, cx.now) {
+                self.close_watchers(cx.out, None, CloseReason::RightsChanged);
+            }
+        }
+        let has_leader = |it: &Client| {
+            replica_of(cx.host, it.keyspace).is_none_or(|it| it.log.leader().is_some())
+        };
+        let led = self.leaderless.iter().filter(|id| self.all.get(id).is_some_and(has_leader));
+        for id in led.copied().collect::<Vec<_>>() {
+            self.close(cx.out, id, CloseReason::LeaderFound);
+        }
+    }
+
+    /// The number of watches.
+    pub(crate) fn watches(&self) -> usize {
+        self.feeds.values().map(|feed| feed.subscriptions.count()).sum()
+    }
+
+    /// Closes all connections, because the node stops serving.
+    pub(crate) fn stop(&mut self, out: &mut Vec<Action>) {
+        self.close_if(out, CloseReason::Stopped, |_, _, _| true);
+    }
+
+    /// Closes the connections that have watches, in one keyspace or in all. Their clients set them again.
+    fn close_watchers(
+        &mut self,
+        out: &mut Vec<Action>,
+        keyspace: Option<KeyspaceId>,
+        reason: CloseReason,
+    ) {
+        self.close_if(out, reason, |all, id, it| {
+            keyspace.is_none_or(|wanted| wanted == it.keyspace)
+                && all.feeds.get(&it.keyspace).is_some_and(|feed| feed.subscriptions.has(id))
+        });
+    }
+
+    fn close_if(
+        &mut self,
+        out: &mut Vec<Action>,
+        reason: CloseReason,
+        matches: impl Fn(&Self, ConnectionId, &Client) -> bool,
+    ) {
+        let matching = self.all.iter().filter(|(id, client)| matches(self, **id, client));
+        for id in matching.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.close(out, id, reason);
+        }
+    }
+
+    fn close(&mut self, out: &mut Vec<Action>, id: ConnectionId, reason: CloseReason) {
+        self.remove(id);
+        out.push(Action::Client { id, output: ClientOutput::Closed(reason) });
+    }
+
+    fn remove(&mut self, id: ConnectionId) {
+        let Some(client) = self.all.remove(&id) else { return };
+        self.unsent -= client.unsent;
+        self.leaderless.remove(&id);
+        client.alarm.map(|at| self.alarms.remove(&(at, id)));
+        if let Some(feed) = self.feeds.get_mut(&client.keyspace).filter(|_| client.uses_feed) {
+            feed.subscriptions.remove(id);
+            client.place.into_iter().for_each(|place| feed.cancel((place, id)));
+            feed.users -= 1;
+            if feed.users == 0 {
+                self.feeds.remove(&client.keyspace);
+            }
+        }
+    }
+}
+
+impl Client {
+    /// Whether no request has been made that a refusal could overtake.
+    fn is_unused(&self) -> bool {
+        !self.uses_feed && self.queue.is_empty()
+    }
+}
+
+/// This node's replica of a keyspace with one shard.
+fn replica_of(host: &ReplicaHost, keyspace: KeyspaceId) -> Option<&Replica> {
+    host.groups.get(host.keyspace(keyspace)?.group(0)?)
+}

@@ -1,0 +1,290 @@
+//! Ordered connections, with ZooKeeper's data model.
+
+use crate::harness::{Cluster, about, plain};
+use base::{GroupId, KeyspaceId};
+use bytes::Bytes;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::Consistency;
+use node::event::{
+    Body, Change, ClientInput, ClientOutput, CloseReason, ConnectionId, Event, Response,
+    ServiceResponse,
+};
+use std::time::Duration;
+use zookeeper::{
+    Acl, Attachment, Code, Command, Mode, Op, Outcome, Query, Read, Reply, WatchKind, permission,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(6);
+
+struct Scene {
+    cluster: Cluster,
+    group: GroupId,
+    last: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Client {
+    at: usize,
+    id: ConnectionId,
+    session: Attachment,
+}
+
+fn keyspace() -> KeyspaceId {
+    KeyspaceId::named("tree")
+}
+
+fn create(path: &str, mode: Mode, is_sequential: bool) -> Op {
+    let acls = [Acl::world(permission::ALL)].into();
+    Op::Create { path: path.to_owned().into(), data: None, acls, mode, is_sequential }
+}
+
+fn set(path: &'static str) -> Op {
+    Op::SetData { path: path.into(), data: None, version: -1 }
+}
+
+impl Scene {
+    fn new(replicas: usize) -> Self {
+        let mut cluster = Cluster::new();
+        let (name, service, replicas) = ("tree".into(), ServiceKind::ZooKeeper, Some(replicas));
+        let new = NewKeyspace {
+            name,
+            service,
+            shards: 1,
+            replicas,
+            partition: Partition::default(),
+            protocol: None,
+        };
+        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        let Response::Keyspaces(all) = made else { panic!("{made:?}") };
+        let mut scene = Self { cluster, group: all[0].shards[0].group, last: 0 };
+        scene.pass(Duration::from_secs(2));
+        scene
+    }
+
+    fn pass(&mut self, span: Duration) {
+        let end = self.cluster.now + span;
+        self.cluster.run(|it| it.now >= end);
+    }
+
+    fn node(&self, leads: bool) -> usize {
+        let is = |at: &usize| {
+            self.cluster.nodes[*at].as_ref().is_some_and(|it| it.lane.leads(self.group) == leads)
+        };
+        (0..3).find(is).unwrap()
+    }
+
+    fn input(&mut self, client: Client, input: ClientInput) {
+        self.cluster.step(client.at, Event::Client { id: client.id, input });
+    }
+
+    fn send(&mut self, client: Client, body: Body, level: Consistency) {
+        self.input(client, ClientInput::Request(about(keyspace(), body).with(level).into()));
+    }
+
+    fn write(&mut self, client: Client, op: Op) {
+        let (session, transactions) = (client.session, vec![vec![op]]);
+        let command = Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
+        self.send(client, Body::Write(command.into()), Consistency::LINEARIZABLE);
+    }
+
+    fn read(&mut self, client: Client, read: Read) {
+        let query = Query::Read {
+            session: Some(client.session),
+            credentials: [].into(),
+            reads: vec![read],
+        };
+        self.send(client, Body::Read(query.into()), Consistency::SESSION);
+    }
+
+    /// Takes the next output without giving credit.
+    fn next(&mut self, client: Client) -> ClientOutput {
+        self.cluster.run(|it| it.outputs.get(&client.id).is_some_and(|all| !all.is_empty()));
+        self.cluster.outputs.get_mut(&client.id).unwrap().pop_front().unwrap()
+    }
+
+    fn reply(&mut self, client: Client) -> Reply {
+        match self.next(client) {
+            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(mut it))) => it.replies.remove(0),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn outcome(&mut self, client: Client) -> Outcome {
+        self.reply(client).outcomes.remove(0)
+    }
+
+    fn connect(&mut self, at: usize, id: i64) -> Client {
+        self.last += 1;
+        let session = Attachment { id, owner: Default::default() };
+        let client = Client { at, id: ConnectionId(self.last), session };
+        self.input(client, ClientInput::Open(keyspace()));
+        let timeout_ms = TIMEOUT.as_millis() as u64;
+        let connect = Command::Connect { id, secret: "secret".into(), timeout_ms, seen: 0 };
+        self.send(client, Body::Write(connect.into()), Consistency::LINEARIZABLE);
+        let Reply { zxid, outcomes } = self.reply(client);
+        let [Outcome::Connected { id, .. }] = outcomes[..] else { panic!("{outcomes:?}") };
+        Client { session: Attachment { id, owner: zxid }, ..client }
+    }
+}
+
+#[test]
+fn pipelined_requests_take_effect_once_and_in_order_whenever_the_leader_dies() {
+    for events_before_death in 0..40 {
+        let mut scene = Scene::new(3);
+        let (leader, client) = (scene.node(true), scene.connect(scene.node(false), 0));
+        scene.write(client, create("/q", Mode::Persistent, false));
+        scene.reply(client);
+        for number in 0..30 {
+            scene.write(client, create("/q/", Mode::Persistent, true));
+            if number % 10 == 9 {
+                scene.read(client, Read::Descendants { path: "/q".into() });
+            }
+        }
+        let mut events = 0..events_before_death;
+        scene.cluster.run(|_| events.next().is_none());
+        scene.cluster.kill(leader);
+        for number in 0..30 {
+            let outcome = scene.outcome(client);
+            assert!(
+                matches!(&outcome, Outcome::Created { path, .. } if *path == format!("/q/{number:010}")),
+                "{outcome:?}"
+            );
+            if number % 10 == 9 {
+                assert_eq!(scene.outcome(client), Outcome::Count { count: number + 1 });
+            }
+        }
+    }
+}
+
+/// With one replica the reader's node does not hold the shard.
+#[test]
+fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
+    for replicas in [3, 1] {
+        let mut scene = Scene::new(replicas);
+        let (writer, reader) =
+            (scene.connect(scene.node(true), 0), scene.connect(scene.node(false), 0));
+        scene.write(writer, create("/a", Mode::Persistent, false));
+        scene.reply(writer);
+        scene.pass(Duration::from_millis(100));
+        for delay in 0..20 {
+            scene.read(reader, Read::Exists { path: "/a".into(), watch: true });
+            scene.write(writer, set("/a"));
+            let Outcome::Stat { stat: seen } = scene.outcome(reader) else { panic!() };
+            scene.write(writer, set("/a"));
+            let mut events = 0..delay;
+            scene.cluster.run(|_| events.next().is_none());
+            scene.read(reader, Read::Exists { path: "/a".into(), watch: false });
+            (0..2).for_each(|_| drop(scene.reply(writer)));
+            let event = match (scene.next(reader), scene.next(reader)) {
+                (ClientOutput::Event(Change::ZooKeeper(event)), ClientOutput::Response(_)) => event,
+                (
+                    ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it))),
+                    ClientOutput::Event(Change::ZooKeeper(event)),
+                ) => {
+                    assert_eq!(it.replies[0].outcomes, [Outcome::Stat { stat: seen }]);
+                    event
+                }
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(event.zxid.0.cast_signed(), seen.mzxid + 1);
+        }
+    }
+}
+
+#[test]
+fn a_holder_whose_node_is_cut_off_is_disconnected_before_another_sees_its_lock_go() {
+    for is_leader in [false, true] {
+        let mut scene = Scene::new(3);
+        let at = scene.node(is_leader);
+        let (holder, other) = (scene.connect(at, 0), scene.connect((at + 1) % 3, 0));
+        scene.write(holder, create("/lock", Mode::Ephemeral, false));
+        scene.reply(holder);
+        scene.pass(Duration::from_millis(200));
+        scene.read(
+            other,
+            Read::Watch { path: "/lock".into(), kind: WatchKind::Persistent, since: 0 },
+        );
+        scene.reply(other);
+        let (mut last_pong, mut closed) = (scene.cluster.now, None);
+        for round in 0.. {
+            scene.cluster.cut = (round >= 100).then_some(at);
+            scene.input(holder, ClientInput::Ping);
+            scene.input(other, ClientInput::Ping);
+            scene.pass(Duration::from_millis(100));
+            for output in scene.cluster.outputs.remove(&holder.id).unwrap_or_default() {
+                match output {
+                    ClientOutput::Pong => last_pong = scene.cluster.now,
+                    output => closed = Some(output),
+                }
+            }
+            let outputs = scene.cluster.outputs.remove(&other.id).unwrap_or_default();
+            if let Some(output) = outputs.iter().find(|it| **it != ClientOutput::Pong) {
+                assert!(
+                    round > 100 && matches!(output, ClientOutput::Event(_)),
+                    "{round}: {output:?}"
+                );
+                break;
+            }
+            assert!(round < 400, "the session never expires");
+        }
+        assert_eq!(closed, Some(ClientOutput::Closed(CloseReason::Unconfirmed)));
+        assert!(
+            scene.cluster.now.since(last_pong) > TIMEOUT * 2 / 3,
+            "the client would still trust its session"
+        );
+    }
+}
+
+#[test]
+fn a_session_moves_with_its_ephemerals_and_its_old_connection_ends() {
+    let mut scene = Scene::new(3);
+    let old = scene.connect(0, 0);
+    scene.write(old, create("/mine", Mode::Ephemeral, false));
+    scene.reply(old);
+    let new = scene.connect(1, old.session.id);
+    assert_eq!(scene.next(old), ClientOutput::Closed(CloseReason::Detached));
+    scene.read(new, Read::Ephemerals { prefix: "/".into() });
+    assert_eq!(scene.outcome(new), Outcome::Paths { paths: vec!["/mine".into()] });
+    scene.write(Client { session: old.session, ..new }, set("/mine"));
+    assert_eq!(scene.outcome(new), Code::SessionMoved.into());
+}
+
+#[test]
+fn a_client_that_does_not_read_gets_no_more_responses_until_it_does() {
+    let mut scene = Scene::new(3);
+    let client = scene.connect(0, 0);
+    scene.write(
+        client,
+        Op::SetData { path: "/".into(), data: Some(Bytes::from(vec![0; 10_000])), version: -1 },
+    );
+    scene.reply(client);
+    (0..50).for_each(|_| scene.read(client, Read::Data { path: "/".into(), watch: false }));
+    scene.pass(Duration::from_millis(200));
+    assert!((20..30).contains(&scene.cluster.outputs[&client.id].len()));
+    scene.input(client, ClientInput::Credit(u64::MAX));
+    (0..50).for_each(|_| drop(scene.reply(client)));
+}
+
+#[test]
+fn the_leader_deletes_a_znode_after_its_ttl_and_a_container_after_its_last_child() {
+    let mut scene = Scene::new(3);
+    let client = scene.connect(0, 0);
+    let modes = [
+        ("/ttl", Mode::Ttl { ms: 3000 }),
+        ("/unused", Mode::Container),
+        ("/used", Mode::Container),
+    ];
+    for (path, mode) in modes.into_iter().chain([("/used/child", Mode::Ephemeral)]) {
+        scene.write(client, create(path, mode, false));
+        scene.reply(client);
+    }
+    for (wait, left) in
+        [(1, &["ttl", "unused", "used", "zookeeper"][..]), (25, &["unused", "zookeeper"])]
+    {
+        scene.pass(Duration::from_secs(wait));
+        let client = scene.connect(1, 0);
+        scene.read(client, Read::Children { path: "/".into(), watch: false });
+        let Outcome::Children { names, .. } = scene.outcome(client) else { panic!() };
+        assert_eq!(names, left);
+    }
+}

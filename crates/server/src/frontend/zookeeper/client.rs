@@ -1,0 +1,301 @@
+//! Moves the frames of one client. Everything that it holds is charged to the client's budgets.
+
+use super::service::Service;
+use crate::auth::call::Call;
+use crate::auth::ordered::OrderedConnection;
+use crate::auth::zookeeper::log_in;
+use crate::os::clock;
+use crate::transport::budget::pool::Charge;
+use crate::transport::budget::share::{Share, Shares};
+use crate::transport::identity::Origin;
+use api::zookeeper::{Connection, Disconnect, Login, Peer, Step, frame_length};
+use bytes::{Buf, BytesMut};
+use node::event::{
+    BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, ServiceResponse,
+};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tls::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
+
+/// The socket is not read while so many requests, or requests with so many bytes, have no response.
+const REQUESTS_MAX: usize = 1000;
+const REQUEST_BYTES_MAX: usize = 4 << 20;
+
+/// What a request is charged beside its frame.
+const REQUEST_COST: usize = 512;
+
+/// The size of an idle connection's buffers. A connect request fits.
+const BUFFER_BYTES: usize = 2 << 10;
+
+/// The time limit for a session to begin, and that for the last replies to be sent.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+const BROKEN: Disconnect = Disconnect("the socket was closed");
+const OVER_BUDGET: Disconnect = Disconnect("the client exceeds its budget");
+
+#[derive(Debug)]
+struct Client<'a> {
+    service: &'a Service,
+    origin: &'a Origin,
+    call: Call,
+    reads: Consistency,
+    protocol: Connection,
+    lane: OrderedConnection,
+    input: BytesMut,
+    output: Vec<u8>,
+    /// How much of `output` is written.
+    written: usize,
+    /// The cost of each request without a response, and their sum.
+    requests: VecDeque<usize>,
+    request_bytes: usize,
+    pings: usize,
+    shares: Shares,
+    charges: [Charge; 2],
+}
+
+/// Serves a connection whose first four bytes have been read. Returns why it has ended.
+pub(super) async fn serve(
+    (mut stream, prefix): (Stream, [u8; 4]),
+    origin: &Origin,
+    service: &Service,
+    is_linearizable: bool,
+) -> &'static str {
+    if !service.prepare().await {
+        return "there is no keyspace";
+    }
+    let Some(mut client) = Client::new(service, origin, prefix, is_linearizable) else {
+        return "the caller cannot be identified";
+    };
+    let Err(why) = tokio::select! {
+        ended = client.run(&mut stream) => ended,
+        () = origin.revoked() => return "its certificate was revoked",
+    };
+    if let Some(audit) = service.dispatcher.audit().filter(|_| why == Disconnect::AUTH_FAILED) {
+        audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
+    }
+    let last = async {
+        stream.write_all(client.output.get(client.written..).unwrap_or_default()).await?;
+        stream.shutdown().await
+    };
+    let _ = timeout(CLOSE_TIMEOUT, last).await;
+    why.0
+}
+
+fn charges_of(share: &Share) -> [Charge; 2] {
+    [share.calls.nothing(), share.output.nothing()]
+}
+
+impl<'a> Client<'a> {
+    fn new(
+        service: &'a Service,
+        origin: &'a Origin,
+        prefix: [u8; 4],
+        is_linearizable: bool,
+    ) -> Option<Self> {
+        let call = service.dispatcher.authenticate(origin, &http::HeaderMap::new()).ok()?;
+        let mut peer =
+            Peer { address: origin.from, subject: origin.subject(), random: Default::default() };
+        getrandom::fill(peer.random.as_flattened_mut()).ok()?;
+        let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
+        service.connections.fetch_add(1, Relaxed);
+        Some(Self {
+            reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
+            protocol: Connection::new(Arc::clone(&service.settings), peer),
+            lane: OrderedConnection::open(&service.dispatcher, &call),
+            input: BytesMut::from(&prefix[..]),
+            output: Vec::new(),
+            written: 0,
+            requests: VecDeque::new(),
+            request_bytes: 0,
+            pings: 0,
+            charges: charges_of(&service.dispatcher.share_of(&call, origin, &mut shares)),
+            shares,
+            service,
+            origin,
+            call,
+        })
+    }
+
+    async fn run(&mut self, stream: &mut Stream) -> Result<Infallible, Disconnect> {
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (mut connect_timeout, mut is_flushed) = (pin!(sleep(CONNECT_TIMEOUT)), true);
+        loop {
+            while let Some(login) = self.take_frames()? {
+                self.log_in(login).await;
+            }
+            self.lane.flush();
+            // The lane may have run on this thread.
+            while let Some(output) = self.lane.try_next() {
+                self.on_output(output)?;
+            }
+            let is_reading = self.charge()?;
+            let unsent = self.output.get(self.written..).unwrap_or_default();
+            let write = async {
+                if unsent.is_empty() {
+                    writer.flush().await.map(|()| 0)
+                } else {
+                    writer.write(unsent).await
+                }
+            };
+            tokio::select! {
+                biased;
+                written = write, if !unsent.is_empty() || !is_flushed => {
+                    let count = written.map_err(|_| BROKEN)?;
+                    is_flushed = count == 0;
+                    self.on_written(count);
+                }
+                output = self.lane.next() => {
+                    self.on_output(output.unwrap_or(ClientOutput::Closed(CloseReason::Stopped)))?;
+                }
+                read = reader.read_buf(&mut self.input), if is_reading => {
+                    read.ok().filter(|count| *count > 0).ok_or(BROKEN)?;
+                }
+                () = &mut connect_timeout, if !self.protocol.is_established() => {
+                    return Err(Disconnect("no session began in time"));
+                }
+            }
+        }
+    }
+
+    fn takes_requests(&self) -> bool {
+        self.protocol.is_reading()
+            && self.requests.len() + self.pings < REQUESTS_MAX
+            && self.request_bytes < REQUEST_BYTES_MAX
+            && self.output.len() < REQUEST_BYTES_MAX
+    }
+
+    /// The length of the next frame, if that has been read.
+    fn next_length(&self) -> Result<Option<usize>, Disconnect> {
+        let most = if self.protocol.is_established() { usize::MAX } else { BUFFER_BYTES };
+        let length = |prefix: &[u8; 4]| {
+            frame_length(*prefix)
+                .filter(|it| *it <= most)
+                .ok_or(Disconnect("a frame has an invalid length"))
+        };
+        self.input.first_chunk().map(length).transpose()
+    }
+
+    /// Passes the whole frames to the lane, up to one with a login.
+    fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
+        while self.takes_requests()
+            && let Some(length) =
+                self.next_length()?.filter(|length| self.input.len() >= 4 + length)
+        {
+            self.input.advance(4);
+            self.service.received.fetch_add(1, Relaxed);
+            let frame = self.input.split_to(length).freeze();
+            let (step, login) = self.protocol.on_frame(frame, clock::wall_ms().cast_signed())?;
+            self.submit(step, REQUEST_COST + length);
+            if login.is_some() {
+                return Ok(login);
+            }
+        }
+        Ok(None)
+    }
+
+    fn submit(&mut self, step: Step, cost: usize) {
+        let request = match step {
+            Step::Write(command) => self.call.request(Body::Write(command.into())),
+            Step::Read(query) => self.call.read(query).with(self.reads),
+            Step::Sync(query) => self.call.read(query),
+            Step::Ping => {
+                self.pings += 1;
+                return self.lane.ping();
+            }
+        };
+        self.lane.request(request, cost - REQUEST_COST);
+        self.requests.push_back(cost);
+        self.request_bytes += cost;
+    }
+
+    /// A client that is no user of the cluster still has its identity in ACLs. A user stays that user.
+    async fn log_in(&mut self, login: Login) {
+        let dispatcher = &self.service.dispatcher;
+        if dispatcher.is_stranger(&self.call)
+            && let Some(call) = log_in(dispatcher, &self.call, login).await
+        {
+            self.charges = charges_of(&dispatcher.share_of(&call, self.origin, &mut self.shares));
+            self.call = call;
+        }
+    }
+
+    /// Charges the buffers, and makes room for the next frame. Returns whether to read it.
+    fn charge(&mut self) -> Result<bool, Disconnect> {
+        let wanted = if self.takes_requests() {
+            self.next_length()?.map_or(0, |length| 4 + length)
+        } else {
+            0
+        };
+        let ([requests, output], unread) = (&mut self.charges, self.input.len());
+        output.try_resize(self.output.len()).map_err(|_| OVER_BUDGET)?;
+        if requests.try_resize(self.request_bytes + wanted.max(unread)).is_err() {
+            // Its own responses will make room.
+            return if self.requests.is_empty() { Err(OVER_BUDGET) } else { Ok(false) };
+        }
+        if unread == 0 && self.input.capacity() > 32 * BUFFER_BYTES {
+            self.input = BytesMut::new();
+        }
+        self.input.reserve(wanted.saturating_sub(unread).max(BUFFER_BYTES / 2));
+        // A whole frame is taken first. It waited for a response, whose reply is now to be written.
+        Ok(self.takes_requests() && (wanted == 0 || unread < wanted))
+    }
+
+    fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
+        match output {
+            ClientOutput::Response(response) => {
+                let response = response.and_then(|it| match it {
+                    ServiceResponse::ZooKeeper(response) => Ok(response),
+                    _ => Err(BadRequest::NoSuchKeyspace.into()),
+                });
+                self.request_bytes -= self.requests.pop_front().unwrap_or(0);
+                self.protocol.on_response(response, &mut self.output)?;
+            }
+            ClientOutput::Event(Change::ZooKeeper(change)) => {
+                self.protocol.on_event(&change, &mut self.output)
+            }
+            ClientOutput::Event(_) => {}
+            ClientOutput::Pong => {
+                self.pings = self.pings.saturating_sub(1);
+                self.protocol.on_pong(&mut self.output);
+            }
+            ClientOutput::Closed(reason) => return Err(Disconnect(describe(reason))),
+        }
+        self.service.sent.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    fn on_written(&mut self, count: usize) {
+        self.written += count;
+        if self.written == self.output.len() {
+            self.output.clear();
+            self.output.shrink_to(BUFFER_BYTES);
+            self.written = 0;
+            self.lane.on_sent();
+        }
+    }
+}
+
+impl Drop for Client<'_> {
+    fn drop(&mut self) {
+        self.service.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+const fn describe(reason: CloseReason) -> &'static str {
+    match reason {
+        CloseReason::Unconfirmed => "no leader has confirmed its session in time",
+        CloseReason::Detached => "its session has expired or moved",
+        CloseReason::OutcomeUnknown => "the outcome of a write is unknown",
+        CloseReason::EventsLost => "watch events were lost",
+        CloseReason::RightsChanged => "its watches must be authorized again",
+        CloseReason::LeaderFound => "the node is no longer read-only",
+        CloseReason::Stopped => "the node stops",
+    }
+}

@@ -1,0 +1,118 @@
+//! Serves ZooKeeper's clients: one task for each connection, between its socket and its ordered connection in the lane.
+
+mod client;
+mod service;
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::zookeeper::{keyspace, publish_members, report};
+use crate::os::socket::tune_client;
+use crate::transport::budget::share::Budgets;
+use crate::transport::identity::Origin;
+use crate::transport::listen::{self, Listener};
+use crate::transport::slots::ConnectionSlots;
+use api::zookeeper::{Report, Settings, answer_word, word_in};
+use service::Service;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tls::{Security, Stream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+/// The time limit for the TLS handshake and the first four bytes, and that for a four-letter word.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often a node with clients compares `/zookeeper/config` with the members.
+const CONFIG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The settings of one listening address.
+#[derive(Clone, Debug)]
+pub(crate) struct Port {
+    /// The TLS settings; `None` for plain text.
+    pub(crate) security: Option<Arc<Security>>,
+    pub(crate) is_linearizable: bool,
+}
+
+/// Adds the tasks that accept clients. They share the slots and budgets of all other clients.
+pub(super) fn serve(
+    tasks: &mut JoinSet<()>,
+    (listeners, settings): (Vec<(Listener, Port)>, Settings),
+    dispatcher: &Dispatcher,
+    (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
+) {
+    if listeners.is_empty() {
+        return;
+    }
+    let service = Arc::new(Service::new(dispatcher.clone(), settings, Arc::clone(budgets)));
+    for (listener, port) in listeners {
+        let (service, slots) = (Arc::clone(&service), slots.clone());
+        tasks.spawn(listen::accept(listener, move |socket, from| {
+            let (service, slots, port) = (Arc::clone(&service), slots.clone(), port.clone());
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = serve_connection(socket, from, &port, (&service, &slots)) => {}
+                    () = service.dispatcher.closing() => {}
+                }
+            });
+        }));
+    }
+    tasks.spawn(async move {
+        loop {
+            sleep(CONFIG_INTERVAL).await;
+            if service.connections.load(Relaxed) > 0 {
+                publish_members(&service.dispatcher).await;
+            }
+        }
+    });
+}
+
+async fn serve_connection(
+    socket: TcpStream,
+    from: SocketAddr,
+    port: &Port,
+    (service, slots): (&Service, &ConnectionSlots),
+) -> Option<()> {
+    tune_client(&socket).ok()?;
+    let number = socket.local_addr().map_or(0, |it| it.port());
+    let begin = async {
+        let (mut stream, mut prefix) =
+            (tls::accept(port.security.as_deref(), socket).await?, [0; 4]);
+        stream.read_exact(&mut prefix).await.map(|_| (stream, prefix))
+    };
+    let begun = slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
+    let (stream, prefix) =
+        begun.inspect_err(|why| service.dispatcher.log_tls_failure(from, why)).ok()?;
+    if let Some(word) = word_in(&prefix) {
+        let answer = timeout(HANDSHAKE_TIMEOUT, answer(stream, word, number, service));
+        return slots.probes.run(from.ip(), answer).await?.ok()?;
+    }
+    let Some(_slot) = slots.client(from.ip()) else {
+        warn!(%from, "too many connections: refused a client; raise the limit of open files");
+        return None;
+    };
+    let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
+    let why = client::serve((stream, prefix), &origin, service, port.is_linearizable).await;
+    debug!(%from, why, "a ZooKeeper connection has ended");
+    Some(())
+}
+
+async fn answer(mut stream: Stream, word: &str, port: u16, service: &Service) -> Option<()> {
+    let needs_state =
+        !matches!(word, "ruok" | "envi") && service.settings.words.iter().any(|it| it == word);
+    let known = if needs_state && service.prepare().await {
+        report(&service.dispatcher).await
+    } else {
+        None
+    };
+    let [connections, received, sent] =
+        [&service.connections, &service.received, &service.sent].map(|it| it.load(Relaxed));
+    let report = Report { connections, received, sent, port, ..known.unwrap_or_default() };
+    stream.write_all(answer_word(word, &service.settings, &report).as_bytes()).await.ok()?;
+    stream.shutdown().await.ok()?;
+    // A socket that is closed with unread bytes, such as the newline, resets the connection.
+    stream.read(&mut [0; 64]).await.ok().map(drop)
+}

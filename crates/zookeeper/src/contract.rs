@@ -1,0 +1,265 @@
+//! Implements [`model::contract`].
+
+use crate::path::Path;
+use crate::request::{Command, Op, Query, Read, WatchKind};
+use crate::response::{Change, Code, Outcome, Response};
+use crate::state::{Data, ZNODE_COST};
+use alloc::borrow::Cow;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use base::codec::Reader;
+use base::limits::WATCH_BATCH_BYTES_MAX;
+use bytes::Bytes;
+use core::ops::ControlFlow;
+use model::codec::{self, Codec};
+use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
+use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
+use model::{Access, KeyRange, Need, Summary};
+
+/// Selects every change. Only a node follows them, for the [`crate::Watches`] of its clients.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WatchFilter;
+
+impl DataModel for Data {
+    const SERVICE: u8 = 3;
+    type Command = Command;
+    type Query = Query;
+    type Response = Response;
+    type Filter = WatchFilter;
+
+    fn apply(
+        &mut self,
+        command: &Command,
+        log_time: u64,
+        _: &dyn Fn() -> bool,
+    ) -> Executed<Response> {
+        Executed { response: self.execute(command, log_time), is_dropped: false }
+    }
+
+    fn query(&self, query: &Query) -> Response {
+        self.answer(query)
+    }
+
+    fn rejection(&self, _: &Command, has_space: bool) -> Option<Response> {
+        (!has_space).then(|| Response::of(self.zxid, Vec::from([Code::QuotaExceeded.into()])))
+    }
+
+    fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
+        Ok(self.history_from(from)?.cloned())
+    }
+
+    fn changes(
+        &self,
+        _: &WatchFilter,
+        from: Revision,
+        most: usize,
+    ) -> Result<Page<Arc<[Change]>>, NotRetained> {
+        let (mut events, mut bytes, mut next) =
+            (Vec::<Change>::new(), 0, self.zxid.next().max(from));
+        for change in self.history_from(from)? {
+            let is_full = events.len() >= most || bytes >= WATCH_BATCH_BYTES_MAX;
+            if is_full && events.last().is_some_and(|last| last.zxid < change.zxid) {
+                next = change.zxid;
+                break;
+            }
+            bytes += change.cost() as u64;
+            events.push(change.clone());
+        }
+        Ok(Page { visited: events.len(), events: events.into(), next })
+    }
+
+    fn revision(&self) -> Revision {
+        self.zxid
+    }
+
+    fn summary(&self) -> Summary {
+        self.statistics()
+    }
+
+    fn hash(&self) -> u64 {
+        self.digest()
+    }
+
+    fn raise(&mut self, by: u64) {
+        self.skip(by);
+    }
+
+    fn sessions(&self) -> Option<&Sessions> {
+        Some(&self.timers)
+    }
+
+    fn sessions_mut(&mut self) -> Option<&mut Sessions> {
+        Some(&mut self.timers)
+    }
+
+    fn session_command(change: SessionChange) -> Option<Command> {
+        Some(match change {
+            SessionChange::Expire { ids } => Command::Expire { ids },
+            SessionChange::Renew { new_leader, ids } => Command::Renew { new_leader, ids },
+        })
+    }
+}
+
+/// The permissions of Trimaran's users apply to paths as to keys, in addition to the ACLs.
+fn need_path(need: &mut dyn FnMut(Need), path: &Path, access: Access) {
+    need(Need::Keys(Cow::Owned(KeyRange::One(path.bytes().clone())), access));
+}
+
+/// The same for all paths that begin with `stem` and a byte in `first..end`.
+fn need_span(need: &mut dyn FnMut(Need), stem: &[u8], [first, end]: [&[u8]; 2], access: Access) {
+    let (start, end) = ([stem, first].concat().into(), [stem, end].concat().into());
+    need(Need::Keys(Cow::Owned(KeyRange::Span { start, end }), access));
+}
+
+impl Operation for Command {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        if !matches!(self, Self::Write { .. }) && !contract::Command::precedes_login(self) {
+            need(Need::Node);
+        }
+        for op in self.ops() {
+            match (op, op.path()) {
+                (Op::Create { is_sequential: true, .. }, Some(path)) => {
+                    need_span(need, path.bytes(), [b"0", b":"], Access::WRITE);
+                }
+                (Op::Check { .. }, Some(path)) => need_path(need, path, Access::READ),
+                (_, Some(path)) => need_path(need, path, Access::WRITE),
+                (_, None) => {}
+            }
+        }
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        false
+    }
+}
+
+impl contract::Command for Command {
+    fn name(&self) -> &'static str {
+        match (self, self.ops().next(), self.ops().nth(1)) {
+            (_, Some(Op::Create { .. }), None) => "create",
+            (_, Some(Op::Delete { .. }), None) => "delete",
+            (_, Some(Op::SetData { .. }), None) => "setData",
+            (_, Some(Op::SetAcl { .. }), None) => "setACL",
+            (Self::Write { .. }, ..) => "multi",
+            (Self::Connect { .. }, ..) => "connect",
+            (Self::Close { .. }, ..) => "closeSession",
+            _ => "housekeeping",
+        }
+    }
+
+    /// A client needs a session to delete something.
+    fn needs_no_space(&self) -> bool {
+        self.ops().all(|op| op.stored_bytes() == 0)
+    }
+
+    fn copied_bytes(&self) -> usize {
+        self.ops().count() * ZNODE_COST
+    }
+
+    fn precedes_login(&self) -> bool {
+        matches!(self, Self::Connect { .. } | Self::Close { .. })
+    }
+}
+
+impl Operation for Query {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        if matches!(self, Self::Renew { .. }) {
+            need(Need::Node);
+        }
+        for read in self.reads() {
+            match read {
+                Read::Descendants { path }
+                | Read::Watch { path, kind: WatchKind::Recursive, .. } => {
+                    need_path(need, path, Access::READ);
+                    let stem = path.bytes().strip_suffix(b"/").unwrap_or(path.bytes());
+                    need_span(need, stem, [b"/", b"0"], Access::READ);
+                }
+                Read::Exists { path, .. }
+                | Read::Data { path, .. }
+                | Read::Children { path, .. }
+                | Read::Acl { path }
+                | Read::Watch { path, .. } => need_path(need, path, Access::READ),
+                Read::Ephemerals { .. } | Read::FindWatch { .. } => {}
+            }
+        }
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        self.reads().iter().any(|it| matches!(it, Read::Children { .. } | Read::Ephemerals { .. }))
+    }
+}
+
+impl contract::Query for Query {
+    type Response = Response;
+
+    fn session(&self) -> Option<SessionQuery> {
+        if let Self::Renew { id } = *self { Some(SessionQuery { id, renew: true }) } else { None }
+    }
+
+    fn with_session(&self, status: SessionStatus, at: Revision) -> ControlFlow<Response, Self> {
+        let outcome = if status.ttl_ms > 0 { Outcome::Done } else { Code::SessionExpired.into() };
+        ControlFlow::Break(Response::of(at, Vec::from([outcome])))
+    }
+}
+
+impl contract::Response for Response {
+    fn revision(&self) -> Revision {
+        self.replies.last().map_or(Revision::ZERO, |it| it.zxid)
+    }
+
+    fn is_ok(&self) -> bool {
+        self.replies.len() > 1 || self.failure().is_none()
+    }
+
+    fn bytes(&self) -> u64 {
+        (size_of::<Self>() + self.outcomes().map(Outcome::bytes).sum::<usize>()) as u64
+    }
+}
+
+impl contract::Change for Change {
+    fn key(&self) -> &[u8] {
+        self.path.bytes()
+    }
+
+    fn revision(&self) -> Revision {
+        self.zxid
+    }
+
+    fn bytes(&self) -> u64 {
+        self.cost() as u64
+    }
+}
+
+impl contract::Filter for WatchFilter {
+    type Change = Change;
+    type Events = Arc<[Change]>;
+
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        need(Need::Node);
+    }
+
+    fn keys(&self) -> KeyRange {
+        KeyRange::From(Bytes::new())
+    }
+
+    fn select<'a>(&self, changes: impl Iterator<Item = &'a Change>) -> Arc<[Change]> {
+        changes.cloned().collect()
+    }
+
+    fn changes(events: &Arc<[Change]>) -> Vec<Change> {
+        events.to_vec()
+    }
+
+    fn cover(&self, _: &Self) -> Self {
+        Self
+    }
+}
+
+impl Codec for WatchFilter {
+    fn put(&self, _: &mut Vec<u8>) {}
+
+    fn take(_: &mut Reader) -> codec::Read<Self> {
+        Ok(Self)
+    }
+}

@@ -1,0 +1,89 @@
+//! The path of a znode.
+
+use bytes::Bytes;
+use core::cmp::Ordering;
+
+/// A path, which may be illegal. Paths sort by their directory first, so the children of a znode are neighbours.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Path {
+    bytes: Bytes,
+    /// The offset after the last slash.
+    name_at: usize,
+}
+
+impl<T: Into<Bytes>> From<T> for Path {
+    fn from(bytes: T) -> Self {
+        let bytes = bytes.into();
+        let name_at = bytes.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1);
+        Self { bytes, name_at }
+    }
+}
+
+impl Path {
+    /// The whole path.
+    pub const fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// The part after the last slash.
+    pub(crate) fn name(&self) -> Bytes {
+        self.bytes.slice(self.name_at..)
+    }
+
+    /// The part up to and including the last slash, and the rest.
+    pub(crate) fn parts(&self) -> (&[u8], &[u8]) {
+        self.bytes.split_at(self.name_at)
+    }
+
+    /// The part before the last slash. The root is its own parent.
+    pub(crate) fn parent(&self) -> Self {
+        self.bytes.slice(..self.name_at.saturating_sub(1).max(self.name_at.min(1))).into()
+    }
+
+    pub(crate) fn is_root(&self) -> bool {
+        self.bytes == "/"
+    }
+
+    /// This path, its parent and so on, up to the root.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
+        let next = |it: &Self| Some(it.parent()).filter(|up| up.bytes.len() < it.bytes.len());
+        core::iter::successors(Some(self.clone()), next)
+    }
+
+    /// All descendants sort after the first path and before the second, and the children come first.
+    pub(crate) fn descendants(&self) -> (Self, Self) {
+        let stem = self.bytes.strip_suffix(b"/").unwrap_or(&self.bytes);
+        let with =
+            |last: &[u8]| Self { bytes: [stem, last].concat().into(), name_at: stem.len() + 1 };
+        (with(b"/"), with(b"0"))
+    }
+
+    /// A copy that keeps no larger buffer alive.
+    pub(crate) fn detached(&self) -> Self {
+        Self { bytes: Bytes::copy_from_slice(&self.bytes), name_at: self.name_at }
+    }
+
+    /// Whether a znode may have this path (ZooKeeper Programmer's Guide, "The ZooKeeper Data Model").
+    pub fn is_legal(&self) -> bool {
+        let is_forbidden = |it| matches!(it, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..);
+        let Some(rest) = str::from_utf8(&self.bytes).ok().and_then(|it| it.strip_prefix('/'))
+        else {
+            return false;
+        };
+        rest.is_empty()
+            || !rest.contains(is_forbidden)
+                && rest.split('/').all(|it| !matches!(it, "" | "." | ".."))
+    }
+}
+
+impl Ord for Path {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.parts().cmp(&other.parts())
+    }
+}
+
+impl PartialOrd for Path {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}

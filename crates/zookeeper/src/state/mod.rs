@@ -1,0 +1,330 @@
+//! The replicated state, and the commands that begin and end sessions.
+
+mod quota;
+mod read;
+mod snapshot;
+mod write;
+mod znodes;
+
+use crate::acl::{Acl, permission};
+use crate::encode::record;
+use crate::path::Path;
+use crate::request::{Attachment, Command};
+use crate::response::{Change, Code, Event, Outcome, Reply, Response};
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use base::Revision;
+use base::checksum::hash64;
+use bytes::Bytes;
+use model::Summary;
+use model::contract::NotRetained;
+use model::digest::digest;
+use model::session::Sessions;
+use model::tree::{Item, Tree};
+pub(crate) use znodes::ZNODE_COST;
+use znodes::{Znode, Znodes};
+
+/// The znode that lists the members of the cluster.
+pub const CONFIG: &str = "/zookeeper/config";
+const QUOTAS: &str = "/zookeeper/quota";
+/// These znodes always exist.
+const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
+
+/// One log entry deletes at most so many znodes that no request names. [`Command::Clean`] deletes the others.
+pub const EPHEMERALS_PER_ENTRY_MAX: usize = 10_000;
+
+/// The changes of older transactions are dropped when all take more than this.
+const HISTORY_BYTES_MAX: usize = 8 << 20;
+
+/// The most that a session outlives its timeout, to allow for the time that a response needs to reach its client.
+const GRACE_MS_MAX: u64 = 1000;
+
+/// What a session has beside its timer.
+#[derive(Clone, Debug)]
+struct Session {
+    id: i64,
+    owner: Revision,
+    timeout_ms: u64,
+    secret: Bytes,
+}
+
+record!(Session { id, owner, timeout_ms, secret });
+
+/// The state of a keyspace.
+#[derive(Clone, Debug)]
+pub struct Data {
+    pub(crate) zxid: Revision,
+    znodes: Znodes,
+    /// It has the same ids as `sessions`.
+    pub(crate) timers: Sessions,
+    sessions: Tree<Session>,
+    sessions_digest: u64,
+    /// The sessions that have ended and still have ephemeral znodes.
+    ended: BTreeSet<i64>,
+    /// All changes after `forgotten`. They are not replicated: a checkpoint has none.
+    history: VecDeque<Change>,
+    history_bytes: usize,
+    forgotten: Revision,
+}
+
+impl Item for Session {
+    type Key = i64;
+    type Fence = i64;
+
+    fn key(&self) -> &i64 {
+        &self.id
+    }
+
+    fn fence(&self) -> i64 {
+        self.id
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+impl Session {
+    fn digest(&self) -> u64 {
+        digest(&[self.id.cast_unsigned(), self.owner.0, self.timeout_ms, hash64(&self.secret)])
+    }
+}
+
+impl Default for Data {
+    fn default() -> Self {
+        let mut data = Self::empty(Revision::ZERO);
+        for (path, num_children) in FIXED.into_iter().zip([1, 2, 0, 0]) {
+            let permissions = if path == CONFIG { permission::READ } else { permission::ALL };
+            let mut znode =
+                Znode::new(&path.into(), &[Acl::world(permissions)], None).with_data(Some(&[]));
+            // ZooKeeper does not count these as created, and derives the version from both numbers.
+            (znode.stat.num_children, znode.stat.cversion) = (num_children, -num_children);
+            data.znodes.set(&path.into(), Some(znode));
+        }
+        data
+    }
+}
+
+impl Data {
+    fn empty(zxid: Revision) -> Self {
+        let (znodes, timers, sessions, ended, history) = Default::default();
+        Self {
+            zxid,
+            znodes,
+            timers,
+            sessions,
+            sessions_digest: 0,
+            ended,
+            history,
+            history_bytes: 0,
+            forgotten: zxid,
+        }
+    }
+
+    pub(crate) fn execute(&mut self, command: &Command, log_time: u64) -> Response {
+        self.trim_history();
+        let result = match command {
+            Command::Write { session, credentials, time_ms, transactions } => {
+                let context =
+                    write::Context { session: *session, credentials, time_ms: *time_ms, log_time };
+                let reply = |ops: &Vec<_>| {
+                    let outcomes = self.transact(&context, ops);
+                    Reply { zxid: self.commit(), outcomes }
+                };
+                return Response { replies: transactions.iter().map(reply).collect() };
+            }
+            Command::Connect { id, secret, timeout_ms, seen } => {
+                self.connect((*id, secret), *timeout_ms, *seen, log_time)
+            }
+            Command::Close { session } => self.check_session(*session).map(|()| {
+                self.end_session(session.id, Event::Other);
+                self.delete_ephemerals(log_time)
+            }),
+            Command::Expire { ids } => {
+                for id in ids {
+                    if self.timers.is_over(*id, log_time) {
+                        self.end_session(*id, Event::Detached { id: *id });
+                    }
+                }
+                Ok(self.delete_ephemerals(log_time))
+            }
+            Command::Renew { new_leader, ids } => {
+                if *new_leader {
+                    self.timers.fix(log_time);
+                }
+                ids.iter().for_each(|id| self.timers.renew(*id, log_time));
+                Ok(Outcome::Done)
+            }
+            Command::Clean if self.ended.is_empty() => Ok(self.delete_due(log_time)),
+            Command::Clean => Ok(self.delete_ephemerals(log_time)),
+            Command::Configure { text } => Ok(self.configure(text)),
+        };
+        Response::of(self.commit(), Vec::from([result.unwrap_or_else(Outcome::from)]))
+    }
+
+    /// Ends a transaction. It takes the next zxid if it has changed anything.
+    fn commit(&mut self) -> Revision {
+        self.zxid = self.history.back().map_or(self.zxid, |it| it.zxid.max(self.zxid));
+        self.zxid
+    }
+
+    /// The zxid of the running transaction.
+    const fn next_zxid(&self) -> i64 {
+        self.zxid.0.cast_signed() + 1
+    }
+
+    fn connect(
+        &mut self,
+        (id, secret): (i64, &Bytes),
+        timeout_ms: u64,
+        seen: i64,
+        log_time: u64,
+    ) -> Result<Outcome, Code> {
+        let known = self.sessions.get(&id).filter(|it| it.secret == secret).cloned();
+        // After a reset, a client with an old session must learn that it has expired, whatever it has seen.
+        if id != 0 && known.is_none() {
+            return Err(Code::SessionExpired);
+        }
+        if seen >= self.next_zxid() {
+            return Err(Code::DataInconsistency);
+        }
+        let owner = self.zxid.next();
+        let session = if let Some(known) = known {
+            self.timers.renew(id, log_time);
+            Session { owner, ..known }
+        } else {
+            let ttl_ms = timeout_ms.max(1).saturating_add((timeout_ms / 8).min(GRACE_MS_MAX));
+            self.timers.grant(self.next_zxid(), ttl_ms, log_time);
+            Session {
+                id: self.next_zxid(),
+                owner,
+                timeout_ms,
+                secret: Bytes::copy_from_slice(secret),
+            }
+        };
+        let (id, timeout_ms) = (session.id, session.timeout_ms);
+        self.set_session(id, Some(session));
+        self.record(Event::Detached { id }, &"/".into());
+        Ok(Outcome::Connected { id, timeout_ms })
+    }
+
+    fn set_session(&mut self, id: i64, new: Option<Session>) {
+        let [old, added] =
+            [self.sessions.get(&id), new.as_ref()].map(|it| it.map_or(0, Session::digest));
+        self.sessions_digest = self.sessions_digest.wrapping_sub(old).wrapping_add(added);
+        match new {
+            Some(session) => self.sessions.insert(session),
+            None => _ = self.sessions.remove(&id),
+        }
+    }
+
+    fn check_session(&self, Attachment { id, owner }: Attachment) -> Result<(), Code> {
+        let session = self.sessions.get(&id).ok_or(Code::SessionExpired)?;
+        (session.owner == owner).then_some(()).ok_or(Code::SessionMoved)
+    }
+
+    fn end_session(&mut self, id: i64, event: Event) {
+        self.timers.end(id);
+        self.set_session(id, None);
+        self.record(event, &"/".into());
+        if self.znodes.ephemerals_of(id).next().is_some() {
+            self.ended.insert(id);
+        }
+    }
+
+    /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
+    fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
+        let mut left = EPHEMERALS_PER_ENTRY_MAX;
+        while left > 0 && !self.ended.is_empty() {
+            let share = left.div_ceil(self.ended.len());
+            for id in self.ended.iter().copied().take(left).collect::<Vec<_>>() {
+                let paths: Vec<Path> =
+                    self.znodes.ephemerals_of(id).take(share.min(left)).cloned().collect();
+                left -= paths.len();
+                paths.iter().for_each(|path| self.remove(path, log_time));
+                if self.znodes.ephemerals_of(id).next().is_none() {
+                    self.ended.remove(&id);
+                }
+            }
+        }
+        Outcome::Done
+    }
+
+    fn delete_due(&mut self, log_time: u64) -> Outcome {
+        for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
+            let Some((_, path)) = self.znodes.next_due().filter(|(due, _)| *due <= log_time) else {
+                break;
+            };
+            self.remove(&path.clone(), log_time);
+        }
+        Outcome::Done
+    }
+
+    fn configure(&mut self, text: &Bytes) -> Outcome {
+        let path = Path::from(CONFIG);
+        if let Some(old) = self.znodes.get(&path).filter(|it| it.data.as_ref() != Some(text)) {
+            let mut new = old.clone().with_data(Some(text));
+            new.stat.mzxid = self.next_zxid();
+            self.znodes.set(&path, Some(new));
+            self.record(Event::Data, &path);
+        }
+        Outcome::Done
+    }
+
+    /// Adds a change of an existing znode to the running transaction.
+    fn record(&mut self, event: Event, path: &Path) {
+        if let Some(Znode { path, acls, .. }) = self.znodes.get(path) {
+            let change =
+                Change { zxid: self.zxid.next(), event, path: path.clone(), acls: acls.clone() };
+            self.history_bytes += change.cost();
+            self.history.push_back(change);
+        }
+    }
+
+    fn trim_history(&mut self) {
+        while self.history_bytes > HISTORY_BYTES_MAX
+            && let Some(change) = self.history.pop_front()
+        {
+            self.history_bytes -= change.cost();
+            self.forgotten = change.zxid;
+        }
+    }
+
+    pub(crate) fn history_from(
+        &self,
+        from: Revision,
+    ) -> Result<impl Iterator<Item = &Change>, NotRetained> {
+        if from <= self.forgotten && self.forgotten > Revision::ZERO {
+            return Err(NotRetained { oldest: self.forgotten.next() });
+        }
+        Ok(self.history.range(self.history.partition_point(|it| it.zxid < from)..))
+    }
+
+    /// Skips zxids and forgets the history.
+    pub(crate) fn skip(&mut self, by: u64) {
+        self.zxid =
+            Revision(self.zxid.0.saturating_add(by).min(i64::MAX as u64 / 2).max(self.zxid.0));
+        (self.history, self.history_bytes, self.forgotten) = (VecDeque::new(), 0, self.zxid);
+    }
+
+    /// The log time from which [`Command::Clean`] has work.
+    pub(crate) fn cleaning_due(&self) -> Option<u64> {
+        self.ended.first().map(|_| 0).or_else(|| Some(self.znodes.next_due()?.0))
+    }
+
+    pub(crate) fn statistics(&self) -> Summary {
+        let bytes = self.znodes.bytes + self.timers.bytes_held();
+        Summary { revision: self.zxid, keys: self.znodes.count(), bytes, ..Summary::default() }
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        digest(&[self.zxid.0, self.znodes.digest, self.timers.digest(), self.sessions_digest])
+    }
+}
+
+impl Change {
+    /// Its accounted memory.
+    pub(crate) fn cost(&self) -> usize {
+        size_of::<Self>() + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
+    }
+}

@@ -1,0 +1,130 @@
+//! Answers queries.
+
+use super::Data;
+use super::znodes::Znode;
+use crate::acl::permission::{ADMIN, READ};
+use crate::acl::{self, Acl, Identity, Scheme};
+use crate::path::Path;
+use crate::request::{Attachment, Query, Read, WatchKind};
+use crate::response::{Code, Event, Outcome, Response};
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// The most that one response holds. Reads beyond it fail with [`Code::MarshallingError`].
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+
+impl Data {
+    pub(crate) fn answer(&self, query: &Query) -> Response {
+        let outcomes = match query {
+            Query::Read { session, credentials, reads } => {
+                self.read_all(*session, credentials, reads)
+            }
+            // Only the leader's timers can answer it.
+            Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
+            Query::Statistics => Vec::from([Outcome::Statistics {
+                znodes: self.znodes.count(),
+                ephemerals: self.znodes.ephemeral_count(),
+                sessions: self.sessions.weight(),
+                bytes: self.znodes.below(&"/".into()).1,
+            }]),
+        };
+        Response::of(self.zxid, outcomes)
+    }
+
+    fn read_all(
+        &self,
+        session: Option<Attachment>,
+        caller: &[Identity],
+        reads: &[Read],
+    ) -> Vec<Outcome> {
+        if let Some(Err(code)) = session.map(|it| self.check_session(it)) {
+            return Vec::from([code.into()]);
+        }
+        let mut left = RESPONSE_BYTES_MAX;
+        let read = |read| {
+            let has_room = if left > 0 { Ok(()) } else { Err(Code::MarshallingError) };
+            let outcome =
+                has_room.and_then(|()| self.read(session.map_or(0, |it| it.id), caller, read));
+            let outcome = outcome.unwrap_or_else(Outcome::from);
+            left = left.saturating_sub(outcome.bytes());
+            if left > 0 { outcome } else { Code::MarshallingError.into() }
+        };
+        reads.iter().map(read).collect()
+    }
+
+    fn read(&self, session: i64, caller: &[Identity], read: &Read) -> Result<Outcome, Code> {
+        Ok(match read {
+            Read::Exists { path, .. } => {
+                Outcome::Stat { stat: self.find(path, caller, READ)?.stat }
+            }
+            Read::Data { path, .. } => {
+                let Znode { data, stat, .. } = self.find(path, caller, READ)?;
+                Outcome::Data { data: self.usage_text(path).or_else(|| data.clone()), stat: *stat }
+            }
+            Read::Children { path, .. } => {
+                let stat = self.find(path, caller, READ)?.stat;
+                let names = self.znodes.children(path).map(|it| it.path.name());
+                Outcome::Children { names: bounded(names), stat }
+            }
+            Read::Acl { path } => {
+                let Znode { acls, stat, .. } = self.find(path, caller, READ | ADMIN)?;
+                let is_admin = acl::allows(acls, caller, ADMIN);
+                let acls =
+                    if is_admin { acls.clone() } else { acls.iter().map(without_digest).collect() };
+                Outcome::Acl { acls, stat: *stat }
+            }
+            Read::Descendants { path } => {
+                self.find(path, caller, READ)?;
+                Outcome::Count { count: self.znodes.below(path).0 }
+            }
+            Read::Ephemerals { prefix } => {
+                let all = self.znodes.ephemerals_of(session).map(|it| it.bytes().clone());
+                Outcome::Paths { paths: bounded(all.filter(|it| it.starts_with(prefix))) }
+            }
+            Read::Watch { path, kind, since } => match self.missed(path, caller, *kind, *since) {
+                Some(event) => Outcome::Missed { path: path.clone(), event },
+                None => Outcome::Done,
+            },
+            // The node that has the connection answers it.
+            Read::FindWatch { .. } => Outcome::Done,
+        })
+    }
+
+    /// What a one-shot watch has missed after the zxid `since`.
+    fn missed(
+        &self,
+        path: &Path,
+        caller: &[Identity],
+        kind: WatchKind,
+        since: i64,
+    ) -> Option<Event> {
+        match (kind, self.find(path, caller, READ)) {
+            (WatchKind::Data | WatchKind::Children, Err(Code::NoNode)) => Some(Event::Deleted),
+            (WatchKind::Data, Ok(znode)) if znode.stat.mzxid > since => Some(Event::Data),
+            (WatchKind::Children, Ok(znode)) if znode.stat.pzxid > since => Some(Event::Children),
+            (WatchKind::Exists, Ok(_)) => Some(Event::Created),
+            _ => None,
+        }
+    }
+}
+
+/// Collects names until they exceed a response.
+fn bounded(names: impl Iterator<Item = Bytes>) -> Vec<Bytes> {
+    let mut bytes = 0;
+    let fits = |name: &Bytes| {
+        let before = bytes;
+        bytes += 4 + name.len();
+        before <= RESPONSE_BYTES_MAX
+    };
+    names.take_while(fits).collect()
+}
+
+/// Hides the hash of a password, which could be guessed offline.
+fn without_digest(acl: &Acl) -> Acl {
+    let mut acl = acl.clone();
+    if acl.identity.scheme == Scheme::Digest {
+        let user = acl.identity.id.split(|byte| *byte == b':').next().unwrap_or_default();
+        acl.identity.id = [user, b":x"].concat().into();
+    }
+    acl
+}

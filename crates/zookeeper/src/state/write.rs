@@ -1,0 +1,193 @@
+//! Runs transactions. Each operation makes its checks in ZooKeeper's order, because clients see which one fails first.
+
+use super::znodes::{Znode, own_acls};
+use super::{Data, FIXED};
+use crate::acl::{self, Acls, Identity, permission};
+use crate::path::Path;
+use crate::request::{Attachment, Mode, Op};
+use crate::response::{Code, Event, Outcome};
+use alloc::format;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
+const CONTAINER_GRACE_MS: u64 = 10_000;
+
+/// Who writes, and when.
+pub(super) struct Context<'a> {
+    pub(super) session: Attachment,
+    pub(super) credentials: &'a [Identity],
+    pub(super) time_ms: i64,
+    pub(super) log_time: u64,
+}
+
+impl Data {
+    /// Runs all operations or none.
+    pub(super) fn transact(&mut self, context: &Context<'_>, ops: &[Op]) -> Vec<Outcome> {
+        if let Err(code) = self.check_session(context.session) {
+            return Vec::from([code.into()]);
+        }
+        // An operation that fails has changed nothing.
+        let before =
+            (ops.len() > 1).then(|| (self.znodes.clone(), self.history.len(), self.history_bytes));
+        let mut outcomes = Vec::with_capacity(ops.len());
+        for op in ops {
+            match self.run(context, op) {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(code) => {
+                    if let Some((znodes, changes, bytes)) = before {
+                        (self.znodes, self.history_bytes) = (znodes, bytes);
+                        self.history.truncate(changes);
+                    }
+                    outcomes.fill(Outcome::Done);
+                    outcomes.push(code.into());
+                    outcomes.resize(ops.len(), Code::RuntimeInconsistency.into());
+                    break;
+                }
+            }
+        }
+        outcomes
+    }
+
+    fn run(&mut self, context: &Context<'_>, op: &Op) -> Result<Outcome, Code> {
+        let caller = context.credentials;
+        match op {
+            Op::Create { path, data, acls, mode, is_sequential } => {
+                self.create(context, (path, *is_sequential), data.as_deref(), acls, *mode)
+            }
+            Op::Delete { path, version } => {
+                refuse_if(
+                    !path.bytes().contains(&b'/') || FIXED.iter().any(|it| path.bytes() == it),
+                    Code::BadArguments,
+                )?;
+                self.find(&path.parent(), caller, permission::DELETE)?;
+                let znode = self.znodes.get(path).ok_or(Code::NoNode)?;
+                next_version(znode.stat.version, *version)?;
+                refuse_if(znode.stat.num_children > 0, Code::NotEmpty)?;
+                self.remove(path, context.log_time);
+                Ok(Outcome::Done)
+            }
+            Op::SetData { path, data, version } => {
+                refuse_if(!path.is_legal(), Code::BadArguments)?;
+                let old = self.find(path, caller, permission::WRITE)?;
+                self.check_quota(
+                    path,
+                    0,
+                    data.as_ref().map_or(0, Bytes::len).saturating_sub(old.length()),
+                )?;
+                let version = next_version(old.stat.version, *version)?;
+                let mut new = old.clone().with_data(data.as_deref());
+                (new.stat.version, new.stat.mzxid, new.stat.mtime) =
+                    (version, self.next_zxid(), context.time_ms);
+                new.restart_ttl(context.log_time);
+                Ok(self.update(new, Event::Data))
+            }
+            Op::SetAcl { path, acls, version } => {
+                refuse_if(!path.is_legal(), Code::BadArguments)?;
+                let old = self.find(path, caller, permission::ADMIN)?;
+                let mut new = Znode { acls: own_acls(acls, None), ..old.clone() }
+                    .with_data(old.data.as_deref());
+                new.stat.aversion = next_version(old.stat.aversion, *version)?;
+                Ok(self.update(new, Event::Other))
+            }
+            Op::Check { path, version } => {
+                refuse_if(!path.is_legal(), Code::BadArguments)?;
+                next_version(self.find(path, caller, permission::READ)?.stat.version, *version)?;
+                Ok(Outcome::Done)
+            }
+            Op::Fail { code } => Err(*code),
+        }
+    }
+
+    /// A znode on which the caller has one of the `wanted` permissions.
+    pub(super) fn find(
+        &self,
+        path: &Path,
+        caller: &[Identity],
+        wanted: i32,
+    ) -> Result<&Znode, Code> {
+        let znode = self.znodes.get(path).ok_or(Code::NoNode)?;
+        acl::allows(&znode.acls, caller, wanted).then_some(znode).ok_or(Code::NoAuth)
+    }
+
+    fn create(
+        &mut self,
+        context: &Context<'_>,
+        (path, is_sequential): (&Path, bool),
+        data: Option<&[u8]>,
+        acls: &Acls,
+        mode: Mode,
+    ) -> Result<Outcome, Code> {
+        let mut parent =
+            self.find(&path.parent(), context.credentials, permission::CREATE)?.clone();
+        let path = if is_sequential {
+            // ZooKeeper goes on with negative numbers, which sort first and break every lock.
+            refuse_if(parent.created == i32::MAX, Code::BadArguments)?;
+            &Path::from([path.bytes(), format!("{:010}", parent.created).as_bytes()].concat())
+        } else {
+            path
+        };
+        refuse_if(!path.is_legal(), Code::BadArguments)?;
+        refuse_if(self.znodes.get(path).is_some(), Code::NodeExists)?;
+        refuse_if(parent.mode == Mode::Ephemeral, Code::NoChildrenForEphemerals)?;
+        self.check_quota(path, 1, data.map_or(0, <[u8]>::len))?;
+
+        let mut new = Znode { mode, ..Znode::new(path, acls, Some(&parent.acls)) }.with_data(data);
+        let (zxid, stat) = (self.next_zxid(), &mut new.stat);
+        (stat.czxid, stat.mzxid, stat.pzxid) = (zxid, zxid, zxid);
+        (stat.ctime, stat.mtime) = (context.time_ms, context.time_ms);
+        stat.ephemeral_owner = if mode == Mode::Ephemeral { context.session.id } else { 0 };
+        new.restart_ttl(context.log_time);
+        let created = Outcome::Created { path: new.path.bytes().clone(), stat: new.stat };
+        self.update(new, Event::Created);
+        parent.created = parent.created.saturating_add(1);
+        self.count_child(parent, 1);
+        Ok(created)
+    }
+
+    /// Deletes a znode that has no children.
+    pub(super) fn remove(&mut self, path: &Path, log_time: u64) {
+        self.record(Event::Deleted, path);
+        self.znodes.set(path, None);
+        if let Some(mut parent) = self.znodes.get(&path.parent()).cloned() {
+            if parent.mode == Mode::Container {
+                parent.due = log_time.saturating_add(CONTAINER_GRACE_MS);
+            }
+            self.count_child(parent, -1);
+        }
+    }
+
+    fn count_child(&mut self, mut parent: Znode, added: i32) {
+        parent.stat.num_children = parent.stat.num_children.saturating_add(added);
+        parent.stat.cversion = parent.stat.cversion.wrapping_add(1);
+        parent.stat.pzxid = self.next_zxid();
+        self.update(parent, Event::Children);
+    }
+
+    fn update(&mut self, new: Znode, event: Event) -> Outcome {
+        let (path, stat) = (new.path.clone(), new.stat);
+        self.znodes.set(&path, Some(new));
+        self.record(event, &path);
+        Outcome::Stat { stat }
+    }
+}
+
+impl Znode {
+    const fn restart_ttl(&mut self, log_time: u64) {
+        if let Mode::Ttl { ms } = self.mode {
+            self.due = log_time.saturating_add(ms).saturating_add(1);
+        }
+    }
+}
+
+const fn refuse_if(wrong: bool, code: Code) -> Result<(), Code> {
+    if wrong { Err(code) } else { Ok(()) }
+}
+
+/// The version after a change that expects `expected`. It wraps around, and skips -1, which matches any.
+const fn next_version(current: i32, expected: i32) -> Result<i32, Code> {
+    if expected != -1 && expected != current {
+        return Err(Code::BadVersion);
+    }
+    Ok(if current == -2 { 0 } else { current.wrapping_add(1) })
+}

@@ -1,0 +1,203 @@
+//! The watches of one node's connections. They are not replicated: a client sets them again after it reconnects.
+
+use crate::acl::{self, Credentials, permission};
+use crate::path::Path;
+use crate::request::{Query, Read, WatchKind};
+use crate::response::{Change, Code, Event, Outcome, Response};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use model::contract::Response as _;
+use model::session::ConnectionId;
+
+/// The memory of all watches. A connection gets no more than remains free, so each further one finds some left.
+const BYTES_MAX: usize = 256 << 20;
+const WATCH_COST: usize = 160;
+
+const DATA: u8 = 1;
+const CHILDREN: u8 = 2;
+const PERSISTENT: u8 = 4;
+const RECURSIVE: u8 = 8;
+
+/// What a change means for a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Notice {
+    /// A watch has fired.
+    Event,
+    /// The connection has lost its session.
+    Detached,
+}
+
+/// The watches on one keyspace.
+#[derive(Default, Debug)]
+pub struct Watches {
+    /// The kinds of watches that each connection has on each path.
+    by_path: BTreeMap<(Bytes, ConnectionId), u8>,
+    watchers: BTreeMap<ConnectionId, Watcher>,
+    /// The connections of each session, and the zxid at which each took it up.
+    sessions: BTreeMap<(i64, ConnectionId), Revision>,
+    /// How many of `by_path` are recursive. Without any, a change looks only at its own path.
+    recursive: usize,
+    bytes: usize,
+}
+
+#[derive(Default, Debug)]
+struct Watcher {
+    session: i64,
+    credentials: Credentials,
+    paths: BTreeSet<Bytes>,
+    bytes: usize,
+}
+
+impl Watches {
+    /// The number of watched paths, summed over the connections.
+    pub fn count(&self) -> usize {
+        self.by_path.len()
+    }
+
+    /// Whether a connection has any watch.
+    pub fn has(&self, connection: ConnectionId) -> bool {
+        self.watchers.get(&connection).is_some_and(|it| !it.paths.is_empty())
+    }
+
+    /// Handles the response to a command, which may give the connection a session.
+    pub fn on_written(&mut self, connection: ConnectionId, response: &Response) {
+        if let Some(Outcome::Connected { id, .. }) = response.outcomes().next() {
+            self.sessions.insert((*id, connection), response.revision());
+            self.watchers.entry(connection).or_default().session = *id;
+        }
+    }
+
+    /// Sets and removes the watches of a query, and corrects its outcomes. All changes that the response shows, and no
+    /// later one, must have been passed to [`Watches::on_change`].
+    pub fn on_read(&mut self, connection: ConnectionId, query: &Query, response: &mut Response) {
+        let Query::Read { credentials, reads, .. } = query else { return };
+        self.watchers.entry(connection).or_default().credentials.clone_from(credentials);
+        for (read, outcome) in
+            reads.iter().zip(response.replies.iter_mut().flat_map(|it| &mut it.outcomes))
+        {
+            let result = match (read, &*outcome) {
+                (
+                    Read::Exists { path, watch: true },
+                    Outcome::Stat { .. } | Outcome::Failed { code: Code::NoNode },
+                )
+                | (Read::Data { path, watch: true }, Outcome::Data { .. }) => {
+                    self.add(connection, path, DATA)
+                }
+                (Read::Children { path, watch: true }, Outcome::Children { .. }) => {
+                    self.add(connection, path, CHILDREN)
+                }
+                (Read::Watch { path, kind, .. }, Outcome::Done) => {
+                    self.add(connection, path, bit(*kind))
+                }
+                (Read::FindWatch { path, kinds, remove }, Outcome::Done) => {
+                    let wanted = kinds.iter().fold(0, |all, kind| all | bit(*kind));
+                    let held = self.kinds(connection, path);
+                    self.set(connection, path.bytes(), if *remove { held & !wanted } else { held });
+                    (held & wanted != 0).then_some(()).ok_or(Code::NoWatcher)
+                }
+                _ => Ok(()),
+            };
+            if let Err(code) = result {
+                *outcome = code.into();
+            }
+        }
+    }
+
+    /// Calls `notify` once for each connection that must learn of a change.
+    pub fn on_change(&mut self, change: &Change, notify: &mut dyn FnMut(ConnectionId, Notice)) {
+        let kinds = match change.event {
+            Event::Created | Event::Data => DATA | PERSISTENT | RECURSIVE,
+            Event::Deleted => DATA | CHILDREN | PERSISTENT | RECURSIVE,
+            Event::Children => CHILDREN | PERSISTENT,
+            Event::Other => return,
+            Event::Detached { id } => {
+                let holders =
+                    self.sessions.range((id, ConnectionId(0))..=(id, ConnectionId(u64::MAX)));
+                let earlier = holders.filter(|(_, since)| **since < change.zxid);
+                return earlier
+                    .for_each(|((_, connection), _)| notify(*connection, Notice::Detached));
+            }
+        };
+        let mut fired = BTreeSet::new();
+        for (connection, held) in self.on_path(&change.path, kinds).collect::<Vec<_>>() {
+            self.set(connection, change.path.bytes(), held & !(kinds & (DATA | CHILDREN)));
+            fired.insert(connection);
+        }
+        if self.recursive > 0 && kinds & RECURSIVE != 0 {
+            for path in change.path.ancestors().skip(1) {
+                fired.extend(self.on_path(&path, RECURSIVE).map(|(connection, _)| connection));
+            }
+        }
+        // An event reveals a path (CVE-2024-23944).
+        let may_read = |it: &Watcher| acl::allows(&change.acls, &it.credentials, permission::READ);
+        fired.retain(|connection| self.watchers.get(connection).is_some_and(may_read));
+        fired.into_iter().for_each(|connection| notify(connection, Notice::Event));
+    }
+
+    /// Forgets a connection.
+    pub fn remove(&mut self, connection: ConnectionId) {
+        while let Some(path) =
+            self.watchers.get(&connection).and_then(|it| it.paths.first().cloned())
+        {
+            self.set(connection, &path, 0);
+        }
+        if let Some(watcher) = self.watchers.remove(&connection) {
+            self.sessions.remove(&(watcher.session, connection));
+        }
+    }
+
+    fn on_path(&self, path: &Path, kinds: u8) -> impl Iterator<Item = (ConnectionId, u8)> {
+        let [first, last] = [0, u64::MAX].map(|id| (path.bytes().clone(), ConnectionId(id)));
+        let all =
+            self.by_path.range(first..=last).map(|((_, connection), held)| (*connection, *held));
+        all.filter(move |(_, held)| held & kinds != 0)
+    }
+
+    fn kinds(&self, connection: ConnectionId, path: &Path) -> u8 {
+        self.by_path.get(&(path.bytes().clone(), connection)).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, connection: ConnectionId, path: &Path, kind: u8) -> Result<(), Code> {
+        let held = self.kinds(connection, path);
+        let own = self.watchers.get(&connection).map_or(0, |it| it.bytes);
+        if held == 0 && own + self.bytes + path.bytes().len() > BYTES_MAX {
+            return Err(Code::Throttled);
+        }
+        self.set(connection, path.bytes(), held | kind);
+        Ok(())
+    }
+
+    fn set(&mut self, connection: ConnectionId, path: &Bytes, kinds: u8) {
+        let Some(watcher) = self.watchers.get_mut(&connection) else { return };
+        let (key, cost) = ((path.clone(), connection), WATCH_COST + path.len());
+        let before = self.by_path.get(&key).copied().unwrap_or(0);
+        self.recursive = self.recursive + usize::from(kinds & RECURSIVE != 0)
+            - usize::from(before & RECURSIVE != 0);
+        match (before, kinds) {
+            (0, 0) => {}
+            (0, _) => {
+                let path = Bytes::copy_from_slice(path);
+                watcher.paths.insert(path.clone());
+                self.by_path.insert((path, connection), kinds);
+                (watcher.bytes, self.bytes) = (watcher.bytes + cost, self.bytes + cost);
+            }
+            (_, 0) => {
+                watcher.paths.remove(path);
+                self.by_path.remove(&key);
+                (watcher.bytes, self.bytes) = (watcher.bytes - cost, self.bytes - cost);
+            }
+            _ => _ = self.by_path.insert(key, kinds),
+        }
+    }
+}
+
+const fn bit(kind: WatchKind) -> u8 {
+    match kind {
+        WatchKind::Data | WatchKind::Exists => DATA,
+        WatchKind::Children => CHILDREN,
+        WatchKind::Persistent => PERSISTENT,
+        WatchKind::Recursive => RECURSIVE,
+    }
+}

@@ -1,0 +1,251 @@
+//! The data model through its state machine: every command is encoded for the log and decoded again.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
+
+use base::KeyspaceId;
+use bytes::Bytes;
+use model::contract::DataModel;
+use model::machine::snapshot::{Frozen, Restore};
+use model::session::ConnectionId;
+use zookeeper::permission::{ALL, READ};
+use zookeeper::{
+    Acl, Attachment, Code, Command, EPHEMERALS_PER_ENTRY_MAX, Identity, Machine, Mode, Op, Outcome,
+    Query, Read, Response, Scheme, WatchKind, Watches,
+};
+
+struct Tree {
+    machine: Machine,
+    session: Attachment,
+    credentials: Vec<Identity>,
+}
+
+fn create_with(path: &str, mode: Mode, acl: Acl) -> Op {
+    let is_sequential = path.ends_with('-');
+    Op::Create {
+        path: path.to_owned().into(),
+        data: Some("four".into()),
+        acls: [acl].into(),
+        mode,
+        is_sequential,
+    }
+}
+
+fn create(path: &str) -> Op {
+    create_with(path, Mode::Persistent, Acl::world(ALL))
+}
+
+fn delete(path: &'static str, version: i32) -> Op {
+    Op::Delete { path: path.into(), version }
+}
+
+fn set(path: &'static str, data: &'static str) -> Op {
+    Op::SetData { path: path.into(), data: Some(data.into()), version: -1 }
+}
+
+fn connect(id: i64, secret: &'static str, seen: i64) -> Command {
+    Command::Connect { id, secret: secret.into(), timeout_ms: 4000, seen }
+}
+
+fn identity(scheme: Scheme, id: &'static str) -> Identity {
+    Identity { scheme, id: id.into() }
+}
+
+impl Tree {
+    fn new() -> Self {
+        let session = Attachment { id: 1, owner: base::Revision(1) };
+        let mut tree =
+            Self { machine: Machine::new(KeyspaceId(2)), session, credentials: Vec::new() };
+        tree.apply(&connect(0, "secret", 0));
+        tree
+    }
+
+    fn apply(&mut self, command: &Command) -> Response {
+        let (index, body) = (self.machine.applied().next(), self.machine.encode_own(command));
+        self.machine.apply(index, 0, &body, &|| true).unwrap().unwrap().unwrap()
+    }
+
+    fn write(&mut self, ops: Vec<Op>) -> Response {
+        let (session, credentials) = (self.session, self.credentials.clone().into());
+        self.apply(&Command::Write { session, credentials, time_ms: 7, transactions: vec![ops] })
+    }
+
+    fn query(&self, read: Read) -> Query {
+        Query::Read {
+            session: None,
+            credentials: self.credentials.clone().into(),
+            reads: vec![read],
+        }
+    }
+
+    fn read(&self, read: Read) -> Outcome {
+        self.machine.query(&self.query(read)).replies.remove(0).outcomes.remove(0)
+    }
+
+    fn restored(&self) -> Machine {
+        let (mut frozen, mut restore) = (Frozen::of(&self.machine), Restore::new(KeyspaceId(2)));
+        while let Some(chunk) = frozen.next_chunk() {
+            restore.add(&chunk).unwrap();
+        }
+        restore.finish().unwrap()
+    }
+}
+
+#[test]
+fn an_operation_fails_with_the_first_error_in_zookeepers_order() {
+    let mut tree = Tree::new();
+    let (open, closed) = (Acl::world(ALL), Acl::world(READ));
+    tree.write(vec![create("/a"), create("/a/b"), create_with("/e", Mode::Ephemeral, open)]);
+    tree.write(vec![create_with("/closed", Mode::Persistent, closed)]);
+    for (op, code) in [
+        (create("/missing/."), Code::NoNode),
+        (create("/closed/."), Code::NoAuth),
+        (create("/a/."), Code::BadArguments),
+        (create("/a/"), Code::BadArguments),
+        (create("/a/\u{1}"), Code::BadArguments),
+        (create("/"), Code::NodeExists),
+        (create("/e/child"), Code::NoChildrenForEphemerals),
+        (delete("/zookeeper/quota", -1), Code::BadArguments),
+        (delete("/closed/missing", -1), Code::NoAuth),
+        (delete("/a", 3), Code::BadVersion),
+        (delete("/a", 0), Code::NotEmpty),
+        (set("a", ""), Code::BadArguments),
+        (set("/zookeeper/config", ""), Code::NoAuth),
+    ] {
+        assert_eq!(tree.write(vec![op.clone()]).failure(), Some(code), "{op:?}");
+    }
+}
+
+#[test]
+fn a_failed_transaction_leaves_no_trace_and_only_creations_count_for_sequence_numbers() {
+    let mut tree = Tree::new();
+    tree.write(vec![create("/q"), create("/q/n-"), delete("/q/n-0000000000", 0)]);
+    let (hash, next) = (tree.machine.hash(), tree.machine.revision().next());
+    let failed = tree.write(vec![create("/q/n-"), delete("/x", -1), create("/y")]);
+    assert_eq!(
+        failed.replies[0].outcomes,
+        [Outcome::Done, Code::NoNode.into(), Code::RuntimeInconsistency.into()]
+    );
+    assert_eq!((tree.machine.hash(), tree.machine.changes_since(next).unwrap().count()), (hash, 0));
+    tree.write(vec![create("/q/n-")]);
+    let Outcome::Children { names, stat } =
+        tree.read(Read::Children { path: "/q".into(), watch: false })
+    else {
+        panic!()
+    };
+    assert_eq!((names, stat.cversion, stat.pzxid), (vec![Bytes::from("n-0000000001")], 3, 3));
+}
+
+#[test]
+fn a_session_is_taken_up_only_with_its_password_and_by_a_client_that_is_not_ahead() {
+    let mut tree = Tree::new();
+    assert_eq!(tree.apply(&connect(1, "guess", 0)).failure(), Some(Code::SessionExpired));
+    assert_eq!(tree.apply(&connect(99, "secret", 99)).failure(), Some(Code::SessionExpired));
+    assert_eq!(tree.apply(&connect(1, "secret", 2)).failure(), Some(Code::DataInconsistency));
+    assert_eq!(tree.apply(&connect(1, "secret", 1)).failure(), None);
+    assert_eq!(tree.write(vec![create("/late")]).failure(), Some(Code::SessionMoved));
+}
+
+/// ZOOKEEPER-4306: such a session stopped the ensemble for good.
+#[test]
+fn the_ephemerals_of_a_large_session_go_in_steps_which_a_checkpoint_does_not_interrupt() {
+    let mut tree = Tree::new();
+    tree.write(vec![
+        create_with("/e-", Mode::Ephemeral, Acl::world(ALL));
+        EPHEMERALS_PER_ENTRY_MAX + 3000
+    ]);
+    assert_eq!(tree.restored().summary(), tree.machine.summary());
+    tree.apply(&Command::Close { session: tree.session });
+    assert_eq!(tree.machine.summary().keys, 4 + 3000);
+    tree.machine = tree.restored();
+    tree.apply(&Command::Clean);
+    assert_eq!(tree.machine.summary().bytes, Machine::new(KeyspaceId(2)).summary().bytes);
+}
+
+#[test]
+fn a_hard_quota_counts_the_subtree_and_not_its_neighbours() {
+    let mut tree = Tree::new();
+    tree.write(["/a", "/a/b", "/a0", "/a.", "/a./b", "/zookeeper/quota/a"].map(create).into());
+    tree.write(
+        ["limits", "stats"].map(|it| create(&format!("/zookeeper/quota/a/zookeeper_{it}"))).into(),
+    );
+    tree.write(vec![set(
+        "/zookeeper/quota/a/zookeeper_limits",
+        "count=-1,bytes=-1=;byteHardLimit=14;countHardLimit=3",
+    )]);
+    let results = [
+        create("/a/b/c"),
+        create("/a/d"),
+        set("/a", "seven..."),
+        set("/a", "six..."),
+        create("/a0/b"),
+    ];
+    let exceeded = Some(Code::QuotaExceeded);
+    assert_eq!(
+        results.map(|op| tree.write(vec![op]).failure()),
+        [None, exceeded, exceeded, None, None]
+    );
+    let usage =
+        tree.read(Read::Data { path: "/zookeeper/quota/a/zookeeper_stats".into(), watch: false });
+    assert!(matches!(usage, Outcome::Data { data: Some(text), .. } if text == "count=3,bytes=14"));
+}
+
+#[test]
+fn an_acl_admits_its_identities_and_the_super_user() {
+    for (named, caller, is_allowed) in [
+        (identity(Scheme::Ip, "10.1.0.0/16"), identity(Scheme::Ip, "10.1.2.3"), true),
+        (identity(Scheme::Ip, "10.1.0.0/16"), identity(Scheme::Ip, "10.2.2.3"), false),
+        (identity(Scheme::Ip, "0.0.0.0/0"), identity(Scheme::Ip, "::1"), false),
+        (identity(Scheme::Sasl, "kafka"), identity(Scheme::X509, "kafka"), false),
+        (identity(Scheme::Digest, "a:b"), identity(Scheme::Digest, "a:b"), true),
+        (identity(Scheme::Digest, "a:b"), identity(Scheme::Super, ""), true),
+    ] {
+        let mut tree = Tree::new();
+        tree.write(vec![create_with(
+            "/a",
+            Mode::Persistent,
+            Acl { permissions: ALL, identity: named.clone() },
+        )]);
+        tree.credentials.push(caller);
+        let outcome = tree.read(Read::Exists { path: "/a".into(), watch: false });
+        assert_eq!(outcome != Code::NoAuth.into(), is_allowed, "{named:?}");
+    }
+}
+
+#[test]
+fn each_kind_of_watch_gets_its_events_and_none_for_a_znode_that_it_may_not_read() {
+    let watch = |kind| Read::Watch { path: "/a".into(), kind, since: i64::MAX };
+    for (read, expected) in [
+        (watch(WatchKind::Data), "Data /a"),
+        (watch(WatchKind::Children), "Children /a"),
+        (
+            watch(WatchKind::Persistent),
+            "Children /a,Data /a,Children /a,Children /a,Children /a,Deleted /a",
+        ),
+        (watch(WatchKind::Recursive), "Created /a/b,Data /a,Deleted /a/b,Deleted /a"),
+    ] {
+        let (mut tree, mut watches, mut events) = (Tree::new(), Watches::default(), Vec::new());
+        tree.write(vec![create("/a")]);
+        let (query, from) = (tree.query(read), tree.machine.revision().next());
+        watches.on_read(ConnectionId(1), &query, &mut tree.machine.query(&query));
+        let secret = create_with("/a/secret", Mode::Persistent, Acl::world(ALL - READ));
+        tree.write(vec![
+            create("/a/b"),
+            set("/a", ""),
+            secret,
+            delete("/a/secret", 0),
+            delete("/a/b", 0),
+            delete("/a", 1),
+        ]);
+        for change in tree.machine.changes_since(from).unwrap() {
+            let text = format!("{:?} {}", change.event, change.path.bytes().escape_ascii());
+            watches.on_change(&change, &mut |_, _| events.push(text.clone()));
+        }
+        assert_eq!(events.join(","), expected);
+        watches.remove(ConnectionId(1));
+        assert_eq!(watches.count(), 0);
+    }
+}

@@ -1,0 +1,15 @@
+"""Runs Curator's recipes, which are in `Recipes.java`, and kills the leader while a lock is held."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from harness import step
+
+from .servers import Ensemble
+from .tools import java
+
+
+def test(ensemble: Ensemble) -> None:
+    with step("Curator: the recipes work, and a lock and a cache outlive the leader"):
+        ensemble.run_client("curator", java(ensemble.lab, "curator", Path(__file__).with_name("Recipes.java")))

@@ -1,0 +1,16 @@
+"""Runs go-zookeeper by the program in `go`, and kills the leader while a lock is held."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from harness import run, step
+
+from .servers import Ensemble
+
+
+def test(ensemble: Ensemble) -> None:
+    program = ensemble.lab.installed / "go-client"
+    run("go", "build", "-buildvcs=false", "-o", program, ".", cwd=Path(__file__).with_name("go"))
+    with step("go-zookeeper: operations work, and a lock and a watch outlive the leader"):
+        ensemble.run_client("go", [program])

@@ -1,0 +1,60 @@
+"""Runs ZooKeeper's command line client with commands on its standard input."""
+
+from __future__ import annotations
+
+import subprocess
+
+from harness import check, step
+
+from .servers import Ensemble, digest
+from .tools import java
+
+# Each command, with a text that it must print.
+SCRIPT = [
+    ("create /cli one", "Created /cli"),
+    ("create -s /cli/s- x", "Created /cli/s-0000000000"),
+    ("create -e /cli/ephemeral", "Created /cli/ephemeral"),
+    ("create -c /cli/container", "Created /cli/container"),
+    ("create -t 600000 /cli/ttl", "Created /cli/ttl"),
+    ("create /cli", "Node already exists: /cli"),
+    ("ls /cli", "[container, ephemeral, s-0000000000, ttl]"),
+    ("ls -R /zookeeper", "/zookeeper/quota"),
+    ("get -w /cli", "one"),
+    ("set -v 0 /cli two", "type:NodeDataChanged path:/cli"),
+    ("set -v 0 /cli three", "version No is not valid"),
+    ("stat /cli", "dataVersion = 1"),
+    ("getAllChildrenNumber /cli", "\n4\n"),
+    ("getEphemerals /cli", "[/cli/ephemeral]"),
+    ("addWatch -m PERSISTENT_RECURSIVE /cli", ""),
+    ("delete /cli/ttl", "type:NodeDeleted path:/cli/ttl"),
+    ("removewatches /cli -a", "type:PersistentWatchRemoved path:/cli"),
+    (f"create /cli/secret hidden digest:{digest('user:password')}:cdrwa", "Created /cli/secret"),
+    ("get /cli/secret", "Insufficient permission : /cli/secret"),
+    ("addauth digest user:password", ""),
+    ("whoami", "digest: user"),
+    ("setAcl /cli/secret world:anyone:r", ""),
+    ("getAcl /cli/secret", "'world,'anyone\n: r\n"),
+    ("setquota -n 10 /cli", ""),
+    ("listquota /cli", "Output stat for /cli count=5,"),
+    ("delquota /cli", ""),
+    ("sync /cli", "Sync is OK"),
+    ("config", "version="),
+    ("deleteall /cli", ""),
+    ("stat /cli", "Node does not exist: /cli"),
+    ("ls /zookeeper", "[config, quota]"),
+]
+
+
+def run_commands(ensemble: Ensemble, *commands: str) -> str:
+    """Returns standard output and standard error, where the client prints some of its results."""
+    client = java(ensemble.lab, "zookeeper", "org.apache.zookeeper.ZooKeeperMain", "-server", ensemble.hosts)
+    script = "\n".join([*commands, "quit\n"])
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    return str(subprocess.run(client, input=script, text=True, timeout=120, check=False, **options).stdout)
+
+
+def test(ensemble: Ensemble) -> None:
+    with step(f"zkCli: {len(SCRIPT)} commands"):
+        output = run_commands(ensemble, *(command for command, _ in SCRIPT))
+        missing = [(command, expected) for command, expected in SCRIPT if expected not in output]
+        check(not missing, f"missing: {missing}\nin the output:\n{output}")

@@ -1,0 +1,44 @@
+"""ZooKeeper's clients run against three members while the leader is killed, and random requests are compared with a
+real ZooKeeper.
+"""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+import harness
+from zk import compare, curator, go_client, hdfs, kafka, kazoo_client, zkcli
+from zk.servers import Ensemble
+
+PARTS = {
+    "compare": compare.test,
+    "kazoo": kazoo_client.test,
+    "zkcli": zkcli.test,
+    "kafka": kafka.test,
+    "kafka-sasl": kafka.test_with_sasl,
+    "curator": curator.test,
+    "hdfs": hdfs.test,
+    "go": go_client.test,
+}
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("trimaran", type=Path, help="path of the program; must be the first argument")
+    parser.add_argument("--only", choices=PARTS, help="run one part of the checks")
+    return parser.parse_args()
+
+
+def test(lab: harness.Lab, only: str | None) -> None:
+    ensemble = Ensemble(lab)
+    with harness.step("three members serve ZooKeeper's clients"):
+        ensemble.start()
+    for name, part in PARTS.items():
+        if only in (None, name):
+            part(ensemble)
+
+
+if __name__ == "__main__":
+    arguments = parse_arguments()
+    harness.main("zookeeper", lambda lab: test(lab, arguments.only))

@@ -20,8 +20,11 @@ const SCHEMES: [(&str, Scheme); 6] = [
     ("super", Scheme::Super),
 ];
 
-/// Every request is checked against the ACLs on its path, so these must be small.
-const ACL_ENTRIES_MAX: usize = 1024;
+/// Every operation is checked against an ACL, and every change carries one, so it must be small. Its `ip` entries are
+/// parsed for each check.
+const ACL_ENTRIES_MAX: usize = 128;
+const ACL_ADDRESSES_MAX: usize = 32;
+const ACL_ID_BYTES_MAX: usize = 4 << 10;
 
 /// The realm that ZooKeeper's clients expect.
 const REALM: &str = "zk-sasl-md5";
@@ -62,13 +65,17 @@ pub(super) fn resolve(sent: Vec<(i32, Bytes, Bytes)>, own: &[Identity]) -> Resul
                 .into_iter()
                 .collect()
         };
-        if identities.is_empty() || acls.len() >= ACL_ENTRIES_MAX {
+        if identities.is_empty() || acls.len() > ACL_ENTRIES_MAX {
             return Err(Code::InvalidAcl);
         }
         let new = identities.into_iter().map(|identity| Acl { permissions, identity });
         acls.extend(new.filter(|acl| seen.insert(acl.clone())));
     }
-    if acls.is_empty() { Err(Code::InvalidAcl) } else { Ok(acls.into()) }
+    let identities = || acls.iter().map(|acl: &Acl| &acl.identity);
+    let is_small = (1..=ACL_ENTRIES_MAX).contains(&acls.len())
+        && identities().filter(|it| it.scheme == Scheme::Ip).count() <= ACL_ADDRESSES_MAX
+        && identities().map(|it| it.id.len()).sum::<usize>() <= ACL_ID_BYTES_MAX;
+    if is_small { Ok(acls.into()) } else { Err(Code::InvalidAcl) }
 }
 
 /// The server's first message.
@@ -125,6 +132,18 @@ fn directives(text: &str) -> Option<BTreeMap<String, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A `multi` on a znode with a large ACL stopped every replica for seconds.
+    #[test]
+    fn a_large_acl_is_refused() {
+        let is_valid = |scheme: &'static str, ids: Vec<String>| {
+            resolve(ids.into_iter().map(|id| (31, scheme.into(), id.into())).collect(), &[]).is_ok()
+        };
+        let addresses = |count: usize| (0..count).map(|it| format!("10.0.0.{it}")).collect();
+        assert!(is_valid("ip", addresses(32)) && !is_valid("ip", addresses(33)));
+        assert!(is_valid("sasl", addresses(128)) && !is_valid("sasl", addresses(129)));
+        assert!(!is_valid("sasl", vec!["a".repeat(5000)]));
+    }
 
     #[test]
     fn the_example_of_rfc_2831_passes_and_a_wrong_password_does_not() {

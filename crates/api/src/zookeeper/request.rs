@@ -13,6 +13,12 @@ use zookeeper::{Acls, Code, Identity, Mode, Op, Read, WatchKind};
 /// The longest time to live of a znode.
 const TTL_MS_MAX: u64 = (1 << 40) - 1;
 
+/// Quotas and recursive watches look at every ancestor of a znode.
+const DEPTH_MAX: usize = 256;
+
+/// Bounds the work of one log entry.
+const MULTI_OPS_MAX: usize = 8192;
+
 /// The most that the ACLs of one request may hold after the scheme `auth` is replaced.
 const ACL_BYTES_MAX: usize = 4 << 20;
 
@@ -33,10 +39,11 @@ impl Decoder<'_> {
             CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => {
                 let (data, acls, flags) = (self.input.buffer()?, self.acls()?, self.input.int()?);
                 let ttl = (opcode == CREATE_TTL).then(|| self.input.long()).transpose()?;
-                if self.is_multi && mode(flags, ttl).is_none() {
+                if self.is_multi && !matches!((flags, ttl), (0..=4, _) | (5 | 6, Some(_))) {
                     return Err(Code::MarshallingError);
                 }
-                let has_parent = path.bytes().contains(&b'/') && !path.bytes().contains(&0);
+                let depth = path.bytes().iter().filter(|byte| **byte == b'/').count();
+                let has_parent = (1..=DEPTH_MAX).contains(&depth) && !path.bytes().contains(&0);
                 match (mode(flags, ttl).filter(|_| has_parent), acls) {
                     (Some(mode), Ok(acls)) => Op::Create {
                         path,
@@ -136,7 +143,7 @@ pub(super) fn multi<T>(
 ) -> Result<(Vec<i32>, Vec<T>), Code> {
     let mut all = (Vec::new(), Vec::new());
     while let (opcode, false, _) = (input.int()?, input.boolean()?, input.int()?) {
-        if !allowed.contains(&opcode) {
+        if !allowed.contains(&opcode) || all.0.len() == MULTI_OPS_MAX {
             return Err(Code::MarshallingError);
         }
         all.0.push(opcode);

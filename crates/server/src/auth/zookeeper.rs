@@ -5,6 +5,7 @@ use super::call::Call;
 use super::dispatcher::Dispatcher;
 use super::users;
 use crate::config::ZOOKEEPER_KEYSPACE;
+use api::etcd::error::Status;
 use api::zookeeper::{Login, Report};
 use base::KeyspaceId;
 use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
@@ -123,19 +124,23 @@ pub(crate) async fn report(dispatcher: &Dispatcher) -> Option<Report> {
     })
 }
 
-/// The call of the user that a client has proven to be; `None` if it has not, or if the cluster needs no users.
+/// The call of the user that a client has proven to be; `None` if it has not. Fails if that cannot be decided now.
 pub(crate) async fn log_in(
     dispatcher: &Dispatcher,
     call: &Call,
     Login { name, password }: Login,
-) -> Option<Call> {
+) -> Result<Option<Call>, tonic::Status> {
+    let granted = |revision| std::future::ready(Ok(revision));
     let since = match password {
-        _ if !dispatcher.requires_users() => return None,
-        Some(password) => {
-            let granted = |revision| std::future::ready(Ok(revision));
-            users::with_password(dispatcher, call, (&name, password), granted).await.ok()?
-        }
-        None => u64::MAX,
+        Some(password) => users::with_password(dispatcher, call, (&name, password), granted).await,
+        None => Ok(u64::MAX),
     };
-    Some(call.by(Caller::User { name: name.into(), since }))
+    let is_refusal = |why: &tonic::Status| {
+        [Status::AUTH_FAILED, Status::NO_PASSWORD_USER].iter().any(|it| it.text == why.message())
+    };
+    match since {
+        Ok(since) => Ok(Some(call.by(Caller::User { name: name.into(), since }))),
+        Err(why) if is_refusal(&why) => Ok(None),
+        Err(why) => Err(why),
+    }
 }

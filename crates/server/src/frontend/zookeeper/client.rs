@@ -11,7 +11,8 @@ use crate::transport::identity::Origin;
 use api::zookeeper::{Connection, Disconnect, Login, Peer, Step, frame_length};
 use bytes::{Buf, BytesMut};
 use node::event::{
-    BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, ServiceResponse,
+    BadRequest, Body, Change, ClientOutput, CloseReason, Consistency, Forbidden, RequestError,
+    ServiceResponse,
 };
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -45,6 +46,8 @@ struct Client<'a> {
     service: &'a Service,
     origin: &'a Origin,
     call: Call,
+    /// Whether callers needed a user when it connected.
+    needed_user: bool,
     reads: Consistency,
     protocol: Connection,
     lane: OrderedConnection,
@@ -107,6 +110,7 @@ impl<'a> Client<'a> {
         service.connections.fetch_add(1, Relaxed);
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
+            needed_user: service.dispatcher.requires_users(),
             protocol: Connection::new(Arc::clone(&service.settings), peer),
             lane: OrderedConnection::open(&service.dispatcher, &call),
             input: BytesMut::from(&prefix[..]),
@@ -128,7 +132,7 @@ impl<'a> Client<'a> {
         let (mut connect_timeout, mut is_flushed) = (pin!(sleep(CONNECT_TIMEOUT)), true);
         loop {
             while let Some(login) = self.take_frames()? {
-                self.log_in(login).await;
+                self.log_in(login).await?;
             }
             self.lane.flush();
             // The lane may have run on this thread.
@@ -216,14 +220,18 @@ impl<'a> Client<'a> {
     }
 
     /// A client that is no user of the cluster still has its identity in ACLs. A user stays that user.
-    async fn log_in(&mut self, login: Login) {
+    async fn log_in(&mut self, login: Login) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
-        if dispatcher.is_stranger(&self.call)
-            && let Some(call) = log_in(dispatcher, &self.call, login).await
-        {
+        if !dispatcher.is_stranger(&self.call) {
+            return Ok(());
+        }
+        // A client logs in once on each connection, so only a new one lets it try again.
+        let user = log_in(dispatcher, &self.call, login).await;
+        if let Some(call) = user.map_err(|_| Disconnect("its login cannot be checked now"))? {
             self.charges = charges_of(&dispatcher.share_of(&call, self.origin, &mut self.shares));
             self.call = call;
         }
+        Ok(())
     }
 
     /// Charges the buffers, and makes room for the next frame. Returns whether to read it.
@@ -249,6 +257,11 @@ impl<'a> Client<'a> {
 
     fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
         match output {
+            ClientOutput::Response(Err(RequestError::Forbidden(why)))
+                if !self.needed_user || why == Forbidden::TokenInvalid =>
+            {
+                return Err(Disconnect("it must log in again"));
+            }
             ClientOutput::Response(response) => {
                 let response = response.and_then(|it| match it {
                     ServiceResponse::ZooKeeper(response) => Ok(response),

@@ -114,12 +114,12 @@ enum Expected {
     Sync {
         path: Bytes,
     },
-    /// The reply is known: an error, or these strings, after their count of pairs if `is_list`.
+    /// The reply needs no state: an error, or these strings. With `is_list` they are pairs, and their count comes first.
     Known {
         result: Result<Vec<Bytes>, Code>,
         is_list: bool,
     },
-    /// The same for the last reply.
+    /// The connection ends after this reply.
     Last {
         error: Option<Code>,
     },

@@ -43,8 +43,8 @@ impl Decoder<'_> {
                     return Err(Code::MarshallingError);
                 }
                 let depth = path.bytes().iter().filter(|byte| **byte == b'/').count();
-                let has_parent = (1..=DEPTH_MAX).contains(&depth) && !path.bytes().contains(&0);
-                match (mode(flags, ttl).filter(|_| has_parent), acls) {
+                let is_well_formed = (1..=DEPTH_MAX).contains(&depth) && !path.bytes().contains(&0);
+                match (mode(flags, ttl).filter(|_| is_well_formed), acls) {
                     (Some(mode), Ok(acls)) => Op::Create {
                         path,
                         data,

@@ -112,3 +112,30 @@ fn whatever_a_client_sends_it_gets_its_reply_or_is_disconnected() {
     }
     assert!(succeeded > 2000 && machine.summary().keys > 100);
 }
+
+/// A small request must not be much work for every replica.
+#[test]
+fn a_multi_that_is_too_long_and_a_path_that_is_too_deep_are_refused() {
+    let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    call(&mut connection, &mut machine, connect(0)).1.unwrap();
+    let mut error_of = |request| {
+        let (reply, _) = call(&mut connection, &mut machine, request);
+        i32::from_be_bytes(reply.get(16..20).unwrap().try_into().unwrap())
+    };
+    let checks = |count: usize| {
+        body(|out| {
+            out.int(5).int(14);
+            (0..count).for_each(|_| _ = out.int(13).boolean(false).int(-1).string(b"/").int(-1));
+            out.int(-1).boolean(true).int(-1);
+        })
+    };
+    assert_eq!([8192, 8193].map(checks).map(&mut error_of), [0, -5]);
+    let create = |depth: usize| {
+        body(|out| {
+            out.int(5).int(1).string("/a".repeat(depth).as_bytes()).string(b"");
+            out.int(1).int(31).string(b"world").string(b"anyone").int(0);
+        })
+    };
+    assert!((1..=256).all(|depth| error_of(create(depth)) == 0));
+    assert_eq!(error_of(create(257)), -8);
+}

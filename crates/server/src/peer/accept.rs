@@ -214,6 +214,19 @@ mod tests {
         LocalIdentity { cluster: ClusterId(7), me, incarnation: Incarnation(1) }
     }
 
+    async fn serve(peers: PeerConnections) -> SocketAddr {
+        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers), None));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((connection, from)) = listener.accept().await {
+                let calls = Arc::clone(&calls);
+                tokio::spawn(async move { calls.serve(connection, false, from).await });
+            }
+        });
+        address
+    }
+
     async fn call(at: SocketAddr) -> Stream {
         let mut connection = Stream::Plain(TcpStream::connect(at).await.unwrap());
         handshake::as_caller(&mut connection, identity(CALLER), CALLEE, Class::Bulk).await.unwrap();
@@ -251,15 +264,7 @@ mod tests {
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
         let (peers, _fresh) =
             PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted);
-        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers), None));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
-            while let Ok((connection, from)) = listener.accept().await {
-                let calls = Arc::clone(&calls);
-                tokio::spawn(async move { calls.serve(connection, false, from).await });
-            }
-        });
+        let address = serve(peers).await;
         let mut old = call(address).await;
         send(&old, "first").await;
         assert_eq!(next(&inbox).await, "first");
@@ -278,15 +283,7 @@ mod tests {
         let (inbox, counted) = (Arc::new(Inbox::new()), LiveMetrics::default());
         let peers = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted).0;
         let remote = peers.get_or_add_unknown(CALLER).unwrap();
-        let calls = Arc::new(PeerAcceptor::new(Arc::new(peers), None));
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(async move {
-            while let Ok((connection, from)) = listener.accept().await {
-                let calls = Arc::clone(&calls);
-                tokio::spawn(async move { calls.serve(connection, false, from).await });
-            }
-        });
+        let address = serve(peers).await;
         let mut early = call(address).await;
         remote.incarnation.send_replace(Some(Incarnation(2)));
         assert_eq!(early.read(&mut [0]).await.unwrap(), 0);

@@ -28,7 +28,7 @@ pub(super) struct RequestQueue {
     is_running: bool,
     /// An earlier attempt may have taken effect.
     is_uncertain: bool,
-    /// So many requests are not joined, because one of them was refused.
+    /// This many requests run without batching, because their batch was refused.
     singly: usize,
     retry_at: Option<Time>,
     /// The caller, the client id and the number of the next write.
@@ -88,7 +88,7 @@ impl RequestQueue {
         Some(request)
     }
 
-    /// Has the running read started again.
+    /// Discards the response of the running read, so that it starts again.
     pub(super) const fn repeat(&mut self) {
         self.is_running = false;
     }

@@ -8,9 +8,11 @@ pub(crate) mod network;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 /// How long a condition may take on a very slow machine.
@@ -131,10 +133,20 @@ pub(crate) fn directory(name: &str) -> PathBuf {
     dir
 }
 
-/// Ports that were free a moment ago.
+/// Ports that stay free until a server of this test binds them.
+///
+/// A port that the kernel chose would not: as soon as it is closed, another test's connection may get it. These are below
+/// the kernel's range, and the tests of all processes reserve them with abstract Unix sockets.
 pub(crate) fn ports<const N: usize>() -> [u16; N] {
-    let held = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    held.map(|held| held.local_addr().expect("its address").port())
+    static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
+    let reserve = |port: &u16| -> std::io::Result<()> {
+        let name = SocketAddr::from_abstract_name(format!("trimaran-test-port-{port}"))?;
+        let reservation = UnixDatagram::bind_addr(&name)?;
+        TcpListener::bind(("127.0.0.1", *port))?;
+        RESERVED.lock().expect("nothing panics under this lock").push(reservation);
+        Ok(())
+    };
+    [(); N].map(|()| (24_000..32_000).find(|port| reserve(port).is_ok()).expect("a free port"))
 }
 
 pub(crate) fn text(path: &Path) -> &str {

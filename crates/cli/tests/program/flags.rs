@@ -1,8 +1,9 @@
 //! What the server is told: etcd's flags and variables, and who wins.
 
-use crate::harness::{Output, Running, command, directory, lives, run, send, text, wait_until};
+use crate::harness::{
+    Output, Running, command, directory, lives, ports, run, send, text, wait_until,
+};
 use rustix::process::Signal;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -64,8 +65,8 @@ fn server(name: &str) -> Command {
 }
 
 fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("it has one").port()
+    let [port] = ports();
+    port
 }
 
 /// The line of the block that says where the data is; the server is then stopped.

@@ -1,11 +1,11 @@
 //! A log that cannot be written costs log lines, and nothing else.
 
-use crate::harness::{Cluster, Running, command, directory, run, send, text, wait_until};
+use crate::harness::{Cluster, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Write, pipe};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 fn full_disk() -> File {
@@ -21,9 +21,7 @@ fn server(name: &str, log: impl Into<Stdio>) -> (Running, String, String) {
 
 /// The same, run by this program.
 pub(crate) fn server_of(mut program: Command, name: &str) -> (Running, String, String) {
-    let free = || TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let addresses = [free(), free()].map(|it| it.local_addr().expect("its address").to_string());
-    let [client, peer] = addresses;
+    let [client, peer] = ports().map(|port| format!("127.0.0.1:{port}"));
     program.args(["server", "--data-dir", text(&directory(name))]);
     program.args(["--listen-client-urls", &format!("http://{client}")]);
     program.args(["--listen-peer-urls", &format!("http://{peer}")]);

@@ -2,10 +2,9 @@
 
 #![allow(clippy::indexing_slicing, reason = "in a test a panic is the message")]
 
-use crate::harness::{Output, Running, command, directory, run, send, text, wait_until};
+use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::process::Signal;
 use std::fs;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -36,14 +35,7 @@ impl Cluster {
     fn new() -> Self {
         let dir = directory("secure-later");
         fs::create_dir_all(dir.join("certs")).expect("a directory");
-        let sockets: Vec<TcpListener> =
-            (0..12).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let port = |at: usize| sockets[at].local_addr().expect("its address").port();
-        let node = |at: usize| Node {
-            name: format!("n{}", at + 1),
-            ports: [0, 1, 2, 3].map(|which| port(at * 4 + which)),
-            process: None,
-        };
+        let node = |at: usize| Node { name: format!("n{}", at + 1), ports: ports(), process: None };
         Self { dir, nodes: (0..3).map(node).collect() }
     }
 
@@ -250,13 +242,13 @@ impl Drop for Over<'_> {
 
 /// A node alone, with this data.
 pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String) {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
+    let [port] = ports().map(|port| format!("127.0.0.1:{port}"));
     let mut program = command();
     program.args(["server", "--data-dir", text(&dir.join(name)), "--initial-cluster-token", name]);
     program.arg("--bcrypt-cost=4");
     program.arg(format!("--listen-client-urls=http://{port}")).args(flags);
     program.stderr(fs::File::create(dir.join(format!("{name}.log"))).expect("a log"));
-    (Running::start(program), port.to_string())
+    (Running::start(program), port)
 }
 
 /// Otherwise a restored cluster would refuse all writes, or serve everybody without a word.

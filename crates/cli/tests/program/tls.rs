@@ -2,12 +2,12 @@
 //! if something is wrong with them.
 
 use crate::harness::{
-    Cluster, Output, Running, command, directory, etcdctl, output, run, text, wait_until,
+    Cluster, Output, Running, command, directory, etcdctl, output, ports, run, text, wait_until,
     without_our_words,
 };
 use std::fs;
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,8 +27,7 @@ pub(crate) fn showing(mut program: Command, dir: &Path, name: &str) -> Command {
 
 /// Two addresses at which nobody listens.
 pub(crate) fn free() -> [String; 2] {
-    let all = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
-    all.map(|listener| listener.local_addr().expect("its address").to_string())
+    ports().map(|port| format!("127.0.0.1:{port}"))
 }
 
 /// A node that listens for clients there, with these flags, and its log.

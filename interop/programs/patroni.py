@@ -27,8 +27,8 @@ TTL_SECONDS = 30
 OWNER: dict[str, Any] = {"user": "postgres", "group": "postgres", "extra_groups": []} if os.getuid() == 0 else {}
 
 
-def install(lab: Lab) -> None:
-    """Copies Patroni to `venv` in the test's directory, where PostgreSQL's user can read it."""
+def install(lab: Lab, store: str = "etcd3") -> None:
+    """Copies Patroni, with its client for `store`, to `venv` in the test's directory, where PostgreSQL can read it."""
     harness.apt_install({"postgresql": "pg_ctlcluster"})
     venv = lab.installed / "venv"
     if not (venv / "bin/patroni").exists():
@@ -36,7 +36,7 @@ def install(lab: Lab) -> None:
         if not any(Path("/usr/lib").glob("python3*/ensurepip")):
             harness.apt_install({"python3-venv": "ensurepip"})
         run("/usr/bin/python3", "-m", "venv", venv)
-        run(venv / "bin/pip", "install", "patroni[etcd3,psycopg3]")
+        run(venv / "bin/pip", "install", f"patroni[{store},psycopg3]")
     shutil.copytree(venv, lab.directory / "venv", symlinks=True)
 
 

@@ -26,8 +26,8 @@ Further checks:
   traces                 Check that a seed gives the same run in debug and release builds
   interop [NAME [FLAG]...]
                          Install other people's programs and run them against Trimaran: clients
-                         (the default), dashboard, etcd, zookeeper, or, as root, kubernetes, patroni,
-                         prometheus or systemd
+                         (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
+                         patroni, prometheus or systemd
   mutants [--write] [NAME]...
                          Check that the tests detect every deliberate bug, or the named ones;
                          --write records the seeds that did, so that the next check starts there

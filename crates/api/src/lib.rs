@@ -6,5 +6,6 @@
 
 extern crate alloc;
 
+pub mod consul;
 pub mod etcd;
 pub mod zookeeper;

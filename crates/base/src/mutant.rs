@@ -308,6 +308,12 @@ mutants! {
     /// A shard loses a replica before the node that replaces it has started.
     ReplicaDroppedBeforeSuccessor,
 
+    // Consul's data model.
+    /// A session ends after its TTL, and not after twice that.
+    SessionLivesOneTtl,
+    /// A key can be acquired during its lock delay.
+    LockDelayIgnored,
+
     // Users and permissions.
     /// A request is executed although it was authorized before a revocation.
     RevocationFenceIgnored,

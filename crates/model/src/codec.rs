@@ -2,11 +2,15 @@
 //!
 //! Input is untrusted: a count is bounded by the remaining bytes, and an undefined value is an error that names its field.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{CodecError, Reader, Writer};
 use bytes::Bytes;
+use core::net::{IpAddr, Ipv6Addr};
 
 /// The result of decoding.
 pub type Read<T> = Result<T, CodecError>;
@@ -18,6 +22,51 @@ pub trait Codec: Sized {
 
     /// The inverse of [`Codec::put`].
     fn take(reader: &mut Reader) -> Read<Self>;
+}
+
+/// Implements [`Codec`] for a struct: its fields in this order.
+#[macro_export]
+macro_rules! record {
+    ($type:ident { $($field:ident),* }) => {
+        impl $crate::codec::Codec for $type {
+            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
+                $($crate::codec::Codec::put(&self.$field, out);)*
+            }
+
+            fn take(reader: &mut base::codec::Reader) -> $crate::codec::Read<Self> {
+                Ok(Self { $($field: $crate::codec::Codec::take(reader)?),* })
+            }
+        }
+    };
+}
+
+/// Implements [`Codec`] for an enum: the tag of the variant, and then its fields in this order.
+#[macro_export]
+macro_rules! variants {
+    ($type:ident { $($tag:literal => $name:ident $({ $($field:ident),* })? $(($($part:ident),*))?),* $(,)? }) => {
+        impl $crate::codec::Codec for $type {
+            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
+                match self {
+                    $(Self::$name $({ $($field),* })? $(($($part),*))? => {
+                        out.push($tag);
+                        $($($crate::codec::Codec::put($field, out);)*)?
+                        $($($crate::codec::Codec::put($part, out);)*)?
+                    })*
+                }
+            }
+
+            fn take(reader: &mut base::codec::Reader) -> $crate::codec::Read<Self> {
+                match reader.u8()? {
+                    $($tag => {
+                        $($(let $field = $crate::codec::Codec::take(reader)?;)*)?
+                        $($(let $part = $crate::codec::Codec::take(reader)?;)*)?
+                        Ok(Self::$name $({ $($field),* })? $(($($part),*))?)
+                    })*
+                    other => $crate::codec::invalid(concat!("kind of ", stringify!($type)), other),
+                }
+            }
+        }
+    };
 }
 
 impl Codec for i64 {
@@ -80,6 +129,84 @@ impl Codec for Bytes {
         reader.bytes()
     }
 }
+
+impl Codec for String {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_bytes(self.as_bytes());
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        str::from_utf8(&reader.bytes()?).map(Self::from).or_else(|why| invalid("text", why.valid_up_to() as u64))
+    }
+}
+
+impl<const N: usize> Codec for [u8; N] {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Self::try_from(&reader.take(N)?[..]).or_else(|_| invalid("array", N as u64))
+    }
+}
+
+/// An IPv4 address is stored as the IPv6 address that it maps to.
+impl Codec for IpAddr {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::V4(address) => address.to_ipv6_mapped().octets().put(out),
+            Self::V6(address) => address.octets().put(out),
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok(Ipv6Addr::from(<[u8; 16]>::take(reader)?).to_canonical())
+    }
+}
+
+impl<A: Codec, B: Codec> Codec for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        Ok((A::take(reader)?, B::take(reader)?))
+    }
+}
+
+impl<K: Codec + Ord, V: Codec> Codec for BTreeMap<K, V> {
+    fn put(&self, out: &mut Vec<u8>) {
+        write_list(out, self.iter(), |out, (key, value)| {
+            key.put(out);
+            value.put(out);
+        });
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let entries: Vec<(K, V)> = Vec::take(reader)?;
+        if !entries.is_sorted_by(|one, next| one.0 < next.0) {
+            return invalid("order of a map", entries.len() as u64);
+        }
+        Ok(entries.into_iter().collect())
+    }
+}
+
+macro_rules! pointers {
+    ($($pointer:ident),*) => {$(
+        impl<T: Codec> Codec for $pointer<T> {
+            fn put(&self, out: &mut Vec<u8>) {
+                T::put(self, out);
+            }
+
+            fn take(reader: &mut Reader) -> Read<Self> {
+                T::take(reader).map(Self::new)
+            }
+        }
+    )*};
+}
+
+pointers!(Box, Arc);
 
 impl<T: Codec> Codec for Arc<[T]> {
     fn put(&self, out: &mut Vec<u8>) {

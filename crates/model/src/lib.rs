@@ -15,6 +15,7 @@ pub mod chunk;
 pub mod codec;
 pub mod contract;
 pub mod digest;
+pub mod history;
 pub mod machine;
 mod request;
 pub mod session;

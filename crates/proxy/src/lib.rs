@@ -1,4 +1,4 @@
-//! A gRPC proxy that gives unmodified etcd clients load balancing, failover and retries that take effect once
+//! A proxy that gives unmodified clients of etcd and Consul load balancing, failover and retries that take effect once
 //! (decision 0050).
 //!
 //! It forwards messages as bytes. Of a call on keys it reads only the first key, and it decodes only watches.

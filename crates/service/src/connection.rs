@@ -32,7 +32,7 @@ impl Command {
     pub fn append<'a>(&mut self, later: impl Iterator<Item = &'a Self>) -> usize {
         match self {
             Self::ZooKeeper(command) => command.append(later.map_while(|it| it.try_into().ok())),
-            Self::Etcd(_) | Self::Counter(_) => 0,
+            Self::Etcd(_) | Self::Counter(_) | Self::Consul(_) => 0,
         }
     }
 }

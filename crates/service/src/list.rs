@@ -18,13 +18,15 @@ pub enum ServiceKind {
     Counter = crate::counter::Data::SERVICE,
     /// ZooKeeper's data model.
     ZooKeeper = zookeeper::Data::SERVICE,
+    /// Consul's data model.
+    Consul = consul::Data::SERVICE,
 }
 
 impl ServiceKind {
     /// The kind with this number.
     #[must_use]
     pub fn from_u8(number: u8) -> Option<Self> {
-        [Self::Etcd, Self::Counter, Self::ZooKeeper].into_iter().find(|kind| *kind as u8 == number)
+        [Self::Etcd, Self::Counter, Self::ZooKeeper, Self::Consul].into_iter().find(|kind| *kind as u8 == number)
     }
 
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
@@ -37,10 +39,10 @@ impl ServiceKind {
 /// `Data`.
 macro_rules! per_service {
     ($(#[$attribute:meta])* $enum:ident: $name:ident) => {
-        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name), ZooKeeper(zookeeper::$name),);
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd(etcd::$name), Counter($crate::counter::$name), ZooKeeper(zookeeper::$name), Consul(consul::$name),);
     };
     ($(#[$attribute:meta])* $enum:ident: $wrapper:ident<Data>) => {
-        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd($wrapper<etcd::Data>), Counter($wrapper<$crate::counter::Data>), ZooKeeper($wrapper<zookeeper::Data>),);
+        $crate::list::per_service!(@ $(#[$attribute])* $enum, Etcd($wrapper<etcd::Data>), Counter($wrapper<$crate::counter::Data>), ZooKeeper($wrapper<zookeeper::Data>), Consul($wrapper<consul::Data>),);
     };
     (@ $(#[$attribute:meta])* $enum:ident, $($service:ident($type:ty),)*) => {
         $(#[$attribute])*
@@ -83,7 +85,8 @@ macro_rules! each {
             ($enum::Etcd($it), $($other::Etcd($more),)*) => $crate::list::each!(@ etcd, $body),
             ($enum::Counter($it), $($other::Counter($more),)*) => $crate::list::each!(@ $crate::counter, $body),
             ($enum::ZooKeeper($it), $($other::ZooKeeper($more),)*) => $crate::list::each!(@ zookeeper, $body),
-            $(($enum::Etcd(_) | $enum::Counter(_) | $enum::ZooKeeper(_), ..) => $mismatch,)?
+            ($enum::Consul($it), $($other::Consul($more),)*) => $crate::list::each!(@ consul, $body),
+            $(($enum::Etcd(_) | $enum::Counter(_) | $enum::ZooKeeper(_) | $enum::Consul(_), ..) => $mismatch,)?
         }
     };
     ($kind:expr => $body:expr) => {
@@ -91,6 +94,7 @@ macro_rules! each {
             $crate::list::ServiceKind::Etcd => $crate::list::each!(@ etcd, $body),
             $crate::list::ServiceKind::Counter => $crate::list::each!(@ $crate::counter, $body),
             $crate::list::ServiceKind::ZooKeeper => $crate::list::each!(@ zookeeper, $body),
+            $crate::list::ServiceKind::Consul => $crate::list::each!(@ consul, $body),
         }
     };
     (@ $module:path, $body:expr) => {{
@@ -103,6 +107,12 @@ macro_rules! each {
 pub(crate) use {each, per_service};
 
 impl ServiceKind {
+    /// Whether its state has tokens of its own, and checks their rights.
+    #[must_use]
+    pub const fn has_tokens(self) -> bool {
+        matches!(self, Self::Consul)
+    }
+
     /// Whether its keyspaces may have more than one shard.
     #[must_use]
     pub const fn is_sharded(self) -> bool {
@@ -117,9 +127,9 @@ mod tests {
     /// A keyspace of a kind that cannot be read back would stop every node.
     #[test]
     fn every_kind_of_service_is_read_back() {
-        for kind in [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper] {
+        for kind in [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper, ServiceKind::Consul] {
             // Does not compile if a kind is missing here: add it above as well.
-            let (ServiceKind::Etcd | ServiceKind::Counter | ServiceKind::ZooKeeper) = kind;
+            let (ServiceKind::Etcd | ServiceKind::Counter | ServiceKind::ZooKeeper | ServiceKind::Consul) = kind;
             assert_eq!(ServiceKind::from_u8(kind as u8), Some(kind));
         }
     }

@@ -29,7 +29,7 @@ impl Merge {
     pub fn new(query: Query) -> Option<Self> {
         match query {
             Query::Etcd(query) => Some(Self(etcd_shards::Merge::new(query))),
-            Query::Counter(_) | Query::ZooKeeper(_) => None,
+            Query::Counter(_) | Query::ZooKeeper(_) | Query::Consul(_) => None,
         }
     }
 
@@ -43,7 +43,7 @@ impl Merge {
     pub fn add(&mut self, response: ServiceResponse) -> Option<ServiceResponse> {
         match response {
             ServiceResponse::Etcd(response) => self.0.add(response).map(Into::into),
-            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_)) => Some(other),
+            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_)) => Some(other),
         }
     }
 
@@ -65,7 +65,7 @@ impl References {
     ) -> Option<MissingReferences> {
         match command {
             Command::Etcd(command) => self.0.missing(shards, shard, command).map(MissingReferences),
-            Command::Counter(_) | Command::ZooKeeper(_) => None,
+            Command::Counter(_) | Command::ZooKeeper(_) | Command::Consul(_) => None,
         }
     }
 
@@ -79,7 +79,7 @@ impl References {
     ) -> Vec<(usize, Query)> {
         let queries = match state {
             State::Etcd(machine) => self.0.verify(shards, group, machine),
-            State::Counter(_) | State::ZooKeeper(_) => Vec::new(),
+            State::Counter(_) | State::ZooKeeper(_) | State::Consul(_) => Vec::new(),
         };
         queries.into_iter().map(|(shard, query)| (shard, query.into())).collect()
     }
@@ -105,7 +105,7 @@ impl MissingReferences {
     ) -> ReferenceStep {
         match response {
             ServiceResponse::Etcd(response) => self.0.on_response(&mut known.0, response),
-            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_)) => {
+            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_)) => {
                 ReferenceStep::Rejected(other)
             }
         }
@@ -119,6 +119,6 @@ pub fn after_verifying(response: &ServiceResponse) -> Vec<Command> {
         ServiceResponse::Etcd(response) => {
             etcd_shards::after_verifying(response).into_iter().map(Into::into).collect()
         }
-        ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) => Vec::new(),
+        ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_) => Vec::new(),
     }
 }

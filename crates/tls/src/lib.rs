@@ -15,7 +15,7 @@ pub use config::options::{Options, Role};
 pub use config::rules::Rules;
 pub use connection::one_way::{Receiving, Sending};
 pub use connection::plaintext::needs_tls;
-pub use connection::security::{Security, accept, dial, dial_target};
+pub use connection::security::{Security, accept, dial, dial_target, secure};
 pub use connection::stream::{Peer, Stream};
 pub use connection::target::{DnsFailure, Target};
 pub use connection::unix;

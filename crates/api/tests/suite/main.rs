@@ -7,6 +7,7 @@
 )]
 
 mod claim;
+mod consul;
 mod election;
 mod kv;
 mod lease;

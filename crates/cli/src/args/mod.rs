@@ -6,9 +6,9 @@
 
 mod client;
 pub(crate) mod consistency;
+mod consul;
 pub(crate) mod duration;
 pub(crate) mod env;
-pub(crate) mod key_range;
 mod keyspace;
 mod kv;
 mod maintenance;
@@ -16,7 +16,9 @@ mod snapshot;
 pub(crate) mod transport;
 mod users;
 
-pub(crate) use self::{client::*, keyspace::*, kv::*, maintenance::*, snapshot::*, users::*};
+pub(crate) use self::{
+    client::*, consul::*, keyspace::*, kv::*, maintenance::*, snapshot::*, users::*,
+};
 use clap::{Args, Parser, Subcommand};
 use std::ffi::OsString;
 
@@ -73,6 +75,11 @@ pub(crate) enum RootCommand {
     ///
     /// Waits until it is elected, prints its key and PROPOSAL, and leads until interrupted.
     Elect(ElectArgs),
+    /// List, register and deregister services
+    ///
+    /// These are the services of Consul's API, so the members need --listen-consul-urls. An instance belongs to the host
+    /// that has registered it.
+    Service(ServiceArgs),
     /// Discard the history before a revision
     Compaction(CompactionArgs),
     /// List and disarm alarms
@@ -124,7 +131,10 @@ pub(crate) enum RootCommand {
     ///
     /// History, revisions, leases, users and roles are kept, and the result is read back. FILE is not changed. Import each
     /// member from the same source, then start it with the same flags.
-    Import(Box<RestoreArgs>),
+    ///
+    /// If FILE is the JSON of `consul kv export`, or `-` for stdin, its keys and their flags go into the running cluster at
+    /// --endpoints instead. They are read back, and no key is replaced without --overwrite.
+    Import(Box<ImportArgs>),
     /// Check the performance of the cluster
     #[command(subcommand)]
     Check(CheckCommand),

@@ -90,6 +90,20 @@ impl ClientContext {
         self.transport.security.clone()
     }
 
+    /// Whether it logs in with a password.
+    pub(crate) const fn has_user(&self) -> bool {
+        self.user.is_some()
+    }
+
+    /// An endpoint with its scheme.
+    pub(crate) fn url(&self, endpoint: &str) -> String {
+        match endpoint.trim() {
+            url if url.contains("://") => url.to_owned(),
+            address if self.transport.secure => format!("https://{address}"),
+            address => format!("http://{address}"),
+        }
+    }
+
     /// A client like `client`, which spreads its calls by this policy.
     pub(crate) fn balanced(&self, policy: Policy) -> Result<Client, Failure> {
         let builder = builder(&self.endpoints, self.timeouts, &self.transport, self.user.as_ref());

@@ -3,9 +3,9 @@
 
 pub(crate) mod cluster;
 pub(crate) mod concurrency;
+mod consul;
 pub(crate) mod context;
 mod doctor;
-mod fan_out;
 mod keyspace;
 pub(crate) mod kv;
 mod load;
@@ -18,6 +18,7 @@ use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::program::Program;
 use crate::output::{Out, write};
+use snapshot::restore::Purpose;
 
 /// Whether a command may read stdin.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +61,7 @@ async fn dispatch(
         RootCommand::Lease(command) => kv::lease::run(command, context, out).await,
         RootCommand::Lock(args) => concurrency::lock::run(args, context, out).await,
         RootCommand::Elect(args) => concurrency::elect::run(args, context, out).await,
+        RootCommand::Service(args) => consul::service::run(args, context, out).await,
         RootCommand::Compaction(args) => kv::compaction::run(args, context, out).await,
         RootCommand::Alarm(command) => cluster::maintenance::alarm(command, context, out).await,
         RootCommand::MoveLeader(args) => {
@@ -78,9 +80,10 @@ async fn dispatch(
         RootCommand::Node(command) => keyspace::node(command, context, out).await,
         RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
         RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
-        RootCommand::Import(args) => {
-            snapshot::restore::run(snapshot::restore::Purpose::Import, args, context, out)
-        }
+        RootCommand::Import(args) => match consul::import::source(args)? {
+            Some(export) => consul::import::run(export, args, context, out).await,
+            None => snapshot::restore::run(Purpose::Import, &args.restore, context, out),
+        },
         RootCommand::Check(command) => load::check::run(command, context, out).await,
         RootCommand::Bench(command) => load::bench::run(command, context, out).await,
         RootCommand::Version(_) => write(out, Program::current().version()),

@@ -39,6 +39,7 @@ pub(super) fn ready(
     text.push_str(&dashboards(state));
     text.push_str(&calling(home, state));
     text.push_str(&zookeeper(state));
+    text.push_str(&consul(home, state));
     text.push_str(&format!(
         "  Data       {}   (kept; `{}` deletes it)\n  \
          Logs       {}\n  \
@@ -97,6 +98,27 @@ fn zookeeper(state: &DevState) -> String {
     }
     let note = if state.secure { "   (needs TLS and the same certificate)" } else { "" };
     format!("  ZooKeeper  zkCli.sh -server {}{note}\n", servers.join(","))
+}
+
+/// The variables for Consul's clients, which take one address, and a DNS query. Both are for the first node.
+fn consul(home: &ClusterDir, state: &DevState) -> String {
+    let Some(DevMember { node, .. }) = state.nodes.first() else { return String::new() };
+    let (Some(address), Some(port)) = (node.consul(), node.dns_port) else { return String::new() };
+    if state.secure {
+        let dir = home.certificates().dir;
+        let dir = dir.display();
+        return format!(
+            "  Consul     export CONSUL_HTTP_ADDR=https://{address} CONSUL_CACERT={dir}/ca.crt\n  \
+             \x20          export CONSUL_CLIENT_CERT={dir}/{CLIENT}.crt CONSUL_CLIENT_KEY={dir}/{CLIENT}.key\n  \
+             DNS        127.0.0.1:{port}   (answers what the token of --dns-token-file may read)\n"
+        );
+    }
+    let domain = state.more.iter().rev().find_map(|flag| flag.strip_prefix("consul-domain="));
+    format!(
+        "  Consul     export CONSUL_HTTP_ADDR={address}\n  \
+         DNS        dig @127.0.0.1 -p {port} consul.service.{} SRV\n",
+        domain.unwrap_or("consul")
+    )
 }
 
 /// The table of `ps`.

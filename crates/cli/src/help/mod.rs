@@ -22,6 +22,7 @@ const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "sta
 const GROUPS: &[(&str, &[&str])] = &[
     ("Run", &["dev", "server", "proxy"]),
     ("Keys", &["put", "get", "del", "watch", "txn", "lease", "lock", "elect"]),
+    ("Service discovery", &["service"]),
     ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
     ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),
     ("Maintenance", &["snapshot", "import", "compaction", "defrag", "unsafe-recover"]),

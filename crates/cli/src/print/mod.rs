@@ -8,6 +8,7 @@ mod keyspace;
 mod object;
 mod rows;
 pub(crate) mod served;
+pub(crate) mod services;
 pub(crate) mod status;
 mod table;
 

@@ -16,7 +16,7 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     let keyspaces = config.advertise_keyspace_urls.iter();
     let keyspaces: String =
         keyspaces.map(|(name, url)| format!("Keyspace   {url} ({name})\n  ")).collect();
-    let zookeeper = zookeeper(config);
+    let (zookeeper, consul) = (zookeeper(config), consul(config));
     let is_beside_grpc = config.dashboard.is_some() && config.listen_http.is_empty();
     let dashboard =
         config.advertise_client_urls.iter().find(|url| is_beside_grpc && url.starts_with("http"));
@@ -26,7 +26,7 @@ pub(crate) fn of(config: &ServerConfig, joins: bool) -> String {
     format!(
         "trimaran {}  node {:?}  {members}{spoken}\n  \
          Clients    {}\n  \
-         {keyspaces}{zookeeper}Peers      {}\n  \
+         {keyspaces}{zookeeper}{consul}Peers      {}\n  \
          {dashboard}Data       {}\n  \
          etcdctl    export ETCDCTL_API=3 ETCDCTL_ENDPOINTS={}\n  \
          {secured}   Ctrl-C stops\n",
@@ -52,12 +52,29 @@ fn zookeeper(config: &ServerConfig) -> String {
     lines
 }
 
+/// One line for each listener for Consul's clients and for DNS.
+fn consul(config: &ServerConfig) -> String {
+    let mut lines = String::new();
+    for listen in &config.consul.listen {
+        let scheme = match (listen.address.tcp().is_some(), listen.secure) {
+            (true, false) => "http://",
+            (true, true) => "https://",
+            (false, _) => "",
+        };
+        lines.push_str(&format!("Consul     {scheme}{}\n  ", listen.address));
+    }
+    for address in &config.consul.listen_dns {
+        lines.push_str(&format!("DNS        {address} (*.{})\n  ", config.consul.settings.domain));
+    }
+    lines
+}
+
 /// A summary of the TLS settings.
 fn secured(config: &ServerConfig) -> &'static str {
     let peers = config.listen_peer.iter().all(|listen| listen.secure);
     let zookeeper = &config.zookeeper;
     let clients = [&config.listen_client, &zookeeper.listen, &zookeeper.listen_linearizable];
-    let clients = clients.into_iter().flatten().all(|listen| listen.secure);
+    let clients = clients.into_iter().flatten().chain(&config.consul.listen).all(|it| it.secure);
     let asks = config.client_tls.as_ref().is_some_and(|tls| tls.files.authorities.is_some());
     match (clients && peers, asks) {
         (false, _) if clients => "TLS for clients, none between nodes.",

@@ -24,6 +24,8 @@ const FILES_RESERVED: u64 = 128;
 ///
 /// Writes and linearizable reads go to the leader, and weaker reads are spread over the members. When a member fails,
 /// calls are retried and watches resume. The proxy has no rights of its own. It serves /health and /metrics.
+///
+/// It also forwards Consul's HTTP API, so a host can run it on 127.0.0.1:8500 in place of a Consul agent.
 #[derive(Parser, Debug)]
 #[command(name = "trimaran proxy", args_override_self = true)]
 pub(crate) struct ProxyArgs {

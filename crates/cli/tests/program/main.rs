@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 mod certificates;
 mod connections;
+mod consul;
 mod damage;
 mod dashboard;
 mod dev;

@@ -4,6 +4,17 @@ use crate::client::Client;
 use crate::error::Error;
 use proto::client::auth_client::AuthClient;
 use proto::etcdserverpb as wire;
+use tonic::Response;
+
+impl Client {
+    /// Logs in, and returns the token for calls over HTTP; `None` without a user or without authentication.
+    #[doc(hidden)]
+    pub async fn auth_token(&self) -> Result<Option<String>, Error> {
+        // Every attempt begins with the login.
+        self.read(|_| async { Ok(Response::new(())) }).await?;
+        Ok(self.context.metadata.token().and_then(|it| Some(it.to_str().ok()?.to_owned())))
+    }
+}
 
 /// Defines unary calls of the Auth service.
 macro_rules! calls {

@@ -49,6 +49,11 @@ impl CallMetadata {
         Self { login: Some(Arc::new(login)), ..self.clone() }
     }
 
+    /// The token of the last login.
+    pub(crate) fn token(&self) -> Option<MetadataValue<Ascii>> {
+        self.login.as_ref()?.token()
+    }
+
     /// Logs in if there are credentials and no login has happened yet.
     pub(crate) async fn log_in(&self, channel: &Channel) -> Result<(), Status> {
         match &self.login {
@@ -128,7 +133,7 @@ impl Interceptor for CallMetadata {
                 request.metadata_mut().insert(key, value.clone());
             }
         }
-        if let Some(token) = self.login.as_ref().and_then(|login| login.token()) {
+        if let Some(token) = self.token() {
             request.metadata_mut().insert(TOKEN, token);
         }
         Ok(request)

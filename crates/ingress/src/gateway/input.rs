@@ -39,6 +39,11 @@ impl RequestBody {
         });
         Self(pieces.map(Result::ok).boxed())
     }
+
+    /// The next piece; `None` at the end, and `Some(None)` if the body broke off.
+    pub async fn next_piece(&mut self) -> Option<Option<Bytes>> {
+        self.0.next().await
+    }
 }
 
 /// The requests of one call.

@@ -296,7 +296,7 @@ impl Change {
                 bytes.put_varint(*since);
             }
             _ if base::mutant!(NoUsersAssumed, false, true) => return self.encode(),
-            Caller::User { .. } | Caller::Anonymous => bytes.put_bytes(&[]),
+            Caller::User { .. } | Caller::Token { .. } | Caller::Anonymous => bytes.put_bytes(&[]),
         }
         bytes.extend_from_slice(&self.encode());
         bytes.into()

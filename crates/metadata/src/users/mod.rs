@@ -29,6 +29,12 @@ pub enum Caller {
         /// certificate, which has none.
         since: u64,
     },
+    /// The holder of a token of a data model that has its own, such as Consul's. It may only send requests of such a data
+    /// model, which checks the token's rights.
+    Token {
+        /// What the audit log calls it. It is not a secret.
+        name: Bytes,
+    },
     /// A cluster node acting on its own behalf.
     Node,
 }

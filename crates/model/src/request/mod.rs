@@ -11,6 +11,9 @@ use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::consistency::{Choice, Consistency, Freshness, Level};
 use core::time::Duration;
+use key_range::KeyRange;
+
+crate::variants! { KeyRange { 1 => One(key), 2 => Span { start, end }, 3 => From(start) } }
 
 /// A list of choices. Each is a level, with its bound if it has one, and a limit in milliseconds; 0 is none.
 impl Codec for Consistency {

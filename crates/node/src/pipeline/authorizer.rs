@@ -26,7 +26,7 @@ use metadata::users::{Caller, Identity, Need, Users, UsersChange, UsersQuery};
 use model::contract::{Command as _, Response as _};
 use model::session::fingerprint_keys;
 use model::{Access, Forbidden, Unavailable};
-use service::{Query, ServiceKind};
+use service::Query;
 
 /// A node trusts an unconfirmed copy of the users for this long. Watches end within a second after that.
 const RIGHTS_AGE_MAX: Duration = Duration::from_secs(4);
@@ -244,7 +244,7 @@ impl Authorizer {
             return Ok(());
         };
         let keyspace = check.request.keyspace;
-        let query = service_of(&check.request)
+        let query = check.request.service()
             .and_then(|it| Query::session_keys(it, session))
             .ok_or(Forbidden::Denied)?;
         host.requests.admit(
@@ -294,14 +294,6 @@ impl Authorizer {
             self.identity = identity.clone();
             out.push(Action::Identity(identity));
         }
-    }
-}
-
-fn service_of(request: &Request) -> Option<ServiceKind> {
-    match &request.body {
-        Body::Write(command) => Some(command.service()),
-        Body::Read(StateQuery::Service(query)) => Some(query.service()),
-        _ => None,
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn encode_request(request: &Request, now: Time) -> Option<Bytes> {
 fn encode_caller(caller: &Caller) -> Bytes {
     match caller {
         Caller::Anonymous => Bytes::new(),
-        Caller::User { name, .. } => name.clone(),
+        Caller::User { name, .. } | Caller::Token { name } => name.clone(),
         Caller::Node => Bytes::from_static(NODE),
     }
 }

@@ -21,7 +21,7 @@ use metadata::users::{Caller, UsersChange, UsersQuery};
 use model::contract::Operation;
 use model::{Consistency, Envelope};
 use poll::Poll;
-use service::{Command, Filter, Query};
+use service::{Command, Filter, Query, ServiceKind};
 
 /// A request. It keeps this shape from the API to the replica, here or at another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -194,6 +194,15 @@ impl Request {
         self.session.as_ref().map_or(Some(Index::ZERO), |seen| seen.floor(group))
     }
 
+    /// The service whose command or query it is.
+    pub(crate) const fn service(&self) -> Option<ServiceKind> {
+        match &self.body {
+            Body::Write(command) => Some(command.service()),
+            Body::Read(StateQuery::Service(query)) => Some(query.service()),
+            _ => None,
+        }
+    }
+
     /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
         use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
@@ -243,7 +252,7 @@ impl Request {
     /// The envelope that is logged with the command.
     pub(crate) fn envelope(&self) -> Envelope {
         let caller = match &self.caller {
-            Caller::User { name, .. } => name.clone(),
+            Caller::User { name, .. } | Caller::Token { name } => name.clone(),
             Caller::Anonymous | Caller::Node => Bytes::new(),
         };
         let auth_revision = self.auth_revision.unwrap_or_default();

@@ -51,6 +51,8 @@ pub(crate) struct Client {
     pub(super) has_left_session: AtomicBool,
     /// Read-locked while a watch is being created. A write waits for that, so that a watch sees a put sent after it.
     pub(super) order: Arc<RwLock<()>>,
+    /// It has connected over loopback.
+    pub(super) is_local: bool,
     address: Option<HeaderValue>,
     /// The common name in its verified certificate.
     name: Option<HeaderValue>,
@@ -90,6 +92,7 @@ impl Client {
             session: SessionState::default(),
             has_left_session: AtomicBool::new(false),
             order: Arc::default(),
+            is_local: address.is_loopback(),
             address: address.to_string().parse().ok(),
             name: name.and_then(|name| BASE64_STANDARD.encode(name).parse().ok()),
         }

@@ -145,7 +145,7 @@ async fn forward(
             return Box::pin(streams::parts(cluster, &head, requests, output)).await;
         }
     };
-    let Reply { headers, frame } = reply;
+    let Reply { headers, frame, .. } = reply;
     output.begin(headers);
     output.push(frame);
     Ok(())

@@ -1,7 +1,7 @@
 //! Forwards `Range`, `Put`, `DeleteRange` and `Txn`: reads with the default level, and writes with a number.
 
 use super::context::Client;
-use super::writers;
+use super::writers::{self, Write};
 use crate::grpc::message::Messages;
 use crate::grpc::peek::Access;
 use crate::upstream::cluster::Placement;
@@ -50,7 +50,8 @@ pub(super) async fn call(
             if client.order.try_write().is_err() {
                 let _ = Box::pin(timeout(ORDER_TIMEOUT, client.order.write())).await;
             }
-            writers::write(&shared.cluster, &shared.writers, &mut head, key, bytes).await?
+            let write = Write::Etcd(bytes);
+            writers::write(&shared.cluster, &shared.writers, &mut head, key, &write).await?
         }
         // The member says what is wrong with it.
         None => {

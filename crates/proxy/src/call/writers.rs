@@ -6,25 +6,38 @@
 use crate::bounds::{IDLE_WRITERS_MAX, WRITER_POOLS_MAX};
 use crate::grpc::message::encode;
 use crate::upstream::cluster::{Cluster, Placement};
-use crate::upstream::exchange::Reply;
-use crate::upstream::head::{Caller, Head};
+use crate::upstream::exchange::{Reply, SEQUENCE_GAP};
+use crate::upstream::head::{Caller, Head, NUMBER};
+use crate::upstream::http::HttpRequest;
+use crate::upstream::member::Traffic;
 use crate::upstream::retry::{Plan, Repeat};
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue};
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Method};
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
-use proto::metadata::{self, Number};
+use proto::metadata::Number;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
-const NUMBER: HeaderName = HeaderName::from_static(metadata::NUMBER);
+/// No session has this id, and to destroy an unknown one succeeds.
+const DESTROY_NO_SESSION: &str = "/v1/session/destroy/00000000-0000-0000-0000-000000000000";
 
 /// How long a caller whose writes cannot be numbered is not tried again.
 const UNNUMBERED_TIME: Duration = Duration::from_secs(60);
+
+/// A client's write.
+#[derive(Debug)]
+pub(super) enum Write {
+    /// The message of a gRPC call.
+    Etcd(Bytes),
+    Consul(HttpRequest),
+}
 
 /// The idle writers, by caller and shard.
 #[derive(Debug, Default)]
@@ -44,11 +57,11 @@ pub(super) async fn write(
     writers: &Writers,
     head: &mut Head,
     key: &[u8],
-    message: Bytes,
+    write: &Write,
 ) -> Result<Reply, Status> {
     let numbered = Plan { key, placement: Placement::Strong, repeat: Repeat::Numbered };
     if head.headers.contains_key(NUMBER) {
-        return Box::pin(cluster.unary(head, numbered, message)).await;
+        return Ok(Box::pin(write.send(cluster, head, numbered)).await?.0);
     }
     let owner = (head.caller(), cluster.shard_number(head, key));
     let (mut idle, is_unnumbered) = writers.lock().get_mut(&owner).map_or((None, false), |pool| {
@@ -57,22 +70,26 @@ pub(super) async fn write(
     loop {
         let is_reused = idle.is_some();
         let writer = match idle.take() {
-            None if !is_unnumbered => Box::pin(register(cluster, head, numbered)).await?,
+            None if !is_unnumbered => Box::pin(register(cluster, head, numbered, write)).await?,
             writer => writer,
         };
         let Some(last) = writer else { break };
         let number = Number { sequence: last.sequence + 1, ..last };
         set_number(head, number);
-        match cluster.unary(head, numbered, message.clone()).await {
-            Ok(mut reply) => {
-                reply.headers.remove(NUMBER);
+        match write.send(cluster, head, numbered).await {
+            Ok((mut reply, attempts)) => {
+                // Without an echo it needed no entry in the log, like a transaction of reads. Another attempt may have.
+                let used = match reply.headers.remove(NUMBER) {
+                    Some(_) => Some(number),
+                    None => (attempts == 1).then_some(last),
+                };
                 writers.update(owner, |pool| {
-                    pool.idle.extend((pool.idle.len() < IDLE_WRITERS_MAX).then_some(number));
+                    pool.idle.extend(used.filter(|_| pool.idle.len() < IDLE_WRITERS_MAX));
                 });
                 return Ok(reply);
             }
             // It was not applied. The writers that were idle for longer have been evicted too.
-            Err(status) if status.message().ends_with("sequence number has a gap") => {
+            Err(status) if status.message().ends_with(SEQUENCE_GAP) => {
                 writers.lock().remove(&owner);
                 if !is_reused {
                     break;
@@ -84,8 +101,8 @@ pub(super) async fn write(
     }
     head.headers.remove(NUMBER);
     let once = Plan { repeat: Repeat::IfDeclined, ..numbered };
-    let reply = Box::pin(cluster.unary(head, once, message)).await?;
-    if !is_unnumbered {
+    let (reply, _) = Box::pin(write.send(cluster, head, once)).await?;
+    if !is_unnumbered && reply.status.is_success() {
         writers.update(owner, |pool| pool.unnumbered_at = Some(Instant::now()));
     }
     Ok(reply)
@@ -97,27 +114,59 @@ async fn register(
     cluster: &Cluster,
     head: &Head,
     plan: Plan<'_>,
+    write: &Write,
 ) -> Result<Option<Number>, Status> {
     let number = Number { client: RandomState::new().hash_one(0), sequence: 1 };
-    let mut head = head.sibling("/etcdserverpb.KV/Txn");
+    let (mut head, no_op) = write.no_op(head, plan.key);
     set_number(&mut head, number);
-    let key = Bytes::copy_from_slice(plan.key);
-    // No key has a version below 0.
-    let never = Compare {
-        result: CompareResult::Less.into(),
-        target: CompareTarget::Version.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::Version(0)),
-        ..Compare::default()
-    };
-    let delete = Op::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() });
-    let success = vec![RequestOp { request: Some(delete) }];
-    let no_op = TxnRequest { compare: vec![never], success, failure: Vec::new() };
     cluster.metrics.writers.inc();
-    match cluster.unary(&head, Plan { repeat: Repeat::Read, ..plan }, encode(&no_op)).await {
-        Ok(reply) => Ok(reply.headers.contains_key(NUMBER).then_some(number)),
+    match no_op.send(cluster, &head, Plan { repeat: Repeat::Read, ..plan }).await {
+        Ok((reply, _)) => Ok(reply.headers.contains_key(NUMBER).then_some(number)),
         Err(status) if status.code() == Code::PermissionDenied => Ok(None),
         Err(status) => Err(status),
+    }
+}
+
+impl Write {
+    /// Returns the reply and the number of attempts.
+    async fn send(
+        &self,
+        cluster: &Cluster,
+        head: &Head,
+        plan: Plan<'_>,
+    ) -> Result<(Reply, usize), Status> {
+        let attempts = &AtomicUsize::new(0);
+        let reply = cluster.run(head, plan, |member| async move {
+            attempts.fetch_add(1, Relaxed);
+            match self {
+                Self::Etcd(message) => member.unary(head, message.clone()).await,
+                Self::Consul(request) => {
+                    member.request(Traffic::Calls, head, request.clone()).await
+                }
+            }
+        });
+        Ok((reply.await?, attempts.load(Relaxed)))
+    }
+
+    /// A write of the same caller to the same shard that changes nothing.
+    fn no_op(&self, head: &Head, key: &[u8]) -> (Head, Self) {
+        if let Self::Consul(_) = self {
+            let (method, path) = (Method::PUT, PathAndQuery::from_static(DESTROY_NO_SESSION));
+            return (head.clone(), Self::Consul(HttpRequest { method, path, body: Bytes::new() }));
+        }
+        let key = Bytes::copy_from_slice(key);
+        // No key has a version below 0.
+        let never = Compare {
+            result: CompareResult::Less.into(),
+            target: CompareTarget::Version.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::Version(0)),
+            ..Compare::default()
+        };
+        let delete = Op::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() });
+        let success = vec![RequestOp { request: Some(delete) }];
+        let no_op = TxnRequest { compare: vec![never], success, failure: Vec::new() };
+        (head.sibling("/etcdserverpb.KV/Txn"), Self::Etcd(encode(&no_op)))
     }
 }
 

@@ -8,11 +8,12 @@ use crate::bounds::{
 };
 use crate::budget::{Account, Budget};
 use crate::call::context::{Client, Shared};
-use crate::call::dispatch;
+use crate::call::{consul, dispatch};
 use crate::config::{Config, ConfigError};
 use crate::grpc::message::Frame;
 use crate::grpc::output::{Output, Unsent};
 use crate::socket::Socket;
+use crate::upstream::http::pieces;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::request::Parts;
@@ -187,6 +188,9 @@ impl Frontend {
     async fn http1(&self, socket: Socket, client: &Client, gateway: &Arc<Gateway>) {
         let service = service_fn(|request: Request<Incoming>| async move {
             let (parts, body) = request.into_parts();
+            if consul::has_path(parts.uri.path()) {
+                return Ok(consul::serve(client, parts, body.into_data_stream()).await);
+            }
             let body = RequestBody::of_http1(body);
             Ok::<_, Infallible>(self.page(client, Some(Arc::clone(gateway)), parts, body).await)
         });
@@ -230,7 +234,11 @@ impl Frontend {
                 },
             };
             let client = Arc::clone(client);
-            if request.method() == Method::POST && !gateway::has_path(request.uri().path()) {
+            let path = request.uri().path();
+            if request.method() == Method::POST
+                && !gateway::has_path(path)
+                && !consul::has_path(path)
+            {
                 tokio::spawn(dispatch::serve(client, request, Output::new(respond)));
             } else {
                 tokio::spawn(Arc::clone(self).send_page(client, gateway.clone(), request, respond));
@@ -270,8 +278,14 @@ impl Frontend {
     ) -> Option<()> {
         let _charge = client.account.charge(CALL_BYTES).ok()?;
         let (parts, body) = request.into_parts();
+        let page = async {
+            match consul::has_path(parts.uri.path()) {
+                true => consul::serve(&client, parts, pieces(body)).await,
+                false => self.page(&client, gateway, parts, RequestBody::of_http2(body)).await,
+            }
+        };
         let (head, mut body) = tokio::select! {
-            page = self.page(&client, gateway, parts, RequestBody::of_http2(body)) => page.into_parts(),
+            page = page => page.into_parts(),
             _ = poll_fn(|context| respond.poll_reset(context)) => return None,
         };
         let mut stream = respond.send_response(Response::from_parts(head, ()), false).ok()?;

@@ -19,6 +19,9 @@ use tls::Security;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
+/// The pause after a caller was not allowed to fetch a shard map.
+const REFUSED_PAUSE: Duration = Duration::from_secs(60);
+
 /// How often an auth token in use is shown to every member.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -173,6 +176,13 @@ impl Cluster {
     pub(super) fn suspect_map(&self, head: &Head) {
         if let Some(cached) = self.known().maps.get_mut(&head.keyspace().cloned()) {
             cached.is_suspect = true;
+        }
+    }
+
+    /// Has the shard map not fetched for a while.
+    pub(super) fn postpone_refresh(&self, head: &Head) {
+        if let Some(cached) = self.known().maps.get_mut(&head.keyspace().cloned()) {
+            cached.requested_at = Instant::now() + REFUSED_PAUSE;
         }
     }
 

@@ -3,7 +3,7 @@
 //! Any user may list them, but the proxy has no user. It asks in the name of a caller whose call has just succeeded.
 
 use super::cluster::{Cluster, Placement};
-use super::head::{HAS_LEADER, Head};
+use super::head::{CONSUL_KEYSPACE, HAS_LEADER, Head};
 use super::member::Member;
 use super::retry::{Plan, Repeat};
 use crate::bounds::{DIAL_TIMEOUT, RETRY_TIME};
@@ -15,7 +15,7 @@ use proto::trimaranpb::{KeyspacesResponse, ListKeyspacesRequest};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{debug, info, warn};
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
@@ -32,6 +32,10 @@ impl Cluster {
         tokio::spawn(async move {
             if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {
                 debug!(why = why.message(), "cannot discover the members");
+                // A Consul token is no user. Each refusal is a line in the member's audit log.
+                if head.keyspace() == Some(&CONSUL_KEYSPACE) && why.code() != Code::Unavailable {
+                    cluster.postpone_refresh(&head);
+                }
             }
         });
     }

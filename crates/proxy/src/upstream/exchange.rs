@@ -5,7 +5,9 @@ use super::member::{Connection, Member, Traffic};
 use crate::grpc::message::{Frame, Messages, broken};
 use crate::grpc::output::GRPC_STATUS;
 use bytes::Bytes;
+use h2::client::ResponseFuture;
 use h2::{Reason, SendStream};
+use http::uri::PathAndQuery;
 use http::{HeaderMap, Method, Request, StatusCode};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +17,9 @@ use tonic::{Code, Status};
 pub(crate) const UNREACHABLE: &str = "trimaran proxy: no member is reachable";
 
 pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
+
+/// The end of the error for a write whose writer the shard does not know.
+pub(crate) const SEQUENCE_GAP: &str = "sequence number has a gap";
 
 /// The starts of the errors with which a member declines a call that another member may serve.
 const DECLINED: [&str; 3] =
@@ -42,9 +47,10 @@ pub(crate) struct Exchange {
     _connection: Arc<Connection>,
 }
 
-/// The response of a unary call that succeeded.
+/// The response of a unary call that succeeded, or of an HTTP request.
 #[derive(Debug)]
 pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) frame: Frame,
 }
@@ -82,26 +88,26 @@ impl From<h2::Error> for Failure {
 }
 
 impl Member {
-    /// Sends the headers and the first message. `is_last` ends the request.
-    pub(crate) async fn open(
+    /// Sends the headers of a request. `is_last` says that it has no body.
+    pub(super) async fn begin(
         &self,
         traffic: Traffic,
-        head: &Head,
-        message: Bytes,
+        (method, path): (Method, PathAndQuery),
+        headers: &HeaderMap,
         is_last: bool,
-    ) -> Result<Exchange, Failure> {
+    ) -> Result<(Arc<Connection>, ResponseFuture, SendStream<Bytes>), Failure> {
         let request = || {
             let mut request = Request::new(());
-            *request.method_mut() = Method::POST;
-            *request.uri_mut() = self.uri(head.path.clone());
-            *request.headers_mut() = head.headers.clone();
+            *request.method_mut() = method.clone();
+            *request.uri_mut() = self.uri(path.clone());
+            *request.headers_mut() = headers.clone();
             request
         };
         let mut is_retry = false;
-        let (connection, (response, mut requests)) = loop {
+        loop {
             let connection = self.connection(traffic).await.map_err(Failure::Unsent)?;
-            match connection.sender.clone().send_request(request(), false) {
-                Ok(sent) => break (connection, sent),
+            match connection.sender.clone().send_request(request(), is_last) {
+                Ok((response, stream)) => return Ok((connection, response, stream)),
                 // The member has asked to close the connection, or its stream ids are used up.
                 Err(why) => {
                     connection.is_closed.store(true, Relaxed);
@@ -110,7 +116,19 @@ impl Member {
                     }
                 }
             }
-        };
+        }
+    }
+
+    /// Sends the headers and the first message. `is_last` ends the request.
+    pub(crate) async fn open(
+        &self,
+        traffic: Traffic,
+        head: &Head,
+        message: Bytes,
+        is_last: bool,
+    ) -> Result<Exchange, Failure> {
+        let (connection, response, mut requests) =
+            self.begin(traffic, (Method::POST, head.path.clone()), &head.headers, false).await?;
         // If this fails, the response says why.
         let _ = requests.send_data(message, is_last);
         let (parts, body) = response.await?.into_parts();
@@ -132,7 +150,9 @@ impl Member {
     pub(crate) async fn unary(&self, head: &Head, message: Bytes) -> Result<Reply, Failure> {
         let mut exchange = self.open(Traffic::Calls, head, message, true).await?;
         match (exchange.next().await?, exchange.next().await?) {
-            (Some(frame), None) => Ok(Reply { headers: exchange.headers, frame }),
+            (Some(frame), None) => {
+                Ok(Reply { status: StatusCode::OK, headers: exchange.headers, frame })
+            }
             _ => Err(Failure::Unknown(Status::unavailable(
                 "trimaran proxy: the member did not send exactly one response",
             ))),

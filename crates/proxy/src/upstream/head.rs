@@ -10,15 +10,20 @@ use std::sync::Arc;
 
 pub(crate) const KEYSPACE: HeaderName = HeaderName::from_static(proto::metadata::KEYSPACE);
 pub(crate) const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
+pub(crate) const NUMBER: HeaderName = HeaderName::from_static(proto::metadata::NUMBER);
+pub(crate) const CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 const GROUP: HeaderName = HeaderName::from_static(proto::metadata::GROUP);
 const TOKEN: HeaderName = HeaderName::from_static("token");
+
+/// The keyspace of all requests of Consul's API.
+pub(crate) const CONSUL_KEYSPACE: HeaderValue = HeaderValue::from_static("consul");
 
 /// etcd ignores the certificate of a call that has this key, as a Trimaran server does for [`VIA`].
 pub(crate) const GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
 /// The keys that decide who calls, and about which keyspace and shard.
-const CALLER_KEYS: [HeaderName; 5] =
-    [TOKEN, AUTHORIZATION, HeaderName::from_static(CALLER_NAME), KEYSPACE, GROUP];
+const CALLER_KEYS: [HeaderName; 6] =
+    [TOKEN, AUTHORIZATION, CONSUL_TOKEN, HeaderName::from_static(CALLER_NAME), KEYSPACE, GROUP];
 
 /// A call without its messages.
 #[derive(Clone, Debug)]
@@ -31,7 +36,7 @@ pub(crate) struct Head {
 
 /// The credentials, keyspace and shard of a call. Calls with equal ones have the same rights, and see the same keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Caller([Option<HeaderValue>; 5]);
+pub(crate) struct Caller([Option<HeaderValue>; 6]);
 
 impl Head {
     pub(crate) fn caller(&self) -> Caller {

@@ -30,7 +30,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 pub(crate) enum Traffic {
     /// Calls whose responses are read at once, and the few backups.
     Calls,
-    /// Watches and observers, which are read as fast as their clients read.
+    /// Watches and observers, which are read as fast as their clients read, and blocking queries.
     Streams,
 }
 

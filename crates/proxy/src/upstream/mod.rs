@@ -4,5 +4,6 @@ pub(crate) mod cluster;
 pub(crate) mod discovery;
 pub(crate) mod exchange;
 pub(crate) mod head;
+pub(crate) mod http;
 pub(crate) mod member;
 pub(crate) mod retry;

@@ -3,6 +3,7 @@
 use super::cluster::{Cluster, Placement};
 use super::exchange::{Failure, NO_LEADER, Reply, UNREACHABLE};
 use super::head::Head;
+use super::http::Refusal;
 use super::member::Member;
 use crate::bounds::RETRY_TIME;
 use crate::budget::OVER_BUDGET;
@@ -17,6 +18,9 @@ use tonic::{Code, Status};
 
 /// The pause between two rounds of the members, so that an election is not flooded.
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
+
+/// A blocking query that has waited for this long was being served.
+const HELD_TIME: Duration = Duration::from_secs(1);
 
 /// etcd's error for a write whose outcome is unknown.
 const OUTCOME_LOST: &str = "etcdserver: request timed out, possibly due to connection lost";
@@ -36,6 +40,8 @@ pub(crate) enum Repeat {
     Read,
     /// Always, and it is hedged early, because any member can serve it alone.
     WeakRead,
+    /// Always. The member holds it on purpose, so it is not hedged, and does not count as load.
+    Blocking,
 }
 
 /// Where a call goes, and how it is retried.
@@ -103,6 +109,7 @@ impl Cluster {
         let attempt = &attempt;
         let start = |member: Arc<Member>| async move {
             let (begun, outstanding) = (Instant::now(), member.load.begin());
+            let outstanding = (plan.repeat != Repeat::Blocking).then_some(outstanding);
             let result = attempt(Arc::clone(&member)).await;
             drop(outstanding);
             (member, begun, result)
@@ -122,8 +129,8 @@ impl Cluster {
                         attempts.on_success(&member, begun);
                         return Ok(value);
                     }
-                    Some((member, _, Err(failure))) => {
-                        attempts.on_failure(&member, failure)?;
+                    Some((member, begun, Err(failure))) => {
+                        attempts.on_failure(&member, begun, failure)?;
                         next = Box::pin(attempts.retry()).await;
                     }
                     None => return Err(attempts.give_up()),
@@ -182,7 +189,7 @@ impl<'a> Attempts<'a> {
     /// How long to wait for the attempts in flight before another one begins beside them.
     fn hedge_delay(&mut self) -> Option<Duration> {
         match self.plan.repeat {
-            Repeat::IfUnsent | Repeat::IfDeclined | Repeat::SlowRead => None,
+            Repeat::IfUnsent | Repeat::IfDeclined | Repeat::SlowRead | Repeat::Blocking => None,
             Repeat::Numbered | Repeat::Read => Some(LEADER_PATIENCE),
             Repeat::WeakRead => {
                 let next = Arc::clone(self.queue().front()?);
@@ -215,8 +222,17 @@ impl<'a> Attempts<'a> {
     }
 
     /// Records a failure. An error is the result of the call.
-    fn on_failure(&mut self, member: &Arc<Member>, failure: Failure) -> Result<(), Status> {
+    fn on_failure(
+        &mut self,
+        member: &Arc<Member>,
+        begun: Instant,
+        failure: Failure,
+    ) -> Result<(), Status> {
         self.pending.retain(|it| !Arc::ptr_eq(it, member));
+        let is_broken = matches!(&failure, Failure::Unknown(it) if Refusal::of(it).is_none());
+        if self.plan.repeat == Repeat::Blocking && is_broken && begun.elapsed() >= HELD_TIME {
+            self.begin_again(member);
+        }
         match &failure {
             Failure::Final(_) => member.load.succeed(None, Instant::now()),
             // A caller must not be able to eject members by asking for what none can do.
@@ -239,6 +255,12 @@ impl<'a> Attempts<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Forgets the earlier failures, because `member` has served the call since. It is the last to be tried.
+    fn begin_again(&mut self, member: &Arc<Member>) {
+        *self = Self::new(self.cluster, self.head, self.plan);
+        self.queue().make_contiguous().sort_by_key(|it| Arc::ptr_eq(it, member));
     }
 
     /// The member for the next attempt, after the pause that the budget or a new round needs.
@@ -277,7 +299,7 @@ impl<'a> Attempts<'a> {
         let may_be_applied = match self.plan.repeat {
             Repeat::Numbered => is_unread || self.is_uncertain || !self.pending.is_empty(),
             Repeat::IfUnsent | Repeat::IfDeclined => is_unread,
-            Repeat::SlowRead | Repeat::Read | Repeat::WeakRead => false,
+            Repeat::SlowRead | Repeat::Read | Repeat::WeakRead | Repeat::Blocking => false,
         };
         match may_be_applied && status.code() != Code::DeadlineExceeded {
             true => Status::unavailable(OUTCOME_LOST),

@@ -22,6 +22,7 @@ use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::{KvRequest, RequestLimits};
+use base::consistency::Freshness;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
 use etcd::{LeaseQuery, Query};
@@ -30,7 +31,7 @@ use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
 use model::{Unavailable, UnknownOutcome};
 use node::event::{
-    Body, Caller, Consistency, Event, Request, RequestError, Response, ServiceResponse, StateQuery,
+    Body, Caller, Consistency, Event, NO_TERM, Served, Request, RequestError, Response, ServiceResponse, StateQuery,
     WatchOpen,
 };
 use proto::trimaranpb::OpenPorts;
@@ -149,7 +150,7 @@ impl Dispatcher {
     pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         let from = call.address().unwrap_or(origin.from);
         match call.caller() {
-            Caller::User { name, .. } => shares.of_user(Some(name.clone()), from),
+            Caller::User { name, .. } | Caller::Token { name } => shares.of_user(Some(name.clone()), from),
             _ if self.requires_users() => shares.of_stranger(from),
             _ => shares.of_user(None, from),
         }
@@ -319,13 +320,30 @@ impl Dispatcher {
         }
     }
 
-    /// Submits a request, awaits its response and logs the result in `record`.
+    /// Like [`Self::try_request`], for a request that revokes no lease. It says how current the response is.
+    pub(super) async fn try_served(&self, request: Authenticated<Request>, bytes: usize) -> Result<(Response, Freshness), RequestError> {
+        let record = self.audit().and_then(|audit| audit.record(&request));
+        let (response, served) = self.round_trip(request, bytes, record).await?;
+        Ok((response, served.map_or(Freshness::UNKNOWN, |it| it.freshness)))
+    }
+
     async fn exchange(
         &self,
         request: Authenticated<Request>,
         bytes: usize,
-        mut record: Option<PendingAudit>,
+        record: Option<PendingAudit>,
     ) -> Result<(Response, Header), RequestError> {
+        let (response, served) = self.round_trip(request, bytes, record).await?;
+        Ok((response, self.node_view.header_in(served.map_or(NO_TERM, |it| it.term))))
+    }
+
+    /// Submits a request, awaits its response and logs the result in `record`.
+    async fn round_trip(
+        &self,
+        request: Authenticated<Request>,
+        bytes: usize,
+        mut record: Option<PendingAudit>,
+    ) -> Result<(Response, Option<Served>), RequestError> {
         let id = RequestId(self.number());
         let (sender, responded) = oneshot::channel();
         let (request, responder) = (request.into_inner().into(), Responder::Caller(sender));
@@ -337,14 +355,14 @@ impl Dispatcher {
         let mut waiting = ForgetGuard { inbox: &self.inbox, id, responded: false };
         let outcome = responded.await;
         waiting.responded = true;
-        let stopped = (0, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
-        let (term, response) = outcome.map_or(stopped, |it| (it.term(), it.response));
+        let stopped = (None, Response::Error(RequestError::Unknown(UnknownOutcome::Stopped)));
+        let (served, response) = outcome.map_or(stopped, |it| (it.served, it.response));
         if let Some(record) = &mut record {
             record.end(failure(&response).as_ref().map_or(Ok(()), |why| Err(&why.text)));
         }
         match response {
             Response::Error(why) => Err(why),
-            response => Ok((response, self.node_view.header_in(term))),
+            response => Ok((response, served)),
         }
     }
 

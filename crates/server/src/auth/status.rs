@@ -16,6 +16,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         Response::Service(ServiceResponse::ZooKeeper(response)) => {
             response.failure().map(zookeeper_status)
         }
+        Response::Service(ServiceResponse::Consul(response)) => response.refusal().map(consul_status),
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),
@@ -37,6 +38,14 @@ pub(super) fn zookeeper_status(code: zookeeper::Code) -> Status {
     match code {
         zookeeper::Code::NoAuth => RequestError::from(model::Forbidden::Denied).into(),
         _ => Status { code: error::Code::FailedPrecondition, text: format!("{code:?}").into() },
+    }
+}
+
+fn consul_status(why: &consul::Refusal) -> Status {
+    match why {
+        consul::Refusal::Denied => RequestError::from(model::Forbidden::Denied).into(),
+        consul::Refusal::UnknownToken => Status::INVALID_TOKEN,
+        _ => Status { code: error::Code::FailedPrecondition, text: format!("{why:?}").into() },
     }
 }
 

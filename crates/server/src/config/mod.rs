@@ -1,9 +1,11 @@
 //! The resolved configuration of a node. Parsing flags is left to the caller. Uses only `os`.
 
 pub(crate) mod bounds;
+mod consul;
 mod listen;
 mod zookeeper;
 
+pub use self::consul::{CONSUL_KEYSPACE, ConsulConfig, ConsulSettings};
 pub use self::zookeeper::{
     ZOOKEEPER_KEYSPACE, ZOOKEEPER_WORDS, ZooKeeperConfig, ZooKeeperSettings,
 };
@@ -47,6 +49,8 @@ pub struct ServerConfig {
     pub listen_metrics: Vec<Listen>,
     /// Where and how it serves ZooKeeper's clients.
     pub zookeeper: ZooKeeperConfig,
+    /// Where and how it serves Consul's clients and DNS.
+    pub consul: ConsulConfig,
     /// TLS settings for client connections.
     pub client_tls: Option<tls::Options>,
     /// Whether the common name of a verified client certificate is a user.
@@ -266,7 +270,7 @@ impl ServerConfig {
     pub(crate) fn open_ports(&self) -> OpenPorts {
         let is_remote = |listen: &&Listen| !listen.address.is_local();
         let ZooKeeperConfig { listen, listen_linearizable, .. } = &self.zookeeper;
-        let clients = [&self.listen_client, &self.listen_http, listen, listen_linearizable];
+        let clients = [&self.listen_client, &self.listen_http, listen, listen_linearizable, &self.consul.listen];
         let mut clients = clients.into_iter().flatten().filter(is_remote);
         let verifies = |tls: &Option<tls::Options>| {
             tls.as_ref().is_some_and(|it| it.files.authorities.is_some())
@@ -311,6 +315,7 @@ impl ServerConfig {
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),
             zookeeper: ZooKeeperConfig::default(),
+            consul: ConsulConfig::default(),
             client_tls: None,
             client_cert_auth: false,
             trusted_proxies: Vec::new(),

@@ -2,6 +2,7 @@
 //! `lane`, `metrics`, `config` and `os`.
 
 mod admin;
+mod consul;
 pub(crate) mod dashboard;
 mod etcd;
 mod grpc;

@@ -1,6 +1,7 @@
 //! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
 //! connection.
 
+use super::consul::ConsulService;
 use super::dashboard::Dashboard;
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
@@ -9,14 +10,14 @@ use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
-use crate::config::{Keepalive, ZooKeeperSettings};
+use crate::config::{ConsulConfig, Keepalive, ZooKeeperSettings};
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
 use crate::transport::client_socket::ClientSocket;
 use crate::transport::http2::pings::Pings;
 use crate::transport::identity::Origin;
-use crate::transport::listen::{self, Listener};
+use crate::transport::listen::{self, DnsSockets, Listener};
 use crate::transport::slots::{ConnectionSlots, Http1Slot};
 use base::KeyspaceId;
 use bytes::Bytes;
@@ -64,8 +65,9 @@ pub(crate) struct Endpoint {
     /// The TLS settings; `None` for plain text.
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) keyspace: KeyspaceId,
-    /// Without these two it serves only health, metrics and versions.
+    /// Without these three it serves only health, metrics and versions.
     pub(crate) serves_grpc: bool,
+    pub(crate) serves_consul: bool,
     pub(crate) gateway: Option<Arc<GatewayPolicy>>,
     /// It makes its calls through the gateway.
     pub(crate) dashboard: Option<Arc<Dashboard>>,
@@ -73,7 +75,7 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     const fn is_for_probes(&self) -> bool {
-        !self.serves_grpc && self.gateway.is_none()
+        !self.serves_grpc && !self.serves_consul && self.gateway.is_none()
     }
 }
 
@@ -95,6 +97,7 @@ pub(crate) struct ServeOptions {
 pub(crate) async fn serve(
     listeners: Vec<(Listener, Endpoint)>,
     zookeeper: (Vec<(Listener, zookeeper::Port)>, ZooKeeperSettings),
+    consul: (Vec<DnsSockets>, ConsulConfig),
     dispatcher: Dispatcher,
     options: ServeOptions,
 ) {
@@ -118,14 +121,17 @@ pub(crate) async fn serve(
     }
     let budgets =
         Arc::new(Budgets::new(&dispatcher.metrics().counted, dispatcher.request_limits.bytes));
-    let routes = routes(&dispatcher);
+    let (routes, mut tasks) = (routes(&dispatcher), JoinSet::new());
+    let consul = ConsulService::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
         let dashboard = endpoint.dashboard.clone().map(|it| (it, endpoint.security.is_some()));
+        let mut http = HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes, dashboard);
+        http.consul = consul.clone().filter(|_| endpoint.serves_consul);
         let shared = ServiceContext {
             dispatcher: dispatcher.clone(),
             routes: routes.clone(),
-            http: HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes, dashboard),
+            http,
             hot_meters: hot_meters.clone(),
             serves_grpc: endpoint.serves_grpc || endpoint.is_for_probes(),
             budgets: Arc::clone(&budgets),
@@ -139,13 +145,13 @@ pub(crate) async fn serve(
             drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
-    let mut tasks: JoinSet<()> = accepting.collect();
+    accepting.for_each(|task| _ = tasks.spawn(task));
     zookeeper::serve(&mut tasks, zookeeper, &dispatcher, (&slots, &budgets));
     if dispatcher.open_ports().unverified_clients {
         tasks.spawn(users::warn_when_open(dispatcher.clone()));
     }
     dispatcher.closing().await;
-    drop((tasks, slots));
+    drop((tasks, slots, consul));
     let _ = closed.recv().await;
 }
 

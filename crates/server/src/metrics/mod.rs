@@ -2,6 +2,7 @@
 //! events. Uses `os` and `config`.
 
 pub(crate) mod calls;
+mod dns;
 pub(crate) mod events;
 pub(crate) mod other_cluster;
 mod queues;
@@ -12,6 +13,7 @@ use crate::config::ServerConfig;
 use crate::os::process::{DiskSampler, process};
 use base::NodeId;
 use calls::CallMeters;
+pub(crate) use dns::DnsMetrics;
 use node::event::{KeyspaceLoad, Status};
 use prometheus_client::encoding::text;
 use prometheus_client::metrics::counter::Counter;

@@ -55,6 +55,9 @@ pub(crate) struct LiveMetrics {
     pub(crate) connections_refused: Counter,
     /// Lines of the audit log that could not be written.
     pub(crate) audit_lost: Counter,
+    /// Consul's blocking queries that are held, and the health checks that this node runs.
+    pub(crate) consul_blocking: Gauge,
+    pub(crate) consul_checks: Gauge<u64, AtomicU64>,
     /// Writes that ended without a result, for lack of a leader, time or room in a queue.
     pub(crate) proposals_failed: Counter,
     pub(crate) slow_applies: Counter,
@@ -65,6 +68,7 @@ pub(crate) struct LiveMetrics {
     pub(crate) txns: Counter,
     /// When this member last sent a whole backup of `default`, in seconds since 1970.
     pub(crate) last_backup: Number,
+    pub(crate) dns: crate::metrics::dns::DnsMetrics,
     budget_used: Family<Labels<2>, Number>,
     budget_max: Family<Labels<2>, Number>,
     budget_refused: Family<Labels<2>, Counter>,
@@ -116,6 +120,7 @@ impl LiveMetrics {
         ] {
             to.register(name, help, counter.clone());
         }
+        self.dns.register(to);
         let backup = "Unix time of the last backup that this process has sent; 0: none";
         to.register("trimaran_last_backup_seconds", backup, self.last_backup.clone());
         let responses = "Responses that wait for their connections";
@@ -128,6 +133,8 @@ impl LiveMetrics {
         to.register("trimaran_client_budget_refused", refused, self.budget_refused.clone());
         let audit = "Lines of the audit log that could not be written";
         to.register("trimaran_audit_lines_lost", audit, self.audit_lost.clone());
+        to.register("trimaran_consul_blocking_queries", "Blocking queries that are held", self.consul_blocking.clone());
+        to.register("trimaran_consul_checks", "Health checks that this node runs", self.consul_checks.clone());
         let streams = "Watch streams that are open";
         to.register("etcd_debugging_mvcc_watch_stream_total", streams, self.streams.clone());
         let connections = "Connections of clients";

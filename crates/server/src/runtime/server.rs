@@ -373,17 +373,20 @@ fn open_sockets(
     let gateway = config.gateway.clone().map(Arc::new);
     let beside_grpc = gateway.clone().filter(|_| listeners.http.is_empty());
     let mut endpoints = Vec::new();
-    for (all, security, serves_grpc, gateway) in [
-        (listeners.client, &transport.client, true, beside_grpc),
-        (listeners.http, &transport.client, false, gateway),
-        (listeners.metrics, &transport.metrics, false, None),
+    let has_consul = !config.consul.listen.is_empty();
+    for (all, security, (serves_grpc, serves_consul), gateway) in [
+        (listeners.client, &transport.client, (true, has_consul), beside_grpc),
+        (listeners.http, &transport.client, (false, has_consul), gateway),
+        (listeners.consul, &transport.client, (false, true), None),
+        (listeners.metrics, &transport.metrics, (false, false), None),
     ] {
         for bound in all {
             let (listener, Listen { secure, keyspace, .. }) = bound.register()?;
             let (security, gateway) = (security.clone().filter(|_| secure), gateway.clone());
             let dashboard = dashboard.clone().filter(|_| gateway.is_some());
+            let serves_consul = serves_consul && keyspace == KeyspaceId::DEFAULT;
             endpoints
-                .push((listener, Endpoint { security, keyspace, serves_grpc, gateway, dashboard }));
+                .push((listener, Endpoint { security, keyspace, serves_grpc, serves_consul, gateway, dashboard }));
         }
     }
     let mut ports = Vec::new();
@@ -397,5 +400,6 @@ fn open_sockets(
         }
     }
     let zookeeper = (ports, config.zookeeper.settings.clone());
-    Ok(tokio::spawn(frontend::serve(endpoints, zookeeper, dispatcher, options)))
+    let consul = (listeners.dns, config.consul.clone());
+    Ok(tokio::spawn(frontend::serve(endpoints, zookeeper, consul, dispatcher, options)))
 }

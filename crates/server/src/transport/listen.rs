@@ -28,6 +28,15 @@ pub struct Listeners {
     pub(crate) metrics: Vec<Bound>,
     pub(crate) zookeeper: Vec<Bound>,
     pub(crate) zookeeper_linearizable: Vec<Bound>,
+    pub(crate) consul: Vec<Bound>,
+    pub(crate) dns: Vec<DnsSockets>,
+}
+
+/// The sockets of one address for DNS. They have the same port.
+#[derive(Debug)]
+pub(crate) struct DnsSockets {
+    pub(crate) tcp: Bound,
+    pub(crate) udp: std::net::UdpSocket,
 }
 
 /// A listening socket.
@@ -78,6 +87,8 @@ impl Listeners {
             metrics: bind_all(&config.listen_metrics)?,
             zookeeper: bind_all(&config.zookeeper.listen)?,
             zookeeper_linearizable: bind_all(&config.zookeeper.listen_linearizable)?,
+            consul: bind_all(&config.consul.listen)?,
+            dns: config.consul.listen_dns.iter().copied().map(bind_dns).collect::<Result<_, _>>()?,
         })
     }
 
@@ -93,6 +104,18 @@ impl Listeners {
         addresses(&self.zookeeper)
     }
 
+    /// The bound addresses for Consul's clients.
+    #[must_use]
+    pub fn consul_addresses(&self) -> Vec<Listen> {
+        addresses(&self.consul)
+    }
+
+    /// The bound addresses for DNS.
+    #[must_use]
+    pub fn dns_addresses(&self) -> Vec<SocketAddr> {
+        self.dns.iter().filter_map(|it| it.tcp.listen.address.tcp()).collect()
+    }
+
     /// The bound peer addresses.
     #[must_use]
     pub fn peer_addresses(&self) -> Vec<Listen> {
@@ -105,21 +128,36 @@ fn addresses(all: &[Bound]) -> Vec<Listen> {
 }
 
 fn bind_all(all: &[Listen]) -> Result<Vec<Bound>, ServerError> {
-    let bind = |listen: &Listen| {
-        let socket = match &listen.address {
-            Address::Tcp(address) => bind(*address),
-            Address::Unix(path) => bind_unix(path),
-        };
-        let socket = socket.map_err(|why| ServerError::Listen {
-            address: listen.address.to_string(),
-            port: listen.address.tcp().map(|it| it.port()),
-            why,
-        })?;
-        let actual = socket.local_addr().ok().and_then(|address| address.as_socket());
-        let address = actual.map_or_else(|| listen.address.clone(), Address::Tcp);
-        Ok(Bound { socket, listen: Listen { address, ..*listen } })
+    all.iter().map(bind_one).collect()
+}
+
+fn bind_one(listen: &Listen) -> Result<Bound, ServerError> {
+    let socket = match &listen.address {
+        Address::Tcp(address) => bind(*address),
+        Address::Unix(path) => bind_unix(path),
     };
-    all.iter().map(bind).collect()
+    let socket = socket.map_err(|why| cannot_listen(&listen.address, why))?;
+    let actual = socket.local_addr().ok().and_then(|address| address.as_socket());
+    let address = actual.map_or_else(|| listen.address.clone(), Address::Tcp);
+    Ok(Bound { socket, listen: Listen { address, ..*listen } })
+}
+
+fn cannot_listen(address: &Address, why: io::Error) -> ServerError {
+    ServerError::Listen { address: address.to_string(), port: address.tcp().map(|it| it.port()), why }
+}
+
+/// With port 0, the port that the kernel chooses for TCP may be taken for UDP. Then it tries others.
+fn bind_dns(address: SocketAddr) -> Result<DnsSockets, ServerError> {
+    let mut attempts = if address.port() == 0 { 0..16 } else { 0..0 };
+    loop {
+        let tcp = bind_one(&address.into())?;
+        let udp = std::net::UdpSocket::bind(tcp.listen.address.tcp().unwrap_or(address));
+        match udp.and_then(|udp| udp.set_nonblocking(true).map(|()| udp)) {
+            Ok(udp) => return Ok(DnsSockets { tcp, udp }),
+            Err(_) if attempts.next().is_some() => {}
+            Err(why) => return Err(cannot_listen(&tcp.listen.address, why)),
+        }
+    }
 }
 
 /// Replaces the socket file of a process that is gone, and no other file.

@@ -13,6 +13,8 @@ mod backup;
 mod budgets;
 mod callers;
 mod consistency;
+mod consul;
+mod consul_dns;
 mod disk;
 mod faults;
 mod full_disk;

@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
+pub(crate) mod consul;
 pub(crate) mod http2;
 pub(crate) mod proxy;
 pub(crate) mod relay;
@@ -38,15 +39,16 @@ pub(crate) struct World {
 
 /// A free port for clients, and one for peers.
 pub(crate) fn any_ports() -> Listeners {
-    any_ports_and(false)
+    any_ports_and(false, |_| {})
 }
 
-/// The same; whether peers speak TLS.
-fn any_ports_and(secure: bool) -> Listeners {
+/// The same; whether peers speak TLS, and the ports that `adjust` adds.
+fn any_ports_and(secure: bool, adjust: impl Fn(&mut ServerConfig)) -> Listeners {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let (listen_client, listen_peer) =
         (vec![address.into()], vec![Listen { secure, ..address.into() }]);
-    let config = ServerConfig { listen_client, listen_peer, ..ServerConfig::new("", "") };
+    let mut config = ServerConfig { listen_client, listen_peer, ..ServerConfig::new("", "") };
+    adjust(&mut config);
     Listeners::bind(&config).expect("ports")
 }
 
@@ -70,7 +72,7 @@ impl World {
 
     /// The same; the nodes show each other these certificates.
     pub(crate) fn secure(name: &str, count: usize, tls: &tls::Options, names: &PeerNames) -> Self {
-        Self::built(name, count, |address, _| address, Some((tls, names)))
+        Self::built(name, count, |address, _| address, Some((tls, names)), |_| {})
     }
 
     /// The same; where the nodes reach each other, `way` says of each.
@@ -79,7 +81,7 @@ impl World {
         count: usize,
         way: impl FnMut(SocketAddr, &Runtime) -> SocketAddr,
     ) -> Self {
-        Self::built(name, count, way, None)
+        Self::built(name, count, way, None, |_| {})
     }
 
     fn built(
@@ -87,12 +89,13 @@ impl World {
         count: usize,
         mut way: impl FnMut(SocketAddr, &Runtime) -> SocketAddr,
         tls: Option<(&tls::Options, &PeerNames)>,
+        adjust: impl Fn(&mut ServerConfig),
     ) -> Self {
         let runtime = Runtime::new().expect("a runtime");
         let tests = module_path!().split("::").next().expect("a crate");
         let home = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(tests).join(name);
         let _ = fs::remove_dir_all(&home);
-        let sockets: Vec<_> = (0..count).map(|_| any_ports_and(tls.is_some())).collect();
+        let sockets: Vec<_> = (0..count).map(|_| any_ports_and(tls.is_some(), &adjust)).collect();
         let members: Vec<_> = sockets
             .iter()
             .enumerate()
@@ -107,7 +110,7 @@ impl World {
             })
             .collect();
         let start = |(sockets, (name, peer_urls)): (Listeners, &(String, Vec<String>))| {
-            let config = ServerConfig {
+            let mut config = ServerConfig {
                 listen_client: sockets.client_addresses(),
                 listen_peer: sockets.peer_addresses(),
                 advertise_client_urls: urls(&sockets.client_addresses()),
@@ -122,6 +125,8 @@ impl World {
                 peer_names: tls.map(|(_, names)| names.clone()).unwrap_or_default(),
                 ..ServerConfig::new(name, home.join(name))
             };
+            adjust(&mut config);
+            config.consul.listen_dns = sockets.dns_addresses();
             let server = Server::start_on(&config, sockets).expect("a server");
             Node { config, server: Some(server) }
         };

@@ -66,6 +66,10 @@ pub async fn accept(security: Option<&Security>, mut socket: TcpStream) -> io::R
     }
 }
 
+fn fault(text: &str) -> io::Error {
+    io::Error::other(TlsFailure(text.into()))
+}
+
 /// Dials a URL that [`Target::new`] takes; `https://` and `unixs://` with TLS.
 pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> {
     dial_target(security, &Target::new(url)).await
@@ -73,24 +77,31 @@ pub async fn dial(security: Option<&Security>, url: &str) -> io::Result<Stream> 
 
 /// Like [`dial`], for a URL that is dialled more than once. The caller must enforce a timeout.
 pub async fn dial_target(security: Option<&Security>, target: &Target) -> io::Result<Stream> {
-    let fault = |text: &str| io::Error::other(TlsFailure(text.into()));
     let socket = target.connect().await?;
     if !target.is_secure() {
         return Ok(Stream::Plain(socket));
     }
     let security =
         security.ok_or_else(|| fault("it needs TLS, and there are no certificates for it"))?;
+    secure(security, socket, target.host(), None).await
+}
+
+/// Begins TLS on a connection to `host`. `protocol` is offered in place of the usual ALPN protocols; an empty one offers
+/// none. The caller must enforce a timeout.
+pub async fn secure(security: &Security, socket: TcpStream, host: &str, protocol: Option<&str>) -> io::Result<Stream> {
     if !security.kept_fresh.load(Ordering::Relaxed) {
         security.refresh();
     }
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
     let name =
-        server_name(target.host()).ok_or_else(|| fault("its host is no name and no address"))?;
+        server_name(host).ok_or_else(|| fault("its host is no name and no address"))?;
     let Some(config) = &loaded.dials else {
         return Err(fault("there are no authorities to check its certificate with"));
     };
-    let dialled = TlsConnector::from(Arc::clone(config)).connect(name, socket);
+    let own = |name: &str| Vec::from_iter((!name.is_empty()).then(|| name.into()));
+    let protocols = protocol.map_or_else(|| config.alpn_protocols.clone(), own);
+    let dialled = TlsConnector::from(Arc::clone(config)).with_alpn(protocols).connect(name, socket);
     let stream = dialled.await.map_err(|why| match why.kind() {
         io::ErrorKind::UnexpectedEof => fault("it hung up on TLS: is it listened on with http://?"),
         _ => explained(why),

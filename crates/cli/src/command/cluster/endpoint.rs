@@ -1,8 +1,8 @@
 //! `endpoint status`, `health` and `hashkv`: query individual members.
 
+use super::fan_out::{join_all, reach};
 use crate::args::{EndpointArgs, EndpointCommand};
 use crate::command::context::ClientContext;
-use crate::command::fan_out::{join_all, reach};
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};

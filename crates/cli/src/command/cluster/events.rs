@@ -1,8 +1,8 @@
 //! `events`: prints the recent events of all members.
 
+use super::fan_out::{Reached, query_members};
 use crate::args::EventsArgs;
 use crate::command::context::ClientContext;
-use crate::command::fan_out::{Reached, query_members};
 use crate::failure::Failure;
 use crate::output::{Out, write};
 use crate::print::{self, MemberEvent};

@@ -2,6 +2,7 @@
 
 pub(crate) mod endpoint;
 pub(crate) mod events;
+pub(super) mod fan_out;
 pub(crate) mod maintenance;
 pub(crate) mod member;
 pub(crate) mod removal;

@@ -1,7 +1,7 @@
 //! Collects the shard status from all members.
 
+use super::fan_out::{Reached, query_members};
 use crate::command::context::ClientContext;
-use crate::command::fan_out::{Reached, query_members};
 use crate::failure::Failure;
 use client::own::KeyspacesResponse;
 use client::wire::Member;

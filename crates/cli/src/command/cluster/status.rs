@@ -1,10 +1,10 @@
 //! `status`: summarizes the health of the cluster on one screen.
 
+use super::fan_out::{Reached, join_all, reach};
 use super::settle::POLL_INTERVAL;
 use super::shards;
 use crate::args::ClusterStatusArgs;
 use crate::command::context::ClientContext;
-use crate::command::fan_out::{Reached, join_all, reach};
 use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print;

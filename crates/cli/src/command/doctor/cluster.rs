@@ -2,9 +2,9 @@
 //! answer the status request is only dialled again.
 
 use super::page::{obstacle, page};
+use crate::command::cluster::fan_out::{Reached, join_all, query_members};
 use crate::command::cluster::status;
 use crate::command::context::ClientContext;
-use crate::command::fan_out::{Reached, join_all, query_members};
 use crate::failure::Failure;
 use client::Client;
 use client::wire::{AuthUserGetRequest, AuthUserListRequest, HashKvResponse, Member};

@@ -24,6 +24,12 @@ pub(crate) struct DevNode {
     /// The port for ZooKeeper's clients, which no relay serves. Nodes that an older version planned have none.
     #[serde(default)]
     pub(crate) zookeeper_port: Option<u16>,
+    /// The port for Consul's clients; the same holds for it.
+    #[serde(default)]
+    pub(crate) consul_port: Option<u16>,
+    /// The port for DNS queries; the same holds for it.
+    #[serde(default)]
+    pub(crate) dns_port: Option<u16>,
     /// The directory of the certificates, if it uses TLS.
     #[serde(skip)]
     pub(crate) certificates: Option<PathBuf>,
@@ -50,10 +56,21 @@ impl DevNode {
         self.zookeeper_port.map(|port| format!("127.0.0.1:{port}"))
     }
 
+    /// `127.0.0.1:8500`.
+    pub(crate) fn consul(&self) -> Option<String> {
+        self.consul_port.map(|port| format!("127.0.0.1:{port}"))
+    }
+
     /// Its ports, each with its purpose.
     pub(crate) fn ports(&self) -> impl Iterator<Item = (u16, &'static str)> {
-        let zookeeper = self.zookeeper_port.map(|port| (port, "ZooKeeper's clients"));
-        [(self.client_port, "clients"), (self.peer_port, "peers")].into_iter().chain(zookeeper)
+        let all = [
+            (Some(self.client_port), "clients"),
+            (Some(self.peer_port), "peers"),
+            (self.zookeeper_port, "ZooKeeper's clients"),
+            (self.consul_port, "Consul's clients"),
+            (self.dns_port, "DNS"),
+        ];
+        all.into_iter().filter_map(|(port, purpose)| Some((port?, purpose)))
     }
 
     /// The scheme of its URLs.

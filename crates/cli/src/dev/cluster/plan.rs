@@ -20,14 +20,21 @@ pub(crate) fn make(count: usize, given: Option<&str>) -> Result<Vec<DevNode>, Fa
         Some(list) => ports::read(count, list)?,
     };
     let mut planned: Vec<u16> = ports.iter().flat_map(|(client, peer)| [*client, *peer]).collect();
-    let mut nodes = Vec::new();
-    for ((client_port, peer_port), number) in ports.into_iter().zip(1..) {
-        let (name, zookeeper_port) =
-            (format!("n{number}"), ports::zookeeper(client_port, &planned));
-        planned.extend(zookeeper_port);
-        nodes.push(DevNode { name, client_port, peer_port, zookeeper_port, certificates: None });
+    Ok(ports.into_iter().zip(1..).map(|(pair, number)| node(number, pair, &mut planned)).collect())
+}
+
+/// Plans a node without TLS. Its further ports are none of `planned`, and are added to those.
+fn node(number: usize, (client_port, peer_port): ports::Pair, planned: &mut Vec<u16>) -> DevNode {
+    let [zookeeper_port, consul_port, dns_port] = ports::further(client_port, planned);
+    DevNode {
+        name: format!("n{number}"),
+        client_port,
+        peer_port,
+        zookeeper_port,
+        consul_port,
+        dns_port,
+        certificates: None,
     }
-    Ok(nodes)
 }
 
 /// Plans one more node, with an unused name and the next ports.
@@ -42,9 +49,8 @@ pub(crate) fn another(nodes: &[DevNode]) -> Result<DevNode, Failure> {
     let (client_port, peer_port) = next?.ok_or_else(|| Failure::error("no port is free"))?;
     let certificates = nodes.first().and_then(|node| node.certificates.clone());
     let planned = nodes.iter().flat_map(DevNode::ports).map(|(port, _)| port);
-    let planned: Vec<u16> = planned.chain([client_port, peer_port]).collect();
-    let zookeeper_port = ports::zookeeper(client_port, &planned);
-    Ok(DevNode { name: format!("n{number}"), client_port, peer_port, zookeeper_port, certificates })
+    let mut planned: Vec<u16> = planned.chain([client_port, peer_port]).collect();
+    Ok(DevNode { certificates, ..node(number, (client_port, peer_port), &mut planned) })
 }
 
 /// The client addresses, separated by commas.

@@ -2,7 +2,7 @@
 
 use super::node::DevNode;
 use crate::failure::Failure;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 /// Client and peer port of one node.
 pub(crate) type Pair = (u16, u16);
@@ -11,8 +11,8 @@ pub(crate) type Pair = (u16, u16);
 /// All are below 32768, where Linux's ephemeral ports begin: any outgoing connection can occupy one of those, and
 /// keeps it for a minute after it has closed.
 const USUAL: [u16; 7] = [2379, 22379, 32379, 4379, 5379, 8379, 9379];
-/// The default port of the first node for ZooKeeper's clients; the other nodes count up.
-const USUAL_ZOOKEEPER: u16 = 2181;
+/// The default ports of the first node for ZooKeeper's clients, Consul's clients and DNS; the other nodes count up.
+const USUAL_FURTHER: [u16; 3] = [2181, 8500, 8600];
 /// The range for free ports. It is below the ephemeral ports, so that a restarted node finds its ports still free.
 const FREE_FROM: u16 = 11_000;
 const FREE_TO: u16 = 32_000;
@@ -43,12 +43,20 @@ fn candidates() -> impl Iterator<Item = u16> {
     offsets.map(|offset| FREE_FROM + offset)
 }
 
-/// Finds a port for ZooKeeper's clients that none of `planned` has. A node on a default client port prefers
-/// ZooKeeper's default ports.
-pub(crate) fn zookeeper(client_port: u16, planned: &[u16]) -> Option<u16> {
-    let usual = USUAL.into_iter().zip(USUAL_ZOOKEEPER..).find(|(it, _)| *it == client_port);
-    let mut all = usual.map(|(_, port)| port).into_iter().chain(candidates());
-    all.find(|it| !planned.contains(it) && TcpListener::bind((Ipv4Addr::LOCALHOST, *it)).is_ok())
+/// Finds ports for ZooKeeper's clients, Consul's clients and DNS that are not `planned`, and adds them to those. A node
+/// on a default client port prefers the default ports.
+pub(crate) fn further(client_port: u16, planned: &mut Vec<u16>) -> [Option<u16>; 3] {
+    let is_free = |port: u16| {
+        let address = (Ipv4Addr::LOCALHOST, port);
+        TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
+    };
+    USUAL_FURTHER.map(|first| {
+        let usual = USUAL.into_iter().zip(first..).find(|(it, _)| *it == client_port);
+        let mut all = usual.map(|(_, port)| port).into_iter().chain(candidates());
+        let found = all.find(|it| !planned.contains(it) && is_free(*it));
+        planned.extend(found);
+        found
+    })
 }
 
 /// Finds unused ports.
@@ -106,6 +114,8 @@ mod tests {
             client_port: taken,
             peer_port,
             zookeeper_port: None,
+            consul_port: None,
+            dns_port: None,
             certificates: None,
         };
         let output = check_free(&[node]).expect_err("it is taken").words();

@@ -105,6 +105,8 @@ fn words(home: &ClusterDir, state: &DevState, node: &DevNode) -> Vec<String> {
         .into_iter()
         .chain(zone.map(|zone| ("zone", zone.clone())))
         .chain(node.zookeeper().map(|it| ("listen-zookeeper-urls", format!("{scheme}://{it}"))))
+        .chain(node.consul().map(|it| ("listen-consul-urls", format!("{}://{it}", node.scheme()))))
+        .chain(node.dns_port.map(|port| ("listen-dns-urls", format!("dns://127.0.0.1:{port}"))))
         .chain(secured)
         .filter(|(flag, _)| !asked(flag));
     let own = own.map(|(flag, value)| format!("--{flag}={value}"));

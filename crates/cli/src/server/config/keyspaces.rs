@@ -1,7 +1,7 @@
 //! Resolves the listeners that serve one keyspace.
 
 use super::settings::{Listening, Settings};
-use super::{urls, zookeeper};
+use super::{consul, urls, zookeeper};
 use crate::server::flags::ServerArgs;
 use server::config::{KeyspaceId, Listen, ServerConfig, URL_BYTES_MAX, URLS_MAX, is_keyspace_name};
 use std::collections::BTreeMap;
@@ -47,7 +47,7 @@ pub(super) fn client_listeners(
     };
     let grpc = config.listen_client.iter().map(move |it| (flag(it), it));
     let http = config.listen_http.iter().map(|it| ("listen-client-http-urls", it));
-    grpc.chain(http).chain(zookeeper::listeners(config))
+    grpc.chain(http).chain(zookeeper::listeners(config)).chain(consul::listeners(config))
 }
 
 /// Parses `orders=http://a:1,orders=http://b:1,carts=…`.

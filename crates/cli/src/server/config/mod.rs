@@ -1,5 +1,6 @@
 //! Resolves flags and environment variables into the server configuration.
 
+mod consul;
 mod discovery;
 mod keyspaces;
 pub(crate) mod quorums;
@@ -108,6 +109,7 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
         settings.optional_listen(&args.listen_client_http_urls, "listen-client-http-urls")?;
     resolve_http(&mut config, args, settings)?;
     zookeeper::resolve(&mut config, &args.zookeeper, settings)?;
+    consul::resolve(&mut config, &args.consul, settings)?;
     security::resolve(&mut config, &args.tls, settings)?;
     users::resolve(&mut config, &args.users, settings)?;
     let insecure = args.insecure.then(|| "true".to_owned());
@@ -187,8 +189,8 @@ fn check_exposure(config: &ServerConfig) -> Result<(), String> {
         .listen_peer
         .iter()
         .map(|it| ("listen-peer-urls", it, verifies(config.peer_tls.as_ref())));
-    let open: Vec<String> =
-        clients.chain(peers).filter_map(|(flag, it, asks)| exposure(flag, it, asks)).collect();
+    let open = clients.chain(peers).filter_map(|(flag, it, asks)| exposure(flag, it, asks));
+    let open: Vec<String> = open.chain(consul::dns_exposures(config)).collect();
     if open.is_empty() { Ok(()) } else { Err(open.join("\n")) }
 }
 
@@ -505,6 +507,32 @@ mod tests {
             (["--zookeeper-min-session-timeout", "199"], "200 <= minimum"),
             (["--zookeeper-max-session-timeout", "1s"], "minimum <= maximum"),
             (["--zookeeper-words", "ruok,dump"], "has \"dump\""),
+        ] {
+            let error = resolved(&flags, &[]).err().unwrap_or_default();
+            assert!(error.contains(part), "{flags:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn consul_and_dns_listeners_are_off_by_default_and_closed_beyond_loopback() {
+        assert_eq!(resolved(&[], &[]).map(|it| it.consul), Ok(Default::default()));
+        let (http, dns) = ("--listen-consul-urls", "--listen-dns-urls");
+        let config = resolved(&[dns, "dns://localhost:1,dns://127.0.0.1:1"], &[]);
+        assert_eq!(config.map(|it| it.consul.listen_dns.len()), Ok(1));
+        assert!(resolved(&[dns, "dns://0.0.0.0:1", "--root-password-file", "f"], &[]).is_ok());
+        let config = resolved(&["--consul-domain", "Sd.Example."], &[]);
+        assert_eq!(config.map(|it| it.consul.settings.domain), Ok("sd.example".into()));
+        for (flags, part) in [
+            ([http, "http://10.0.0.1:1"], "http://10.0.0.1:1 can be reached"),
+            ([http, "https://127.0.0.1:1"], "has an https URL"),
+            ([dns, "dns://0.0.0.0:1"], "dns://0.0.0.0:1 can be reached"),
+            ([dns, "udp://127.0.0.1:1"], "expected dns://IP:PORT"),
+            (["--consul-datacenter", "a.b"], "letters, digits"),
+            (["--consul-domain", "a..b"], "expected a DNS name"),
+            (["--consul-session-ttl-min", "10"], "100ms to 24h"),
+            (["--consul-max-value-bytes", "0"], "from 1 to"),
+            (["--consul-check-networks", "10.0.0.0/8,any"], "has \"any\""),
+            (["--dns-token-file", "/dev/null"], "one line with a token"),
         ] {
             let error = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(error.contains(part), "{flags:?}: {error}");

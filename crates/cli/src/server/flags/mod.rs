@@ -1,5 +1,6 @@
 //! Defines the supported flags of `server`, with etcd's names and unparsed values.
 
+pub(crate) mod consul;
 pub(crate) mod etcd;
 pub(crate) mod file;
 pub(crate) mod jaas;
@@ -10,6 +11,7 @@ pub(crate) mod zookeeper;
 
 use crate::args::duration;
 use clap::Parser;
+use consul::ConsulArgs;
 use etcd::EtcdArgs;
 use std::time::Duration;
 use tls::ServerTlsArgs;
@@ -192,6 +194,8 @@ pub(crate) struct ServerArgs {
     pub(crate) users: UsersArgs,
     #[command(flatten)]
     pub(crate) zookeeper: ZooKeeperArgs,
+    #[command(flatten)]
+    pub(crate) consul: ConsulArgs,
 }
 
 /// Parses milliseconds: a bare number, as in etcd, or a duration with a unit.

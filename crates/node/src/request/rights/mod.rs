@@ -10,6 +10,7 @@ use bytes::Bytes;
 use metadata::users::{Access as Allowed, Caller, ROOT, Scope, User, Users, UsersQuery};
 use model::contract::{Command as _, Filter, Operation};
 use model::{Access, Forbidden, KeyRange, Need, RequestError};
+use service::ServiceKind;
 
 /// The capacity of the permission cache.
 const CACHE_MAX: usize = 1024;
@@ -64,6 +65,8 @@ enum Principal<'a> {
     Root,
     /// The caller is not authenticated.
     Nobody,
+    /// The data model decides which keys it may use.
+    Token,
     User(&'a mut UserRights),
 }
 
@@ -75,6 +78,7 @@ impl Rights {
         request: &Request,
     ) -> Result<Granted, RequestError> {
         let Request { caller, keyspace, body, .. } = request;
+        refuse_foreign_token(caller, request.service())?;
         self.check(users, caller, *keyspace, |need| match body {
             Body::Write(command) => {
                 // Even a write without keys takes a log entry and a sequence number.
@@ -99,6 +103,7 @@ impl Rights {
         users: &Users,
         open: &WatchOpen,
     ) -> Result<Granted, RequestError> {
+        refuse_foreign_token(&open.caller, Some(open.filter.service()))?;
         let granted = self.check(users, &open.caller, open.keyspace, |need| {
             need(Need::User);
             open.filter.each_need(need);
@@ -123,7 +128,7 @@ impl Rights {
                 (Need::Node, _) => false,
                 (_, Principal::Root) => true,
                 (_, Principal::Nobody) | (Need::Root, _) => false,
-                (Need::User, _) => true,
+                (Need::User, _) | (Need::Keys(..), Principal::Token) => true,
                 (Need::Keys(range, access), Principal::User(rights)) => {
                     rights.allows(&range, access)
                 }
@@ -165,7 +170,11 @@ impl Rights {
         caller: &Caller,
         keyspace: KeyspaceId,
     ) -> Result<Principal<'_>, RequestError> {
-        let Caller::User { name, since } = caller else { return Ok(Principal::Nobody) };
+        let (name, since) = match caller {
+            Caller::User { name, since } => (name, since),
+            Caller::Token { .. } => return Ok(Principal::Token),
+            Caller::Anonymous | Caller::Node => return Ok(Principal::Nobody),
+        };
         if self.revision != users.revision() || self.cache.len() >= CACHE_MAX {
             self.revision = users.revision();
             self.cache.clear();
@@ -185,6 +194,12 @@ impl Rights {
             _ => Ok(Principal::User(rights)),
         }
     }
+}
+
+/// A token is good only for a data model that checks it.
+fn refuse_foreign_token(caller: &Caller, service: Option<ServiceKind>) -> Result<(), Forbidden> {
+    let is_foreign = matches!(caller, Caller::Token { .. }) && !service.is_some_and(ServiceKind::has_tokens);
+    if is_foreign { Err(Forbidden::Denied) } else { Ok(()) }
 }
 
 /// Checks the caller of a change of the metadata when it is applied. All replicas must decide alike.

@@ -196,7 +196,7 @@ impl Audit {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
-            Caller::User { name, .. } => Some(shorten(&String::from_utf8_lossy(name))),
+            Caller::User { name, .. } | Caller::Token { name } => Some(shorten(&String::from_utf8_lossy(name))),
         };
         let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
         each(&mut |need| match need {
@@ -359,6 +359,9 @@ enum OperationKind {
 /// The name and kind of a request.
 fn operation(body: &Body) -> (String, OperationKind) {
     match body {
+        Body::Write(Command::Consul(command)) if command.changes_acl() => {
+            (command.name().to_owned(), OperationKind::Administration)
+        }
         Body::Write(command) => (describe_command(command), OperationKind::Write),
         Body::Fence(_) => ("Fence".to_owned(), OperationKind::Administration),
         Body::Poll(_) => ("Poll".to_owned(), OperationKind::Administration),

@@ -1,4 +1,4 @@
-//! Routes plain HTTP, over both versions of the protocol. Uses `dashboard`.
+//! Routes plain HTTP, over both versions of the protocol. Uses `dashboard` and `consul`.
 //!
 //! The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
 //! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one. The
@@ -14,6 +14,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
+use crate::frontend::consul::ConsulService;
 use crate::frontend::dashboard::Dashboard;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
@@ -57,6 +58,8 @@ pub(super) struct HttpRoutes {
     clients: Option<Router>,
     /// The dashboard, if this listener has it, and whether the listener uses TLS.
     dashboard: Option<(Arc<Dashboard>, bool)>,
+    /// Consul's API, if this listener has it.
+    pub(super) consul: Option<Arc<ConsulService>>,
 }
 
 impl HttpRoutes {
@@ -70,6 +73,7 @@ impl HttpRoutes {
         Self {
             dispatcher: dispatcher.clone(),
             dashboard,
+            consul: None,
             probes: probes::routes().fallback(NOT_FOUND).with_state(probe),
             clients: clients.map(|routes| {
                 // The layer runs before every route, whether or not its handler asks for the call.
@@ -84,6 +88,9 @@ impl HttpRoutes {
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
     pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
+        if let Some(consul) = self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX)) {
+            return consul.route((client.0, client.1), parts, body);
+        }
         if !site::has_path(parts.uri.path()) {
             return self.route_api(client, parts, body);
         }

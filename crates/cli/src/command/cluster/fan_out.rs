@@ -6,18 +6,18 @@ use client::wire::{Member, StatusResponse};
 use tokio::time::timeout;
 
 /// A member that has responded with the expected id.
-pub(super) struct Reached {
+pub(in crate::command) struct Reached {
     /// A client of this member only.
-    pub(super) client: Client,
+    pub(in crate::command) client: Client,
     /// The address that leads to it from here.
-    pub(super) url: String,
-    pub(super) status: StatusResponse,
+    pub(in crate::command) url: String,
+    pub(in crate::command) status: StatusResponse,
     /// Its consensus protocol.
-    pub(super) protocol: Option<String>,
+    pub(in crate::command) protocol: Option<String>,
 }
 
 /// The responses in member order; `None` for a member that is unreachable or does not respond.
-pub(super) async fn query_members<T, F>(
+pub(in crate::command) async fn query_members<T, F>(
     context: &ClientContext,
     members: &[Member],
     query: impl FnOnce(Reached) -> F + Clone + Send + 'static,
@@ -35,7 +35,7 @@ where
 
 /// Tries a member's URLs in turn, each with the dial timeout, and verifies the member id: `localhost`, for example,
 /// leads to a different member on each machine. The error holds a URL at which another member responded, if any.
-pub(super) fn reach(
+pub(in crate::command) fn reach(
     context: &ClientContext,
     member: &Member,
 ) -> impl Future<Output = Result<Reached, Option<String>>> + Send + 'static {
@@ -57,7 +57,7 @@ pub(super) fn reach(
 }
 
 /// Runs the futures concurrently and returns their results in order.
-pub(super) async fn join_all<T, F>(queries: impl Iterator<Item = F>) -> Vec<Option<T>>
+pub(in crate::command) async fn join_all<T, F>(queries: impl Iterator<Item = F>) -> Vec<Option<T>>
 where
     F: Future<Output = T> + Send + 'static,
     T: Send + 'static,

@@ -1,5 +1,7 @@
 //! Defines the arguments of the commands for keys, leases, locks and elections, as in etcdctl.
 
+pub(crate) mod key_range;
+
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,0 +1,126 @@
+//! Reads the rules of a policy, from JSON or from the part of HCL that they use: blocks, labels and strings.
+//!
+//! The text is read before its author is authorized, so the reader has no expressions and does not recurse.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use consul::{Grant, Resource, Rule};
+use serde_json::Value as Json;
+
+const RESOURCES: [(&str, Resource); 8] = [
+    ("key", Resource::Key),
+    ("service", Resource::Service),
+    ("node", Resource::Node),
+    ("session", Resource::Session),
+    ("event", Resource::Event),
+    ("agent", Resource::Agent),
+    ("acl", Resource::Acl),
+    ("operator", Resource::Operator),
+];
+
+/// Rules about these allow and forbid nothing here, because the things do not exist.
+const ABSENT: [&str; 5] = ["query", "keyring", "mesh", "peering", "identity"];
+
+/// The longest path is `key`, its name, `policy`.
+const DEPTH_MAX: usize = 3;
+
+/// The rules, or what is wrong with them.
+pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
+    let mut rules = Vec::new();
+    let mut add = |path: &[String], value: &str| rule(path, value).map(|it| rules.extend(it));
+    if text.trim_start().starts_with('{') {
+        walk(&serde_json::from_str(text).map_err(|why| format!("{why}"))?, &mut Vec::new(), &mut add)?;
+    } else {
+        read_hcl(text, &mut add)?;
+    }
+    Ok(rules)
+}
+
+type Add<'a> = dyn FnMut(&[String], &str) -> Result<(), String> + 'a;
+
+fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
+    let kind = path.first().map_or("", String::as_str);
+    let (word, is_prefix) = kind.strip_suffix("_prefix").map_or((kind, false), |word| (word, true));
+    let resource = RESOURCES.iter().find(|(name, _)| *name == word).map(|(_, resource)| *resource);
+    let (resource, name) = match (resource, path) {
+        (Some(resource @ (Resource::Acl | Resource::Operator)), [_]) => (resource, String::new()),
+        (Some(resource), [_, name, field]) if field == "policy" && resource < Resource::Acl => (resource, name.clone()),
+        (Some(Resource::Service), [_, _, field]) if field == "intentions" => return Ok(None),
+        _ if ABSENT.contains(&word) => return Ok(None),
+        _ => return Err(format!("unknown rule `{}`", path.join(" "))),
+    };
+    let grant = match value {
+        "read" => Grant::Read,
+        "list" if resource == Resource::Key => Grant::Read,
+        "write" => Grant::Write,
+        "deny" => Grant::Deny,
+        _ => return Err(format!("invalid policy {value:?} in `{}`", path.join(" "))),
+    };
+    Ok(Some(Rule { resource, is_prefix, name, grant }))
+}
+
+/// The JSON reader has bounded the depth.
+fn walk(value: &Json, path: &mut Vec<String>, add: &mut Add) -> Result<(), String> {
+    match value {
+        Json::String(text) => add(path, text),
+        Json::Array(items) => items.iter().try_for_each(|it| walk(it, path, add)),
+        Json::Object(fields) => fields.iter().try_for_each(|(name, value)| {
+            path.push(name.clone());
+            walk(value, path, add).map(|()| _ = path.pop())
+        }),
+        _ => Err(format!("`{}` must be a string", path.join(" "))),
+    }
+}
+
+fn read_hcl(mut text: &str, add: &mut Add) -> Result<(), String> {
+    // The words so far, and for each open block how many of them lead to it.
+    let (mut path, mut blocks, mut expects_value) = (Vec::new(), Vec::new(), false);
+    loop {
+        text = skip_blanks(text);
+        let own = blocks.last().copied().unwrap_or(0);
+        let has_name = path.len() > own;
+        match text.chars().next() {
+            None if blocks.is_empty() && !has_name => return Ok(()),
+            Some('=') if has_name && !expects_value => expects_value = true,
+            Some('{') if has_name => {
+                blocks.push(path.len());
+                expects_value = false;
+            }
+            Some('}') if !has_name && blocks.pop().is_some() => path.truncate(blocks.last().copied().unwrap_or(0)),
+            Some(',') if !has_name => {}
+            _ => {
+                let near = || format!("unexpected text at {:?}", text.chars().take(24).collect::<String>());
+                let (word, rest) = word(text).filter(|_| expects_value || path.len() < DEPTH_MAX).ok_or_else(near)?;
+                if core::mem::take(&mut expects_value) {
+                    add(&path, &word)?;
+                    path.truncate(own);
+                } else {
+                    path.push(word);
+                }
+                text = rest;
+                continue;
+            }
+        }
+        text = text.get(1..).unwrap_or_default();
+    }
+}
+
+fn skip_blanks(mut text: &str) -> &str {
+    loop {
+        text = text.trim_start();
+        let comments = [("#", "\n"), ("//", "\n"), ("/*", "*/")];
+        let Some((_, end)) = comments.iter().find(|(start, _)| text.starts_with(start)) else { return text };
+        text = text.split_once(end).map_or("", |(_, rest)| rest);
+    }
+}
+
+/// A name or a quoted string, and the text after it.
+fn word(text: &str) -> Option<(String, &str)> {
+    if text.starts_with('"') {
+        let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
+        return Some((strings.next()?.ok()?, text.get(strings.byte_offset()..)?));
+    }
+    let end = text.find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it)).unwrap_or(text.len());
+    Some(text.split_at(end)).filter(|_| end > 0).map(|(word, rest)| (word.into(), rest))
+}

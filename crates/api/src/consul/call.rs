@@ -1,0 +1,165 @@
+//! What a request asks the node to do, and the rule by which a blocking query ends.
+
+use super::cluster::Cluster;
+use super::reply::Reply;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use base::checksum::hash64;
+use consul::{Command, Health, Node, Query, Response, Secret, Uuid};
+use core::net::IpAddr;
+use core::time::Duration;
+use model::Consistency;
+
+/// What all of a node's listeners for Consul's clients share. It should be the same on every node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Settings {
+    /// The name of the only datacenter.
+    pub datacenter: String,
+    /// The DNS domain, without dots at its ends.
+    pub domain: String,
+    /// The shortest TTL that a session may have.
+    pub session_ttl_min: Duration,
+    /// The limit on the body of a request, and so on a value.
+    pub value_bytes_max: usize,
+}
+
+/// The host of a caller. Its agent is the catalog's node of this name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Host {
+    /// The name of its node.
+    pub name: String,
+    /// Its address, as other hosts reach it.
+    pub address: IpAddr,
+    /// Whether it is the host of the member that serves the request.
+    pub is_local: bool,
+}
+
+/// What a request does not say by itself.
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The node's settings.
+    pub settings: Arc<Settings>,
+    /// The caller's host.
+    pub host: Host,
+    /// The secret of the caller's token, which is empty for the anonymous one. `None` for a user of Trimaran.
+    pub secret: Option<String>,
+    /// Returns an unpredictable number, for an id or a secret.
+    pub random: fn() -> u128,
+    /// The Unix time in milliseconds.
+    pub wall_ms: u64,
+}
+
+/// Makes the reply from the result of a call.
+pub type Render<T = Response> = Box<dyn Fn(&T) -> Reply + Send + Sync>;
+
+/// What the node must do for a request.
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Call {
+    /// Read, and if `blocking` says so again after each change, until it is over or its time has passed.
+    Read { query: Query, level: Consistency, blocking: Option<Blocking>, render: Render },
+    Write { command: Command, render: Render },
+    /// Read `lookup`, and renew the timer that [`Call::timer`] finds in the response. If it finds none, or the timer has
+    /// ended, write `otherwise` if there is one. Render the last response, but in place of a renewal's that of `lookup`.
+    Renew { lookup: Query, otherwise: Option<Command>, render: Render },
+    /// Describe the cluster, unless `permission` is refused.
+    Cluster { permission: Option<Query>, render: Render<Cluster> },
+}
+
+/// A blocking query. It ends when its result differs from the one that its client has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Blocking {
+    /// How long it may be held.
+    pub wait: Duration,
+    /// The index or the hash of the client's result.
+    known: u64,
+    /// The hash of that result, once this node has seen it.
+    content: Option<u64>,
+}
+
+impl Default for Settings {
+    /// Consul's defaults.
+    fn default() -> Self {
+        let (datacenter, domain) = ("dc1".into(), "consul".into());
+        Self { datacenter, domain, session_ttl_min: Duration::from_secs(10), value_bytes_max: 512 << 10 }
+    }
+}
+
+impl Host {
+    /// A host that is known only by its address.
+    #[must_use]
+    pub fn at(address: IpAddr, is_local: bool) -> Self {
+        Self { name: format!("host-{address}").replace(['.', ':'], "-"), address, is_local }
+    }
+
+    /// Its node in the catalog.
+    #[must_use]
+    pub fn node(&self) -> Node {
+        node_at(&self.name, &self.address.to_string())
+    }
+}
+
+/// A node whose id follows from its name, so that every member makes the same.
+pub(super) fn node_at(name: &str, address: &str) -> Node {
+    let id = Secret::of(name).0.first_chunk().map_or(0, |half| u128::from_be_bytes(*half));
+    let tagged_addresses = ["lan", "wan"].map(|tag| (tag.into(), address.into())).into();
+    Node { name: name.into(), id: Uuid(id).to_string(), address: address.into(), tagged_addresses, ..Node::default() }
+}
+
+impl Call {
+    /// The timer that a [`Call::Renew`] has to restart. `None` if there is none, or if the heartbeat changes its check.
+    #[must_use]
+    pub fn timer(found: &Response, otherwise: Option<&Command>) -> Option<i64> {
+        let row = found.rows.first()?;
+        let Some(check) = row.check() else { return row.session().map(|it| it.timer).filter(|it| *it != 0) };
+        let repeats = heartbeat_in(otherwise?) == Some((check.status, &check.output));
+        Some(check.ttl_timer).filter(|it| repeats && *it != 0)
+    }
+
+    pub(super) fn pretty(mut self) -> Self {
+        fn wrap<T: 'static>(render: &mut Render<T>) {
+            let plain = core::mem::replace(render, Box::new(|_| Reply::text("")));
+            *render = Box::new(move |it| plain(it).pretty());
+        }
+        match &mut self {
+            Self::Read { render, .. } | Self::Write { render, .. } | Self::Renew { render, .. } => wrap(render),
+            Self::Cluster { render, .. } => wrap(render),
+        }
+        self
+    }
+}
+
+fn heartbeat_in(command: &Command) -> Option<(Health, &String)> {
+    let consul::Action::Txn { ops, .. } = &command.action else { return None };
+    if let consul::Target::Check(check) = &ops.first()?.target { Some((check.status, &check.output)) } else { None }
+}
+
+impl Blocking {
+    pub(super) const fn new(known: u64, wait: Duration) -> Self {
+        Self { wait, known, content: None }
+    }
+
+    /// Whether to send this reply now. Pass it the result of every read, and read again after every later change.
+    pub fn is_over(&mut self, response: &Response, reply: &Reply) -> bool {
+        if !matches!(reply.status, 200 | 404) {
+            return true;
+        }
+        if let Some(tag) = reply.tag {
+            return tag != self.known;
+        }
+        let content = Some(hash64(&reply.body) ^ u64::from(reply.status));
+        if response.index.0 > self.known {
+            return self.content != content;
+        }
+        // A replica that is behind the client has not seen the client's result yet.
+        self.content = content.filter(|_| !self.is_ahead_of(response));
+        false
+    }
+
+    /// Whether the client has seen a later state than the one that gave this response.
+    #[must_use]
+    pub const fn is_ahead_of(&self, response: &Response) -> bool {
+        self.known > response.revision.0
+    }
+}

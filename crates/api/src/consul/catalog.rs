@@ -1,0 +1,187 @@
+//! `/v1/catalog` and `/v1/health`.
+
+use super::call::Call;
+use super::input::{Request, all_or_nothing};
+use super::reply::{Checked, Reply, bad};
+use super::{definition, format as shape};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::limits::TXN_OPS;
+use consul::{Check, Health, Instance, Node, Op, Read, Response, Row, Service, Target, Verb};
+use serde_json::{Value as Json, json};
+
+/// The parameters that select and order nodes and instances.
+struct Selection {
+    datacenter: String,
+    node_meta: Vec<(String, String)>,
+    tags: Vec<String>,
+    is_passing_only: bool,
+    /// This node comes first. Nothing is known about the distance of the others.
+    near: Option<String>,
+}
+
+impl Selection {
+    fn of(request: &Request) -> Checked<Self> {
+        let (params, context) = (&request.params, request.context);
+        let pairs = params.all("node-meta").map(|it| it.split_once(':').unwrap_or((it, "")));
+        Ok(Self {
+            datacenter: context.settings.datacenter.clone(),
+            node_meta: pairs.map(|(key, value)| (key.into(), value.into())).collect(),
+            tags: params.all("tag").filter(|it| !it.is_empty()).map(Into::into).collect(),
+            is_passing_only: params.flag("passing")?,
+            near: params.get("near").map(|it| if it == "_agent" { context.host.name.clone() } else { it.into() }),
+        })
+    }
+
+    fn has_node(&self, node: &Node) -> bool {
+        self.node_meta.iter().all(|(key, value)| node.meta.get(key) == Some(value))
+    }
+
+    fn is_far(&self, node: &Node) -> bool {
+        self.near.as_ref() != Some(&node.name)
+    }
+
+    fn instances<'a>(&self, response: &'a Response) -> Vec<Instance<'a>> {
+        let is_wanted = |it: &Instance| {
+            self.has_node(it.node)
+                && self.tags.iter().all(|tag| it.service.has_tag(tag))
+                && (!self.is_passing_only || it.status() == Health::Passing)
+        };
+        let mut wanted: Vec<_> = response.instances().filter(is_wanted).collect();
+        wanted.sort_by_key(|it| self.is_far(it.node));
+        wanted
+    }
+
+    /// Whether a node of this name is selected, among the nodes of a response.
+    fn node_filter<'a>(&self, response: &'a Response) -> impl Fn(&str) -> bool + use<'a> {
+        let nodes = || response.rows.iter().filter_map(|row| row.node()).filter(|it| self.has_node(it));
+        let names: Option<BTreeSet<&str>> = (!self.node_meta.is_empty()).then(|| nodes().map(|it| it.name.as_str()).collect());
+        move |name| names.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    fn node(&self, row: &Row) -> Option<Json> {
+        row.node().map(|it| shape::indexed(row, shape::node(it, &self.datacenter)))
+    }
+}
+
+fn service_in(row: &Row) -> Option<Json> {
+    row.service().map(|it| shape::indexed(row, shape::service(it)))
+}
+
+pub(super) fn register(request: &Request) -> Checked<Call> {
+    let fields = request.fields()?;
+    request.require_datacenter(&fields.text("Datacenter")?)?;
+    let (node, keeps_node) = (definition::node(&fields, "NodeMeta")?, fields.flag("SkipNodeUpdate")?);
+    if node.address.is_empty() && !keeps_node {
+        return Err(bad("Must provide address if SkipNodeUpdate is not set"));
+    }
+    let name = node.name.clone();
+    let mut ops = Vec::from([Op::new(if keeps_node { Verb::Register } else { Verb::Set }, Target::Node(node.into()))]);
+    if fields.is_set("Service") {
+        ops.push(Op::new(Verb::Set, Target::Service(definition::service(&fields.object("Service")?, &name, true)?.into())));
+    }
+    for check in [fields.object("Check")?].iter().chain(&fields.objects("Checks")?).filter(|it| !it.is_empty()) {
+        ops.push(Op::new(Verb::Set, Target::Check(definition::catalog_check(check, &name)?.into())));
+    }
+    if ops.len() > TXN_OPS {
+        return Err(bad(format!("A registration can have at most {TXN_OPS} parts")));
+    }
+    Request::write(request.command(all_or_nothing(ops)), |_| Reply::json(&true.into()))
+}
+
+pub(super) fn deregister(request: &Request) -> Checked<Call> {
+    let fields = request.fields()?;
+    request.require_datacenter(&fields.text("Datacenter")?)?;
+    let node = definition::node(&fields, "NodeMeta")?;
+    let target = match (fields.name(&["ServiceID"])?, fields.name(&["CheckID"])?) {
+        (id, _) if !id.is_empty() => Target::Service(Service { node: node.name, id, ..Service::default() }.into()),
+        (_, id) if !id.is_empty() => Target::Check(Check { node: node.name, id, ..Check::default() }.into()),
+        _ => Target::Node(node.into()),
+    };
+    Request::write(request.command(all_or_nothing([Op::new(Verb::Delete, target)])), |_| Reply::json(&true.into()))
+}
+
+pub(super) fn nodes(request: &Request) -> Checked<Call> {
+    let selection = Selection::of(request)?;
+    request.read(Read::Nodes, move |response| {
+        let mut rows: Vec<_> = response.rows.iter().filter(|row| row.node().is_some_and(|it| selection.has_node(it))).collect();
+        rows.sort_by_key(|row| row.node().is_some_and(|it| selection.is_far(it)));
+        Reply::list(rows.into_iter().filter_map(|row| selection.node(row)))
+    })
+}
+
+pub(super) fn services(request: &Request) -> Checked<Call> {
+    let selection = Selection::of(request)?;
+    request.read(Read::Services, move |response| {
+        let (mut tags, has_node) = (BTreeMap::<&str, BTreeSet<&String>>::new(), selection.node_filter(response));
+        for service in response.rows.iter().filter_map(|row| row.service()).filter(|it| has_node(&it.node)) {
+            tags.entry(&service.name).or_default().extend(&service.tags);
+        }
+        Reply::json(&json!(tags))
+    })
+}
+
+/// A read of the instances of the service that the path names.
+fn instances(request: &Request, render: fn(&Selection, Vec<Instance>) -> Reply) -> Checked<Call> {
+    let selection = Selection::of(request)?;
+    request.read(Read::Instances(request.required_name("service name")?), move |it| render(&selection, selection.instances(it)))
+}
+
+pub(super) fn service(request: &Request) -> Checked<Call> {
+    instances(request, |selection, all| {
+        let entry = |it: Instance| shape::indexed(it.service_row, shape::service_on_node(it.service, it.node, &selection.datacenter));
+        Reply::list(all.into_iter().map(entry))
+    })
+}
+
+pub(super) fn health_of_service(request: &Request) -> Checked<Call> {
+    instances(request, |selection, all| {
+        Reply::list(all.into_iter().map(|it| {
+            let checks: Json = it.checks.iter().filter_map(|row| shape::check_in(row)).collect();
+            let parts = [("Node", selection.node(it.node_row).into()), ("Service", service_in(it.service_row).into())];
+            shape::with(json!({}), parts.into_iter().chain([("Checks", checks)]))
+        }))
+    })
+}
+
+pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
+    instances(request, |_, all| {
+        let own = all.iter().flat_map(|it| it.checks).filter(|row| row.check().is_some_and(|it| !it.service_id.is_empty()));
+        Reply::list(own.filter_map(|row| shape::check_in(row)))
+    })
+}
+
+/// A read of the node that the path names; `null` if there is none.
+fn node_with(request: &Request, services: fn(&[Arc<Row>]) -> Json) -> Checked<Call> {
+    let selection = Selection::of(request)?;
+    request.read(Read::Node(request.required_name("node name")?), move |Response { rows, .. }| {
+        let node = rows.first().and_then(|row| selection.node(row));
+        Reply::json(&node.map(|node| shape::with(json!({}), [("Node", node), ("Services", services(rows))])).into())
+    })
+}
+
+pub(super) fn node(request: &Request) -> Checked<Call> {
+    node_with(request, |rows| rows.iter().filter_map(|row| Some((row.service()?.id.clone(), service_in(row)?))).collect())
+}
+
+pub(super) fn node_services(request: &Request) -> Checked<Call> {
+    node_with(request, |rows| rows.iter().filter_map(|row| service_in(row)).collect())
+}
+
+pub(super) fn checks_of_node(request: &Request) -> Checked<Call> {
+    request.read(Read::Node(request.required_name("node name")?), |response| {
+        Reply::list(response.rows.iter().filter_map(|row| shape::check_in(row)))
+    })
+}
+
+pub(super) fn checks_in_state(request: &Request) -> Checked<Call> {
+    let (selection, state) = (Selection::of(request)?, request.required_name("check state")?);
+    request.read(Read::Checks, move |response| {
+        let has_node = selection.node_filter(response);
+        let is_wanted = |it: &Check| (state == "any" || state == it.status.name()) && has_node(&it.node);
+        Reply::list(response.rows.iter().filter(|row| row.check().is_some_and(is_wanted)).filter_map(|row| shape::check_in(row)))
+    })
+}

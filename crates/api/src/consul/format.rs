@@ -1,0 +1,81 @@
+//! The JSON of nodes, services and checks.
+
+use alloc::format;
+use alloc::string::String;
+use consul::{Check, Endpoint, Monitor, Node, ProbeTarget, Row, Service};
+use core::time::Duration;
+use serde_json::{Value as Json, json};
+
+/// Adds fields to an object.
+pub(super) fn with(mut object: Json, fields: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+    if let Some(object) = object.as_object_mut() {
+        object.extend(fields.into_iter().map(|(name, value)| (name.into(), value)));
+    }
+    object
+}
+
+pub(super) fn indexed(row: &Row, object: Json) -> Json {
+    with(object, [("CreateIndex", row.created.0.into()), ("ModifyIndex", row.modified.0.into())])
+}
+
+pub(super) fn node(node: &Node, datacenter: &str) -> Json {
+    json!({
+        "ID": node.id, "Node": node.name, "Address": node.address, "Datacenter": datacenter,
+        "TaggedAddresses": node.tagged_addresses, "Meta": node.meta,
+    })
+}
+
+fn tagged_addresses(service: &Service) -> Json {
+    let entry = |(tag, it): (&String, &Endpoint)| (tag.clone(), json!({ "Address": it.address, "Port": it.port }));
+    service.tagged_addresses.iter().map(entry).collect()
+}
+
+fn weights(service: &Service) -> Json {
+    json!({ "Passing": service.weight_passing, "Warning": service.weight_warning })
+}
+
+pub(super) fn service(service: &Service) -> Json {
+    json!({
+        "ID": service.id, "Service": service.name, "Tags": service.tags, "Address": service.address, "Port": service.port,
+        "TaggedAddresses": tagged_addresses(service), "Meta": service.meta, "Weights": weights(service),
+        "EnableTagOverride": service.enable_tag_override, "Proxy": {}, "Connect": {},
+    })
+}
+
+/// An instance and its node in one object, as `/v1/catalog/service` has them.
+pub(super) fn service_on_node(service: &Service, node: &Node, datacenter: &str) -> Json {
+    json!({
+        "ID": node.id, "Node": node.name, "Address": node.address, "Datacenter": datacenter,
+        "TaggedAddresses": node.tagged_addresses, "NodeMeta": node.meta,
+        "ServiceKind": "", "ServiceID": service.id, "ServiceName": service.name, "ServiceTags": service.tags,
+        "ServiceAddress": service.address, "ServicePort": service.port, "ServiceTaggedAddresses": tagged_addresses(service),
+        "ServiceMeta": service.meta, "ServiceWeights": weights(service),
+        "ServiceEnableTagOverride": service.enable_tag_override, "ServiceProxy": {}, "ServiceConnect": {},
+    })
+}
+
+/// The target of a probe is not shown: its headers may hold credentials.
+pub(super) fn check(check: &Check) -> Json {
+    let (kind, definition) = match &check.monitor {
+        Monitor::Client { kind, definition } => (kind.as_str(), serde_json::from_str(definition).ok()),
+        Monitor::Ttl(_) => ("ttl", None),
+        Monitor::Probe(probe) => match probe.target {
+            ProbeTarget::Http { .. } => ("http", None),
+            ProbeTarget::Tcp { .. } => ("tcp", None),
+            ProbeTarget::Grpc { .. } => ("grpc", None),
+        },
+    };
+    let times = check.probe().map(|it| [it.interval_ms, it.timeout_ms].map(|ms| format!("{:?}", Duration::from_millis(ms))));
+    let [interval, timeout] = times.unwrap_or_default();
+    json!({
+        "Node": check.node, "CheckID": check.id, "Name": check.name, "Status": check.status.name(), "Notes": check.notes,
+        "Output": check.output, "ServiceID": check.service_id, "ServiceName": check.service_name,
+        "ServiceTags": check.service_tags, "Type": kind, "Interval": interval, "Timeout": timeout,
+        "Definition": definition.unwrap_or_else(|| json!({})),
+    })
+}
+
+/// The JSON of a row that is a check.
+pub(super) fn check_in(row: &Row) -> Option<Json> {
+    row.check().map(|it| indexed(row, check(it)))
+}

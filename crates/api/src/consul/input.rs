@@ -1,0 +1,321 @@
+//! Reads the parts of a request: its path, its parameters, durations, and JSON with Consul's loose names.
+
+use super::call::{Blocking, Call, Context};
+use super::reply::{Checked, Reply, bad, left_out};
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::consistency::Level;
+use bytes::Bytes;
+use consul::{Action, Command, Meta, Op, Query, Read, Response, Secret};
+use core::time::Duration;
+use model::Consistency;
+use serde_json::Value as Json;
+
+/// The limit on a key, and on the name or id of a node, a service or a check.
+const KEY_BYTES_MAX: usize = 8 << 10;
+const NAME_BYTES_MAX: usize = 1024;
+
+/// For how long a blocking query is held by default, and at most.
+const WAIT: Duration = Duration::from_secs(300);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// A request whose endpoint is known.
+pub(super) struct Request<'a> {
+    /// What follows the endpoint's path.
+    pub(super) name: &'a str,
+    pub(super) params: Params<'a>,
+    pub(super) body: Bytes,
+    pub(super) context: &'a Context,
+}
+
+pub(super) struct Params<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
+
+/// A JSON object. Its names are compared without case and underscores, and a missing field has its zero value.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Fields(BTreeMap<String, Json>);
+
+pub(super) fn decode_path(path: &str) -> Checked<Cow<'_, str>> {
+    percent_encoding::percent_decode_str(path).decode_utf8().map_err(|_| bad("The path is not UTF-8"))
+}
+
+pub(super) fn checked_key(key: &str) -> Checked<String> {
+    if key.len() > KEY_BYTES_MAX { Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes"))) } else { Ok(key.into()) }
+}
+
+pub(super) fn checked_name(name: &str) -> Checked<String> {
+    if name.len() > NAME_BYTES_MAX || name.contains('\0') {
+        return Err(bad(format!("A name or an id can have at most {NAME_BYTES_MAX} bytes, and no zero byte")));
+    }
+    Ok(name.into())
+}
+
+/// Reads a duration as Go writes it, such as `1m30s` or `0.001s`. It cannot be negative.
+pub(super) fn duration(text: &str) -> Option<Duration> {
+    const UNITS: [(&str, u128); 7] = [
+        ("ns", 1),
+        ("us", 1_000),
+        ("µs", 1_000),
+        ("ms", 1_000_000),
+        ("s", 1_000_000_000),
+        ("m", 60_000_000_000),
+        ("h", 3_600_000_000_000),
+    ];
+    let (mut rest, mut sum) = (if text == "0" { "0s" } else { text }, 0u128);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
+        let (name, unit) = UNITS.iter().find(|(name, _)| after.starts_with(name))?;
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let fraction = fraction.get(..18).unwrap_or(fraction);
+        let digits: u128 = [whole, fraction].concat().parse().ok()?;
+        sum = sum.checked_add(digits.checked_mul(*unit)? / 10u128.pow(fraction.len() as u32))?;
+        rest = after.get(name.len()..)?;
+        if rest.is_empty() {
+            return i64::try_from(sum).ok().map(|ns| Duration::from_nanos(ns.cast_unsigned()));
+        }
+    }
+}
+
+/// Whole milliseconds, rounded up.
+pub(super) fn millis(time: Duration) -> u64 {
+    time.as_nanos().div_ceil(1_000_000) as u64
+}
+
+impl<'a> Params<'a> {
+    pub(super) fn parse(query: &'a str) -> Self {
+        Self(form_urlencoded::parse(query.as_bytes()).collect())
+    }
+
+    pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(it, _)| it == name).map(|(_, value)| &**value)
+    }
+
+    /// Whether it is there, with any value or none.
+    pub(super) fn has(&self, name: &'static str) -> bool {
+        self.all(name).next().is_some()
+    }
+
+    /// An empty value counts as none.
+    pub(super) fn get(&self, name: &'static str) -> Option<&str> {
+        self.all(name).next().filter(|it| !it.is_empty())
+    }
+
+    pub(super) fn number(&self, name: &'static str) -> Checked<Option<u64>> {
+        self.all(name).next().map(|it| it.parse().map_err(|_| bad(format!("Invalid {name}")))).transpose()
+    }
+
+    /// Without a value it is true.
+    pub(super) fn flag(&self, name: &'static str) -> Checked<bool> {
+        match self.all(name).next().map(str::to_ascii_lowercase).as_deref() {
+            Some("" | "1" | "t" | "true") => Ok(true),
+            None | Some("0" | "f" | "false") => Ok(false),
+            Some(_) => Err(bad(format!("Invalid value for ?{name}"))),
+        }
+    }
+
+    fn duration(&self, name: &'static str) -> Checked<Option<Duration>> {
+        self.get(name).map(|it| duration(it).ok_or_else(|| bad(format!("Invalid {name} time")))).transpose()
+    }
+}
+
+impl Request<'_> {
+    /// Refuses the parameters whose effect is left out: a client must not take an unfiltered result for a filtered one.
+    pub(super) fn refuse_unsupported(&self) -> Checked<()> {
+        let is_set = |name| self.params.get(name).is_some_and(|it| it != "default");
+        if self.params.get("filter").is_some() {
+            return Err(left_out("filter expressions"));
+        }
+        if ["ns", "partition", "peer", "sameness-group"].into_iter().any(is_set) {
+            return Err(left_out("namespaces, partitions and peers"));
+        }
+        self.require_datacenter(self.params.get("dc").unwrap_or_default())
+    }
+
+    pub(super) fn require_datacenter(&self, name: &str) -> Checked<()> {
+        let is_own = name.is_empty() || name.eq_ignore_ascii_case(&self.context.settings.datacenter);
+        if is_own { Ok(()) } else { Err(Reply::error(500, "No path to datacenter")) }
+    }
+
+    /// The name after the endpoint's path, which must be there.
+    pub(super) fn required_name(&self, what: &str) -> Checked<String> {
+        if self.name.is_empty() { Err(bad(format!("Missing {what}"))) } else { checked_name(self.name) }
+    }
+
+    pub(super) fn json(&self) -> Checked<Json> {
+        if self.body.trim_ascii().is_empty() {
+            return Ok(Json::Null);
+        }
+        serde_json::from_slice(&self.body).map_err(|why| bad(format!("Request decode failed: {why}")))
+    }
+
+    pub(super) fn fields(&self) -> Checked<Fields> {
+        Fields::of(&self.json()?, "the body")
+    }
+
+    pub(super) fn query(&self, read: Read) -> Query {
+        Query { token: self.context.secret.as_deref().map(Secret::of), read }
+    }
+
+    pub(super) fn command(&self, action: Action) -> Command {
+        Command { token: self.context.secret.as_deref().map(Secret::of), agent: None, action }
+    }
+
+    /// The same, by the caller's agent.
+    pub(super) fn agent_command(&self, action: Action) -> Command {
+        Command { agent: Some(self.context.host.node().into()), ..self.command(action) }
+    }
+
+    /// Consul's default mode may be stale for a moment after an election. Here it is linearizable, like `consistent`.
+    pub(super) fn level(&self) -> Checked<Consistency> {
+        let bound = [self.params.duration("max-stale")?, self.params.duration("max_stale")?].into_iter().flatten().next();
+        match (self.params.has("stale"), self.params.has("consistent"), bound) {
+            (true, true, _) => Err(bad("Cannot specify ?stale with ?consistent, conflicting semantics.")),
+            (_, false, Some(bound)) if !bound.is_zero() => Ok(Consistency::only(Level::bounded(bound))),
+            (true, ..) => Ok(Consistency::EVENTUAL),
+            _ => Ok(Consistency::LINEARIZABLE),
+        }
+    }
+
+    /// A query that blocks while its result has this index or hash. Consul adds up to a sixteenth to the time, so that
+    /// clients do not come back together.
+    pub(super) fn blocking(&self, known: Option<u64>) -> Checked<Option<Blocking>> {
+        let wait = self.params.duration("wait")?.filter(|it| !it.is_zero()).map_or(WAIT, |it| it.min(WAIT_MAX));
+        let spread = || wait / 16 / 256 * u32::from((self.context.random)() as u8);
+        Ok(known.filter(|it| *it > 0).map(|known| Blocking::new(known, wait + spread())))
+    }
+
+    /// A read that may block. `render` gets only responses without a failure.
+    pub(super) fn read(&self, read: Read, render: impl Fn(&Response) -> Reply + Send + Sync + 'static) -> Checked<Call> {
+        let known = self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
+        let render = move |response: &Response| {
+            let reply = unless_refused(response, &render);
+            let index = reply.tag.unwrap_or(response.index.0);
+            let reply = if matches!(reply.status, 200 | 404) { reply.with_header("x-consul-index", index) } else { reply };
+            if response.is_filtered { reply.with_header("x-consul-results-filtered-by-acls", true) } else { reply }
+        };
+        Ok(Call::Read { query: self.query(read), level: self.level()?, blocking: self.blocking(known)?, render: Box::new(render) })
+    }
+
+    /// A write. `render` gets only responses without a failure.
+    pub(super) fn write(command: Command, render: impl Fn(&Response) -> Reply + Send + Sync + 'static) -> Checked<Call> {
+        Ok(Call::Write { command, render: Box::new(move |response| unless_refused(response, &render)) })
+    }
+}
+
+pub(super) fn unless_refused(response: &Response, render: impl FnOnce(&Response) -> Reply) -> Reply {
+    response.refusal().map_or_else(|| render(response), |why| why.clone().into())
+}
+
+pub(super) fn all_or_nothing(ops: impl Into<Vec<Op>>) -> Action {
+    Action::Txn { ops: ops.into(), wants_rows: false }
+}
+
+fn wrong_type(name: &str, wanted: &str) -> Reply {
+    bad(format!("Request decode failed: {name} must be {wanted}"))
+}
+
+fn text_of(value: &Json, name: &str) -> Checked<String> {
+    value.as_str().or(value.is_null().then_some("")).map(Into::into).ok_or_else(|| wrong_type(name, "a string"))
+}
+
+pub(super) fn items_of<'a>(value: &'a Json, name: &str) -> Checked<&'a [Json]> {
+    value.as_array().map(Vec::as_slice).or(value.is_null().then_some(&[])).ok_or_else(|| wrong_type(name, "an array"))
+}
+
+pub(super) fn texts_of(value: &Json, name: &str) -> Checked<Vec<String>> {
+    items_of(value, name)?.iter().map(|it| text_of(it, name)).collect()
+}
+
+fn entries_of<'a>(value: &'a Json, name: &str) -> Checked<impl Iterator<Item = (&'a String, &'a Json)> + use<'a>> {
+    let is_valid = value.is_object() || value.is_null();
+    is_valid.then(|| value.as_object().into_iter().flatten()).ok_or_else(|| wrong_type(name, "an object"))
+}
+
+fn is_zero(value: &Json) -> bool {
+    match value {
+        Json::Array(items) => items.is_empty(),
+        Json::Object(fields) => fields.values().all(is_zero),
+        _ => value.is_null() || *value == "" || *value == false || *value == 0,
+    }
+}
+
+impl Fields {
+    pub(super) fn of(value: &Json, name: &str) -> Checked<Self> {
+        let loose = |(name, value): (&String, &Json)| (name.to_ascii_lowercase().replace('_', ""), value.clone());
+        Ok(Self(entries_of(value, name)?.map(loose).collect()))
+    }
+
+    pub(super) fn get(&self, name: &str) -> &Json {
+        self.0.get(&name.to_ascii_lowercase()).unwrap_or(&Json::Null)
+    }
+
+    /// Whether it has another value than the zero of its type, which Go's clients send for what is not set.
+    pub(super) fn is_set(&self, name: &str) -> bool {
+        !is_zero(self.get(name))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.values().all(is_zero)
+    }
+
+    /// Refuses the request if one of these fields is set.
+    pub(super) fn refuse(&self, names: &[&str], what: &str) -> Checked<()> {
+        let found = names.iter().find(|name| self.is_set(name) && self.get(name) != "default");
+        found.map_or(Ok(()), |name| Err(left_out(&format!("{what} ({name})"))))
+    }
+
+    pub(super) fn text(&self, name: &str) -> Checked<String> {
+        text_of(self.get(name), name)
+    }
+
+    /// The first of these fields that is set, as a name or an id.
+    pub(super) fn name(&self, names: &[&str]) -> Checked<String> {
+        names.iter().find(|name| self.is_set(name)).map_or(Ok(String::new()), |name| checked_name(&self.text(name)?))
+    }
+
+    pub(super) fn texts(&self, name: &str) -> Checked<Vec<String>> {
+        texts_of(self.get(name), name)
+    }
+
+    pub(super) fn number(&self, name: &str) -> Checked<u64> {
+        let value = self.get(name);
+        value.as_u64().or(value.is_null().then_some(0)).ok_or_else(|| wrong_type(name, "a whole number, not negative"))
+    }
+
+    pub(super) fn flag(&self, name: &str) -> Checked<bool> {
+        let value = self.get(name);
+        value.as_bool().or(value.is_null().then_some(false)).ok_or_else(|| wrong_type(name, "true or false"))
+    }
+
+    /// A text, or a number of nanoseconds.
+    pub(super) fn duration(&self, name: &str) -> Checked<Duration> {
+        match self.get(name).as_str() {
+            Some("") => Ok(Duration::ZERO),
+            Some(text) => duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\"")),
+            None => self.number(name).map(Duration::from_nanos),
+        }
+    }
+
+    pub(super) fn object(&self, name: &str) -> Checked<Self> {
+        Self::of(self.get(name), name)
+    }
+
+    pub(super) fn objects(&self, name: &str) -> Checked<Vec<Self>> {
+        items_of(self.get(name), name)?.iter().map(|it| Self::of(it, name)).collect()
+    }
+
+    /// An object whose names are the client's own.
+    pub(super) fn map<T>(&self, name: &str, read: impl Fn(&Json, &str) -> Checked<T>) -> Checked<BTreeMap<String, T>> {
+        entries_of(self.get(name), name)?.map(|(key, value)| Ok((key.clone(), read(value, name)?))).collect()
+    }
+
+    /// Metadata, within Consul's limits.
+    pub(super) fn meta(&self, name: &str) -> Checked<Meta> {
+        let meta = self.map(name, text_of)?;
+        let fits = meta.len() <= 64 && meta.iter().all(|(key, value)| (1..=128).contains(&key.len()) && value.len() <= 512);
+        fits.then_some(meta).ok_or_else(|| bad(format!("Invalid {name}: at most 64 pairs, keys of 1 to 128 bytes, values of 512")))
+    }
+}

@@ -1,0 +1,136 @@
+//! Consul's HTTP API, version 1: [`route`] turns a request into a [`Call`], which also says how to answer.
+//!
+//! `input`, `reply` and `call` are shared. Each other file has the endpoints below one path, and `format` the JSON of the
+//! catalog. What is left out gets status 501 and a text that says so (docs/guides/consul.md).
+
+mod acl;
+mod agent;
+mod call;
+mod catalog;
+mod cluster;
+mod definition;
+mod format;
+mod input;
+mod kv;
+mod reply;
+mod session;
+
+use alloc::format;
+use alloc::vec::Vec;
+pub use call::{Blocking, Call, Context, Host, Render, Settings};
+pub use cluster::{Cluster, ClusterMember};
+use input::{Params, Request};
+pub use reply::Reply;
+use reply::{Checked, left_out};
+
+/// Every path of the API begins with this.
+pub const PREFIX: &str = "/v1/";
+
+type Endpoint = fn(&Request) -> Checked<Call>;
+
+/// Method, path and handler. A path that ends with a slash is followed by a name, which may have slashes. The first
+/// match wins.
+const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
+    ("GET", "kv/", kv::get),
+    ("PUT", "kv/", kv::put),
+    ("DELETE", "kv/", kv::delete),
+    ("PUT", "txn", kv::txn),
+    ("PUT", "session/create", session::create),
+    ("PUT", "session/destroy/", session::destroy),
+    ("PUT", "session/renew/", session::renew),
+    ("GET", "session/info/", session::info),
+    ("GET", "session/node/", session::of_node),
+    ("GET", "session/list", session::list),
+    ("PUT", "event/fire/", session::fire),
+    ("GET", "event/list", session::events),
+    ("PUT", "catalog/register", catalog::register),
+    ("PUT", "catalog/deregister", catalog::deregister),
+    ("GET", "catalog/datacenters", cluster::datacenters),
+    ("GET", "catalog/nodes", catalog::nodes),
+    ("GET", "catalog/services", catalog::services),
+    ("GET", "catalog/service/", catalog::service),
+    ("GET", "catalog/node/", catalog::node),
+    ("GET", "catalog/node-services/", catalog::node_services),
+    ("GET", "health/service/", catalog::health_of_service),
+    ("GET", "health/checks/", catalog::checks_of_service),
+    ("GET", "health/node/", catalog::checks_of_node),
+    ("GET", "health/state/", catalog::checks_in_state),
+    ("GET", "agent/services", agent::services),
+    ("GET", "agent/checks", agent::checks),
+    ("PUT", "agent/service/register", agent::register_service),
+    ("PUT", "agent/service/deregister/", agent::deregister_service),
+    ("PUT", "agent/service/maintenance/", agent::service_maintenance),
+    ("GET", "agent/service/", agent::service),
+    ("PUT", "agent/maintenance", agent::node_maintenance),
+    ("PUT", "agent/check/register", agent::register_check),
+    ("PUT", "agent/check/deregister/", agent::deregister_check),
+    ("PUT", "agent/check/pass/", agent::pass),
+    ("PUT", "agent/check/warn/", agent::warn),
+    ("PUT", "agent/check/fail/", agent::fail),
+    ("PUT", "agent/check/update/", agent::update),
+    ("GET", "agent/health/service/id/", agent::health_by_id),
+    ("GET", "agent/health/service/name/", agent::health_by_name),
+    ("GET", "agent/self", cluster::own),
+    ("GET", "agent/members", cluster::members),
+    ("GET", "status/leader", cluster::leader),
+    ("GET", "status/peers", cluster::peers),
+    ("GET", "operator/raft/configuration", cluster::configuration),
+    ("PUT", "acl/bootstrap", acl::bootstrap),
+    ("GET", "acl/token/self", acl::own_token),
+    ("GET", "acl/tokens", acl::tokens),
+    ("PUT", "acl/token", acl::set_token),
+    ("PUT", "acl/token/", acl::set_token),
+    ("GET", "acl/token/", acl::token),
+    ("DELETE", "acl/token/", acl::delete_token),
+    ("GET", "acl/policies", acl::policies),
+    ("PUT", "acl/policy", acl::set_policy),
+    ("PUT", "acl/policy/", acl::set_policy),
+    ("GET", "acl/policy/name/", acl::policy),
+    ("GET", "acl/policy/", acl::policy),
+    ("DELETE", "acl/policy/", acl::delete_policy),
+];
+
+/// The beginnings of the paths that are left out, and what they are for.
+const LEFT_OUT: &[(&[&str], &str)] = &[
+    (&["connect", "config", "discovery-chain", "agent/connect", "catalog/connect", "catalog/gateway-services"], "the service mesh"),
+    (&["health/connect", "health/ingress"], "the service mesh"),
+    (&["peering", "exported-services", "coordinate"], "federation"),
+    (&["query"], "prepared queries"),
+    (&["snapshot"], "Consul's snapshots; use `trimaran snapshot save`"),
+    (&["acl/"], "ACL roles, auth methods and legacy tokens"),
+    (&["agent/", "operator/", "internal/"], "this call; use `trimaran status` and `trimaran member`"),
+];
+
+/// Parses a request. `target` is its path and query as they were sent.
+///
+/// # Errors
+/// The reply to a request that is malformed, too large, or asks for something that is left out.
+pub fn route(method: &str, target: &str, body: bytes::Bytes, context: &Context) -> Result<Call, Reply> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let path = input::decode_path(path.strip_prefix(PREFIX).unwrap_or_default())?;
+    let name_after = |pattern: &str| path.strip_prefix(pattern).filter(|rest| rest.is_empty() || pattern.ends_with('/'));
+    let matching = || ENDPOINTS.iter().filter_map(|(method, pattern, endpoint)| Some((*method, name_after(pattern)?, endpoint)));
+    let Some((_, name, endpoint)) = matching().find(|(wanted, ..)| *wanted == method) else {
+        let allowed: Vec<&str> = matching().map(|(method, ..)| method).collect();
+        return Err(match LEFT_OUT.iter().find(|(paths, _)| paths.iter().any(|it| path.starts_with(it))) {
+            _ if !allowed.is_empty() => {
+                Reply::error(405, format!("method {method} not allowed")).with_header("allow", allowed.join(","))
+            }
+            Some((_, what)) => left_out(what),
+            None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
+        });
+    };
+    if body.len() > context.settings.value_bytes_max {
+        return Err(Reply::too_large(body.len(), &context.settings));
+    }
+    let request = Request { name, params: Params::parse(query), body, context };
+    request.refuse_unsupported()?;
+    let call = endpoint(&request)?;
+    Ok(if request.params.has("pretty") { call.pretty() } else { call })
+}
+
+/// The secret in the deprecated parameter `token` of a query string.
+#[must_use]
+pub fn token_in(query: &str) -> Option<alloc::string::String> {
+    Params::parse(query).get("token").map(Into::into)
+}

@@ -1,0 +1,161 @@
+//! `/v1/session` and `/v1/event`.
+
+use super::call::Call;
+use super::format as shape;
+use super::input::{Fields, Request, checked_name, duration, millis};
+use super::reply::{Checked, Reply, bad, left_out};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use consul::{Action, Event, NODE_CHECK, Read, Refusal, Response, Row, Session, Uuid};
+use core::time::Duration;
+use serde_json::{Value as Json, json};
+
+const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+const LOCK_DELAY: Duration = Duration::from_secs(15);
+const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
+const CHECKS_MAX: usize = 128;
+const EVENT_BYTES_MAX: usize = 16 << 10;
+
+fn entry(row: &Row) -> Option<Json> {
+    let session = row.session()?;
+    let service_checks: Vec<Json> = session.service_checks.iter().map(|id| json!({ "ID": id, "Namespace": "" })).collect();
+    let entry = json!({
+        "ID": session.id.to_string(),
+        "Name": session.name,
+        "Node": session.node,
+        "LockDelay": session.lock_delay_ns,
+        "Behavior": if session.deletes_keys { "delete" } else { "release" },
+        "TTL": session.ttl_text,
+        "NodeChecks": session.node_checks,
+        "ServiceChecks": (!service_checks.is_empty()).then_some(service_checks),
+    });
+    Some(shape::indexed(row, entry))
+}
+
+fn entries(response: &Response) -> Reply {
+    Reply::list(response.rows.iter().filter_map(|row| entry(row)))
+}
+
+/// A session with a malformed id does not exist.
+fn id_in(request: &Request) -> Checked<Uuid> {
+    Ok(Uuid::parse(&request.required_name("session")?).unwrap_or_default())
+}
+
+pub(super) fn create(request: &Request) -> Checked<Call> {
+    let (fields, context) = (request.fields()?, request.context);
+    let node = Some(fields.name(&["Node"])?).filter(|it| !it.is_empty()).unwrap_or_else(|| context.host.name.clone());
+    let deletes_keys = match fields.text("Behavior")?.as_str() {
+        "" | "release" => false,
+        "delete" => true,
+        other => return Err(Reply::error(500, format!("Invalid Behavior setting '{other}'"))),
+    };
+    let (node_checks, service_checks) = checks(&fields)?;
+    let ttl_text = fields.name(&["TTL"])?;
+    let session = Session {
+        id: Uuid((context.random)()),
+        name: fields.name(&["Name"])?,
+        node,
+        node_checks,
+        service_checks,
+        lock_delay_ns: lock_delay(&fields)?.min(LOCK_DELAY_MAX).as_nanos() as u64,
+        deletes_keys,
+        ttl_ms: millis(ttl(&ttl_text, context.settings.session_ttl_min)?),
+        ttl_text,
+        timer: 0,
+    };
+    let command = if session.node == context.host.name { Request::agent_command } else { Request::command };
+    Request::write(command(request, Action::CreateSession(session.into())), |response| {
+        let id = response.rows.first().and_then(|row| row.session()).map(|it| it.id.to_string());
+        Reply::json(&json!({ "ID": id }))
+    })
+}
+
+/// An empty list means no checks. Only without any list the session depends on the agent's own check.
+fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
+    let is_default = fields.get("Checks").is_null() && fields.get("NodeChecks").is_null();
+    let mut of_node = [fields.texts("NodeChecks")?, fields.texts("Checks")?].concat();
+    of_node.extend(is_default.then(|| NODE_CHECK.into()));
+    of_node.dedup();
+    let of_services = fields.objects("ServiceChecks")?.iter().map(|it| it.text("ID")).collect::<Checked<Vec<_>>>()?;
+    of_node.iter().chain(&of_services).try_for_each(|id| checked_name(id).map(drop))?;
+    if of_node.len() + of_services.len() > CHECKS_MAX {
+        return Err(bad(format!("A session can have at most {CHECKS_MAX} checks")));
+    }
+    Ok((of_node, of_services))
+}
+
+/// A small number means seconds.
+fn lock_delay(fields: &Fields) -> Checked<Duration> {
+    match fields.get("LockDelay") {
+        Json::Null => Ok(LOCK_DELAY),
+        value => value.as_u64().filter(|it| *it < 1000).map_or_else(|| fields.duration("LockDelay"), |it| Ok(Duration::from_secs(it))),
+    }
+}
+
+/// Patroni looks for the beginning of the error's text.
+fn ttl(text: &str, least: Duration) -> Checked<Duration> {
+    let ttl = if text.is_empty() { Some(Duration::ZERO) } else { duration(text) };
+    ttl.filter(|it| it.is_zero() || (least..=TTL_MAX).contains(it))
+        .ok_or_else(|| Reply::error(500, format!("Invalid Session TTL '{text}', must be between [{least:?}=24h0m0s]")))
+}
+
+pub(super) fn destroy(request: &Request) -> Checked<Call> {
+    Request::write(request.command(Action::DestroySession(id_in(request)?)), |_| Reply::json(&true.into()))
+}
+
+pub(super) fn renew(request: &Request) -> Checked<Call> {
+    let not_found = Reply::error(404, format!("Session id '{}' not found", request.required_name("session")?));
+    let render = move |response: &Response| match response.refusal() {
+        None if !response.rows.is_empty() => entries(response),
+        None | Some(Refusal::Missing) => not_found.clone(),
+        Some(why) => why.clone().into(),
+    };
+    Ok(Call::Renew { lookup: request.query(Read::SessionToRenew(id_in(request)?)), otherwise: None, render: Box::new(render) })
+}
+
+pub(super) fn info(request: &Request) -> Checked<Call> {
+    request.read(Read::Session(id_in(request)?), entries)
+}
+
+pub(super) fn of_node(request: &Request) -> Checked<Call> {
+    request.read(Read::Sessions(Some(request.required_name("node name")?)), entries)
+}
+
+pub(super) fn list(request: &Request) -> Checked<Call> {
+    request.read(Read::Sessions(None), entries)
+}
+
+fn event_entry(row: &Row) -> Option<Json> {
+    let Event { id, name, payload } = row.event()?;
+    Some(json!({
+        "ID": id.to_string(), "Name": name, "Payload": (!payload.is_empty()).then(|| BASE64_STANDARD.encode(payload)),
+        "NodeFilter": "", "ServiceFilter": "", "TagFilter": "", "Version": 1, "LTime": row.created.0,
+    }))
+}
+
+pub(super) fn fire(request: &Request) -> Checked<Call> {
+    if ["node", "service", "tag"].into_iter().any(|name| request.params.get(name).is_some()) {
+        return Err(left_out("filters of events: every agent sees every event"));
+    }
+    if request.body.len() > EVENT_BYTES_MAX {
+        return Err(Reply::error(413, format!("Event payload too large, max size: {EVENT_BYTES_MAX} bytes")));
+    }
+    let event = Event { id: Uuid((request.context.random)()), name: request.required_name("name")?, payload: request.body.clone() };
+    Request::write(request.command(Action::Fire(event.into())), |response| {
+        Reply::json(&response.rows.first().and_then(|row| event_entry(row)).into())
+    })
+}
+
+/// Its index is no counter: Go's watches find their place in the list by this hash of the last id.
+pub(super) fn events(request: &Request) -> Checked<Call> {
+    let name = request.params.get("name").map(String::from);
+    request.read(Read::Events, move |response| {
+        let wanted = || response.rows.iter().filter(|row| row.event().is_some_and(|it| name.as_ref().is_none_or(|name| it.name == *name)));
+        let last = wanted().next_back().and_then(|row| row.event());
+        let tag = last.map_or(1, |it| (it.id.0 >> 64) as u64 ^ it.id.0 as u64);
+        Reply { tag: Some(tag), ..Reply::list(wanted().filter_map(|row| event_entry(row))) }
+    })
+}

@@ -1,0 +1,170 @@
+//! Keys, sessions, services and checks.
+
+use super::{Agent, text_of};
+use api::consul::{Call, Host};
+use consul::{Action, Health, Read, Report, Turn};
+use model::contract::DataModel;
+use serde_json::json;
+
+#[test]
+fn keys_are_listed_cut_and_compared() {
+    let mut agent = Agent::new();
+    for key in ["a/b/c", "a/b/d", "a/e", "f%20g"] {
+        assert_eq!(agent.put(&format!("kv/{key}?flags=18446744073709551615&cas=0"), "v"), true);
+    }
+    assert_eq!(agent.get("kv/a/?keys&separator=/"), json!(["a/b/", "a/e"]));
+    let entry = json!({ "Key": "f g", "Value": "dg==", "Flags": u64::MAX, "LockIndex": 0, "CreateIndex": 5, "ModifyIndex": 5 });
+    assert_eq!(agent.get("kv/f%20g"), json!([entry]));
+    assert_eq!((agent.put("kv/a/e?cas=0", "w"), agent.put("kv/a/e?cas=4", "w")), (false.into(), true.into()));
+    assert_eq!(text_of(&agent.call("GET", "kv/a/e?raw", "")), "w");
+    agent.call("DELETE", "kv/a/b?recurse", "");
+    assert_eq!(agent.get("kv/?keys"), json!(["a/e", "f g"]));
+}
+
+#[test]
+fn a_failed_transaction_reports_every_error_and_leaves_no_trace() {
+    let mut agent = Agent::new();
+    let before = agent.machine.summary();
+    let ops = r#"[{"KV":{"Verb":"set","Key":"a"}},{"kv":{"verb":"get","key":"b"}},{"KV":{"Verb":"cas","Key":"a","Index":9}}]"#;
+    let reply = agent.call("PUT", "txn", ops);
+    assert_eq!((reply.status, text_of(&reply).matches("OpIndex").count()), (409, 2));
+    assert_eq!(agent.machine.summary(), before);
+}
+
+#[test]
+fn a_session_lives_twice_its_ttl_and_its_lock_delay_survives_a_restart() {
+    let mut agent = Agent::new();
+    let (first, second) = (agent.session(r#"{"ttl":"10.0s","lockdelay":5}"#), agent.session(""));
+    assert_eq!(agent.put(&format!("kv/lock?acquire={first}"), ""), true);
+    assert_eq!(agent.put("kv/lock", "a plain write keeps the lock"), true);
+    agent.wait(19_999);
+    assert_eq!(agent.get("kv/lock")[0]["Session"], first);
+    agent.wait(1);
+    assert_eq!(agent.call("PUT", &format!("session/renew/{first}"), "").status, 404);
+    agent.restart();
+    agent.wait(4_999);
+    assert_eq!(agent.put(&format!("kv/lock?acquire={second}"), ""), false);
+    agent.now_ms += 1;
+    assert_eq!(agent.put(&format!("kv/lock?acquire={second}"), ""), true);
+    assert_eq!(agent.get("kv/lock")[0]["LockIndex"], 2);
+}
+
+#[test]
+fn a_check_without_heartbeats_ends_its_sessions_and_then_its_service() {
+    let mut agent = Agent::new();
+    agent.put("agent/service/register", r#"{"name":"db","id":"db/1","check":{"ttl":"5s","deregister_critical_service_after":"1m"}}"#);
+    assert_eq!(agent.call("PUT", "session/create", r#"{"Checks":["service:db/1"]}"#).status, 500);
+    agent.put("agent/check/pass/service%3Adb/1", "");
+    let session = agent.session(r#"{"Checks":["service:db/1"],"Behavior":"delete"}"#);
+    agent.put(&format!("kv/leader?acquire={session}"), "");
+    assert_eq!(agent.get("health/service/DB?passing")[0]["Service"]["ID"], "db/1");
+    agent.wait(5_000);
+    assert_eq!((agent.get("health/service/db?passing"), agent.call("GET", "kv/leader", "").status), (json!([]), 404));
+    agent.wait(59_999);
+    assert_eq!(agent.get("catalog/services"), json!({ "db": [] }));
+    agent.wait(1);
+    assert_eq!(agent.get("catalog/services"), json!({}));
+}
+
+#[test]
+fn two_hosts_register_the_same_id_and_each_removes_its_own() {
+    let mut agent = Agent::new();
+    agent.put("agent/service/register", r#"{"Name":"web","Port":1}"#);
+    agent.context.host = Host::at([10, 0, 0, 2].into(), false);
+    assert_eq!(agent.call("PUT", "agent/service/deregister/web", "").status, 404);
+    agent.put("agent/service/register", r#"{"Name":"web","Port":2}"#);
+    assert_eq!(agent.get("catalog/service/web")[1]["Address"], "10.0.0.2");
+    agent.put("agent/service/deregister/web", "");
+    assert_eq!(agent.get("catalog/service/web").as_array().unwrap().iter().map(|it| &it["ServicePort"]).collect::<Vec<_>>(), [1]);
+}
+
+#[test]
+fn only_a_second_runner_makes_a_check_critical_and_a_former_one_is_ignored() {
+    let mut agent = Agent::new();
+    agent.put("agent/check/register", r#"{"Name":"c","TCP":"localhost:1","Interval":"1s","Status":"passing"}"#);
+    (1..=3).for_each(|member| _ = agent.apply(&Action::Join(member).into()));
+    let check = |agent: &Agent| agent.machine.query(&Read::Probes(Default::default()).into()).rows.last().unwrap().check().unwrap().clone();
+    let having = |agent: &Agent, turn| (1..=3).find(|it| check(agent).turn_of(*it, &[1, 2, 3]) == turn).unwrap();
+    let fails_at = |agent: &mut Agent, member| {
+        let (probe, node) = (check(agent).probe().unwrap().fingerprint(), check(agent).node);
+        let reports = vec![Report { node, id: "c".into(), probe, status: Health::Critical, output: String::new() }];
+        agent.apply(&Action::Reports { member, reports }.into());
+        check(agent).status
+    };
+    let first = having(&agent, Some(Turn::First));
+    assert_eq!(fails_at(&mut agent, first), Health::Passing);
+    let (second, third) = (having(&agent, Some(Turn::Second)), having(&agent, None));
+    assert_eq!(fails_at(&mut agent, third), Health::Passing);
+    assert_eq!(fails_at(&mut agent, second), Health::Critical);
+}
+
+#[test]
+fn a_blocking_query_ends_only_when_its_own_result_changes() {
+    let mut agent = Agent::new();
+    agent.put("kv/dir/a", "1");
+    let Ok(Call::Read { query, blocking: Some(mut blocking), render, .. }) = agent.route("GET", "kv/dir/?keys&index=2", "") else {
+        panic!("it does not block");
+    };
+    let mut is_over = |agent: &Agent| {
+        let response = agent.machine.query(&query);
+        blocking.is_over(&response, &render(&response))
+    };
+    assert!(!is_over(&Agent::new()), "a replica that is behind");
+    assert!(!is_over(&agent));
+    agent.put("kv/dir/a", "2");
+    assert!(!is_over(&agent), "the keys are the same");
+    agent.call("DELETE", "kv/dir/a", "");
+    assert!(is_over(&agent));
+}
+
+#[test]
+fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
+    let mut agent = Agent::new();
+    agent.put("kv/first", "");
+    agent.call("DELETE", "kv/first", "");
+    for batch in 0..130 {
+        let ops: Vec<_> = (0..128).map(|key| json!({ "KV": { "Verb": "set", "Key": format!("many/{batch}/{key}") } })).collect();
+        agent.put("txn", &json!(ops).to_string());
+    }
+    let full = agent.machine.summary().bytes;
+    agent.call("DELETE", "kv/many/?recurse", "");
+    assert!(agent.machine.summary().bytes < full * 3 / 2, "all tombstones are kept");
+    agent.restart();
+    agent.machine.validate();
+    for read in [Read::Pair("first".into()), Read::Pairs("fir".into())] {
+        assert!(agent.machine.query(&read.into()).index.0 >= 3);
+    }
+}
+
+#[test]
+fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
+    let mut agent = Agent::new();
+    let large = "x".repeat(524_289);
+    for (method, path, body, status, text) in [
+        ("PUT", "kv/k", large.as_str(), 413, "too large"),
+        ("PUT", "kv/", "", 400, "Missing key name"),
+        ("PUT", "kv/%ff", "", 400, "UTF-8"),
+        ("PUT", "kv/k?cas=1&acquire=x", "", 400, "Conflicting flags"),
+        ("PUT", "kv/k?acquire=x", "", 500, "invalid session"),
+        ("GET", "kv/k?index=-1", "", 400, "Invalid index"),
+        ("GET", "kv/k?index=1&wait=1", "", 400, "Invalid wait time"),
+        ("GET", "kv/k?index=1&wait=9999999999999999999999999999999999999h", "", 400, "Invalid wait time"),
+        ("GET", "kv/k?stale&consistent", "", 400, "conflicting"),
+        ("GET", "kv/k?dc=other", "", 500, "No path to datacenter"),
+        ("POST", "kv/k", "", 405, "not allowed"),
+        ("GET", "nothing", "", 404, "Invalid URL path"),
+        ("PUT", "session/create", r#"{"TTL":"9s"}"#, 500, "Invalid Session TTL"),
+        ("PUT", "session/create", "{", 400, "decode failed"),
+        ("PUT", "agent/service/register", r#"{"Name":"a\u0000b"}"#, 400, "zero byte"),
+        ("PUT", "agent/service/register", r#"{"Name":"a","Port":65536}"#, 400, "Invalid port"),
+        ("PUT", "agent/service/register", r#"{"Name":"a","Check":{"Args":["sh"],"Interval":"1s"}}"#, 403, "Script"),
+        ("PUT", "agent/service/register", r#"{"Name":"a","Connect":{"Native":true}}"#, 501, "service mesh"),
+        ("PUT", "agent/check/register", r#"{"Name":"a","TTL":"1s","ServiceID":"none"}"#, 500, "does not exist"),
+        ("GET", "health/service/a?filter=Port==1", "", 501, "filter"),
+        ("GET", "query", "", 501, "prepared queries"),
+    ] {
+        let reply = agent.call(method, path, body);
+        assert!(reply.status == status && text_of(&reply).contains(text), "{path}: {} {}", reply.status, text_of(&reply));
+    }
+    assert_eq!(agent.machine.summary(), Agent::new().machine.summary());
+}

@@ -1,0 +1,238 @@
+//! Sends requests of Consul's HTTP API to the endpoints, with the TLS settings and the credentials of all commands.
+
+use crate::args::TokenArgs;
+use crate::args::env::{Environment, ProcessEnv};
+use crate::command::context::ClientContext;
+use crate::failure::Failure;
+use bytes::Bytes;
+use diagnosis::address::address_of;
+use http::header::{AUTHORIZATION, HOST};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
+use std::error::Error;
+use std::time::{Duration, Instant};
+use tls::{Options, Security, TlsFailure};
+use tokio::time::timeout;
+
+/// A batch of an import fits, with values of the largest size.
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
+
+/// A connection is replaced after this time, together with its login, whose token may expire.
+const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The body of the 404 from a member without a listener for Consul's clients.
+const NO_PAGE: &str = "404 page not found";
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
+
+/// A client of the API. It stays with one endpoint until that fails.
+pub(super) struct Api<'a> {
+    context: &'a ClientContext,
+    token: Option<String>,
+    /// The position of the current endpoint.
+    current: usize,
+    connection: Option<Connection>,
+}
+
+struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    /// The host and the credentials.
+    headers: HeaderMap,
+    opened_at: Instant,
+}
+
+/// Why one endpoint gave no result.
+enum Fault {
+    /// The request was not sent.
+    Unreachable(String),
+    /// The member does not serve this API.
+    NotServed,
+    /// The request had no effect.
+    Unavailable(String),
+    /// The request may have had its effect.
+    Unknown(String),
+    /// No other endpoint would do better.
+    Final(Failure),
+}
+
+/// A name as a part of a path.
+pub(super) fn escaped(name: &str) -> String {
+    utf8_percent_encode(name, ESCAPED).to_string()
+}
+
+impl<'a> Api<'a> {
+    pub(super) fn new(context: &'a ClientContext, args: &TokenArgs) -> Result<Self, Failure> {
+        if args.token.is_some() && context.has_user() {
+            return Err(Failure::arguments("--token and --user are mutually exclusive"));
+        }
+        let variable = ProcessEnv.get("CONSUL_HTTP_TOKEN").filter(|_| !context.has_user());
+        let token = args.token.clone().or(variable).filter(|it| !it.is_empty());
+        Ok(Self { context, token, current: 0, connection: None })
+    }
+
+    /// A GET, with its JSON response.
+    pub(super) async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
+        parse(&self.call(Method::GET, path, Bytes::new(), true).await?)
+    }
+
+    /// A PUT that only reads, with its JSON response.
+    pub(super) async fn query<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<T, Failure> {
+        parse(&self.call(Method::PUT, path, body.into(), true).await?)
+    }
+
+    /// A PUT. It goes to another endpoint only if it certainly had no effect.
+    pub(super) async fn put(
+        &mut self,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Bytes, Failure> {
+        self.call(Method::PUT, path, body.into(), false).await
+    }
+
+    async fn call(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        is_read: bool,
+    ) -> Result<Bytes, Failure> {
+        let endpoints = &self.context.endpoints;
+        let (mut tried, mut not_served, mut unavailable) = (Vec::new(), None, None);
+        for endpoint in endpoints.iter().cycle().skip(self.current).take(endpoints.len()) {
+            match self.attempt(endpoint, &method, path, body.clone()).await {
+                Ok(body) => return Ok(body),
+                Err(Fault::Final(failure)) => return Err(failure),
+                Err(Fault::Unknown(why)) if !is_read => {
+                    return Err(Failure::error(format!(
+                        "the write may or may not have taken effect: {endpoint}: {why}\n  \
+                         try: run the command again"
+                    )));
+                }
+                Err(Fault::Unknown(why) | Fault::Unavailable(why)) => {
+                    unavailable = Some(Failure::error(format!("{endpoint}: {why}")));
+                }
+                Err(Fault::Unreachable(why)) => tried.push(format!("{endpoint}: {why}")),
+                Err(Fault::NotServed) => {
+                    not_served = Some(Failure::feature(format!(
+                        "{endpoint} does not serve Consul's API\n  \
+                         try: start the members with --listen-consul-urls http://127.0.0.1:8500"
+                    )));
+                }
+            }
+            (self.current, self.connection) = ((self.current + 1) % endpoints.len(), None);
+        }
+        let unreachable = || client::Error::Unreachable { tried: tried.join("; ") }.into();
+        Err(unavailable.or(not_served).unwrap_or_else(unreachable))
+    }
+
+    async fn attempt(
+        &mut self,
+        endpoint: &str,
+        method: &Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Fault> {
+        let mut open =
+            self.connection.take().filter(|it| it.opened_at.elapsed() < CONNECTION_TIME_MAX);
+        if let Some(connection) = &mut open
+            && connection.sender.ready().await.is_err()
+        {
+            open = None;
+        }
+        let connection = match open {
+            Some(open) => open,
+            None => self.connect(endpoint).await?,
+        };
+        let connection = self.connection.insert(connection);
+        let request = Request::builder().method(method).uri(path).body(Full::new(body));
+        let mut request =
+            request.map_err(|why| Fault::Final(Failure::arguments(why.to_string())))?;
+        *request.headers_mut() = connection.headers.clone();
+        let exchange = async {
+            let (head, body) = connection.sender.send_request(request).await?.into_parts();
+            let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
+            Ok::<_, Box<dyn Error + Send + Sync>>((head, body))
+        };
+        match timeout(self.context.timeouts.command, exchange).await {
+            Ok(Ok((head, body))) if head.status.is_success() => Ok(body),
+            Ok(Ok((head, body))) => Err(refusal(head.status, &head.headers, &body)),
+            Ok(Err(why)) => Err(broken(&*why)),
+            Err(_) => Err(Fault::Unknown("no response in time".into())),
+        }
+    }
+
+    async fn connect(&self, endpoint: &str) -> Result<Connection, Fault> {
+        let context = self.context;
+        let login = match context.has_user() {
+            true => context.of(endpoint).map_err(Fault::Final)?.auth_token().await,
+            false => Ok(None),
+        };
+        let login = login.map_err(|error| match error {
+            client::Error::Unreachable { tried } => Fault::Unreachable(tried),
+            client::Error::Unavailable { text } => Fault::Unavailable(text),
+            error => Fault::Final(error.into()),
+        })?;
+        let mut headers = HeaderMap::new();
+        let url = context.url(endpoint);
+        let host = if url.starts_with("unix") { "localhost" } else { address_of(&url) };
+        let bearer = self.token.as_ref().or(login.as_ref()).map(|it| format!("Bearer {it}"));
+        for (name, value) in [(HOST, Some(host)), (AUTHORIZATION, bearer.as_deref())] {
+            let value = value.map(HeaderValue::from_str).transpose().map_err(|_| {
+                Fault::Final(Failure::arguments("the token or the endpoint has invalid characters"))
+            })?;
+            headers.extend(value.map(|value| (name, value)));
+        }
+        let dial = async {
+            let is_secure = url.starts_with("https://") || url.starts_with("unixs://");
+            let security = match context.security() {
+                None if is_secure => Some(Security::new(Options::default())?),
+                given => given,
+            };
+            let socket = tls::dial(security.as_deref(), &url).await?;
+            let (sender, driver) = handshake(TokioIo::new(socket)).await?;
+            tokio::spawn(driver);
+            Ok::<_, Box<dyn Error + Send + Sync>>(sender)
+        };
+        match timeout(context.timeouts.dial, dial).await {
+            Ok(Ok(sender)) => Ok(Connection { sender, headers, opened_at: Instant::now() }),
+            Ok(Err(why)) => Err(Fault::Unreachable(why.to_string())),
+            Err(_) => Err(Fault::Unreachable("no connection in time".into())),
+        }
+    }
+}
+
+/// Under TLS 1.3 only the first read shows that the member has refused the certificate.
+fn broken(why: &(dyn Error + 'static)) -> Fault {
+    let cause = why.source().and_then(|it| it.downcast_ref::<std::io::Error>());
+    match cause.and_then(|it| TlsFailure::of(it)) {
+        Some(failure) => Fault::Unreachable(failure.to_string()),
+        None => Fault::Unknown(why.to_string()),
+    }
+}
+
+fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Fault {
+    let text = String::from_utf8_lossy(body.trim_ascii()).into_owned();
+    match (status, headers.get("x-consul-reason").map(HeaderValue::as_bytes)) {
+        (_, Some(b"unavailable")) => Fault::Unavailable(text),
+        (_, Some(b"unknown-outcome")) => Fault::Unknown(text),
+        (StatusCode::NOT_FOUND, _) if text == NO_PAGE => Fault::NotServed,
+        (StatusCode::FORBIDDEN, _) => Fault::Final(Failure::error(format!(
+            "{text}\n  try: --token SECRET or CONSUL_HTTP_TOKEN, or --user NAME"
+        ))),
+        _ if text.is_empty() => Fault::Final(Failure::error(status.to_string())),
+        _ => Fault::Final(Failure::error(text)),
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body)
+        .map_err(|why| Failure::error(format!("the response is not that of Consul's API: {why}")))
+}

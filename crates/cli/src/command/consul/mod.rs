@@ -1,0 +1,7 @@
+//! Runs the commands that use Consul's API, which the members serve on their client ports. Uses no other folder of
+//! `command`.
+
+mod api;
+mod export;
+pub(super) mod import;
+pub(super) mod service;

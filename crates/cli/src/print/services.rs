@@ -1,0 +1,151 @@
+//! Formats services and their instances.
+
+use super::format::{Format, Lines};
+use super::object::{Json, Object};
+use super::rows;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// From the best to the worst.
+const STATUSES: [&str; 3] = ["passing", "warning", "critical"];
+
+/// The part of a check's output that a row has room for.
+const OUTPUT_CHARS_MAX: usize = 80;
+
+/// An element of the response of Consul's `health/service`.
+#[derive(Deserialize, Debug)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Instance {
+    node: Node,
+    service: Service,
+    checks: Vec<Check>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    node: String,
+    address: String,
+}
+
+#[derive(Deserialize, Default, Debug)]
+#[serde(rename_all = "PascalCase", default)]
+struct Service {
+    #[serde(rename = "ID")]
+    id: String,
+    address: String,
+    port: u32,
+    tags: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize, Default, Debug)]
+#[serde(rename_all = "PascalCase", default)]
+struct Check {
+    #[serde(rename = "CheckID")]
+    id: String,
+    status: String,
+    output: String,
+}
+
+impl Instance {
+    /// Its worst check, unless all pass.
+    fn problem(&self) -> Option<&Check> {
+        let with = |status: &str| self.checks.iter().find(|it| it.status == status);
+        with("critical").or_else(|| with("warning"))
+    }
+
+    fn status(&self) -> &str {
+        self.problem().map_or("passing", |it| &it.status)
+    }
+
+    fn host(&self) -> &str {
+        if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
+    }
+
+    fn tags(&self) -> impl Iterator<Item = &str> {
+        self.service.tags.iter().flatten().map(String::as_str)
+    }
+
+    fn row(&self) -> [String; 6] {
+        let address = match (self.host(), self.service.port) {
+            (host, 0) => host.to_owned(),
+            (host, port) if host.contains(':') => format!("[{host}]:{port}"),
+            (host, port) => format!("{host}:{port}"),
+        };
+        let problem = self.problem().map(|Check { id, output, .. }| match output.trim() {
+            "" => id.clone(),
+            text => format!("{id}: {}", text.chars().take(OUTPUT_CHARS_MAX).collect::<String>()),
+        });
+        let (tags, problem) =
+            (self.tags().collect::<Vec<_>>().join(","), problem.unwrap_or_default());
+        let (id, node) = (self.service.id.as_str(), self.node.node.as_str());
+        [id, node, &address, self.status(), &tags, &problem].map(printable)
+    }
+
+    fn json(&self) -> Object {
+        let meta = self.service.meta.iter().flatten();
+        let checks = self.checks.iter().map(|Check { id, status, output }| {
+            Object::default().with("id", id).with("status", status).with("output", output)
+        });
+        Object::default()
+            .with("id", &self.service.id)
+            .with("node", &self.node.node)
+            .with("address", self.host())
+            .with("port", self.service.port)
+            .with("status", self.status())
+            .with("tags", Json::list(self.tags()))
+            .with("meta", meta.fold(Object::default(), |all, (key, value)| all.with(key, value)))
+            .with("checks", Json::list(checks))
+    }
+}
+
+/// `service ls`.
+pub(crate) fn summary(format: Format, services: &BTreeMap<String, Vec<Instance>>) -> Vec<u8> {
+    let summaries = services.iter().map(|(name, instances)| {
+        let count = |status| instances.iter().filter(|it| it.status() == status).count();
+        let tags: BTreeSet<&str> = instances.iter().flat_map(Instance::tags).collect();
+        (name, STATUSES.map(count), Vec::from_iter(tags))
+    });
+    if format == Format::Lines(Lines::Json) {
+        let objects = summaries.map(|(name, counts, tags)| {
+            let (named, counts) =
+                (Object::default().with("name", name), STATUSES.iter().zip(counts));
+            let object = counts.fold(named, |object, (status, count)| object.with(status, count));
+            object.with("tags", Json::list(tags))
+        });
+        return Json::list(objects).line();
+    }
+    let rows = summaries.map(|(name, counts, tags)| {
+        let [passing, warning, critical] = counts.map(|it| it.to_string());
+        [printable(name), passing, warning, critical, printable(&tags.join(","))]
+    });
+    rows::print(
+        format,
+        ["Service", "Passing", "Warning", "Critical", "Tags"],
+        &Vec::from_iter(rows),
+    )
+}
+
+/// `service show`.
+pub(crate) fn instances(format: Format, instances: &[Instance]) -> Vec<u8> {
+    if format == Format::Lines(Lines::Json) {
+        return Json::list(instances.iter().map(Instance::json)).line();
+    }
+    let rows: Vec<_> = instances.iter().map(Instance::row).collect();
+    rows::print(format, ["ID", "Node", "Address", "Status", "Tags", "Failing check"], &rows)
+}
+
+/// `service register` and `deregister`.
+pub(crate) fn changed(format: Lines, verb: &str, id: &str) -> Vec<u8> {
+    match format {
+        Lines::Simple => format!("{verb} {id}\n").into_bytes(),
+        Lines::Json => Object::default().with("id", id).line(),
+        Lines::Fields => format!("\"ID\" : {id:?}\n").into_bytes(),
+    }
+}
+
+/// Other hosts choose these texts, and must not control the terminal.
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

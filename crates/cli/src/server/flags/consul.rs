@@ -1,0 +1,34 @@
+//! Defines the flags of `server` for Consul's clients and for DNS.
+
+use clap::Args;
+
+/// The flags for Consul's clients and for DNS.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Consul options")]
+pub(crate) struct ConsulArgs {
+    /// URLs to listen on for Consul's clients: http, or https with the certificate of the client port. The client
+    /// ports then serve /v1/ too [default: none]
+    #[arg(long, value_name = "URL,…")]
+    pub(crate) listen_consul_urls: Option<String>,
+    /// URLs at which to answer DNS queries for services, over UDP and TCP: dns://IP:PORT [default: none]
+    #[arg(long, value_name = "URL,…")]
+    pub(crate) listen_dns_urls: Option<String>,
+    /// Name of the datacenter [default: dc1]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consul_datacenter: Option<String>,
+    /// DNS domain of services and nodes [default: consul]
+    #[arg(long, value_name = "DOMAIN")]
+    pub(crate) consul_domain: Option<String>,
+    /// Shortest TTL of a session, 100ms to 24h; a session ends after twice its TTL [default: 10s]
+    #[arg(long, value_name = "TIME")]
+    pub(crate) consul_session_ttl_min: Option<String>,
+    /// Size limit for a value, at most 8388608 [default: 524288]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) consul_max_value_bytes: Option<String>,
+    /// Networks that any health check may reach, beside the host that registered it [default: none]
+    #[arg(long, value_name = "CIDR,…")]
+    pub(crate) consul_check_networks: Option<String>,
+    /// File with the token whose rights DNS queries have [default: those of the anonymous token]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) dns_token_file: Option<String>,
+}

@@ -1,0 +1,243 @@
+//! Consul's API through the program: `dev`, `service`, `import`, `proxy` and backups.
+
+use crate::harness::{
+    Cluster, Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
+};
+use crate::proxy::proxy;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Stdio;
+
+#[derive(Debug)]
+struct Response {
+    status: u16,
+    head: String,
+    body: String,
+}
+
+impl Response {
+    fn of(mut socket: TcpStream) -> Self {
+        let mut text = String::new();
+        socket.read_to_string(&mut text).expect("a response");
+        let (head, body) = text.split_once("\r\n\r\n").expect("headers");
+        let status = head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status");
+        Self { status, head: head.to_lowercase(), body: body.to_owned() }
+    }
+
+    fn json(self) -> Value {
+        assert_eq!(self.status, 200, "{self:?}");
+        serde_json::from_str(&self.body).expect("JSON")
+    }
+}
+
+/// Sends `request`, such as `GET /v1/kv/k`.
+fn begin(at: &str, request: &str, body: &str) -> TcpStream {
+    let mut socket = TcpStream::connect(at.trim_start_matches("http://")).expect("it listens");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}", body.len());
+    write!(socket, "{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").expect("it reads");
+    socket
+}
+
+fn http(at: &str, request: &str, body: &str) -> Response {
+    Response::of(begin(at, request, body))
+}
+
+/// Repeats a request until the cluster has a leader for it.
+fn served(at: &str, request: &str, body: &str) -> Response {
+    let mut last = None;
+    wait_until(request, || last.insert(http(at, request, body)).status != 500);
+    last.expect("it was served")
+}
+
+fn ours(at: &str, words: &[&str]) -> Output {
+    let mut program = command();
+    program.env_remove("CONSUL_HTTP_TOKEN");
+    let patient = ["--endpoints", at, "--dial-timeout=60s", "--command-timeout=60s"];
+    output(program, &[&patient, words].concat())
+}
+
+fn failure(output: Output) -> String {
+    assert_ne!(output.code, Some(0), "{output:?}");
+    output.err
+}
+
+/// A node with these further flags, and its client address.
+fn node(data: &Path, flags: &[&str]) -> (Running, String) {
+    let [port] = ports();
+    let mut server = command();
+    server.args(["server", "--data-dir", text(data), "--segment-bytes=1048576"]).args(flags);
+    server.arg(format!("--listen-client-urls=http://127.0.0.1:{port}")).stderr(Stdio::null());
+    let (running, at) = (Running::start(server), format!("127.0.0.1:{port}"));
+    wait_until("it serves", || ours(&at, &["member", "list"]).code == Some(0));
+    (running, at)
+}
+
+const CONSUL: &str = "--listen-consul-urls=http://127.0.0.1:0";
+
+#[test]
+fn dev_prints_the_addresses_at_which_it_serves_consul_and_dns() {
+    let cluster = Cluster { dir: directory("consul-banner") };
+    let banner = cluster.dev(&["-d", "-n", "1", "--ports", "auto"]).ok();
+    let after = |start| banner.split_once(start).and_then(|it| it.1.split_whitespace().next());
+    let at = after("export CONSUL_HTTP_ADDR=").expect(&banner);
+    assert_eq!(served(at, "PUT /v1/kv/k", "v").json(), true);
+
+    let port = after("dig @127.0.0.1 -p ").expect(&banner);
+    let question = b"\x06consul\x07service\x06consul\0\0\x21\0\x01";
+    let query = [&[0, 39, 0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], &question[..]].concat();
+    wait_until("the query of the banner has an answer", || {
+        let mut socket = TcpStream::connect(format!("127.0.0.1:{port}")).expect("it listens");
+        let mut start = [0; 10];
+        socket.write_all(&query).and_then(|()| socket.read_exact(&mut start)).expect("a response");
+        start[8..] == [0, 1]
+    });
+}
+
+#[test]
+fn services_are_registered_listed_and_deregistered() {
+    let (_node, at) = node(&directory("consul-services"), &[CONSUL]);
+    let service =
+        |line: &str| ours(&at, &Vec::from_iter(["service"].into_iter().chain(line.split(' '))));
+    assert_eq!(service("register web --port 80 --tag a --meta k=v=w").ok(), "Registered web\n");
+    service("register web --id web/2? --address ::1 --port 81 --tag b --check-ttl 1h").ok();
+
+    let listed: Value = serde_json::from_str(&service("ls -w json").ok()).expect("JSON");
+    let web =
+        json!({ "name": "web", "passing": 1, "warning": 0, "critical": 1, "tags": ["a", "b"] });
+    assert_eq!((&listed[0]["name"], &listed[1]), (&json!("consul"), &web));
+    let shown = service("show web").ok();
+    let rows = shown.lines().skip(1).map(|it| Vec::from_iter(it.split_whitespace()).join(" "));
+    assert_eq!(
+        Vec::from_iter(rows),
+        [
+            "web host-127-0-0-1 127.0.0.1:80 passing a",
+            "web/2? host-127-0-0-1 [::1]:81 critical b service:web/2?"
+        ]
+    );
+    assert!(service("show web -w json").ok().contains(r#""meta":{"k":"v=w"}"#));
+
+    assert!(failure(service("deregister db")).contains("no instance with the ID"));
+    service("deregister web/2?").ok();
+    service("deregister web --node host-127-0-0-1").ok();
+    assert!(failure(service("show web")).contains("has no instance"));
+
+    let secret = http(&at, "PUT /v1/acl/bootstrap", "").json()["SecretID"].clone();
+    assert!(failure(service("register web")).contains("--token"));
+    service(&format!("register web --token {}", secret.as_str().expect("a secret"))).ok();
+}
+
+#[test]
+fn a_cluster_that_does_not_serve_consul_says_so_and_reports_no_missing_key() {
+    let (_node, at) = node(&directory("consul-off"), &[]);
+    assert!(failure(ours(&at, &["service", "ls"])).contains("--listen-consul-urls"));
+    let (_proxy, url) = proxy(&[format!("--endpoints={at}")]);
+    assert_eq!(served(&url, "GET /v1/kv/k", "").status, 501);
+}
+
+#[test]
+fn an_export_is_imported_with_its_flags_and_replaces_nothing_unless_told() {
+    let home = directory("consul-import");
+    let (_node, at) = node(&home.join("data"), &[CONSUL]);
+    let file = home.join("export.json");
+    let import = |pairs: &[(String, u64, Vec<u8>)], flags: &[&str]| {
+        let pairs = pairs.iter().map(|(key, flags, value)| {
+            json!({ "key": key, "flags": flags, "value": BASE64_STANDARD.encode(value) })
+        });
+        fs::write(&file, Value::from_iter(pairs).to_string()).expect("room for a file");
+        ours(&at, &[&["import", text(&file)], flags].concat())
+    };
+    let mut pairs = Vec::from_iter((0..100).map(|it| (format!("n/{it}"), 0, vec![it, 0xff])));
+    pairs.push(("folder/".into(), 0, Vec::new()));
+    pairs.push(("large ü?%".into(), u64::MAX - 1, vec![7; 512 << 10]));
+    pairs.push(("z".into(), u64::MAX, b"old".into()));
+    assert!(import(&pairs, &[]).ok().ends_with("103 new, 0 replaced, 0 unchanged\n"));
+    let entry = |key: &str| http(&at, &format!("GET /v1/kv/{key}"), "").json()[0].clone();
+    assert_eq!(entry("z")["Flags"], u64::MAX);
+    assert_eq!(entry("large%20%C3%BC%3F%25")["Flags"], u64::MAX - 1);
+
+    pairs[0].1 = 1;
+    pairs[102].2 = b"new".into();
+    pairs.push(("added".into(), 0, Vec::new()));
+    assert!(failure(import(&pairs, &[])).contains(r#"for "n/0", "z""#));
+    assert_eq!(http(&at, "GET /v1/kv/added", "").status, 404);
+    assert!(import(&pairs, &["--overwrite"]).ok().ends_with("1 new, 2 replaced, 101 unchanged\n"));
+    assert_eq!(http(&at, "GET /v1/kv/z?raw", "").body, "new");
+    assert!(failure(import(&pairs, &["--data-dir", "nowhere"])).contains("running cluster"));
+}
+
+/// Each member is killed in turn, so the one that holds the query is among them, and so is the leader.
+#[test]
+fn a_blocking_query_and_a_session_outlive_every_member_behind_the_proxy() {
+    let cluster = Cluster::up("consul-proxy", 3);
+    let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
+    let session = served(&url, "PUT /v1/session/create", r#"{"TTL":"1h"}"#).json()["ID"].clone();
+    let session = session.as_str().expect("an id");
+    assert_eq!(http(&url, &format!("PUT /v1/kv/lock?acquire={session}"), "old").json(), true);
+    let index = http(&url, "GET /v1/kv/lock", "").json()[0]["ModifyIndex"].clone();
+    let query = begin(&url, &format!("GET /v1/kv/lock?index={index}&wait=10m"), "");
+
+    let metric = |name: &str| {
+        let page = http(&url, "GET /metrics", "").body;
+        let line = page.lines().find_map(|it| it.strip_prefix(&format!("trimaran_proxy_{name} ")));
+        line.and_then(|it| it.parse::<u64>().ok()).expect("a counter")
+    };
+    for node in cluster.ps() {
+        cluster.dev(&["kill", &node.name]).ok();
+        served(&url, &format!("PUT /v1/session/renew/{session}"), "").json();
+        // A second application of this write would return false.
+        assert_eq!(http(&url, &format!("PUT /v1/kv/{}?cas=0", node.name), "").json(), true);
+        cluster.dev(&["start", &node.name]).ok();
+        served(&node.endpoint, "GET /v1/kv/lock?consistent", "").json();
+    }
+    assert_eq!(http(&url, "PUT /v1/kv/lock", "new").json(), true);
+    let response = Response::of(query);
+    assert!(response.head.contains("x-consul-index: "), "{response:?}");
+    let entry = &response.json()[0];
+    assert_eq!((&entry["Value"], &entry["Session"]), (&json!("bmV3"), &json!(session)));
+    assert!(metric("retries_total") > 0 && metric("writers_total") > 0);
+}
+
+/// The retries of the proxy rely on this, and on the echo of the number.
+#[test]
+fn a_repeated_number_creates_no_second_session() {
+    let (_node, at) = node(&directory("consul-once"), &[CONSUL]);
+    let numbered = |sequence: u8, path: &str, body: &str| {
+        let mut socket = TcpStream::connect(&at).expect("it listens");
+        let number = format!("trimaran-number: 7.{sequence}\r\nContent-Length: {}", body.len());
+        write!(socket, "PUT /v1/{path} HTTP/1.0\r\n{number}\r\n\r\n{body}").expect("it reads");
+        Response::of(socket)
+    };
+    served(&at, "PUT /v1/kv/k", "").json();
+    // It needs no entry in the log, so its number stays free, and the response must not say otherwise.
+    let read = r#"[{"KV":{"Verb":"get","Key":"k"}}]"#;
+    assert!(!numbered(1, "txn", read).head.contains("trimaran-number"));
+    let create = |sequence| {
+        let response = numbered(sequence, "session/create", "");
+        assert!(response.head.contains(&format!("trimaran-number: 7.{sequence}")), "{response:?}");
+        response.json()
+    };
+    let [first, retried, second] = [1, 1, 2].map(create);
+    assert!(first == retried && first != second, "{first} {retried} {second}");
+    assert_eq!(http(&at, "GET /v1/session/list", "").json().as_array().map(Vec::len), Some(2));
+}
+
+#[test]
+fn a_backup_keeps_the_keys_and_services_of_consul() {
+    let home = directory("consul-backup");
+    let (_old, at) = node(&home.join("old"), &[CONSUL]);
+    assert_eq!(served(&at, "PUT /v1/kv/k?flags=7", "v").json(), true);
+    ours(&at, &["service", "register", "web", "--port", "80"]).ok();
+    let (file, data) = (home.join("backup.snap"), home.join("new"));
+    ours(&at, &["snapshot", "save", text(&file)]).ok();
+    run(&["snapshot", "restore", text(&file), "--data-dir", text(&data)]).ok();
+
+    let (_new, restored) = node(&data, &[CONSUL]);
+    let entry = |at| served(at, "GET /v1/kv/k", "").json();
+    assert_eq!(entry(&restored), entry(&at));
+    assert!(ours(&restored, &["service", "show", "web"]).ok().contains("127.0.0.1:80"));
+}

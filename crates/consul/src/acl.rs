@@ -1,0 +1,172 @@
+//! Tokens, policies, and what their rules allow.
+
+use crate::row::Uuid;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::checksum::{Digest, Sha256};
+
+/// The id of the policy that allows everything.
+pub const MANAGEMENT: Uuid = Uuid(1);
+
+/// The accessor id of the token that a request without one has.
+pub const ANONYMOUS: Uuid = Uuid(2);
+
+/// The SHA-256 hash of a token's secret. The secret itself is never stored.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Secret(pub [u8; 32]);
+
+/// What a rule is about.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[allow(missing_docs, reason = "the words of Consul's rules")]
+pub enum Resource {
+    Key,
+    Service,
+    Node,
+    /// Sessions, by the name of their node.
+    Session,
+    Event,
+    Agent,
+    /// Tokens and policies. The name is empty.
+    Acl,
+    /// The members of the cluster. The name is empty.
+    Operator,
+}
+
+/// What a rule allows. Of two rules about the same names, the greater one holds.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[allow(missing_docs, reason = "the words of Consul's rules")]
+pub enum Grant {
+    Read,
+    Write,
+    Deny,
+}
+
+/// One rule. A rule for an exact name wins over prefixes, and a longer prefix over a shorter one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[allow(missing_docs, reason = "described above")]
+pub struct Rule {
+    pub resource: Resource,
+    pub is_prefix: bool,
+    pub name: String,
+    pub grant: Grant,
+}
+
+/// A named list of rules.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[allow(missing_docs, reason = "the fields of Consul's API")]
+pub struct AclPolicy {
+    pub id: Uuid,
+    pub name: String,
+    pub description: String,
+    /// The rules as their author wrote them.
+    pub text: String,
+    /// The state sorts them.
+    pub rules: Vec<Rule>,
+}
+
+/// A token.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[allow(missing_docs, reason = "the fields of Consul's API")]
+pub struct Token {
+    pub accessor: Uuid,
+    pub secret: Secret,
+    pub description: String,
+    /// The ids of its policies. A request may give names instead, which the state replaces.
+    pub policies: Vec<String>,
+    /// It may write these services, and read all services and nodes.
+    pub service_identities: Vec<String>,
+    /// It may write these nodes, and read all services. The first one names the agent of its caller.
+    pub node_identities: Vec<String>,
+    /// Unix time, for people.
+    pub created_ms: u64,
+    /// It is deleted no sooner than so long after its creation; 0 is never.
+    pub ttl_ms: u64,
+    /// Set by the state: the timer of `ttl_ms`, or 0.
+    pub timer: i64,
+}
+
+/// What a caller may do.
+#[derive(Debug)]
+pub(crate) enum Rights<'a> {
+    All,
+    Of(&'a Token, Vec<&'a AclPolicy>),
+}
+
+/// How specific a rule is, and what it grants. The greatest match decides.
+type Match = (usize, Grant);
+
+impl Secret {
+    /// The hash of this secret. A request without one has the secret `anonymous`.
+    #[must_use]
+    pub fn of(secret: &str) -> Self {
+        let secret = if secret.is_empty() { "anonymous" } else { secret };
+        Self(Sha256::digest(secret).into())
+    }
+}
+
+impl AclPolicy {
+    /// The greatest rule of this kind whose name is not above `name`.
+    fn floor(&self, kind: (Resource, bool), name: &[u8]) -> Option<&Rule> {
+        let end = self.rules.partition_point(|it| ((it.resource, it.is_prefix), it.name.as_bytes()) <= (kind, name));
+        self.rules.get(end.checked_sub(1)?).filter(|it| (it.resource, it.is_prefix) == kind)
+    }
+
+    fn exact(&self, resource: Resource, name: &str) -> Option<Match> {
+        let rule = self.floor((resource, false), name.as_bytes()).filter(|it| it.name == name)?;
+        Some((usize::MAX, rule.grant))
+    }
+
+    fn longest_prefix(&self, resource: Resource, mut name: &[u8]) -> Option<Match> {
+        loop {
+            let rule = self.floor((resource, true), name)?;
+            let shared = rule.name.bytes().zip(name).take_while(|(a, b)| a == *b).count();
+            if shared == rule.name.len() {
+                return Some((shared, rule.grant));
+            }
+            name = name.get(..shared)?;
+        }
+    }
+}
+
+impl Token {
+    fn identity(&self, resource: Resource, name: &str) -> Option<Match> {
+        let (services, nodes) = (&self.service_identities, &self.node_identities);
+        let (own, reads_all) = match resource {
+            Resource::Service => (services, !services.is_empty() || !nodes.is_empty()),
+            Resource::Node => (nodes, !services.is_empty()),
+            _ => return None,
+        };
+        let writes = own.iter().any(|it| it == name).then_some((usize::MAX, Grant::Write));
+        writes.or(reads_all.then_some((0, Grant::Read)))
+    }
+}
+
+impl Rights<'_> {
+    /// `as_prefix`: what holds for the names below `name` that have no rule of their own.
+    fn grant(&self, resource: Resource, name: &str, as_prefix: bool) -> Grant {
+        let Self::Of(token, policies) = self else { return Grant::Write };
+        let of_policy = |policy: &&AclPolicy| {
+            let exact = policy.exact(resource, name).filter(|_| !as_prefix);
+            exact.or_else(|| policy.longest_prefix(resource, name.as_bytes()))
+        };
+        let best = policies.iter().filter_map(of_policy).chain(token.identity(resource, name)).max();
+        best.map_or(Grant::Deny, |(_, grant)| grant)
+    }
+
+    pub(crate) fn reads(&self, resource: Resource, name: &str) -> bool {
+        self.grant(resource, name, false) != Grant::Deny
+    }
+
+    pub(crate) fn writes(&self, resource: Resource, name: &str) -> bool {
+        self.grant(resource, name, false) == Grant::Write
+    }
+
+    /// Whether every key with this prefix may be written.
+    pub(crate) fn writes_keys_below(&self, prefix: &str) -> bool {
+        let Self::Of(_, policies) = self else { return true };
+        let rules = policies.iter().flat_map(|policy| &policy.rules);
+        let below = rules.filter(|it| it.resource == Resource::Key && it.name.starts_with(prefix));
+        let mut all = below.map(|it| (it.name.as_str(), it.is_prefix)).chain([(prefix, true)]);
+        all.all(|(name, as_prefix)| self.grant(Resource::Key, name, as_prefix) == Grant::Write)
+    }
+}

@@ -1,0 +1,283 @@
+//! Implements [`model::contract`].
+
+use crate::key;
+use crate::request::{Action, Command, Op, Query, Read, Target, Verb};
+use crate::response::{Refusal, Response};
+pub use crate::state::Change;
+use crate::state::{Data, ROW_COST, size_of_row};
+use alloc::borrow::Cow;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use core::ops::ControlFlow;
+use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
+use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
+use model::{Access, KeyRange, Need, Summary, record};
+
+/// Selects the changes after which a query may have another result. They show no more than that.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WatchFilter {
+    keys: KeyRange,
+}
+
+record!(WatchFilter { keys });
+
+impl WatchFilter {
+    /// The filter for a blocking query; `None` if this read cannot block.
+    #[must_use]
+    pub fn of(read: &Read) -> Option<Self> {
+        read.source().map(|keys| Self { keys })
+    }
+}
+
+impl DataModel for Data {
+    const SERVICE: u8 = 4;
+    type Command = Command;
+    type Query = Query;
+    type Response = Response;
+    type Filter = WatchFilter;
+
+    fn apply(&mut self, command: &Command, log_time: u64, _: &dyn Fn() -> bool) -> Executed<Response> {
+        Executed { response: self.execute(command, log_time), is_dropped: false }
+    }
+
+    fn query(&self, query: &Query) -> Response {
+        self.table.answer(query)
+    }
+
+    fn rejection(&self, _: &Command, has_space: bool) -> Option<Response> {
+        (!has_space).then(|| Response::refused(self.revision(), Refusal::NoSpace))
+    }
+
+    fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
+        Ok(self.history.since(from)?.cloned())
+    }
+
+    fn changes(&self, filter: &WatchFilter, from: Revision, most: usize) -> Result<Page<Arc<[Change]>>, NotRetained> {
+        self.history.page(from..self.revision().next(), most, |it| filter.keys.contains(&it.key))
+    }
+
+    fn revision(&self) -> Revision {
+        self.table.revision
+    }
+
+    fn summary(&self) -> Summary {
+        self.table.summary()
+    }
+
+    fn hash(&self) -> u64 {
+        self.table.digest()
+    }
+
+    fn raise(&mut self, by: u64) {
+        self.skip(by);
+    }
+
+    fn validate(&self) {
+        self.table.validate();
+    }
+
+    fn sessions(&self) -> Option<&Sessions> {
+        Some(&self.table.timers)
+    }
+
+    fn sessions_mut(&mut self) -> Option<&mut Sessions> {
+        Some(&mut self.table.timers)
+    }
+
+    fn opened_session(response: &Response) -> Option<i64> {
+        Some(response.rows.first()?.session()?.timer)
+    }
+
+    fn session_command(change: SessionChange) -> Option<Command> {
+        Some(Command::from(match change {
+            SessionChange::Expire { ids } => Action::Expire { ids },
+            SessionChange::Renew { new_leader, ids } => Action::Renew { new_leader, ids },
+        }))
+    }
+}
+
+/// The permissions of Trimaran's users apply to these names as to keys. The audit log shows them too.
+const CATALOG: &str = "catalog/";
+const ACL: &str = "acl/";
+
+fn one(name: Bytes, access: Access) -> Need<'static> {
+    Need::Keys(Cow::Owned(KeyRange::One(name)), access)
+}
+
+fn below(start: impl Into<Bytes>, access: Access) -> Need<'static> {
+    let start = start.into();
+    Need::Keys(Cow::Owned(KeyRange::Span { end: key::end_of(&start), start }), access)
+}
+
+impl Op {
+    fn need(&self) -> Need<'static> {
+        let access = if self.verb.writes() { Access::WRITE } else { Access::READ };
+        let on_node = |node: &str, id: &str| one(key::of(CATALOG, format_args!("{node}/{id}")), access);
+        match &self.target {
+            Target::Pair { key, .. } if matches!(self.verb, Verb::GetTree | Verb::DeleteTree) => {
+                below(key::pair(key), access)
+            }
+            Target::Pair { key, .. } => one(key::pair(key), access),
+            Target::Node(node) => below(key::of(CATALOG, format_args!("{}/", node.name)), access),
+            Target::Service(service) => on_node(&service.node, &service.id),
+            Target::Check(check) => on_node(&check.node, &check.id),
+        }
+    }
+}
+
+impl Operation for Command {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        let write = |table, id| one(key::of(table, id), Access::WRITE);
+        match &self.action {
+            Action::Txn { ops, .. } => ops.iter().for_each(|op| need(op.need())),
+            // A session's id is as good as its locks, so the audit log does not show it.
+            Action::CreateSession(_) | Action::DestroySession(_) => need(below(key::SESSIONS, Access::WRITE)),
+            Action::Fire(event) => need(one(key::of(key::EVENTS, &event.name), Access::WRITE)),
+            Action::Bootstrap(_) => need(Need::Root),
+            Action::SetToken { token, .. } => need(write(ACL, token.accessor)),
+            Action::SetPolicy { policy, .. } => need(write(ACL, policy.id)),
+            Action::DeleteToken(id) | Action::DeletePolicy(id) => need(write(ACL, *id)),
+            _ => need(Need::Node),
+        }
+    }
+
+    fn has_large_response(&self, _: bool) -> bool {
+        matches!(self.action, Action::Txn { wants_rows: true, .. })
+    }
+}
+
+impl Command {
+    /// Whether it changes who may do what.
+    #[must_use]
+    pub const fn changes_acl(&self) -> bool {
+        use Action::{Bootstrap, DeletePolicy, DeleteToken, SetPolicy, SetToken};
+        matches!(self.action, Bootstrap(_) | SetToken { .. } | DeleteToken(_) | SetPolicy { .. } | DeletePolicy(_))
+    }
+}
+
+impl contract::Command for Command {
+    fn name(&self) -> &'static str {
+        match &self.action {
+            Action::Txn { wants_rows: true, .. } => "Txn",
+            Action::Txn { ops, .. } => match ops.last().map(|op| (&op.target, op.verb)) {
+                Some((Target::Pair { .. }, verb)) if verb.stores() => "KVPut",
+                Some((Target::Pair { .. }, _)) => "KVDelete",
+                Some((_, Verb::Heartbeat)) => "CheckUpdate",
+                _ if ops.iter().any(|op| op.verb.stores()) => "Register",
+                _ => "Deregister",
+            },
+            Action::CreateSession(_) => "SessionCreate",
+            Action::DestroySession(_) => "SessionDestroy",
+            Action::Fire(_) => "EventFire",
+            Action::Bootstrap(_) => "ACLBootstrap",
+            Action::SetToken { .. } => "TokenSet",
+            Action::DeleteToken(_) => "TokenDelete",
+            Action::SetPolicy { .. } => "PolicySet",
+            Action::DeletePolicy(_) => "PolicyDelete",
+            _ => "housekeeping",
+        }
+    }
+
+    /// A full keyspace still tells the truth about health, and gives up locks.
+    fn needs_no_space(&self) -> bool {
+        let adds_nothing = |op: &Op| match &op.target {
+            Target::Pair { value, .. } if op.verb == Verb::Unlock => value.is_empty(),
+            _ => !op.verb.stores() || op.verb == Verb::Heartbeat,
+        };
+        match &self.action {
+            Action::Txn { ops, .. } => ops.iter().all(adds_nothing),
+            Action::CreateSession(_) | Action::Fire(_) | Action::Bootstrap(_) => false,
+            Action::SetToken { is_update, .. } | Action::SetPolicy { is_update, .. } => *is_update,
+            _ => true,
+        }
+    }
+
+    fn copied_bytes(&self) -> usize {
+        if let Action::Txn { ops, .. } = &self.action { ops.len() * ROW_COST } else { ROW_COST }
+    }
+}
+
+impl Operation for Query {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        let last = match &self.read {
+            Read::Pair(key) => one(key::pair(key), Access::READ),
+            Read::Pairs(prefix) => below(key::pair(prefix), Access::READ),
+            Read::Txn(ops) => {
+                ops.iter().for_each(|op| need(op.need()));
+                Need::User
+            }
+            Read::Session(_) | Read::Sessions(_) => below(key::SESSIONS, Access::READ),
+            Read::SessionToRenew(_) => below(key::SESSIONS, Access::WRITE),
+            Read::Nodes | Read::Services | Read::Checks | Read::Instances(_) => below(CATALOG, Access::READ),
+            Read::Node(name) | Read::Agent(name) => below(key::of(CATALOG, format_args!("{name}/")), Access::READ),
+            Read::CheckToRenew { node, id } => one(key::of(CATALOG, format_args!("{node}/{id}")), Access::WRITE),
+            Read::Events => below(key::EVENTS, Access::READ),
+            Read::Tokens(_) | Read::Policies => below(ACL, Access::READ),
+            Read::OwnToken | Read::Permission(..) | Read::Renew(_) => Need::User,
+            Read::Probes(_) => Need::Node,
+        };
+        need(last);
+    }
+
+    /// A response shares its rows with the state, and the front end charges for its JSON.
+    fn has_large_response(&self, _: bool) -> bool {
+        false
+    }
+}
+
+impl contract::Query for Query {
+    type Response = Response;
+
+    fn session(&self) -> Option<SessionQuery> {
+        if let Read::Renew(id) = self.read { Some(SessionQuery { id, renew: true }) } else { None }
+    }
+
+    fn with_session(&self, status: SessionStatus, at: Revision) -> ControlFlow<Response, Self> {
+        ControlFlow::Break(if status.ttl_ms > 0 {
+            Response { revision: at, index: at, ..Response::default() }
+        } else {
+            Response::refused(at, Refusal::Missing)
+        })
+    }
+}
+
+impl contract::Response for Response {
+    fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    fn is_ok(&self) -> bool {
+        self.failures.is_empty()
+    }
+
+    fn bytes(&self) -> u64 {
+        let rows: usize = self.rows.iter().map(|row| size_of_row(row)).sum();
+        (ROW_COST * (1 + self.failures.len()) + rows) as u64
+    }
+}
+
+impl contract::Filter for WatchFilter {
+    type Change = Change;
+    type Events = Arc<[Change]>;
+
+    /// No client sees the changes: it gets the result of its query, which is authorized again.
+    fn each_need(&self, _: &mut dyn FnMut(Need)) {}
+
+    fn keys(&self) -> KeyRange {
+        self.keys.clone()
+    }
+
+    fn select<'a>(&self, changes: impl Iterator<Item = &'a Change>) -> Arc<[Change]> {
+        changes.filter(|it| self.keys.contains(&it.key)).cloned().collect()
+    }
+
+    fn changes(events: &Arc<[Change]>) -> Vec<Change> {
+        events.to_vec()
+    }
+
+    fn cover(&self, other: &Self) -> Self {
+        Self { keys: self.keys.cover(&other.keys) }
+    }
+}

@@ -1,0 +1,115 @@
+//! The bytes of rows, commands, queries and responses: a tag for each variant, and then its fields in order.
+
+use crate::acl::{AclPolicy, Grant, Resource, Rule, Secret, Token};
+use crate::catalog::{Check, Endpoint, Health, Monitor, Node, Probe, ProbeTarget, Service};
+use crate::request::{Action, Command, Op, Query, Read, Report, Target, Verb};
+use crate::response::{Failure, Refusal, Response};
+use crate::row::{Event, Pair, Row, Session, Uuid, Value};
+use alloc::vec::Vec;
+use base::codec::Reader;
+use model::codec::{self, Codec};
+use model::{record, variants};
+
+impl Codec for Uuid {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.to_be_bytes().put(out);
+    }
+
+    fn take(reader: &mut Reader) -> codec::Read<Self> {
+        Codec::take(reader).map(u128::from_be_bytes).map(Self)
+    }
+}
+
+impl Codec for Secret {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+    }
+
+    fn take(reader: &mut Reader) -> codec::Read<Self> {
+        Codec::take(reader).map(Self)
+    }
+}
+
+record!(Row { key, created, modified, value });
+record!(Pair { value, flags, lock_index, session });
+record!(Event { id, name, payload });
+record!(Node { name, id, address, tagged_addresses, meta });
+record!(Endpoint { address, port });
+record!(Rule { resource, is_prefix, name, grant });
+record!(AclPolicy { id, name, description, text, rules });
+record!(Command { token, agent, action });
+record!(Query { token, read });
+record!(Op { verb, index, target });
+record!(Report { node, id, probe, status, output });
+record!(Response { revision, index, rows, is_filtered, failures });
+record!(Failure { op, why });
+record! {
+    Session { id, name, node, node_checks, service_checks, lock_delay_ns, deletes_keys, ttl_text, ttl_ms, timer }
+}
+record! { Service {
+    node, id, name, tags, address, port, tagged_addresses, meta, weight_passing, weight_warning, enable_tag_override
+} }
+record! { Check {
+    node, id, name, notes, status, output, service_id, service_name, service_tags, monitor, deregister_after_ms,
+    ttl_timer, critical_timer, is_suspected
+} }
+record! { Probe {
+    target, interval_ms, timeout_ms, skips_verification, server_name, successes_before_passing, failures_before_warning,
+    failures_before_critical, output_bytes_max, author, is_author_local
+} }
+record! {
+    Token { accessor, secret, description, policies, service_identities, node_identities, created_ms, ttl_ms, timer }
+}
+
+variants! { Health { 1 => Passing, 2 => Warning, 3 => Critical } }
+variants! { Grant { 1 => Read, 2 => Write, 3 => Deny } }
+variants! { Monitor { 1 => Client { kind, definition }, 2 => Ttl(ms), 3 => Probe(probe) } }
+variants! { Target { 1 => Pair { key, value, flags, session }, 2 => Node(it), 3 => Service(it), 4 => Check(it) } }
+
+variants! { Resource {
+    1 => Key, 2 => Service, 3 => Node, 4 => Session, 5 => Event, 6 => Agent, 7 => Acl, 8 => Operator,
+} }
+
+variants! { ProbeTarget {
+    1 => Http { url, method, headers, body }, 2 => Tcp { address, uses_tls }, 3 => Grpc { address, uses_tls },
+} }
+
+variants! { Value {
+    1 => Pair(it), 2 => Session(it), 3 => Node(it), 4 => Service(it), 5 => Check(it), 6 => Event(it), 7 => Token(it),
+    8 => Policy(it), 9 => Runner { member, timer }, 10 => Delay { timer }, 11 => Link(key), 12 => Topic, 13 => Deleted,
+} }
+
+variants! { Verb {
+    1 => Set, 2 => Cas, 3 => Lock, 4 => Unlock, 5 => Get, 6 => GetOrEmpty, 7 => GetTree, 8 => CheckIndex,
+    9 => CheckSession, 10 => CheckNotExists, 11 => Delete, 12 => DeleteTree, 13 => DeleteCas, 14 => Register,
+    15 => Heartbeat, 16 => PruneChecks,
+} }
+
+variants! { Action {
+    1 => Txn { ops, wants_rows },
+    2 => CreateSession(session),
+    3 => DestroySession(id),
+    4 => Fire(event),
+    5 => Bootstrap(token),
+    6 => SetToken { token, is_update },
+    7 => DeleteToken(accessor),
+    8 => SetPolicy { policy, is_update },
+    9 => DeletePolicy(id),
+    10 => Members(members),
+    11 => Join(member),
+    12 => Reports { member, reports },
+    13 => Expire { ids },
+    14 => Renew { new_leader, ids },
+} }
+
+variants! { Read {
+    1 => Pair(key), 2 => Pairs(prefix), 3 => Txn(ops), 4 => Session(id), 5 => Sessions(node), 6 => Nodes, 7 => Services,
+    8 => Checks, 9 => Instances(name), 10 => Node(name), 11 => Agent(name), 12 => Events, 13 => OwnToken,
+    14 => Tokens(accessor), 15 => Policies, 16 => Permission(resource, name), 17 => SessionToRenew(id),
+    18 => CheckToRenew { node, id }, 19 => Renew(timer), 20 => Probes(index),
+} }
+
+variants! { Refusal {
+    1 => Denied, 2 => UnknownToken, 3 => AclDisabled, 4 => NoSpace, 5 => TooLarge, 6 => Stale, 7 => Missing, 8 => Exists,
+    9 => Locked, 10 => LockDelay, 11 => NotHolder, 12 => UnknownSession, 13 => Conflict(text),
+} }

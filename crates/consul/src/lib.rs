@@ -1,0 +1,35 @@
+//! Consul's data model: key-value pairs, sessions, the catalog with its health checks, events and ACLs.
+//!
+//! All of it is one ordered table of [`Row`]s, because a failed check ends a session and releases its keys in one step.
+//! An index is a revision of that table. The crate knows nothing of HTTP or JSON (docs/decisions/0062-consul.md).
+#![cfg_attr(not(test), no_std)]
+
+extern crate alloc;
+
+mod acl;
+mod catalog;
+mod contract;
+mod encode;
+mod key;
+mod policy;
+mod request;
+mod response;
+mod row;
+mod state;
+
+pub use acl::{ANONYMOUS, AclPolicy, Grant, MANAGEMENT, Resource, Rule, Secret, Token};
+pub use catalog::{
+    Check, Endpoint, Health, Meta, Monitor, NODE_CHECK, Node, Probe, ProbeTarget, Service, Turn,
+};
+pub use contract::{Change, WatchFilter};
+pub use policy::Policy;
+pub use request::{Action, Command, Op, Query, Read, Report, Target, Verb};
+pub use response::{Failure, Instance, Refusal, Response};
+pub use row::{Event, Pair, Row, Session, Uuid, Value};
+pub use state::{Data, EVENTS_MAX, LOCKS_PER_SESSION_MAX, RUNNER_TTL_MS};
+
+/// The state machine of a keyspace.
+pub type Machine = model::machine::Machine<Data>;
+
+/// A batch of changes.
+pub type Events = alloc::sync::Arc<[Change]>;

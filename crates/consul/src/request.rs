@@ -1,0 +1,194 @@
+//! Commands and queries.
+
+use crate::acl::{AclPolicy, Resource, Secret, Token};
+use crate::catalog::{Check, Health, Node, Service};
+use crate::row::{Event, Session, Uuid};
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+
+/// A change of the state. It takes effect as a whole or not at all.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Command {
+    /// The token whose rules apply once ACLs are enabled. `None` for a node or a user, whom the authorizer has checked.
+    pub token: Option<Secret>,
+    /// The caller's agent, which is first put into the catalog.
+    pub agent: Option<Box<Node>>,
+    /// What to do.
+    pub action: Action,
+}
+
+/// What a command does. Those from `Members` on are for nodes only.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Action {
+    /// Runs the operations in order. If `wants_rows`, the response has the rows that they read or wrote.
+    Txn { ops: Vec<Op>, wants_rows: bool },
+    CreateSession(Box<Session>),
+    DestroySession(Uuid),
+    Fire(Box<Event>),
+    /// Enables ACLs, with this first token. It gets the management policy.
+    Bootstrap(Box<Token>),
+    /// An update keeps the token's secret and times.
+    SetToken { token: Box<Token>, is_update: bool },
+    DeleteToken(Uuid),
+    SetPolicy { policy: Box<AclPolicy>, is_update: bool },
+    DeletePolicy(Uuid),
+    /// Makes these the instances of the service `consul`. Each node's address is also that of its instance.
+    Members(Vec<(Node, u64)>),
+    /// Adds a member to the runners of health checks, and returns its row.
+    Join(u64),
+    /// The results of a runner. One that is no longer its business is ignored.
+    Reports { member: u64, reports: Vec<Report> },
+    /// [`model::session::SessionChange::Expire`].
+    Expire { ids: Vec<i64> },
+    /// [`model::session::SessionChange::Renew`].
+    Renew { new_leader: bool, ids: Vec<i64> },
+}
+
+/// One operation of a transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Op {
+    /// What to do.
+    pub verb: Verb,
+    /// The expected `ModifyIndex`, for the verbs that compare; 0 is a missing row.
+    pub index: u64,
+    /// The row, and for a write its new value.
+    pub target: Target,
+}
+
+/// The verbs of Consul's transactions, and three more for its other calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the words of Consul's API")]
+pub enum Verb {
+    Set,
+    Cas,
+    Lock,
+    Unlock,
+    Get,
+    GetOrEmpty,
+    GetTree,
+    CheckIndex,
+    CheckSession,
+    CheckNotExists,
+    Delete,
+    DeleteTree,
+    DeleteCas,
+    /// Like `Set`, but an existing node stays as it is, and an existing check keeps its status and output.
+    Register,
+    /// Sets the status and output of a TTL check, and restarts its timer.
+    Heartbeat,
+    /// Deletes the checks of a service that the transaction's operations do not name.
+    PruneChecks,
+}
+
+/// What an operation is about.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the fields of Consul's API")]
+pub enum Target {
+    Pair { key: String, value: Bytes, flags: u64, session: Option<Uuid> },
+    Node(Box<Node>),
+    Service(Box<Service>),
+    Check(Box<Check>),
+}
+
+/// What a runner has seen of a check.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the fields of `Check`")]
+pub struct Report {
+    pub node: String,
+    pub id: String,
+    /// [`crate::Probe::fingerprint`].
+    pub probe: u64,
+    pub status: Health,
+    pub output: String,
+}
+
+/// A read of the state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Query {
+    /// As in [`Command`]. Lists lack the rows that it may not read.
+    pub token: Option<Secret>,
+    /// What to read.
+    pub read: Read,
+}
+
+/// What a query reads. The rows of a response are in the order of their keys unless a variant says otherwise.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Read {
+    Pair(String),
+    /// The pairs with this prefix.
+    Pairs(String),
+    /// A transaction that writes nothing.
+    Txn(Vec<Op>),
+    Session(Uuid),
+    /// The sessions of a node, or all.
+    Sessions(Option<String>),
+    Nodes,
+    /// All nodes and then all services.
+    Services,
+    /// All nodes and then all checks.
+    Checks,
+    /// For each instance of a service: its node, itself, the node's checks, and its own checks.
+    Instances(String),
+    /// A node, its services and its checks.
+    Node(String),
+    /// The same for the caller's agent, which needs no right to the node.
+    Agent(String),
+    /// Oldest first.
+    Events,
+    /// The caller's token and then its policies.
+    OwnToken,
+    /// All policies and then one token, or all.
+    Tokens(Option<Uuid>),
+    Policies,
+    /// No rows: whether the caller may read this.
+    Permission(Resource, String),
+    /// A session, if the caller may renew it.
+    SessionToRenew(Uuid),
+    /// A check, if the caller may send its heartbeat.
+    CheckToRenew { node: String, id: String },
+    /// Restarts a timer that one of those two has shown, or a runner's. It is refused if the timer has ended.
+    Renew(i64),
+    /// The runners and the checks that they run; no rows unless the index is above this one. For nodes only.
+    Probes(Revision),
+}
+
+impl From<Action> for Command {
+    /// A command without a token or an agent.
+    fn from(action: Action) -> Self {
+        Self { token: None, agent: None, action }
+    }
+}
+
+impl From<Read> for Query {
+    /// A query without a token.
+    fn from(read: Read) -> Self {
+        Self { token: None, read }
+    }
+}
+
+impl Op {
+    /// An operation that compares no index.
+    #[must_use]
+    pub const fn new(verb: Verb, target: Target) -> Self {
+        Self { verb, index: 0, target }
+    }
+}
+
+impl Verb {
+    /// Whether it may change a row.
+    #[must_use]
+    pub const fn writes(self) -> bool {
+        self.stores() || matches!(self, Self::Delete | Self::DeleteTree | Self::DeleteCas | Self::PruneChecks)
+    }
+
+    /// Whether it stores its target.
+    #[must_use]
+    pub const fn stores(self) -> bool {
+        matches!(self, Self::Set | Self::Cas | Self::Lock | Self::Unlock | Self::Register | Self::Heartbeat)
+    }
+}

@@ -1,0 +1,157 @@
+//! The rows of the table, and the values that belong to neither the catalog nor the ACLs.
+
+use crate::acl::{AclPolicy, Token};
+use crate::catalog::{Check, Node, Service};
+use crate::key;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use core::fmt;
+
+/// The id of a session, an event, a token or a policy. Its text has the form of RFC 9562, section 4.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct Uuid(pub u128);
+
+/// One row.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Row {
+    /// The name of its table, a slash, and its key there.
+    pub key: Bytes,
+    /// Consul's `CreateIndex`.
+    pub created: Revision,
+    /// Consul's `ModifyIndex`.
+    pub modified: Revision,
+    /// What it holds.
+    pub value: Value,
+}
+
+/// What a row holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "most variants are named after their types")]
+pub enum Value {
+    Pair(Pair),
+    Session(Box<Session>),
+    Node(Box<Node>),
+    Service(Box<Service>),
+    Check(Box<Check>),
+    Event(Box<Event>),
+    Token(Box<Token>),
+    Policy(Box<AclPolicy>),
+    /// A member that runs health checks for as long as it renews this timer.
+    Runner { member: u64, timer: i64 },
+    /// A lock delay, which ends with this timer.
+    Delay { timer: i64 },
+    /// An entry of a secondary index: the key of another row.
+    Link(Bytes),
+    /// A topic of blocking queries. Only its revision matters.
+    Topic,
+    /// A tombstone, which keeps the index of a query from falling.
+    Deleted,
+}
+
+/// The value of a key.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Pair {
+    /// Any bytes.
+    pub value: Bytes,
+    /// A number for the client's own use.
+    pub flags: u64,
+    /// How often the lock was acquired. Unlike in Consul, a plain write keeps it.
+    pub lock_index: u64,
+    /// The holder of the lock.
+    pub session: Option<Uuid>,
+}
+
+/// A session, which holds locks until it ends.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Session {
+    /// Chosen at random by the node that received the request.
+    pub id: Uuid,
+    /// For people.
+    pub name: String,
+    /// It ends with this node.
+    pub node: String,
+    /// It ends when one of these checks of the node is critical or gone.
+    pub node_checks: Vec<String>,
+    /// The same, for checks of services.
+    pub service_checks: Vec<String>,
+    /// For how many nanoseconds after its end nobody can acquire its keys.
+    pub lock_delay_ns: u64,
+    /// Whether its keys are deleted at its end, and not only released.
+    pub deletes_keys: bool,
+    /// The TTL as the client wrote it.
+    pub ttl_text: String,
+    /// The TTL; 0 is none. The session ends twice this time after its last renewal, as clients expect.
+    pub ttl_ms: u64,
+    /// Set by the state: the timer that a renewal restarts, or 0.
+    pub timer: i64,
+}
+
+/// A user event.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Event {
+    /// Chosen at random by the node that received the request.
+    pub id: Uuid,
+    /// What watches select it by.
+    pub name: String,
+    /// Any bytes.
+    pub payload: Bytes,
+}
+
+impl Row {
+    /// The key of a pair, as its client knows it.
+    #[must_use]
+    pub fn pair_key(&self) -> &str {
+        let name = self.key.strip_prefix(key::PAIRS.as_bytes()).unwrap_or_default();
+        str::from_utf8(name).unwrap_or_default()
+    }
+}
+
+macro_rules! accessors {
+    ($($name:ident: $variant:ident -> $type:ty),*) => {
+        impl Row {
+            $(
+                #[doc = concat!("The value, if it is a [`Value::", stringify!($variant), "`].")]
+                #[must_use]
+                pub fn $name(&self) -> Option<&$type> {
+                    if let Value::$variant(it) = &self.value { Some(it) } else { None }
+                }
+            )*
+        }
+    };
+}
+
+accessors! {
+    pair: Pair -> Pair, session: Session -> Session, node: Node -> Node, service: Service -> Service,
+    check: Check -> Check, event: Event -> Event, token: Token -> Token, policy: Policy -> AclPolicy
+}
+
+impl Session {
+    /// The ids of all checks that it depends on.
+    pub fn checks(&self) -> impl Iterator<Item = &str> {
+        self.node_checks.iter().chain(&self.service_checks).map(String::as_str)
+    }
+}
+
+impl Uuid {
+    /// Reads the text form, in either case.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let has_form = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+        let mut digits = text.chars().filter(|it| *it != '-');
+        let number = digits.try_fold(0, |sum: u128, it| Some(sum << 4 | u128::from(it.to_digit(16)?)));
+        number.filter(|_| has_form).map(Self)
+    }
+}
+
+impl fmt::Display for Uuid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (high, low) = ((self.0 >> 64) as u64, self.0 as u64);
+        let groups = [(high >> 16) as u16, high as u16, (low >> 48) as u16];
+        write!(f, "{:08x}-", high >> 32)?;
+        groups.iter().try_for_each(|group| write!(f, "{group:04x}-"))?;
+        write!(f, "{:012x}", low & 0xffff_ffff_ffff)
+    }
+}

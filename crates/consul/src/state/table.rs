@@ -1,0 +1,287 @@
+//! The ordered table: rows with their revisions, links between them, tombstones, topics and timers.
+
+use crate::acl::Rights;
+use crate::key::{self, Topic};
+use crate::response::Refusal;
+use crate::row::{Row, Value};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use base::{Revision, invariant};
+use bytes::Bytes;
+use core::ops::Bound::{Excluded, Included};
+use model::codec::Codec;
+use model::digest::digest;
+use model::session::Sessions;
+use model::tree::{Edit, Item, Tree};
+use model::{KeyRange, Summary};
+
+/// The accounted memory of a row, beside its encoded size.
+pub(crate) const ROW_COST: usize = 192;
+
+/// When there are more tombstones, the older half is dropped. Dropping them together raises the floor rarely.
+const TOMBSTONES_MAX: u64 = 16_384;
+
+/// A row in the tree, with the hash and the length of its encoding.
+#[derive(Clone, Debug)]
+pub(super) struct Slot {
+    pub(super) row: Arc<Row>,
+    hash: u64,
+    bytes: usize,
+}
+
+/// The rows and timers. A clone is cheap.
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    pub(super) rows: Tree<Slot>,
+    /// The revision before the running command, which writes the next one.
+    pub(crate) revision: Revision,
+    /// The index of a missing row: no dropped tombstone is newer.
+    pub(super) floor: Revision,
+    /// The revision at which writes were last lost. No index is lower.
+    pub(super) restored: Revision,
+    pub(crate) timers: Sessions,
+    pub(super) last_timer: i64,
+    /// That of the running command. It is not part of the state.
+    pub(super) log_time: u64,
+    /// The pairs and topics that the running command has written.
+    changed: Vec<Bytes>,
+    /// The sums over all slots.
+    hash: u64,
+    bytes: usize,
+}
+
+/// The caller's token and then its policies; nothing if the caller may do everything.
+#[derive(Default, Debug)]
+pub(super) struct Permit(pub(super) Vec<Arc<Row>>);
+
+impl Permit {
+    pub(super) fn rights(&self) -> Rights<'_> {
+        match self.0.first().and_then(|row| row.token()) {
+            Some(token) => Rights::Of(token, self.0.iter().filter_map(|row| row.policy()).collect()),
+            None => Rights::All,
+        }
+    }
+}
+
+pub(super) const fn allow(is_allowed: bool) -> Result<(), Refusal> {
+    if is_allowed { Ok(()) } else { Err(Refusal::Denied) }
+}
+
+fn encode(row: &Row) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(128 + row.pair().map_or(0, |pair| pair.value.len()));
+    row.put(&mut bytes);
+    bytes
+}
+
+/// The accounted memory of a row.
+pub(crate) fn size_of_row(row: &Row) -> usize {
+    ROW_COST + row.pair().map_or_else(|| encode(row).len(), |pair| row.key.len() + pair.value.len())
+}
+
+impl Item for Slot {
+    type Key = [u8];
+    type Fence = Bytes;
+
+    fn key(&self) -> &[u8] {
+        &self.row.key
+    }
+
+    fn fence(&self) -> Bytes {
+        self.row.key.clone()
+    }
+
+    fn weight(&self) -> u64 {
+        (self.row.value != Value::Deleted).into()
+    }
+}
+
+impl Default for Table {
+    fn default() -> Self {
+        // Clients take the index 0 for "do not block".
+        let (first, (rows, timers, changed)) = (Revision(1), Default::default());
+        let (revision, floor, restored) = (first, first, first);
+        Self { rows, revision, floor, restored, timers, last_timer: 0, log_time: 0, changed, hash: 0, bytes: 0 }
+    }
+}
+
+impl Table {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Arc<Row>> {
+        self.rows.get(key).map(|slot| &slot.row).filter(|row| row.value != Value::Deleted)
+    }
+
+    /// The row with this key, as the rows of a response.
+    pub(super) fn cloned(&self, key: &[u8]) -> Vec<Arc<Row>> {
+        self.get(key).into_iter().cloned().collect()
+    }
+
+    /// The rows whose keys have this prefix.
+    pub(super) fn scan(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
+        let rows = self.rows.iter_from(prefix.as_ref()).map(|slot| &slot.row);
+        rows.take_while(move |row| row.key.starts_with(prefix.as_ref())).filter(|row| row.value != Value::Deleted)
+    }
+
+    /// How many rows [`Table::scan`] gives, in logarithmic time.
+    pub(super) fn count(&self, prefix: impl AsRef<[u8]>) -> u64 {
+        self.rows.weight_of((Included(prefix.as_ref()), Excluded(&key::end_of(prefix.as_ref()))))
+    }
+
+    /// The rows that the links with this prefix lead to.
+    pub(super) fn follow(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
+        self.scan(prefix).filter_map(|row| if let Value::Link(key) = &row.value { self.get(key) } else { None })
+    }
+
+    /// The same, for a caller that goes on to change the table.
+    pub(super) fn linked(&self, prefix: impl AsRef<[u8]>) -> Vec<Arc<Row>> {
+        self.follow(prefix).cloned().collect()
+    }
+
+    /// The index of a result that depends on these rows.
+    pub(super) fn index(&self, keys: &KeyRange) -> Revision {
+        let rows = self.rows.iter_from(keys.start()).map(|slot| &slot.row);
+        let newest = rows.take_while(|row| keys.contains(&row.key)).map(|row| row.modified).max();
+        // A tombstone is dropped only when the floor is at least its revision, so this never falls.
+        newest.filter(|_| keys.is_one()).unwrap_or(self.floor).max(newest.unwrap_or_default()).max(self.restored)
+    }
+
+    /// Stores a row as it is, and returns the one before.
+    pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
+        let (encoded, key) = (encode(&row), row.key.clone());
+        let slot = Slot { row: row.into(), hash: hash64(&encoded), bytes: ROW_COST + encoded.len() };
+        (self.hash, self.bytes) = (self.hash.wrapping_add(slot.hash), self.bytes + slot.bytes);
+        self.replace(&key, Edit::Set(slot))
+    }
+
+    fn replace(&mut self, key: &[u8], edit: Edit<Slot>) -> Option<Arc<Row>> {
+        let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
+        (self.hash, self.bytes) = (self.hash.wrapping_sub(old.hash), self.bytes - old.bytes);
+        Some(old.row)
+    }
+
+    /// Writes a row in the running command, unless it has this value. Returns whether it did.
+    pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
+        let (modified, old) = (self.revision.next(), self.get(&key));
+        if old.is_some_and(|old| old.value == value && (value != Value::Topic || old.modified == modified)) {
+            return false;
+        }
+        let (key, created) = old.map_or((key, modified), |old| (old.key.clone(), old.created));
+        if matches!(value, Value::Pair(_) | Value::Topic | Value::Deleted) {
+            self.changed.push(key.clone());
+        }
+        let old = self.store(Row { key, created, modified, value });
+        if let Some(old) = old.filter(|old| old.value == Value::Deleted) {
+            self.unlink(&key::tombstones(old.modified.0), &old.key);
+        }
+        true
+    }
+
+    /// Changes the value of a row and keeps its revisions, for what no blocking query waits for.
+    pub(super) fn amend(&mut self, row: &Row, value: Value) {
+        self.store(Row { key: row.key.clone(), created: row.created, modified: row.modified, value });
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        if self.rows.get(key).is_some() {
+            self.replace(key, Edit::Remove);
+        }
+    }
+
+    /// Deletes a pair or a topic, and leaves a tombstone.
+    pub(super) fn bury(&mut self, key: &Bytes) {
+        if self.get(key).is_some() {
+            self.set(key.clone(), Value::Deleted);
+            self.link(&key::tombstones(self.revision.next().0), key);
+        }
+    }
+
+    pub(super) fn touch(&mut self, topic: Topic) {
+        self.set(topic.key(), Value::Topic);
+    }
+
+    pub(super) fn link(&mut self, prefix: &[u8], key: &Bytes) {
+        self.set([prefix, key].concat().into(), Value::Link(key.clone()));
+    }
+
+    pub(super) fn unlink(&mut self, prefix: &[u8], key: &[u8]) {
+        self.remove(&[prefix, key].concat());
+    }
+
+    /// Starts a timer for the row with this key and returns its id. Without a time there is none, and the id is 0.
+    pub(super) fn start_timer(&mut self, ms: u64, key: &Bytes) -> i64 {
+        if ms == 0 {
+            return 0;
+        }
+        self.last_timer += 1;
+        self.timers.grant(self.last_timer, ms, self.log_time);
+        self.link(&key::timed_by(self.last_timer), key);
+        self.last_timer
+    }
+
+    /// Ends a timer, which may be 0 or have ended, and returns its rows.
+    pub(super) fn stop_timer(&mut self, timer: i64) -> Vec<Arc<Row>> {
+        if self.timers.end(timer).is_none() {
+            return Vec::new();
+        }
+        let rows = self.linked(key::timed_by(timer));
+        let links: Vec<Bytes> = self.scan(key::timed_by(timer)).map(|link| link.key.clone()).collect();
+        links.iter().for_each(|link| self.remove(link));
+        rows
+    }
+
+    /// Ends a command, and returns the keys that blocking queries may wait for. If there are any, it has a revision.
+    pub(super) fn commit(&mut self) -> Vec<Bytes> {
+        let mut changed = core::mem::take(&mut self.changed);
+        if changed.is_empty() {
+            return changed;
+        }
+        self.revision = self.revision.next();
+        if changed.iter().any(|key| self.get(key).is_none()) {
+            self.drop_old_tombstones();
+        }
+        changed.sort_unstable();
+        changed.dedup();
+        changed
+    }
+
+    fn drop_old_tombstones(&mut self) {
+        let count = self.count(key::TOMBSTONES);
+        let excess = if count > TOMBSTONES_MAX { count - TOMBSTONES_MAX / 2 } else { 0 };
+        for link in self.scan(key::TOMBSTONES).take(excess as usize).cloned().collect::<Vec<_>>() {
+            if let Value::Link(key) = &link.value {
+                self.remove(key);
+            }
+            self.remove(&link.key);
+            self.floor = self.floor.max(link.modified);
+        }
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let keys = [key::PAIRS, key::SERVICES].map(|table| self.count(table)).iter().sum();
+        let bytes = self.bytes as u64 + self.timers.bytes_held();
+        Summary { revision: self.revision, keys, bytes, ..Summary::default() }
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        let Self { revision, floor, restored, last_timer, hash, .. } = self;
+        digest(&[revision.0, floor.0, restored.0, last_timer.cast_unsigned(), *hash, self.timers.digest()])
+    }
+
+    /// Stops the process unless every link leads to a row, every lock has its session, and every timer has a row.
+    pub(crate) fn validate(&self) {
+        self.rows.validate();
+        for Slot { row, .. } in self.rows.iter() {
+            let needed = match &row.value {
+                Value::Link(key) => key.clone(),
+                Value::Pair(pair) => pair.session.map_or(row.key.clone(), |id| key::of(key::SESSIONS, id)),
+                Value::Service(service) => key::node(&service.node),
+                Value::Check(check) => key::node(&check.node),
+                Value::Session(session) => key::node(&session.node),
+                _ => continue,
+            };
+            invariant!(I63, self.rows.get(&needed).is_some(), "{row:?}");
+        }
+        for timer in self.timers.owned() {
+            invariant!(I63, self.count(key::timed_by(timer.id)) > 0, "{timer:?}");
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Forwards the requests of Consul's HTTP API, and decides when each may be repeated.
+
+mod query;
+mod response;
+
+use super::context::Client;
+use super::writers::{self, Write};
+use crate::bounds::{
+    BLOCKING_GRACE, CALL_BYTES, HEADER_BYTES, HEADER_LIST_BYTES_MAX, REQUEST_BYTES_MAX,
+    TRANSFER_TIMEOUT,
+};
+use crate::grpc::message::Frame;
+use crate::upstream::cluster::{Cluster, Placement};
+use crate::upstream::exchange::{Failure, Reply};
+use crate::upstream::head::{CONSUL_KEYSPACE, CONSUL_TOKEN, Head, KEYSPACE};
+use crate::upstream::http::{HttpRequest, collect};
+use crate::upstream::member::Traffic;
+use crate::upstream::retry::{Plan, Repeat};
+use bytes::Bytes;
+use futures_util::stream::{Stream, StreamExt};
+use http::request::Parts;
+use http::uri::PathAndQuery;
+use http::{HeaderValue, Method, Response};
+use ingress::forwarded::CALLER_ADDRESS;
+use ingress::gateway::ResponseBody;
+use query::{Blocking, parameter};
+use std::time::Instant;
+use tokio::time::timeout;
+use tonic::Status;
+
+/// The headers that concern only the client's connection. HTTP/2 forbids most of them.
+const HOP_BY_HOP: [&str; 10] = [
+    "accept-encoding",
+    "connection",
+    "expect",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+
+/// What HTTP/2 adds to the size of each header (RFC 9113, 6.5.2).
+const HEADER_OVERHEAD_BYTES: usize = 32;
+
+/// Whether a request with this path is one of Consul's API.
+pub(crate) fn has_path(path: &str) -> bool {
+    path.starts_with("/v1/")
+}
+
+/// Serves one request. Dropping the future cancels it.
+pub(crate) async fn serve<E>(
+    client: &Client,
+    parts: Parts,
+    body: impl Stream<Item = Result<Bytes, E>> + Unpin,
+) -> Response<ResponseBody> {
+    let metrics = &client.shared.cluster.metrics;
+    metrics.calls.inc();
+    let is_write = is_write(&parts.method, parts.uri.path());
+    let reply = match receive(client, parts, body).await {
+        Ok((head, request, _held)) => {
+            let result = forward(client, head, request, is_write).await;
+            result.map_err(|status| (status, is_write))
+        }
+        Err(status) => Err((status, false)),
+    };
+    let reply = reply.unwrap_or_else(|(status, may_be_applied)| {
+        response::error(&status, may_be_applied, &client.account)
+    });
+    metrics.errors.inc_by(reply.status.is_server_error().into());
+    response::of(reply)
+}
+
+/// The renewal of a session is as safe to repeat as a read.
+fn is_write(method: &Method, path: &str) -> bool {
+    !method.is_safe() && !path.starts_with("/v1/session/renew/")
+}
+
+/// Reads the request. The frame holds its memory.
+async fn receive<E>(
+    client: &Client,
+    Parts { method, uri, mut headers, .. }: Parts,
+    body: impl Stream<Item = Result<Bytes, E>> + Unpin,
+) -> Result<(Head, HttpRequest, Frame), Status> {
+    let path = uri.into_parts().path_and_query.unwrap_or(PathAndQuery::from_static("/"));
+    for name in HOP_BY_HOP {
+        headers.remove(name);
+    }
+    // It takes precedence, and the calls that the proxy makes in the caller's name have only the headers.
+    let token = parameter(&path, "token").filter(|it| !it.is_empty());
+    if let Some(token) = token.and_then(|it| HeaderValue::from_str(it).ok()) {
+        headers.insert(CONSUL_TOKEN, token);
+    }
+    let sizes = headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+    let text_bytes = path.as_str().len() + method.as_str().len() + sizes.sum::<usize>();
+    if text_bytes + headers.len() * HEADER_OVERHEAD_BYTES > HEADER_LIST_BYTES_MAX as usize {
+        return Err(too_large("path and headers", HEADER_LIST_BYTES_MAX as usize));
+    }
+    let charge = client.account.charge(CALL_BYTES + text_bytes + headers.len() * HEADER_BYTES)?;
+    let mut received = 0;
+    let body = body.map(|piece| {
+        let piece = piece.map_err(|_| Status::invalid_argument("the request's body is broken"))?;
+        received += piece.len();
+        match received <= REQUEST_BYTES_MAX {
+            true => Ok(piece),
+            false => Err(too_large("body", REQUEST_BYTES_MAX)),
+        }
+    });
+    let late = |_| Status::deadline_exceeded("trimaran proxy: the request did not arrive in time");
+    let body = timeout(TRANSFER_TIMEOUT, collect(body, charge)).await.map_err(late)??;
+    let mut head = client.head(path.clone(), headers)?;
+    head.headers.insert(KEYSPACE, CONSUL_KEYSPACE);
+    // A member would take such a caller for one on its own host. It is on the proxy's, which the connection shows.
+    if client.is_local {
+        head.headers.remove(CALLER_ADDRESS);
+    }
+    Ok((head, HttpRequest { method, path, body: body.bytes.clone() }, body))
+}
+
+fn too_large(what: &str, bytes_max: usize) -> Status {
+    Status::out_of_range(format!(
+        "trimaran proxy: the limit for a request's {what} is {bytes_max} bytes"
+    ))
+}
+
+async fn forward(
+    client: &Client,
+    mut head: Head,
+    request: HttpRequest,
+    is_write: bool,
+) -> Result<Reply, Status> {
+    let (cluster, writers) = (&client.shared.cluster, &client.shared.writers);
+    // Boxed, so that a blocking query does not hold the room for the others while it waits.
+    let reply = if is_write {
+        Box::pin(writers::write(cluster, writers, &mut head, &[], &Write::Consul(request))).await?
+    } else if let Some(blocking) = Blocking::of(&request.path) {
+        block(cluster, &head, &request, blocking).await?
+    } else {
+        let plan = match parameter(&request.path, "stale") {
+            Some(_) => Plan::new(Placement::Spread, Repeat::WeakRead),
+            None => Plan::new(Placement::Strong, Repeat::Read),
+        };
+        let (head, request) = (&head, &request);
+        Box::pin(cluster.run(head, plan, |member| async move {
+            member.request(Traffic::Calls, head, request.clone()).await
+        }))
+        .await?
+    };
+    if reply.status.is_success() {
+        cluster.maybe_refresh(&head);
+    }
+    Ok(reply)
+}
+
+/// Runs a blocking query. Each attempt has the same index, and the time that is left.
+async fn block(
+    cluster: &Cluster,
+    head: &Head,
+    request: &HttpRequest,
+    blocking: Blocking,
+) -> Result<Reply, Status> {
+    let (begun, plan) = (Instant::now(), Plan::new(Placement::Spread, Repeat::Blocking));
+    let silent = |_| Failure::Declined(Status::unavailable("trimaran proxy: no response in time"));
+    let attempts = cluster.run(head, plan, |member| async move {
+        let (path, held_max) = blocking.after(begun.elapsed(), &request.path);
+        let attempt =
+            member.request(Traffic::Streams, head, HttpRequest { path, ..request.clone() });
+        timeout(held_max + BLOCKING_GRACE, attempt).await.map_err(silent)?
+    });
+    attempts.await
+}

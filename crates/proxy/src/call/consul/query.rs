@@ -1,0 +1,95 @@
+//! Reads the parameters of a request, and shortens the `wait` of a blocking query for a retry.
+
+use http::uri::PathAndQuery;
+use std::time::Duration;
+
+/// Consul's default and limit for `wait`.
+const WAIT_DEFAULT: Duration = Duration::from_secs(300);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// A server adds up to this fraction to `wait`, so that the queries of many clients do not end together.
+const JITTER_DIVISOR: u32 = 16;
+
+/// A query that a member holds until its result changes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Blocking {
+    /// `None` if it cannot be parsed here. It then goes to the members as it is.
+    wait: Option<Duration>,
+}
+
+/// The first value of a parameter, still percent-encoded.
+pub(super) fn parameter<'a>(path: &'a PathAndQuery, name: &str) -> Option<&'a str> {
+    let mut pairs = path.query()?.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
+    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+}
+
+impl Blocking {
+    /// `None` for a query that is answered at once.
+    pub(super) fn of(path: &PathAndQuery) -> Option<Self> {
+        let has = |name| parameter(path, name).is_some_and(|it| !matches!(it, "" | "0"));
+        (has("index") || has("hash")).then(|| {
+            let wait = parameter(path, "wait").map_or(Some(Duration::ZERO), duration);
+            Self { wait: wait.map(|it| if it.is_zero() { WAIT_DEFAULT } else { it.min(WAIT_MAX) }) }
+        })
+    }
+
+    /// The path for an attempt that begins when `elapsed` has passed, and the longest time that a member holds it.
+    pub(super) fn after(self, elapsed: Duration, path: &PathAndQuery) -> (PathAndQuery, Duration) {
+        let with_jitter = |wait: Duration| wait + wait / JITTER_DIVISOR;
+        let Some(wait) = self.wait else { return (path.clone(), with_jitter(WAIT_MAX)) };
+        let left = wait.saturating_sub(elapsed);
+        let pairs = path.query().unwrap_or_default().split('&');
+        let others: Vec<&str> = pairs.filter(|it| it.split('=').next() != Some("wait")).collect();
+        // Rounded up: the query must not end early, and 0 would select the default.
+        let text = format!("{}?{}&wait={}ms", path.path(), others.join("&"), left.as_millis() + 1);
+        (text.parse().unwrap_or_else(|_| path.clone()), with_jitter(left))
+    }
+}
+
+/// Parses a duration as Go writes it, such as `1m30s` or `0.5s`. Nothing at all is zero.
+fn duration(mut text: &str) -> Option<Duration> {
+    let is_number = |sign: char| sign.is_ascii_digit() || sign == '.';
+    let mut seconds = 0.0;
+    if text == "0" {
+        return Some(Duration::ZERO);
+    }
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|sign| !is_number(sign))?);
+        let (unit, rest) = rest.split_at(rest.find(is_number).unwrap_or(rest.len()));
+        let units =
+            [("ns", 1e-9), ("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+        let (_, scale) = units.into_iter().find(|(name, _)| *name == unit)?;
+        seconds += number.parse::<f64>().ok()? * scale;
+        text = rest;
+    }
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(seconds: u64, query: &str) -> Option<String> {
+        let path: PathAndQuery = format!("/v1/kv/k?{query}").parse().unwrap();
+        let (path, _) = Blocking::of(&path)?.after(Duration::from_secs(seconds), &path);
+        path.query().map(str::to_owned)
+    }
+
+    #[test]
+    fn a_retry_keeps_the_index_and_waits_for_the_time_that_is_left() {
+        for (seconds, query, retried) in [
+            (20, "wait=1m30s&index=7&stale", "index=7&stale&wait=70001ms"),
+            (20, "index=7", "index=7&wait=280001ms"),
+            (20, "index=7&wait=0", "index=7&wait=280001ms"),
+            (20, "index=7&wait=5h", "index=7&wait=580001ms"),
+            (20, "hash=a1&wait=1.5s", "hash=a1&wait=1ms"),
+            (20, "index=7&wait=soon", "index=7&wait=soon"),
+            (20, "index=7&wait=5", "index=7&wait=5"),
+        ] {
+            assert_eq!(after(seconds, query).as_deref(), Some(retried));
+        }
+        for query in ["", "wait=5s", "index=0&wait=5s", "index", "reindex=7"] {
+            assert_eq!(after(0, query), None, "{query}");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Makes the response to a client of Consul's API, from a member's reply or from an error.
+
+use crate::budget::Account;
+use crate::grpc::message::Frame;
+use crate::grpc::output::Unsent;
+use crate::upstream::exchange::{Reply, UNREACHABLE};
+use crate::upstream::http::{REASON, Refusal, UNAVAILABLE, UNKNOWN_OUTCOME};
+use bytes::Buf;
+use futures_util::stream;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt, StreamBody};
+use ingress::gateway::ResponseBody;
+use std::sync::Arc;
+use tonic::{Code, Status};
+
+/// A body is taken in pieces of this size, so that a client that reads slowly shows its progress.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The body stays charged until the client has taken it.
+pub(super) fn of(Reply { status, mut headers, frame }: Reply) -> Response<ResponseBody> {
+    headers.entry(CONTENT_LENGTH).or_insert_with(|| frame.bytes.len().into());
+    let mut unsent = Unsent::new(frame);
+    let pieces = std::iter::from_fn(move || {
+        let length = unsent.remaining().min(PIECE_BYTES);
+        (length > 0).then(|| Ok(hyper::body::Frame::data(unsent.copy_to_bytes(length))))
+    });
+    let mut response = Response::new(StreamBody::new(stream::iter(pieces)).boxed_unsync());
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    response
+}
+
+/// A member's last error as it came, or the proxy's own. `is_write` says that the request was a write and was not
+/// refused on arrival.
+pub(super) fn error(error: &Status, is_write: bool, account: &Arc<Account>) -> Reply {
+    let frame = |bytes| Frame { bytes, charge: account.nothing() };
+    if let Some(Refusal { status, headers, body }) = Refusal::of(error).cloned() {
+        return Reply { status, headers, frame: frame(body) };
+    }
+    let (mut text, mut reason) = (error.message(), None);
+    let status = match error.code() {
+        Code::InvalidArgument => StatusCode::BAD_REQUEST,
+        Code::DeadlineExceeded => StatusCode::REQUEST_TIMEOUT,
+        Code::OutOfRange => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        _ if is_write && !text.starts_with(UNREACHABLE) => {
+            text = "trimaran proxy: the response to the write was lost; it may have taken effect";
+            reason = Some(UNKNOWN_OUTCOME);
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+        _ => {
+            reason = Some(UNAVAILABLE);
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
+    };
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    headers.extend(reason.map(|it| (REASON, HeaderValue::from_static(it))));
+    Reply { status, headers, frame: frame(text.to_owned().into()) }
+}

@@ -1,0 +1,216 @@
+//! The way to Consul's keyspace: it finds out whose token a request has, and does what the node does with its own rights.
+
+use super::call::Call;
+use super::dispatcher::Dispatcher;
+use super::service_keyspace::{CONSUL, ask};
+use crate::transport::identity::Origin;
+use api::consul::{Cluster, ClusterMember};
+use api::etcd::error::Status;
+use base::KeyspaceId;
+use base::consistency::Freshness;
+use consul::{Action, Command, Query, Read, Refusal, Secret};
+use http::{HeaderMap, HeaderValue, Uri};
+use metadata::member::{Presence, Role};
+use model::{BadRequest, Forbidden};
+use node::event::{Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery};
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The bound on the tokens whose holders are remembered, and how often each is looked up again. The state checks the
+/// token of every request, so an old entry only names the caller wrongly.
+const HOLDERS_MAX: usize = 16_384;
+const HOLDER_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Consul's keyspace, as one node reaches it.
+#[derive(Debug)]
+pub(crate) struct ConsulKeyspace {
+    pub(crate) dispatcher: Dispatcher,
+    holders: Mutex<HashMap<[u8; 32], (Instant, Holder)>>,
+}
+
+/// The caller that has a token, and the node that the token names.
+#[derive(Clone, Debug)]
+struct Holder(Caller, Option<Arc<str>>);
+
+/// A caller of Consul's API.
+#[derive(Clone, Debug)]
+pub(crate) struct ConsulCaller {
+    pub(crate) call: Call,
+    /// The secret of its token, which is empty for the anonymous one; `None` for a user.
+    pub(crate) secret: Option<String>,
+    /// The node that its token names.
+    pub(crate) node: Option<Arc<str>>,
+}
+
+impl ConsulKeyspace {
+    pub(crate) fn new(dispatcher: Dispatcher) -> Self {
+        Self { dispatcher, holders: Mutex::default() }
+    }
+
+    fn holders(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Instant, Holder)>> {
+        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The caller of a request, as far as this node remembers. Pass it to [`Self::confirm`] before using it.
+    pub(crate) fn recognize(&self, origin: &Origin, headers: &HeaderMap, uri: &Uri) -> Result<ConsulCaller, Status> {
+        let header = |name| headers.get(name).and_then(|it| it.to_str().ok()).filter(|it| !it.is_empty());
+        let given = header("x-consul-token").or_else(|| header("authorization")).or_else(|| header("token"));
+        let given = given.map(|it| it.trim_start_matches("Bearer ").to_owned());
+        let secret = given.or_else(|| api::consul::token_in(uri.query()?)).unwrap_or_default();
+        // The token of a user is a JSON Web Token. Without any token, a certificate may name one.
+        let call = if self.dispatcher.requires_users() && (secret.is_empty() || secret.contains('.')) {
+            let mut headers = headers.clone();
+            headers.remove("authorization");
+            match HeaderValue::from_str(&secret).ok().filter(|it| !it.is_empty()) {
+                Some(token) => headers.insert("token", token),
+                None => headers.remove("token"),
+            };
+            self.dispatcher.authenticate(origin, &headers)?
+        } else {
+            Call::new(Caller::Anonymous, origin, headers)?
+        };
+        let call = call.about(CONSUL.id()).numbered(headers)?;
+        Ok(if *call.caller() == Caller::Anonymous { self.holder_of(call, secret) } else { ConsulCaller { call, secret: None, node: None } })
+    }
+
+    /// The same for a caller at this address that cannot show more than a secret, such as a DNS client.
+    pub(crate) fn recognize_secret(&self, from: IpAddr, secret: &str) -> Result<ConsulCaller, Status> {
+        let call = Call::new(Caller::Anonymous, &Origin::plain(from, CONSUL.id()), &HeaderMap::new())?;
+        Ok(self.holder_of(call, secret.into()))
+    }
+
+    fn holder_of(&self, call: Call, secret: String) -> ConsulCaller {
+        let known = self.holders().get(&Secret::of(&secret).0).map(|(_, holder)| holder.clone());
+        let Holder(caller, node) = known.unwrap_or(Holder(Caller::Anonymous, None));
+        ConsulCaller { call: call.by(caller), secret: Some(secret), node }
+    }
+
+    /// Looks up a caller's token, unless that was done a moment ago. A refusal is audited under the name `operation`.
+    pub(crate) async fn confirm(&self, caller: &mut ConsulCaller, operation: &str) -> Result<(), RequestError> {
+        let Some(secret) = caller.secret.as_deref().map(Secret::of) else { return Ok(()) };
+        let known = self.holders().get(&secret.0).filter(|(at, _)| at.elapsed() < HOLDER_AGE_MAX).map(|it| it.1.clone());
+        let holder = match known.filter(|it| it.0 != Caller::Anonymous || !self.dispatcher.requires_users()) {
+            Some(holder) => holder,
+            None => self.refresh(secret, caller.call.address(), operation).await?,
+        };
+        (caller.call, caller.node) = (caller.call.by(holder.0), holder.1);
+        Ok(())
+    }
+
+    async fn refresh(&self, secret: Secret, from: Option<IpAddr>, operation: &str) -> Result<Holder, RequestError> {
+        // This node may not have applied a token that was made a moment ago.
+        let mut found = self.look_up(secret, Consistency::EVENTUAL).await;
+        if matches!(found, Err(RequestError::Forbidden(_))) {
+            found = self.look_up(secret, Consistency::LINEARIZABLE).await;
+        }
+        let mut holders = self.holders();
+        if let (Err(RequestError::Forbidden(why)), Some(from)) = (&found, from) {
+            holders.remove(&secret.0);
+            let why = if *why == Forbidden::TokenInvalid { Status::INVALID_TOKEN } else { Status::USER_EMPTY };
+            self.dispatcher.audit_stranger(operation, from, &why);
+        }
+        let holder = found?;
+        if holders.len() >= HOLDERS_MAX {
+            holders.clear();
+        }
+        holders.insert(secret.0, (Instant::now(), holder.clone()));
+        Ok(holder)
+    }
+
+    async fn look_up(&self, secret: Secret, level: Consistency) -> Result<Holder, RequestError> {
+        let query = Query { token: Some(secret), read: Read::OwnToken };
+        let response = match self.read(&Call::of_node(CONSUL.id()), query, level).await {
+            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => consul::Response::default(),
+            other => other?.0,
+        };
+        match response.rows.first().and_then(|row| row.token()) {
+            Some(token) => {
+                let caller = Caller::Token { name: format!("token:{}", token.accessor).into() };
+                Ok(Holder(caller, token.node_identities.first().map(|it| it.as_str().into())))
+            }
+            None if response.refusal() == Some(&Refusal::UnknownToken) => Err(Forbidden::TokenInvalid.into()),
+            // Without ACLs, the rule for all other clients holds.
+            None if self.dispatcher.requires_users() => Err(Forbidden::Unauthenticated.into()),
+            None => Ok(Holder(Caller::Anonymous, None)),
+        }
+    }
+
+    /// Reads, and says how current the response is.
+    pub(crate) async fn read(&self, call: &Call, query: Query, level: Consistency) -> Result<(consul::Response, Freshness), RequestError> {
+        own(self.dispatcher.try_served(call.read(query).with(level), 0).await?)
+    }
+
+    /// Writes a command of about so many bytes.
+    pub(crate) async fn write(&self, call: &Call, command: Command, bytes: usize) -> Result<consul::Response, RequestError> {
+        own(self.dispatcher.try_served(call.request(Body::Write(command.into())), bytes).await?).map(|it| it.0)
+    }
+
+    /// Reads with the node's own rights. No client may get the response.
+    pub(crate) async fn read_as_node(&self, read: Read, level: Consistency) -> Result<consul::Response, RequestError> {
+        self.read(&Call::of_node(CONSUL.id()), read.into(), level).await.map(|it| it.0)
+    }
+
+    /// Reads this node's copy with the rights of the token of a caller that [`Self::confirm`] has accepted, and is not
+    /// audited. The state checks the token, so it works while the node cannot confirm its users for lack of a leader.
+    pub(crate) async fn read_for_dns(&self, caller: &ConsulCaller, read: Read) -> Result<consul::Response, RequestError> {
+        let secret = caller.secret.as_deref().filter(|_| !self.dispatcher.is_stranger(&caller.call));
+        let query = Query { token: Some(Secret::of(secret.ok_or(Forbidden::Unauthenticated)?)), read };
+        self.read(&Call::of_node(CONSUL.id()), query, Consistency::EVENTUAL).await.map(|it| it.0)
+    }
+
+    /// Writes what a node does by itself.
+    pub(crate) async fn write_as_node(&self, action: Action) -> Result<consul::Response, RequestError> {
+        self.write(&Call::of_node(CONSUL.id()), action.into(), 0).await
+    }
+
+    /// The members and the keyspace's leader, as this node knows them.
+    pub(crate) async fn cluster(&self, level: Consistency) -> Result<Cluster, RequestError> {
+        let request = Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Members).with(level);
+        let Response::Members(members) = self.dispatcher.try_request(request, 0).await?.0 else {
+            return Err(BadRequest::NoSuchKeyspace.into());
+        };
+        // A node without a replica names the leader that it follows.
+        let leader = match ask(&self.dispatcher, CONSUL.id(), Body::Status).await {
+            Some(Response::Status(status)) => status.leader.map(|it| it.0),
+            _ => None,
+        };
+        Ok(Cluster { members: members.iter().filter_map(member).collect(), leader })
+    }
+
+    /// Makes the members the instances of the service `consul`, unless they are.
+    pub(crate) async fn publish_members(&self) -> Result<(), RequestError> {
+        let listed = self.read_as_node(Read::Instances("consul".into()), Consistency::EVENTUAL).await?;
+        let Action::Members(known) = self.cluster(Consistency::EVENTUAL).await?.registration() else { return Ok(()) };
+        let listed: Vec<_> = listed.instances().filter(|it| it.service.id == "consul").collect();
+        let is_listed = |(node, port): &(consul::Node, u64)| {
+            listed.iter().any(|it| it.node.name.eq_ignore_ascii_case(&node.name) && (&it.node.address, it.service.port) == (&node.address, *port))
+        };
+        if listed.len() != known.len() || !known.iter().all(is_listed) {
+            // This node's list may be the one that is old.
+            self.write_as_node(self.cluster(Consistency::LINEARIZABLE).await?.registration()).await?;
+        }
+        Ok(())
+    }
+}
+
+fn own((response, freshness): (Response, Freshness)) -> Result<(consul::Response, Freshness), RequestError> {
+    match response {
+        Response::Service(ServiceResponse::Consul(response)) => Ok((response, freshness)),
+        _ => Err(BadRequest::NoSuchKeyspace.into()),
+    }
+}
+
+fn member(member: &Member) -> Option<ClusterMember> {
+    let url: Uri = member.peer_urls.first().filter(|_| !member.name.is_empty())?.parse().ok()?;
+    Some(ClusterMember {
+        id: member.id.0,
+        name: member.name.replace('\0', ""),
+        host: url.host()?.trim_matches(['[', ']']).into(),
+        port: url.port_u16().unwrap_or(0),
+        is_voter: member.role == Role::Voter,
+        is_present: member.presence != Presence::Dead,
+    })
+}

@@ -1,0 +1,84 @@
+//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use.
+
+use super::call::Call;
+use super::dispatcher::Dispatcher;
+use crate::config::CONSUL_KEYSPACE;
+use base::KeyspaceId;
+use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
+use metadata::keyspace::{Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use node::event::{Body, Caller, Consistency, Member, RequestError, Response, StateQuery};
+
+/// The keyspace of one API. The first client creates it, so a cluster without such clients has none.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ServiceKeyspace {
+    name: &'static str,
+    service: ServiceKind,
+}
+
+pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace { name: CONSUL_KEYSPACE, service: ServiceKind::Consul };
+
+/// Why the clients of an API have no keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum NoKeyspace {
+    #[error("the keyspace `{0}` exists and has another data model; remove it")]
+    OtherModel(&'static str),
+    #[error("the keyspace `{0}` does not exist; as root, run `trimaran keyspace create {0}`")]
+    NoRight(&'static str),
+    #[error("the keyspace `{0}` cannot be found or created now")]
+    Unavailable(&'static str),
+}
+
+/// A request of the node itself. A read is local.
+pub(super) async fn ask(dispatcher: &Dispatcher, keyspace: KeyspaceId, body: Body) -> Option<Response> {
+    let level = if matches!(body, Body::Read(_)) { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
+    let response = dispatcher.try_request(Call::of_node(keyspace).request(body).with(level), 0).await;
+    response.ok().map(|(response, _)| response)
+}
+
+pub(super) async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
+    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members)).await? {
+        Response::Members(members) => Some(members),
+        _ => None,
+    }
+}
+
+impl ServiceKeyspace {
+    pub(crate) fn id(self) -> KeyspaceId {
+        KeyspaceId::named(self.name)
+    }
+
+    /// The keyspace, as this node knows it; `None` until it is created.
+    pub(crate) async fn find(self, dispatcher: &Dispatcher) -> Result<Option<Keyspace>, NoKeyspace> {
+        let all = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Keyspaces)).await;
+        let Some(Response::Keyspaces(all)) = all else { return Err(NoKeyspace::Unavailable(self.name)) };
+        match all.into_iter().find(|it| it.id == self.id()) {
+            Some(it) if it.service != self.service => Err(NoKeyspace::OtherModel(self.name)),
+            found => Ok(found),
+        }
+    }
+
+    /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`. It has a
+    /// replica on each of up to seven members.
+    pub(crate) async fn ensure(self, dispatcher: &Dispatcher, call: Option<&Call>) -> Result<(), NoKeyspace> {
+        if self.find(dispatcher).await?.is_some() {
+            return Ok(());
+        }
+        let count = members(dispatcher).await.map_or(0, |all| all.len().min(VOTERS_MAX));
+        let new = NewKeyspace {
+            name: self.name.into(),
+            service: self.service,
+            shards: 1,
+            replicas: (count > REPLICAS_USUAL).then_some(count),
+            partition: Partition::default(),
+            protocol: None,
+        };
+        let anonymous = Call::of_node(KeyspaceId::DEFAULT).by(Caller::Anonymous);
+        let call = call.map_or(anonymous, |it| it.about(KeyspaceId::DEFAULT));
+        let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+        match dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
+            Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => Ok(()),
+            Err(RequestError::Forbidden(_)) => Err(NoKeyspace::NoRight(self.name)),
+            _ => Err(NoKeyspace::Unavailable(self.name)),
+        }
+    }
+}

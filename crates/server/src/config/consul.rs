@@ -1,0 +1,24 @@
+//! The settings of the listeners for Consul's clients and for DNS.
+
+use super::listen::Listen;
+pub use api::consul::Settings as ConsulSettings;
+use std::net::SocketAddr;
+
+/// The keyspace that Consul's clients use. The first of them creates it.
+pub const CONSUL_KEYSPACE: &str = "consul";
+
+/// Where and how a node serves Consul's clients. By default it does not.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct ConsulConfig {
+    /// Listeners for the HTTP API. A secure one has the TLS settings of the client port. Their `keyspace` is ignored.
+    /// If there is one, the client ports serve `/v1/` too, and the node runs health checks.
+    pub listen: Vec<Listen>,
+    /// Addresses at which it answers DNS queries, over UDP and TCP.
+    pub listen_dns: Vec<SocketAddr>,
+    /// The secret of the token with which DNS queries are authorized; `None` is the anonymous token.
+    pub dns_token: Option<String>,
+    /// The networks that any health check may reach, beside the host that has registered it.
+    pub check_networks: Vec<ipnet::IpNet>,
+    /// What all of them share.
+    pub settings: ConsulSettings,
+}

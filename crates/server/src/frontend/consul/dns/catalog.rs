@@ -1,0 +1,154 @@
+//! Reads the catalog with the rights of the DNS token, and bounds what a flood of queries costs the lane.
+
+use crate::auth::consul::{ConsulCaller, ConsulKeyspace};
+use crate::auth::dispatcher::Dispatcher;
+use consul::{Read, Refusal, Response};
+use model::BadRequest;
+use node::event::RequestError;
+use simple_dns::RCODE;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tokio::time::{Instant, timeout};
+
+/// How long the verdict on the token, the nodes' addresses and a large response are used again.
+const AGE_MAX: Duration = Duration::from_secs(1);
+
+/// A response is large above this many rows. An instance has two, and one for each check.
+const ROWS_UNCACHED_MAX: usize = 512;
+
+/// The large responses that are kept. Their rows share memory with the state.
+const CACHED_MAX: usize = 256;
+
+/// Reads in the lane at one time.
+const READS_MAX: usize = 64;
+
+/// The time limit for checking the token. Only a refusal needs a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A read about one name, which is in lower case.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Lookup {
+    Instances(String),
+    Node(String),
+}
+
+/// A result with the time at which it was found.
+type Dated<T> = Option<(Instant, Result<T, RCODE>)>;
+
+/// The catalog as DNS clients may see it. Errors are `Refused` for the token, and `ServerFailure` for all else.
+#[derive(Debug)]
+pub(super) struct Catalog {
+    keyspace: ConsulKeyspace,
+    secret: String,
+    reads: Semaphore,
+    caller: AsyncMutex<Dated<Arc<ConsulCaller>>>,
+    /// The name of a node for each address. The state has no such index.
+    nodes: AsyncMutex<Dated<HashMap<IpAddr, String>>>,
+    large: Mutex<HashMap<Lookup, (Instant, Arc<Response>)>>,
+}
+
+impl Catalog {
+    /// An empty `secret` is that of the anonymous token.
+    pub(super) fn new(dispatcher: &Dispatcher, secret: String) -> Self {
+        let (keyspace, reads) =
+            (ConsulKeyspace::new(dispatcher.clone()), Semaphore::new(READS_MAX));
+        let (caller, nodes, large) = Default::default();
+        Self { keyspace, secret, reads, caller, nodes, large }
+    }
+
+    /// Reads this node's current state, unless the last response was large and is recent.
+    pub(super) async fn look_up(
+        &self,
+        from: IpAddr,
+        lookup: Lookup,
+    ) -> Result<Arc<Response>, RCODE> {
+        if let Some((at, response)) = self.large().get_mut(&lookup) {
+            let age = at.elapsed();
+            if age < AGE_MAX {
+                return Ok(Arc::clone(response));
+            }
+            // Under load, one query reads again while the others use the old response.
+            if age < 2 * AGE_MAX {
+                *at += AGE_MAX;
+            }
+        }
+        let read = match lookup.clone() {
+            Lookup::Instances(name) => Read::Instances(name),
+            Lookup::Node(name) => Read::Node(name),
+        };
+        let response = self.read(from, read).await.map(Arc::new);
+        let mut large = self.large();
+        large.remove(&lookup);
+        if let Some(response) =
+            response.as_ref().ok().filter(|it| it.rows.len() > ROWS_UNCACHED_MAX)
+        {
+            large.retain(|_, (at, _)| at.elapsed() < 2 * AGE_MAX);
+            if large.len() < CACHED_MAX {
+                large.insert(lookup, (Instant::now(), Arc::clone(response)));
+            }
+        }
+        response
+    }
+
+    /// The name of a node that has this address.
+    pub(super) async fn node_at(
+        &self,
+        from: IpAddr,
+        address: IpAddr,
+    ) -> Result<Option<String>, RCODE> {
+        let mut known = self.nodes.lock().await;
+        if known.as_ref().is_none_or(|(at, _)| at.elapsed() >= AGE_MAX) {
+            let nodes = self.read(from, Read::Nodes).await.map(|all| {
+                let nodes = all.rows.iter().rev().filter_map(|row| row.node());
+                nodes.filter_map(|it| Some((it.address.parse().ok()?, it.name.clone()))).collect()
+            });
+            *known = Some((Instant::now(), nodes));
+        }
+        let (_, nodes) = known.as_ref().ok_or(RCODE::ServerFailure)?;
+        Ok(nodes.as_ref().map_err(|code| *code)?.get(&address).cloned())
+    }
+
+    async fn read(&self, from: IpAddr, read: Read) -> Result<Response, RCODE> {
+        let caller = self.caller(from).await?;
+        let _turn = self.reads.acquire().await;
+        match self.keyspace.read_for_dns(&caller, read).await {
+            Ok(response) => match response.refusal() {
+                None => Ok(response),
+                Some(Refusal::Denied | Refusal::UnknownToken) => Err(RCODE::Refused),
+                Some(_) => Err(RCODE::ServerFailure),
+            },
+            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Ok(Response::default()),
+            Err(RequestError::Forbidden(_)) => Err(RCODE::Refused),
+            Err(_) => Err(RCODE::ServerFailure),
+        }
+    }
+
+    /// A refusal is remembered too: each one costs a linearizable read and a line of the audit log.
+    async fn caller(&self, from: IpAddr) -> Result<Arc<ConsulCaller>, RCODE> {
+        let mut known = self.caller.lock().await;
+        let last = match &*known {
+            Some((at, verdict)) if at.elapsed() < AGE_MAX => return verdict.clone(),
+            Some((_, verdict)) => verdict.clone(),
+            None => Err(RCODE::ServerFailure),
+        };
+        let mut caller =
+            self.keyspace.recognize_secret(from, &self.secret).map_err(|_| RCODE::Refused)?;
+        let confirmed =
+            timeout(CONFIRM_TIMEOUT, self.keyspace.confirm(&mut caller, "DNS query")).await;
+        let verdict = match confirmed {
+            Ok(Ok(())) => Ok(Arc::new(caller)),
+            Ok(Err(RequestError::Forbidden(_))) => Err(RCODE::Refused),
+            // The state checks the token of every read, so an old verdict shows nothing that it should not.
+            _ => last,
+        };
+        *known = Some((Instant::now(), verdict.clone()));
+        verdict
+    }
+
+    fn large(&self) -> MutexGuard<'_, HashMap<Lookup, (Instant, Arc<Response>)>> {
+        self.large.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,228 @@
+//! Parses queries, and encodes responses within a limit on their size (RFC 1035, section 4; EDNS: RFC 6891).
+//!
+//! `simple_dns` reads and writes names and records. It refuses questions of types that it does not know, has the version
+//! and the extended code of EDNS in the wrong bytes, and does not truncate, so these three are done here.
+
+use simple_dns::{
+    CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
+};
+
+/// The largest query, and the largest response over UDP: it fits in the least MTU of IPv6, so it is never fragmented.
+pub(super) const DATAGRAM_BYTES_MAX: usize = 1232;
+
+/// What every client accepts over UDP.
+const DATAGRAM_BYTES_MIN: usize = 512;
+
+const HEADER_BYTES: usize = 12;
+
+/// A record's type, class, TTL and length.
+const RECORD_FIELDS_BYTES: usize = 10;
+
+/// An OPT record without options.
+const OPT_BYTES: usize = 1 + RECORD_FIELDS_BYTES;
+
+/// Flags in the third byte of the header.
+const RESPONSE: u8 = 0x80;
+const OPCODE: u8 = 0x78;
+const TRUNCATED: u8 = 0x02;
+const RECURSION_DESIRED: u8 = 0x01;
+
+/// The transport of a query.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Transport {
+    Udp,
+    Tcp,
+}
+
+/// A well-formed query.
+#[derive(Debug)]
+pub(super) struct Query<'a> {
+    id: u16,
+    desires_recursion: bool,
+    pub(super) question: Question<'a>,
+    edns_version: Option<u8>,
+    /// The limit on its response.
+    bytes_max: usize,
+}
+
+/// Why a packet is not a query.
+#[derive(Debug)]
+pub(super) enum BadPacket {
+    /// It gets no response, for this reason.
+    Dropped(&'static str),
+    /// It gets this header, which has this code.
+    Rejected(RCODE, [u8; HEADER_BYTES]),
+}
+
+/// The content of a response.
+#[derive(Debug)]
+pub(super) struct Answer<'a> {
+    pub(super) code: RCODE,
+    pub(super) records: Vec<ResourceRecord<'a>>,
+    pub(super) authority: Option<ResourceRecord<'a>>,
+    /// The addresses of the names in `records`. A client can ask for those that are left out.
+    pub(super) additional: Vec<ResourceRecord<'a>>,
+}
+
+impl From<RCODE> for Answer<'_> {
+    fn from(code: RCODE) -> Self {
+        Self { code, records: Vec::new(), authority: None, additional: Vec::new() }
+    }
+}
+
+impl<'a> Query<'a> {
+    /// Accepts one question and at most an OPT record. It overwrites the question's type in `packet`.
+    pub(super) fn parse(packet: &'a mut [u8], transport: Transport) -> Result<Self, BadPacket> {
+        let Some(&[id_high, id_low, flags, _, ref counts @ ..]) =
+            packet.first_chunk::<HEADER_BYTES>()
+        else {
+            return Err(BadPacket::Dropped("malformed"));
+        };
+        let rejected = |code| {
+            let flags = RESPONSE | flags & (OPCODE | RECURSION_DESIRED);
+            BadPacket::Rejected(code, [id_high, id_low, flags, code as u8, 0, 0, 0, 0, 0, 0, 0, 0])
+        };
+        match *counts {
+            _ if flags & RESPONSE != 0 => Err(BadPacket::Dropped("response")),
+            _ if packet.len() > DATAGRAM_BYTES_MAX => Err(BadPacket::Dropped("oversized")),
+            _ if flags & OPCODE != 0 => Err(rejected(RCODE::NotImplemented)),
+            [0, 1, 0, 0, 0, 0, 0, 0 | 1] => {
+                Self::parse_sections(packet, transport).ok_or(rejected(RCODE::FormatError))
+            }
+            _ => Err(rejected(RCODE::FormatError)),
+        }
+    }
+
+    fn parse_sections(bytes: &'a mut [u8], transport: Transport) -> Option<Self> {
+        let name_end = end_of_name(bytes, HEADER_BYTES)?;
+        let field = bytes.get_mut(name_end..)?.first_chunk_mut()?;
+        let kind = u16::from_be_bytes(std::mem::replace(field, u16::from(TYPE::A).to_be_bytes()));
+        let mut packet = Packet::parse(bytes).ok()?;
+        let mut question = packet.questions.pop()?;
+        question.qtype = QTYPE::try_from(kind).unwrap_or(TYPE::Unknown(kind).into());
+        // A name that points into the header would make the response larger than the query.
+        if name_bytes(&question.qname) != name_end - HEADER_BYTES
+            || !packet.additional_records.is_empty()
+        {
+            return None;
+        }
+        let edns_version = match (packet.opt(), bytes.get(name_end + 4..)?) {
+            (None, _) => None,
+            (Some(_), [0, _, _, _, _, _, version, ..]) => Some(*version),
+            (Some(_), _) => return None,
+        };
+        let offered = packet.opt().map_or(0, |it| it.udp_packet_size.into());
+        let bytes_max = match transport {
+            Transport::Udp => DATAGRAM_BYTES_MIN.max(offered).min(DATAGRAM_BYTES_MAX),
+            Transport::Tcp => u16::MAX.into(),
+        };
+        let desires_recursion = packet.has_flags(PacketFlag::RECURSION_DESIRED);
+        Some(Self { id: packet.id(), desires_recursion, question, edns_version, bytes_max })
+    }
+
+    /// The error for a query that is not served whatever its name is.
+    pub(super) fn refusal(&self) -> Option<RCODE> {
+        match (self.question.qclass, self.question.qtype) {
+            _ if self.edns_version.is_some_and(|it| it > 0) => Some(RCODE::BADVERS),
+            (_, QTYPE::AXFR | QTYPE::IXFR) => Some(RCODE::NotImplemented),
+            (QCLASS::CLASS(CLASS::IN) | QCLASS::ANY, _) => None,
+            _ => Some(RCODE::Refused),
+        }
+    }
+
+    /// So many records never fit in the response.
+    pub(super) const fn records_max(&self) -> usize {
+        self.bytes_max / (RECORD_FIELDS_BYTES + 2)
+    }
+
+    /// The response, with as many records as fit. It has the TC flag if one is missing that is not additional
+    /// (RFC 2181, section 9).
+    pub(super) fn respond(&self, answer: Answer<'_>) -> Option<Vec<u8>> {
+        let counts = [answer.records.len(), answer.authority.iter().len(), answer.additional.len()];
+        let mut packet = Packet::new_reply(self.id);
+        if matches!(answer.code, RCODE::NoError | RCODE::NameError) {
+            packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
+        }
+        if self.desires_recursion {
+            packet.set_flags(PacketFlag::RECURSION_DESIRED);
+        }
+        *packet.rcode_mut() = answer.code;
+        packet.questions.push(self.question.clone());
+        packet.answers = answer.records;
+        packet.name_servers.extend(answer.authority);
+        packet.additional_records = answer.additional;
+        let mut bytes = packet.build_bytes_vec_compressed().ok()?;
+        let room = self.bytes_max - self.edns_version.map_or(0, |_| OPT_BYTES);
+        if bytes.len() > room {
+            cut(&mut bytes, counts, room)?;
+        }
+        if self.edns_version.is_some() {
+            append_opt(&mut bytes, answer.code)?;
+        }
+        Some(bytes)
+    }
+}
+
+/// Removes all records but OPT from a response and sets its TC flag, so that the client repeats the query over TCP. The
+/// result is no larger than the query.
+pub(super) fn strip(response: &mut Vec<u8>) -> Option<()> {
+    let question_end = end_of_name(response, HEADER_BYTES)? + 4;
+    let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
+    let has_opt = response.get(question_end..)?.ends_with(&[0, 0, 41, high, low, 0, 0, 0, 0, 0, 0]);
+    response.truncate(question_end);
+    *response.get_mut(2)? |= TRUNCATED;
+    response.get_mut(6..HEADER_BYTES)?.fill(0);
+    if has_opt { append_opt(response, RCODE::NoError) } else { Some(()) }
+}
+
+/// Whether a response has the TC flag.
+pub(super) fn is_truncated(response: &[u8]) -> bool {
+    response.get(2).is_some_and(|flags| flags & TRUNCATED != 0)
+}
+
+/// The size of a name without compression.
+pub(super) fn name_bytes(name: &Name<'_>) -> usize {
+    name.as_bytes().map(|label| 1 + label.len()).sum::<usize>() + 1
+}
+
+/// Keeps the records that fit in `room` bytes. That is safe because a compressed name only points backwards.
+fn cut(bytes: &mut Vec<u8>, counts: [usize; 3], room: usize) -> Option<()> {
+    let (mut end, mut kept) = (end_of_name(bytes, HEADER_BYTES)? + 4, 0);
+    while let Some(next) = end_of_record(bytes, end).filter(|it| *it <= room) {
+        (end, kept) = (next, kept + 1);
+    }
+    bytes.truncate(end);
+    let [records, authority, _] = counts;
+    if kept < records + authority {
+        *bytes.get_mut(2)? |= TRUNCATED;
+    }
+    for (field, count) in bytes.get_mut(6..HEADER_BYTES)?.chunks_exact_mut(2).zip(counts) {
+        field.copy_from_slice(&u16::try_from(count.min(kept)).ok()?.to_be_bytes());
+        kept -= count.min(kept);
+    }
+    Some(())
+}
+
+fn append_opt(bytes: &mut Vec<u8>, code: RCODE) -> Option<()> {
+    let count = bytes.get_mut(10..)?.first_chunk_mut()?;
+    *count = (u16::from_be_bytes(*count) + 1).to_be_bytes();
+    let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
+    // The root name, type 41, the size that is accepted, the upper bits of the code, version 0, no flags and no options.
+    bytes.extend([0, 0, 41, high, low, code as u8 >> 4, 0, 0, 0, 0, 0]);
+    Some(())
+}
+
+fn end_of_record(bytes: &[u8], start: usize) -> Option<usize> {
+    let data = end_of_name(bytes, start)? + RECORD_FIELDS_BYTES;
+    Some(data + usize::from(u16::from_be_bytes(*bytes.get(..data)?.last_chunk()?)))
+}
+
+fn end_of_name(bytes: &[u8], mut at: usize) -> Option<usize> {
+    loop {
+        match *bytes.get(at)? {
+            0 => return Some(at + 1),
+            0xc0.. => return Some(at + 2),
+            length => at += 1 + usize::from(length),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Answers DNS queries about services and nodes, from this node's copy of the catalog.
+//!
+//! `udp` and `tcp` pass each packet to `resolver`. It parses it with `message`, finds its `subject`, reads `catalog`, and
+//! has `records` make the answer.
+
+mod catalog;
+mod message;
+mod records;
+mod resolver;
+mod subject;
+mod tcp;
+mod udp;
+
+use crate::auth::dispatcher::Dispatcher;
+use crate::config::ConsulConfig;
+use crate::transport::listen::DnsSockets;
+use crate::transport::slots::ConnectionSlots;
+use resolver::Resolver;
+use std::sync::Arc;
+use tokio::net::UdpSocket;
+use tokio::task::JoinSet;
+use tracing::error;
+
+/// Adds two tasks for each address.
+pub(super) fn serve(
+    tasks: &mut JoinSet<()>,
+    (sockets, config): (Vec<DnsSockets>, &ConsulConfig),
+    dispatcher: &Dispatcher,
+    slots: &ConnectionSlots,
+) {
+    let resolver = Arc::new(Resolver::new(dispatcher, config));
+    for DnsSockets { tcp, udp } in sockets {
+        match tcp.register().and_then(|(tcp, _)| Ok((tcp, UdpSocket::from_std(udp)?))) {
+            Ok((tcp, udp)) => {
+                tasks.spawn(udp::serve(udp, Arc::clone(&resolver)));
+                tasks.spawn(tcp::serve(tcp, Arc::clone(&resolver), slots.clone()));
+            }
+            Err(why) => error!(%why, "cannot serve DNS"),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What a node's listeners for Consul's clients share.
+
+use crate::auth::call::Call;
+use crate::auth::consul::{ConsulCaller, ConsulKeyspace};
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::service_keyspace::{CONSUL, NoKeyspace};
+use crate::config::{ConsulConfig, ConsulSettings};
+use crate::transport::budget::share::Budgets;
+use crate::transport::identity::Origin;
+use crate::transport::listen::DnsSockets;
+use crate::transport::slots::ConnectionSlots;
+use api::consul::Host;
+use http::HeaderMap;
+use ingress::forwarded::VIA;
+use node::event::Consistency;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::net::lookup_host;
+use tokio::sync::{Mutex, OnceCell};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+/// How often a node compares the service `consul` with the members.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The time limit for resolving this node's own name.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Consul's side of a node.
+#[derive(Debug)]
+pub(in crate::frontend) struct ConsulService {
+    pub(super) keyspace: ConsulKeyspace,
+    pub(super) config: ConsulConfig,
+    pub(super) settings: Arc<ConsulSettings>,
+    pub(super) budgets: Arc<Budgets>,
+    /// Whether the keyspace existed when it was last used.
+    pub(super) is_prepared: AtomicBool,
+    preparing: Mutex<()>,
+    own_address: OnceCell<IpAddr>,
+}
+
+impl ConsulService {
+    /// Starts what runs in the background. `None` if the node does not serve the HTTP API.
+    pub(in crate::frontend) fn start(
+        tasks: &mut JoinSet<()>,
+        (dns, config): (Vec<DnsSockets>, ConsulConfig),
+        dispatcher: &Dispatcher,
+        (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
+    ) -> Option<Arc<Self>> {
+        let (is_prepared, preparing, own_address) = Default::default();
+        let (keyspace, settings) = (ConsulKeyspace::new(dispatcher.clone()), Arc::new(config.settings.clone()));
+        let budgets = Arc::clone(budgets);
+        let service = Arc::new(Self { keyspace, config, settings, budgets, is_prepared, preparing, own_address });
+        super::dns::serve(tasks, (dns, &service.config), dispatcher, slots);
+        if service.config.listen.is_empty() {
+            return None;
+        }
+        tasks.spawn(Arc::clone(&service).keep_members_listed());
+        tasks.spawn(super::checks::run(Arc::clone(&service)));
+        Some(service)
+    }
+
+    pub(super) const fn dispatcher(&self) -> &Dispatcher {
+        &self.keyspace.dispatcher
+    }
+
+    /// Whether the keyspace exists, as far as this node knows. It asks no other node.
+    pub(super) async fn exists(&self) -> bool {
+        matches!(CONSUL.find(self.dispatcher()).await, Ok(Some(_)))
+    }
+
+    async fn keep_members_listed(self: Arc<Self>) {
+        loop {
+            sleep(MEMBERS_INTERVAL).await;
+            if self.exists().await {
+                // It is tried again in the next round.
+                let _ = self.keyspace.publish_members().await;
+            }
+        }
+    }
+
+    /// Creates the keyspace for its first client.
+    pub(super) async fn prepare(&self, call: &Call) -> Result<(), NoKeyspace> {
+        if self.is_prepared.load(Relaxed) || self.exists().await && self.preparing.try_lock().is_ok() {
+            self.is_prepared.store(true, Relaxed);
+            return Ok(());
+        }
+        let _turn = self.preparing.lock().await;
+        if !self.exists().await {
+            CONSUL.ensure(self.dispatcher(), Some(call)).await?;
+            // This also waits for the first leader.
+            let _ = self.keyspace.read_as_node(consul::Read::Nodes, Consistency::LINEARIZABLE).await;
+            let _ = self.keyspace.publish_members().await;
+        }
+        Ok(())
+    }
+
+    /// The host of a caller, by its address and by what its certificate names. A caller on loopback is on the host that
+    /// its connection comes from, which is this node's unless it is a trusted proxy's.
+    pub(super) fn host_of(&self, origin: &Origin, headers: &HeaderMap) -> (Host, Option<String>) {
+        let named = origin.caller_address(headers).to_canonical();
+        let address = if named.is_loopback() && !origin.from.is_loopback() { origin.from } else { named };
+        // Only a name of this form counts: many hosts may share a certificate with another name.
+        let node = origin.caller_name(headers).and_then(|name| {
+            Some(name.strip_suffix(&self.settings.domain)?.strip_suffix(".node.")?.to_owned())
+        });
+        (Host::at(address, address.is_loopback() && !headers.contains_key(VIA)), node)
+    }
+
+    /// Completes [`Self::host_of`] with this node's own address and with what the caller's token names. `None` if the
+    /// former is not known.
+    pub(super) async fn resolve(&self, (mut host, node): (Host, Option<String>), caller: &ConsulCaller) -> Option<Host> {
+        if host.address.is_loopback() {
+            let own = *self.own_address.get_or_try_init(|| async { self.find_own_address().await.ok_or(()) }).await.ok()?;
+            if !own.is_loopback() || host.address.is_ipv6() {
+                host = Host::at(own, host.is_local);
+            }
+        }
+        let name = caller.node.as_deref().map(String::from).or(node).filter(|it| !it.is_empty() && !it.contains('\0'));
+        Some(Host { name: name.unwrap_or(host.name), ..host })
+    }
+
+    async fn find_own_address(&self) -> Option<IpAddr> {
+        let (me, cluster) = (self.dispatcher().header().member_id.0, self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?);
+        let host = cluster.members.into_iter().find(|it| it.id == me)?.host;
+        let found = timeout(RESOLVE_TIMEOUT, lookup_host((host, 0))).await.ok()?.ok()?;
+        let address = found.map(|it| it.ip()).min()?;
+        Some(if address.is_loopback() || address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address })
+    }
+}

@@ -1,0 +1,120 @@
+//! Consul's HTTP API on running nodes. `api`'s tests cover the calls themselves.
+
+mod checks;
+
+use crate::world::World;
+use crate::world::consul::eventually;
+use serde_json::json;
+use server::config::AuditConfig;
+use std::fs;
+
+/// The node that leads the keyspace.
+fn leader(world: &World) -> usize {
+    let mut found = None;
+    eventually("there is a leader", || {
+        let address = world.consul(0).ok("GET", "status/leader", "");
+        let url = format!("http://{}", address.as_str().unwrap());
+        found = world.nodes.iter().position(|node| node.config.initial_advertise_peer_urls[0] == url);
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+#[test]
+fn blocking_queries_sessions_and_services_outlive_the_leader() {
+    let mut world = World::with_consul("consul-failover", 3, |_| {});
+    let old = leader(&world);
+    let (first, other) = (world.consul(old), world.consul((old + 1) % 3));
+    first.ok("PUT", "agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h","Status":"passing"}}"#);
+    let session = first.ok("PUT", "session/create", r#"{"TTL":"1h","Checks":["serfHealth","service:web"]}"#);
+    let session = session["ID"].as_str().unwrap();
+    assert_eq!(first.ok("PUT", &format!("kv/lock?acquire={session}"), ""), true);
+    let index = first.call("GET", "kv/lock", "").header("x-consul-index").unwrap().to_owned();
+    let held: Vec<_> = (0..20).map(|key| other.send("GET", &format!("kv/k{key}?index={index}"), "")).collect();
+    eventually("all are held", || other.metric("trimaran_consul_blocking_queries") == 20);
+
+    world.nodes[old].kill();
+    other.ok("PUT", "agent/check/pass/service:web", "");
+    assert_eq!(other.ok("PUT", &format!("session/renew/{session}"), "")[0]["ID"], session);
+    assert_eq!(other.ok("GET", "health/service/web?passing", "")[0]["Node"]["Node"], "host-127-0-0-1");
+    for (key, query) in held.into_iter().enumerate() {
+        other.ok("PUT", &format!("kv/k{key}"), "v");
+        assert_eq!(query.answer().json()[0]["Key"], format!("k{key}"));
+    }
+    assert_eq!(other.call("GET", "kv/lock?index=999999&wait=10ms", "").json()[0]["Session"], session);
+    eventually("the members are listed", || other.ok("GET", "catalog/service/consul", "").as_array().unwrap().len() == 3);
+}
+
+#[test]
+fn a_node_without_a_leader_ends_its_blocking_queries_and_serves_stale_reads() {
+    let mut world = World::with_consul("consul-alone", 3, |_| {});
+    let consul = world.consul(0);
+    consul.ok("PUT", "kv/k", "v");
+    let held = consul.send("GET", "kv/k?consistent&index=999999", "");
+    eventually("it is held", || consul.metric("trimaran_consul_blocking_queries") == 1);
+    world.nodes[1..].iter_mut().for_each(|node| node.kill());
+    let answer = held.answer();
+    assert_eq!((answer.status, answer.body.as_str()), (500, "No cluster leader"));
+    let stale = consul.call("GET", "kv/k?stale&raw", "");
+    assert_eq!((stale.body.as_str(), stale.header("x-consul-knownleader")), ("v", Some("false")));
+}
+
+#[test]
+fn a_session_that_is_not_renewed_releases_its_lock_and_a_large_body_gets_its_error() {
+    let world = World::with_consul("consul-expiry", 1, |_| {});
+    let consul = world.consul(0);
+    let session = consul.ok("PUT", "session/create", r#"{"TTL":"100ms"}"#);
+    let renew = format!("session/info/{}", session["ID"].as_str().unwrap());
+    eventually("it has ended", || consul.ok("GET", &renew, "") == json!([]));
+    assert_eq!(consul.call("PUT", &renew.replace("info", "renew"), "").status, 404);
+    assert_eq!(consul.call("PUT", "kv/k", &"x".repeat(8 << 20)).status, 413);
+    assert_eq!(consul.ok("PUT", "kv/k", &"x".repeat(512 << 10)), true);
+}
+
+#[test]
+fn only_a_trusted_proxy_names_the_host_of_its_caller() {
+    for (proxies, node) in [(vec![], "host-127-0-0-1"), (vec!["127.0.0.1".to_owned()], "host-10-1-2-3")] {
+        let world = World::with_consul("consul-hosts", 1, |config| config.trusted_proxies.clone_from(&proxies));
+        let own = world.consul(0).with("trimaran-caller-address", "10.1.2.3").ok("GET", "agent/self", "");
+        assert_eq!(own["Config"]["NodeName"], node);
+    }
+}
+
+#[test]
+fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_else() {
+    let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("consul-users-files");
+    let _ = fs::remove_dir_all(&home);
+    fs::create_dir_all(&home).unwrap();
+    fs::write(home.join("password"), "secret").unwrap();
+    let (file, users) = (Some(home.join("audit")), Vec::new());
+    let audit = AuditConfig { file, reads: false, writes: true, prefix: Vec::new(), users };
+    let world = World::with_consul("consul-users", 1, |config| {
+        (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
+    });
+    let stranger = world.consul(0);
+    let login = stranger.ok("POST", "/v3/auth/authenticate", r#"{"name":"root","password":"secret"}"#);
+    let root = stranger.with("x-consul-token", login["token"].as_str().unwrap());
+    let is_closed = || {
+        for caller in [stranger.clone(), stranger.with("x-consul-token", "guess"), stranger.with("authorization", "a.b.c")] {
+            for (method, path) in [("PUT", "acl/bootstrap"), ("PUT", "kv/k"), ("GET", "kv/k?stale"), ("PUT", "session/create")] {
+                assert_eq!(caller.call(method, path, "").status, 403, "{path} {caller:?}");
+            }
+        }
+    };
+    is_closed();
+    root.ok("PUT", "kv/k", "v");
+    is_closed();
+    let token = root.ok("PUT", "acl/bootstrap", "");
+    is_closed();
+
+    let secret = token["SecretID"].as_str().unwrap();
+    assert_eq!(stranger.ok("PUT", &format!("kv/by-token?token={secret}"), ""), true);
+    let held = stranger.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
+    root.ok("PUT", "kv/later", "");
+    assert_eq!(held.answer().status, 200);
+    assert_ne!(stranger.with("authorization", secret).call("POST", "/v3/kv/range", r#"{"key":"aw=="}"#).status, 200);
+    let lines = || fs::read_to_string(home.join("audit")).unwrap();
+    let is_its_write = |line: &str| line.contains("key/by-token") && line.contains(token["AccessorID"].as_str().unwrap());
+    eventually("the write is audited", || lines().lines().any(is_its_write));
+    assert!(lines().contains("ACLBootstrap") && !lines().contains(secret));
+}

@@ -1,0 +1,1 @@
+"""The parts of `consul.py`: one module for each client, and the servers that they run against."""

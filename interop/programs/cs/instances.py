@@ -1,0 +1,36 @@
+"""A small web server that is registered as an instance of a service."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from harness import Lab, free_port
+
+from .servers import Servers
+
+
+def web_server(lab: Lab, name: str, port: int, host: str = "127.0.0.1") -> list[str | Path]:
+    """The command of a web server that responds to `/` with `name`, and to `/metrics` with one sample."""
+    root = lab.directory / name
+    root.mkdir(exist_ok=True)
+    (root / "index.html").write_text(name)
+    (root / "metrics").write_text("orders_total 1\n")
+    return [sys.executable, "-m", "http.server", f"--bind={host}", f"--directory={root}", str(port)]
+
+
+class Instance:
+    """A running web server with the id `SERVICE-NUMBER` and an HTTP check. `fields` are added to its registration."""
+
+    def __init__(self, servers: Servers, service: str, number: int, **fields: object) -> None:
+        self.servers, self.name, self.port = servers, f"{service}-{number}", free_port()
+        self.start()
+        probe = {"HTTP": f"http://127.0.0.1:{self.port}/", "Interval": "1s", "Timeout": "10s"}
+        registration = {"ID": self.name, "Name": service, "Port": self.port, "Check": probe}
+        servers.put("agent/service/register", {**registration, **fields})
+
+    def start(self) -> None:
+        self.process = self.servers.lab.start(self.name, web_server(self.servers.lab, self.name, self.port))
+
+    def deregister(self) -> None:
+        self.servers.put(f"agent/service/deregister/{self.name}")

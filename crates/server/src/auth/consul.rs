@@ -153,12 +153,21 @@ impl ConsulKeyspace {
         self.read(&Call::of_node(CONSUL.id()), read.into(), level).await.map(|it| it.0)
     }
 
-    /// Reads this node's copy with the rights of the token of a caller that [`Self::confirm`] has accepted, and is not
-    /// audited. The state checks the token, so it works while the node cannot confirm its users for lack of a leader.
-    pub(crate) async fn read_for_dns(&self, caller: &ConsulCaller, read: Read) -> Result<consul::Response, RequestError> {
-        let secret = caller.secret.as_deref().filter(|_| !self.dispatcher.is_stranger(&caller.call));
-        let query = Query { token: Some(Secret::of(secret.ok_or(Forbidden::Unauthenticated)?)), read };
-        self.read(&Call::of_node(CONSUL.id()), query, Consistency::EVENTUAL).await.map(|it| it.0)
+    /// Reads this node's copy for a caller that [`Self::confirm`] has accepted. The state checks the token, so the
+    /// holder of one is served as the node is: unaudited, and also while the users cannot be confirmed for lack of a
+    /// leader.
+    pub(crate) async fn read_for_dns(
+        &self,
+        caller: &ConsulCaller,
+        read: Read,
+    ) -> Result<consul::Response, RequestError> {
+        let secret = caller.secret.as_deref().ok_or(Forbidden::Unauthenticated)?;
+        let call = match caller.call.caller() {
+            Caller::Token { .. } => Call::of_node(CONSUL.id()),
+            _ => Call::of_node(CONSUL.id()).by(Caller::Anonymous),
+        };
+        let query = Query { token: Some(Secret::of(secret)), read };
+        self.read(&call, query, Consistency::EVENTUAL).await.map(|it| it.0)
     }
 
     /// Writes what a node does by itself.

@@ -2,12 +2,14 @@
 
 use crate::auth::consul::{ConsulCaller, ConsulKeyspace};
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::service_keyspace::CONSUL;
 use consul::{Read, Refusal, Response};
 use model::BadRequest;
 use node::event::RequestError;
 use simple_dns::RCODE;
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
@@ -44,6 +46,8 @@ pub(super) struct Catalog {
     keyspace: ConsulKeyspace,
     secret: String,
     reads: Semaphore,
+    /// Whether the keyspace existed when it was last used.
+    exists: AtomicBool,
     caller: AsyncMutex<Dated<Arc<ConsulCaller>>>,
     /// The name of a node for each address. The state has no such index.
     nodes: AsyncMutex<Dated<HashMap<IpAddr, String>>>,
@@ -55,8 +59,8 @@ impl Catalog {
     pub(super) fn new(dispatcher: &Dispatcher, secret: String) -> Self {
         let (keyspace, reads) =
             (ConsulKeyspace::new(dispatcher.clone()), Semaphore::new(READS_MAX));
-        let (caller, nodes, large) = Default::default();
-        Self { keyspace, secret, reads, caller, nodes, large }
+        let (exists, caller, nodes, large) = Default::default();
+        Self { keyspace, secret, reads, exists, caller, nodes, large }
     }
 
     /// Reads this node's current state, unless the last response was large and is recent.
@@ -112,15 +116,26 @@ impl Catalog {
     }
 
     async fn read(&self, from: IpAddr, read: Read) -> Result<Response, RCODE> {
-        let caller = self.caller(from).await?;
         let _turn = self.reads.acquire().await;
+        // A read of a keyspace that this node does not know would ask the leader.
+        if !self.exists.load(Relaxed) {
+            match CONSUL.find(&self.keyspace.dispatcher).await {
+                Ok(Some(_)) => self.exists.store(true, Relaxed),
+                Ok(None) => return Ok(Response::default()),
+                Err(_) => return Err(RCODE::ServerFailure),
+            }
+        }
+        let caller = self.caller(from).await?;
         match self.keyspace.read_for_dns(&caller, read).await {
             Ok(response) => match response.refusal() {
                 None => Ok(response),
                 Some(Refusal::Denied | Refusal::UnknownToken) => Err(RCODE::Refused),
                 Some(_) => Err(RCODE::ServerFailure),
             },
-            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => Ok(Response::default()),
+            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => {
+                self.exists.store(false, Relaxed);
+                Ok(Response::default())
+            }
             Err(RequestError::Forbidden(_)) => Err(RCODE::Refused),
             Err(_) => Err(RCODE::ServerFailure),
         }

@@ -1,0 +1,316 @@
+"""Generates random requests on a few keys, nodes, services and checks, so that they often meet what exists.
+
+Consul's agent undoes what others write to its node in the catalog. So only `/v1/agent` changes `HOST`, and the
+catalog and transactions change `NODES`. No timer ends during a sequence.
+"""
+
+from __future__ import annotations
+
+import base64
+import random
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+Json = dict[str, Any]
+
+HOST, NODES = "host-127-0-0-1", ["alpha", "beta"]
+SERVICES, SERVICE_IDS, TAGS = ["web", "db"], ["web", "web-2", "db/1"], ["v1", "v2", "Main"]
+CHECK_IDS, STATUSES = ["disk", "load"], ["passing", "passing", "warning", "critical"]
+# Only `MIXED` gets both locks and plain writes.
+MIXED = "a/mixed"
+KEYS, LOCKS, PREFIXES = ["a", "a/b", "a/b/c", "a/", "é :?", MIXED], ["lock", "a/lock", MIXED], ["", "a", "a/", "a/b", "z"]
+NO_SESSION = "00000000-1111-2222-3333-444444444444"
+
+
+class Request(NamedTuple):
+    """`$sessionN$` stands for the id of the Nth session. A body that is not `bytes` is sent as JSON."""
+
+    method: str
+    path: str
+    params: Json = {}
+    body: Any = b""
+
+
+@dataclass
+class Index:
+    """Stands for the `ModifyIndex` of what the operation `get` finds on a server, or 0, plus `offset`."""
+
+    get: Json
+    offset: int
+
+
+MALFORMED = [
+    Request("GET", "nothing"),
+    Request("POST", "kv/k"),
+    Request("GET", "txn"),
+    Request("GET", "session/create"),
+    Request("DELETE", "catalog/nodes"),
+    *(Request(method, "kv/") for method in ("GET", "PUT", "DELETE")),
+    *(Request("GET", "kv/k", {name: "x"}) for name in ("index", "wait", "dc", "max_stale")),
+    Request("GET", "kv/k", {"index": 1, "wait": 1}),
+    Request("GET", "kv/k", {"stale": "", "consistent": ""}),
+    *(Request("PUT", "kv/k", {name: value}) for name in ("cas", "flags") for value in ("x", "", -1, 1 << 64)),
+    *(Request("PUT", "kv/k", {name: value}) for name in ("acquire", "release") for value in ("x", "")),
+    Request("PUT", "kv/k", {"cas": 0, "acquire": NO_SESSION}),
+    Request("PUT", "kv/k", body=b"x" * (512 * 1024 + 1)),
+    Request("DELETE", "kv/k", {"cas": "x"}),
+    Request("DELETE", "kv/k", {"cas": 1, "recurse": ""}),
+    *(
+        Request("PUT", path, body=body)
+        for path in ("txn", "catalog/register", "catalog/deregister", "agent/service/register", "agent/check/register")
+        for body in (b"", b"{", b"7", b"{}", b"[]", b"\xff")
+    ),
+    *(Request("PUT", "txn", body=[{"KV": op}]) for op in ({"Verb": "x", "Key": "k"}, {"Verb": "set"}, {"Value": "%"})),
+    Request("PUT", "txn", body=[{"KV": {"Verb": "get", "Key": "k"}}] * 129),
+    *(Request("PUT", "session/create", body=body) for body in (b"{", b"[]", {"Behavior": "x"}, {"LockDelay": "x"})),
+    *(Request("PUT", "session/create", body={"TTL": ttl}) for ttl in ("x", "9s", "25h", "-10s", 10)),
+    *(Request("PUT", f"session/{verb}/{name}") for verb in ("destroy", "renew") for name in ("", "x")),
+    *(Request("GET", f"{path}/") for path in ("session/info", "session/node", "catalog/service", "catalog/node")),
+    *(Request("GET", f"health/{path}/") for path in ("service", "checks", "node", "state")),
+    Request("GET", "session/info/x"),
+    Request("GET", "health/state/x"),
+    Request("GET", "health/service/web", {"passing": "x"}),
+    *(
+        Request("PUT", "catalog/register", body={"Node": "alpha", "Address": "10.0.0.1", **fields})
+        for fields in (
+            {"Address": ""},
+            {"ID": "x"},
+            {"Datacenter": "x"},
+            {"Service": {"ID": "x"}},
+            {"Service": {"Service": "x", "Address": "0.0.0.0"}},
+            {"Check": {"CheckID": "x", "Node": "beta"}},
+        )
+    ),
+    *(
+        Request("PUT", "agent/service/register", body={"Name": "x", **fields})
+        for fields in (
+            {"Port": "x"},
+            {"Tags": "x"},
+            {"Address": "0.0.0.0"},
+            {"Weights": {"Passing": 0, "Warning": 1}},
+            {"Meta": {"": "x"}},
+            {"Meta": {"k": "x" * 513}},
+            {"Check": {"TTL": "x"}},
+            {"Check": {"TTL": "1h", "Status": "x"}},
+            {"Check": {"TCP": "localhost:1"}},
+        )
+    ),
+    *(
+        Request("PUT", "agent/check/register", body={"Name": "x", **fields})
+        for fields in ({}, {"TTL": "-1s"}, {"TTL": "1h", "Status": "x"}, {"TTL": "1h", "Interval": "1h", "TCP": "a:1"})
+    ),
+    *(Request("PUT", "agent/check/update/disk", body=body) for body in (b"{", {}, {"Status": "x"})),
+    *(Request("PUT", "agent/maintenance", params) for params in ({}, {"enable": "x"}, {"enable": ""})),
+    Request("PUT", "agent/service/maintenance/", {"enable": "true"}),
+    Request("PUT", "event/fire/"),
+]
+
+
+class Generator(random.Random):
+    """The requests of one sequence, with keys below `root`. The caller counts the created sessions in `sessions`."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.root, self.sessions = f"compare-{seed}/", 0
+        weights = {
+            self.put: 8,
+            self.lock: 8,
+            self.delete: 3,
+            self.get: 12,
+            self.txn: 14,
+            self.create_session: 5,
+            self.use_session: 5,
+            self.register: 7,
+            self.deregister: 2,
+            self.read_catalog: 18,
+            self.register_service: 4,
+            self.register_check: 2,
+            self.change_agent: 8,
+            self.read_agent: 6,
+            self.event: 2,
+        }
+        # Each sequence has its own emphasis.
+        self.weights = {kind: weight * self.choice([1, 1, 3]) for kind, weight in weights.items()}
+
+    def request(self) -> Request:
+        return self.choices(list(self.weights), list(self.weights.values()))[0]()
+
+    def chance(self, probability: float) -> bool:
+        return self.random() < probability
+
+    def some(self, probability: float = 0.4, /, **choices: list[Any]) -> Json:
+        """Some of these fields, each with one of its values."""
+        return {name: self.choice(values) for name, values in choices.items() if self.chance(probability)}
+
+    def key(self, names: list[str]) -> str:
+        return self.root + self.choice(names)
+
+    def value(self, key: str) -> bytes:
+        return self.randbytes(8) if key.endswith(MIXED) else self.choice([b"", b"x", b"x", b"\0\xff"])
+
+    def flags(self) -> Json:
+        return self.some(0.3, flags=[0, 1, (1 << 64) - 1])
+
+    def session(self) -> str:
+        is_known = self.sessions and self.chance(0.95)
+        return f"$session{self.choice(range(self.sessions)[-3:])}$" if is_known else NO_SESSION
+
+    def index(self, kind: str, **name: Any) -> Index | int:
+        return 0 if self.chance(0.2) else Index({kind: {"Verb": "get", **name}}, self.choice([0, 0, 0, 1]))
+
+    def read(self, path: str, params: Json) -> Request:
+        return Request("GET", path, {**params, **self.choice([{}, {}, {}, {"stale": ""}, {"consistent": ""}])})
+
+    def put(self) -> Request:
+        key = self.key(KEYS)
+        params = {**self.flags(), **self.some(cas=[self.index("KV", Key=key)])}
+        return Request("PUT", f"kv/{key}", params, self.value(key))
+
+    def lock(self) -> Request:
+        key, verb = self.key(LOCKS), self.choice(["acquire", "acquire", "release"])
+        return Request("PUT", f"kv/{key}", {verb: self.session(), **self.flags()}, self.value(key))
+
+    def delete(self) -> Request:
+        if self.chance(0.2):
+            return Request("DELETE", f"kv/{self.key(PREFIXES)}", {"recurse": ""})
+        key = self.key(KEYS + LOCKS)
+        return Request("DELETE", f"kv/{key}", self.some(cas=[self.index("KV", Key=key)]))
+
+    def get(self) -> Request:
+        params = self.some(0.3, recurse=["", "false"], keys=["", "true"], separator=["/", "b/", ""], raw=[""])
+        return self.read(f"kv/{self.key(PREFIXES if {'recurse', 'keys'} & {*params} else KEYS + LOCKS)}", params)
+
+    def txn(self) -> Request:
+        make = self.choice([self.key_op, self.catalog_op])
+        return Request("PUT", "txn", body=[make() for _ in range(self.choice([1, 1, 2, 3]))])
+
+    def key_op(self) -> Json:
+        verbs, names = self.choice(
+            [
+                (["set", "set", "cas"], KEYS),
+                (["lock", "lock", "unlock", "check-session"], LOCKS),
+                (["get", "check-index", "check-not-exists", "delete", "delete-cas"], KEYS + LOCKS),
+                (["get-tree", "get-tree", "delete-tree"], PREFIXES),
+            ]
+        )
+        verb, key = self.choice(verbs), self.key(names)
+        op = {"Verb": verb, "Key": key, "Value": base64.b64encode(self.value(key)).decode(), **self.flags()}
+        if verb in ("cas", "check-index", "delete-cas"):
+            op["Index"] = self.index("KV", Key=key)
+        return {"KV": {**op, "Session": self.session()} if names is LOCKS else op}
+
+    def catalog_op(self) -> Json:
+        node, verb = self.choice(NODES), self.choice(["set", "set", "cas", "cas", "get", "get", "delete", "delete-cas"])
+        kind, row = self.choice(
+            [("Node", self.node(node, "Meta")), ("Service", self.service("Service")), ("Check", self.check(node))]
+        )
+        op = {"Node": node} if kind == "Service" else {}
+        index = {"ModifyIndex": self.index(kind, **op, **{kind: row})} if verb.endswith("cas") else {}
+        return {kind: {"Verb": verb, **op, kind: {**row, **index}}}
+
+    def create_session(self) -> Request:
+        fields = self.some(Name=["", "job"], Behavior=["release", "delete"], TTL=["", "0s", "1h", "3600.5s"])
+        fields["LockDelay"] = self.choice(["0s", "0s", 0, "1m", 60, 60 * 10**9])
+        checks = self.choice([[], ["serfHealth"], [self.choice(CHECK_IDS)], [self.agent_check_id()]])
+        lists = [{}, {}, {"Checks": checks}, {"NodeChecks": checks}, {"ServiceChecks": [{"ID": it} for it in checks]}]
+        return Request("PUT", "session/create", body={**fields, **self.some(0.2, Node=NODES), **self.choice(lists)})
+
+    def use_session(self) -> Request:
+        if self.chance(0.4):
+            return Request("PUT", f"session/{self.choice(['destroy', 'renew'])}/{self.session()}")
+        path = self.choice(["list", f"info/{self.session()}", f"node/{self.choice([HOST, *NODES])}"])
+        return self.read(f"session/{path}", {})
+
+    def node(self, name: str, meta: str) -> Json:
+        fields = self.some(0.3, TaggedAddresses=[{"wan": "192.0.2.1"}], **{meta: [{"rack": "1"}, {"rack": "2"}]})
+        # A node keeps its id, if it has one.
+        identity = {"ID": NO_SESSION.replace("0", "a")} if name == "alpha" else {}
+        return {"Node": name, "Address": self.choice(["10.0.0.1", "10.0.0.1", "example.org"]), **identity, **fields}
+
+    def service(self, name_field: str) -> Json:
+        fields = self.some(
+            0.3,
+            Tags=[self.sample(TAGS, self.randrange(3))],
+            Address=["10.0.1.1", "2001:db8::1", "example.org"],
+            Port=[0, 80],
+            Meta=[{}, {"version": "1"}],
+            Weights=[{"Passing": 5, "Warning": 0}, {"Passing": 2, "Warning": 2}],
+            TaggedAddresses=[{"wan": {"Address": "192.0.2.2", "Port": 443}}],
+            EnableTagOverride=[False],
+        )
+        return {name_field: self.choice(SERVICES), "ID": self.choice(SERVICE_IDS), **fields}
+
+    def check(self, node: str) -> Json:
+        fields = self.some(Name=["Disk"], Notes=["note"], Output=["output"], ServiceID=SERVICE_IDS)
+        return {"Node": node, "CheckID": self.choice(CHECK_IDS), **self.some(0.8, Status=STATUSES), **fields}
+
+    def register(self) -> Request:
+        node = self.choice(NODES)
+        body = {**self.node(node, "NodeMeta"), **self.some(0.6, Service=[self.service("Service")])}
+        body |= self.some(0.3, Check=[self.check(node)], Checks=[[self.check(node)]], SkipNodeUpdate=[True])
+        return Request("PUT", "catalog/register", body=body)
+
+    def deregister(self) -> Request:
+        part = self.some(0.5, ServiceID=SERVICE_IDS, CheckID=CHECK_IDS)
+        return Request("PUT", "catalog/deregister", body={"Node": self.choice(NODES), **part})
+
+    def read_catalog(self) -> Request:
+        node, service = self.choice([HOST, *NODES, "ALPHA"]), self.choice([*SERVICES, *SERVICES, "WEB"])
+        meta = self.some(0.2, **{"node-meta": ["rack:1", "rack", ["rack:1", "row:1"]]})
+        tags = self.some(0.3, tag=[*TAGS, "main", TAGS[:2]])
+        choices = [
+            ("catalog/nodes", meta),
+            ("catalog/services", meta),
+            (f"catalog/service/{service}", meta | tags),
+            (f"catalog/{self.choice(['node', 'node-services'])}/{node}", {}),
+            (f"health/service/{service}", meta | tags),
+            (f"health/service/{service}", self.some(0.9, passing=["", "1", "false"])),
+            (f"health/checks/{service}", meta),
+            (f"health/node/{node}", {}),
+            (f"health/state/{self.choice(['any', *STATUSES])}", meta),
+        ]
+        return self.read(*self.choice(choices))
+
+    def ttl_check(self) -> Json:
+        return {"TTL": self.choice(["1h", "2h"]), **self.some(Status=STATUSES, Notes=["note"])}
+
+    def register_service(self) -> Request:
+        checks = self.some(Check=[self.ttl_check()], Checks=[[self.ttl_check()]])
+        body = self.service("Name") | checks | self.some(0.1, ID=[""])
+        if self.chance(0.2):
+            body = {name.lower(): value for name, value in body.items()}
+        return Request("PUT", "agent/service/register", self.some(0.3, **{"replace-existing-checks": ["true"]}), body)
+
+    def register_check(self) -> Request:
+        body = {"Name": self.choice(CHECK_IDS), **self.ttl_check(), **self.some(ID=CHECK_IDS, ServiceID=SERVICE_IDS)}
+        return Request("PUT", "agent/check/register", body=body)
+
+    def agent_check_id(self) -> str:
+        service = self.choice(SERVICE_IDS)
+        return self.choice([*CHECK_IDS, f"service:{service}", f"service:{service}", f"service:{service}:2"])
+
+    def change_agent(self) -> Request:
+        check, service = self.agent_check_id(), self.choice(SERVICE_IDS)
+        maintenance = {"enable": self.choice(["true", "false", "false"]), **self.some(reason=["repair", "move"])}
+        choices = [
+            *(Request("PUT", f"agent/check/{it}/{check}", self.some(note=["note"])) for it in ("pass", "warn", "fail")),
+            Request("PUT", f"agent/check/update/{check}", body={"Status": self.choice(STATUSES), "Output": "output"}),
+            Request("PUT", f"agent/check/deregister/{check}"),
+            Request("PUT", f"agent/service/deregister/{service}"),
+            Request("PUT", f"agent/service/maintenance/{service}", maintenance),
+            Request("PUT", "agent/maintenance", maintenance),
+        ]
+        return self.choice(choices)
+
+    def read_agent(self) -> Request:
+        service, name = self.choice(SERVICE_IDS), self.choice(SERVICES)
+        if self.chance(0.6):
+            return Request("GET", f"agent/{self.choice(['services', 'checks', 'checks', f'service/{service}'])}")
+        path = self.choice([f"id/{service}", f"name/{name}"])
+        return Request("GET", f"agent/health/service/{path}", self.some(format=["text"]))
+
+    def event(self) -> Request:
+        name = self.root.strip("/") + self.choice("ab")
+        if self.chance(0.5):
+            return Request("PUT", f"event/fire/{name}", body=self.choice([b"", b"payload"]))
+        return Request("GET", "event/list", {"name": name})

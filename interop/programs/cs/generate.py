@@ -1,7 +1,13 @@
 """Generates random requests on a few keys, nodes, services and checks, so that they often meet what exists.
 
-Consul's agent undoes what others write to its node in the catalog. So only `/v1/agent` changes `HOST`, and the
-catalog and transactions change `NODES`. No timer ends during a sequence.
+No timer ends during a sequence. The requests avoid these accepted differences:
+- Consul's agent undoes what others write to its node in the catalog. So only `/v1/agent` changes `HOST`, and the
+  catalog and transactions change `NODES`.
+- Consul's checks keep the old name and tags of a changed service. So a sequence either changes these or has checks
+  of services.
+- Consul's transactions report success when they drop a service or a check whose node or service is missing, drop the
+  tagged addresses of a service, and report an index that a key does not have if its value stays the same.
+- Consul raises the index of a service whose empty `Meta` is left out, and keeps that of a check whose TTL changes.
 """
 
 from __future__ import annotations
@@ -50,7 +56,7 @@ MALFORMED = [
     Request("GET", "kv/k", {"index": 1, "wait": 1}),
     Request("GET", "kv/k", {"stale": "", "consistent": ""}),
     *(Request("PUT", "kv/k", {name: value}) for name in ("cas", "flags") for value in ("x", "", -1, 1 << 64)),
-    *(Request("PUT", "kv/k", {name: value}) for name in ("acquire", "release") for value in ("x", "")),
+    *(Request("PUT", "kv/k", {name: value}) for name in ("acquire", "release") for value in (NO_SESSION, "")),
     Request("PUT", "kv/k", {"cas": 0, "acquire": NO_SESSION}),
     Request("PUT", "kv/k", body=b"x" * (512 * 1024 + 1)),
     Request("DELETE", "kv/k", {"cas": "x"}),
@@ -63,7 +69,7 @@ MALFORMED = [
     *(Request("PUT", "txn", body=[{"KV": op}]) for op in ({"Verb": "x", "Key": "k"}, {"Verb": "set"}, {"Value": "%"})),
     Request("PUT", "txn", body=[{"KV": {"Verb": "get", "Key": "k"}}] * 129),
     *(Request("PUT", "session/create", body=body) for body in (b"{", b"[]", {"Behavior": "x"}, {"LockDelay": "x"})),
-    *(Request("PUT", "session/create", body={"TTL": ttl}) for ttl in ("x", "9s", "25h", "-10s", 10)),
+    *(Request("PUT", "session/create", body={"TTL": ttl}) for ttl in ("9s", "25h", "-10s", 10)),
     *(Request("PUT", f"session/{verb}/{name}") for verb in ("destroy", "renew") for name in ("", "x")),
     *(Request("GET", f"{path}/") for path in ("session/info", "session/node", "catalog/service", "catalog/node")),
     *(Request("GET", f"health/{path}/") for path in ("service", "checks", "node", "state")),
@@ -107,11 +113,13 @@ MALFORMED = [
 
 
 class Generator(random.Random):
-    """The requests of one sequence, with keys below `root`. The caller counts the created sessions in `sessions`."""
+    """The requests of one sequence, with keys below `root`."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.root, self.sessions = f"compare-{seed}/", 0
+        self.changes_services = self.chance(0.3)
+        self.services = {it: (self.choice(SERVICES), self.sample(TAGS, self.randrange(3))) for it in SERVICE_IDS}
         weights = {
             self.put: 8,
             self.lock: 8,
@@ -132,7 +140,9 @@ class Generator(random.Random):
         # Each sequence has its own emphasis.
         self.weights = {kind: weight * self.choice([1, 1, 3]) for kind, weight in weights.items()}
 
-    def request(self) -> Request:
+    def request(self, sessions: int) -> Request:
+        """The next request, when so many sessions have been created."""
+        self.sessions = sessions
         return self.choices(list(self.weights), list(self.weights.values()))[0]()
 
     def chance(self, probability: float) -> bool:
@@ -181,10 +191,10 @@ class Generator(random.Random):
         return self.read(f"kv/{self.key(PREFIXES if {'recurse', 'keys'} & {*params} else KEYS + LOCKS)}", params)
 
     def txn(self) -> Request:
-        make = self.choice([self.key_op, self.catalog_op])
-        return Request("PUT", "txn", body=[make() for _ in range(self.choice([1, 1, 2, 3]))])
+        make = self.choice([self.key_ops, self.catalog_ops])
+        return Request("PUT", "txn", body=[op for _ in range(self.choice([1, 1, 2, 3])) for op in make()])
 
-    def key_op(self) -> Json:
+    def key_ops(self) -> list[Json]:
         verbs, names = self.choice(
             [
                 (["set", "set", "cas"], KEYS),
@@ -194,19 +204,24 @@ class Generator(random.Random):
             ]
         )
         verb, key = self.choice(verbs), self.key(names)
-        op = {"Verb": verb, "Key": key, "Value": base64.b64encode(self.value(key)).decode(), **self.flags()}
+        op = {"Verb": verb, "Key": key, "Value": base64.b64encode(self.randbytes(8)).decode(), **self.flags()}
         if verb in ("cas", "check-index", "delete-cas"):
             op["Index"] = self.index("KV", Key=key)
-        return {"KV": {**op, "Session": self.session()} if names is LOCKS else op}
+        return [{"KV": {**op, "Session": self.session()} if names is LOCKS else op}]
 
-    def catalog_op(self) -> Json:
+    def catalog_ops(self) -> list[Json]:
         node, verb = self.choice(NODES), self.choice(["set", "set", "cas", "cas", "get", "get", "delete", "delete-cas"])
-        kind, row = self.choice(
-            [("Node", self.node(node, "Meta")), ("Service", self.service("Service")), ("Check", self.check(node))]
-        )
+        service = {**self.service("Service"), "TaggedAddresses": None}
+        rows = {"Node": self.node(node, "Meta"), "Service": service, "Check": self.check(node, [service["ID"]])}
+        kind = self.choice(list(rows))
         op = {"Node": node} if kind == "Service" else {}
-        index = {"ModifyIndex": self.index(kind, **op, **{kind: row})} if verb.endswith("cas") else {}
-        return {kind: {"Verb": verb, **op, kind: {**row, **index}}}
+        index = {"ModifyIndex": self.index(kind, **op, **{kind: rows[kind]})} if verb.endswith("cas") else {}
+        needed = [
+            {"Node": {"Verb": "set", "Node": rows["Node"]}},
+            {"Service": {"Verb": "set", "Node": node, "Service": service}},
+        ]
+        before = needed[: list(rows).index(kind)] if verb in ("set", "cas") else []
+        return [*before, {kind: {"Verb": verb, **op, kind: rows[kind] | index}}]
 
     def create_session(self) -> Request:
         fields = self.some(Name=["", "job"], Behavior=["release", "delete"], TTL=["", "0s", "1h", "3600.5s"])
@@ -230,18 +245,22 @@ class Generator(random.Random):
     def service(self, name_field: str) -> Json:
         fields = self.some(
             0.3,
-            Tags=[self.sample(TAGS, self.randrange(3))],
             Address=["10.0.1.1", "2001:db8::1", "example.org"],
             Port=[0, 80],
-            Meta=[{}, {"version": "1"}],
+            Meta=[{"version": "1"}, {"version": "2"}],
             Weights=[{"Passing": 5, "Warning": 0}, {"Passing": 2, "Warning": 2}],
             TaggedAddresses=[{"wan": {"Address": "192.0.2.2", "Port": 443}}],
             EnableTagOverride=[False],
         )
-        return {name_field: self.choice(SERVICES), "ID": self.choice(SERVICE_IDS), **fields}
+        service_id = self.choice(SERVICE_IDS)
+        name, tags = self.services[self.choice(SERVICE_IDS) if self.changes_services else service_id]
+        return {name_field: name, "ID": service_id, "Tags": tags, **fields}
 
-    def check(self, node: str) -> Json:
-        fields = self.some(Name=["Disk"], Notes=["note"], Output=["output"], ServiceID=SERVICE_IDS)
+    def owner(self, service_ids: list[str]) -> Json:
+        return {} if self.changes_services else self.some(ServiceID=service_ids)
+
+    def check(self, node: str, service_ids: list[str] = SERVICE_IDS) -> Json:
+        fields = self.some(Name=["Disk"], Notes=["note"], Output=["output"]) | self.owner(service_ids)
         return {"Node": node, "CheckID": self.choice(CHECK_IDS), **self.some(0.8, Status=STATUSES), **fields}
 
     def register(self) -> Request:
@@ -272,17 +291,17 @@ class Generator(random.Random):
         return self.read(*self.choice(choices))
 
     def ttl_check(self) -> Json:
-        return {"TTL": self.choice(["1h", "2h"]), **self.some(Status=STATUSES, Notes=["note"])}
+        return {"TTL": "1h", **self.some(Status=STATUSES, Notes=["note"])}
 
     def register_service(self) -> Request:
         checks = self.some(Check=[self.ttl_check()], Checks=[[self.ttl_check()]])
-        body = self.service("Name") | checks | self.some(0.1, ID=[""])
+        body = self.service("Name") | (self.some(0.2, ID=[""]) if self.changes_services else checks)
         if self.chance(0.2):
             body = {name.lower(): value for name, value in body.items()}
         return Request("PUT", "agent/service/register", self.some(0.3, **{"replace-existing-checks": ["true"]}), body)
 
     def register_check(self) -> Request:
-        body = {"Name": self.choice(CHECK_IDS), **self.ttl_check(), **self.some(ID=CHECK_IDS, ServiceID=SERVICE_IDS)}
+        body = {"Name": self.choice(CHECK_IDS), **self.ttl_check(), **self.some(ID=CHECK_IDS), **self.owner(SERVICE_IDS)}
         return Request("PUT", "agent/check/register", body=body)
 
     def agent_check_id(self) -> str:
@@ -291,13 +310,13 @@ class Generator(random.Random):
 
     def change_agent(self) -> Request:
         check, service = self.agent_check_id(), self.choice(SERVICE_IDS)
-        maintenance = {"enable": self.choice(["true", "false", "false"]), **self.some(reason=["repair", "move"])}
+        maintenance = {"enable": self.choice(["true", "false", "false"]), "reason": self.choice(["repair", "move"])}
         choices = [
             *(Request("PUT", f"agent/check/{it}/{check}", self.some(note=["note"])) for it in ("pass", "warn", "fail")),
             Request("PUT", f"agent/check/update/{check}", body={"Status": self.choice(STATUSES), "Output": "output"}),
             Request("PUT", f"agent/check/deregister/{check}"),
             Request("PUT", f"agent/service/deregister/{service}"),
-            Request("PUT", f"agent/service/maintenance/{service}", maintenance),
+            Request("PUT", f"agent/service/maintenance/{'none' if self.changes_services else service}", maintenance),
             Request("PUT", "agent/maintenance", maintenance),
         ]
         return self.choice(choices)
@@ -306,8 +325,8 @@ class Generator(random.Random):
         service, name = self.choice(SERVICE_IDS), self.choice(SERVICES)
         if self.chance(0.6):
             return Request("GET", f"agent/{self.choice(['services', 'checks', 'checks', f'service/{service}'])}")
-        path = self.choice([f"id/{service}", f"name/{name}"])
-        return Request("GET", f"agent/health/service/{path}", self.some(format=["text"]))
+        path, params = self.choice([(f"id/{service}", {}), (f"id/{service}", {"format": "text"}), (f"name/{name}", {})])
+        return Request("GET", f"agent/health/service/{path}", params)
 
     def event(self) -> Request:
         name = self.root.strip("/") + self.choice("ab")

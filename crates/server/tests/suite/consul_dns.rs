@@ -152,11 +152,6 @@ fn register_web(consul: &Consul) {
 fn every_kind_of_name_has_its_records() {
     let world = world("dns-names", 1, None);
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
-    assert_eq!(
-        dns.ask("consul.service.consul", TYPE::A).code,
-        RCODE::NameError,
-        "there is no keyspace yet"
-    );
     register_web(&consul);
     register(
         &consul,
@@ -199,6 +194,18 @@ fn every_kind_of_name_has_its_records() {
     eventually("the member is listed", || {
         dns.ask("consul", TYPE::NS).records == ["NS n1.node.dc1.consul"]
     });
+}
+
+#[test]
+fn a_name_without_healthy_instances_or_outside_the_domain_gets_an_error() {
+    let world = world("dns-errors", 1, None);
+    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    assert_eq!(
+        dns.ask("consul.service.consul", TYPE::A).code,
+        RCODE::NameError,
+        "there is no keyspace yet"
+    );
+    register_web(&consul);
     for name in [
         "red.web.service.consul",
         "no.service.consul",

@@ -40,6 +40,9 @@ pub(super) enum Lookup {
 /// A result with the time at which it was found.
 type Dated<T> = Option<(Instant, Result<T, RCODE>)>;
 
+/// A large response with the time at which it was read.
+type Cached = Arc<AsyncMutex<(Instant, Arc<Response>)>>;
+
 /// The catalog as DNS clients may see it. Errors are `Refused` for the token, and `ServerFailure` for all else.
 #[derive(Debug)]
 pub(super) struct Catalog {
@@ -51,7 +54,7 @@ pub(super) struct Catalog {
     caller: AsyncMutex<Dated<Arc<ConsulCaller>>>,
     /// The name of a node for each address. The state has no such index.
     nodes: AsyncMutex<Dated<HashMap<IpAddr, String>>>,
-    large: Mutex<HashMap<Lookup, (Instant, Arc<Response>)>>,
+    large: Mutex<HashMap<Lookup, Cached>>,
 }
 
 impl Catalog {
@@ -69,32 +72,34 @@ impl Catalog {
         from: IpAddr,
         lookup: Lookup,
     ) -> Result<Arc<Response>, RCODE> {
-        if let Some((at, response)) = self.large().get_mut(&lookup) {
-            let age = at.elapsed();
-            if age < AGE_MAX {
-                return Ok(Arc::clone(response));
-            }
-            // Under load, one query reads again while the others use the old response.
-            if age < 2 * AGE_MAX {
-                *at += AGE_MAX;
-            }
+        let entry = self.large().get(&lookup).cloned();
+        // One query at a time reads what was large before. The others wait for its response.
+        let mut last = match entry {
+            Some(entry) => Some(entry.lock_owned().await),
+            None => None,
+        };
+        if let Some((_, response)) = last.as_deref().filter(|(at, _)| at.elapsed() < AGE_MAX) {
+            return Ok(Arc::clone(response));
         }
         let read = match lookup.clone() {
             Lookup::Instances(name) => Read::Instances(name),
             Lookup::Node(name) => Read::Node(name),
         };
-        let response = self.read(from, read).await.map(Arc::new);
-        let mut large = self.large();
-        large.remove(&lookup);
-        if let Some(response) =
-            response.as_ref().ok().filter(|it| it.rows.len() > ROWS_UNCACHED_MAX)
-        {
-            large.retain(|_, (at, _)| at.elapsed() < 2 * AGE_MAX);
-            if large.len() < CACHED_MAX {
-                large.insert(lookup, (Instant::now(), Arc::clone(response)));
+        let response = Arc::new(self.read(from, read).await?);
+        let dated = || (Instant::now(), Arc::clone(&response));
+        match (last.as_deref_mut(), response.rows.len() > ROWS_UNCACHED_MAX) {
+            (Some(last), true) => *last = dated(),
+            (Some(_), false) => drop(self.large().remove(&lookup)),
+            (None, true) => {
+                let mut large = self.large();
+                if large.len() >= CACHED_MAX {
+                    large.clear();
+                }
+                large.insert(lookup, Arc::new(dated().into()));
             }
+            (None, false) => {}
         }
-        response
+        Ok(response)
     }
 
     /// The name of a node that has this address.
@@ -163,7 +168,7 @@ impl Catalog {
         verdict
     }
 
-    fn large(&self) -> MutexGuard<'_, HashMap<Lookup, (Instant, Arc<Response>)>> {
+    fn large(&self) -> MutexGuard<'_, HashMap<Lookup, Cached>> {
         self.large.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

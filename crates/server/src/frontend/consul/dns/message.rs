@@ -226,3 +226,27 @@ fn end_of_name(bytes: &[u8], mut at: usize) -> Option<usize> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use simple_dns::rdata::{A, RData};
+
+    #[test]
+    fn a_stripped_response_is_as_small_as_its_query() {
+        let plain = *b"\0\x07\0\0\0\x01\0\0\0\0\0\0\x06consul\0\0\x01\0\x01";
+        let mut with_edns = plain.to_vec();
+        append_opt(&mut with_edns, RCODE::NoError).unwrap();
+        for (mut packet, has_opt) in [(plain.to_vec(), false), (with_edns, true)] {
+            let length = packet.len();
+            let query = Query::parse(&mut packet, Transport::Udp).unwrap();
+            let (name, data) = (query.question.qname.clone(), RData::A(A { address: 1 }));
+            let records = vec![ResourceRecord::new(name, CLASS::IN, 0, data)];
+            let mut response = query.respond(Answer { records, ..RCODE::NoError.into() }).unwrap();
+            strip(&mut response).unwrap();
+            let parsed = Packet::parse(&response).unwrap();
+            assert!(parsed.has_flags(PacketFlag::TRUNCATION) && parsed.answers.is_empty());
+            assert_eq!((response.len(), parsed.opt().is_some()), (length, has_opt));
+        }
+    }
+}

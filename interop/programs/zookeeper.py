@@ -8,7 +8,7 @@ import argparse
 from pathlib import Path
 
 import harness
-from zk import compare, curator, go_client, hdfs, kafka, kazoo_client, zkcli
+from zk import compare, curator, go_client, hdfs, kafka, kazoo_client, move, zkcli
 from zk.servers import Ensemble
 
 PARTS = {
@@ -17,6 +17,7 @@ PARTS = {
     "zkcli": zkcli.test,
     "kafka": kafka.test,
     "kafka-sasl": kafka.test_with_sasl,
+    "move": move.test,
     "curator": curator.test,
     "hdfs": hdfs.test,
     "go": go_client.test,

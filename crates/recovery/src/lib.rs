@@ -1,7 +1,8 @@
 //! Offline tools for data that leaves or enters a cluster. None of this runs inside a lane.
 //!
 //! [`backup`] is the file format of a saved state, [`import`] makes a data directory from backups, and [`rescue`] makes
-//! one from the directories that survive a lost majority. [`bolt`] reads and writes the files of etcd.
+//! one from the directories that survive a lost majority. [`bolt`] reads and writes the files of etcd, and
+//! [`zk`] reads those of ZooKeeper.
 #![cfg_attr(not(test), no_std)]
 
 extern crate alloc;
@@ -10,3 +11,4 @@ pub mod backup;
 pub mod bolt;
 pub mod import;
 pub mod rescue;
+pub mod zk;

@@ -22,7 +22,7 @@ pub use path::Path;
 pub use policy::Policy;
 pub use request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};
 pub use response::{Change, Code, Event, Outcome, Reply, Response, Stat};
-pub use state::{CONFIG, Data, EPHEMERALS_PER_ENTRY_MAX};
+pub use state::{CONFIG, Data, EPHEMERALS_PER_ENTRY_MAX, StoredZnode};
 pub use watches::{Notice, Watches};
 
 /// The state machine of a keyspace.

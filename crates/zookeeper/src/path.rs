@@ -36,7 +36,8 @@ impl Path {
     }
 
     /// The part before the last slash. The root is its own parent.
-    pub(crate) fn parent(&self) -> Self {
+    #[must_use]
+    pub fn parent(&self) -> Self {
         self.bytes.slice(..self.name_at.saturating_sub(1).max(self.name_at.min(1))).into()
     }
 

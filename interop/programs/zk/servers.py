@@ -22,11 +22,15 @@ def digest(credentials: str) -> str:
     return f"{credentials.partition(':')[0]}:{hashed}"
 
 
-def mode(port: int) -> str:
-    """The mode that `srvr` reports, or nothing if the server does not serve requests."""
+def report(port: int, field: str) -> str:
+    """A field of what `srvr` reports, or nothing if the server does not serve requests."""
     with socket.create_connection(("127.0.0.1", port), timeout=10) as connection:
         connection.sendall(b"srvr")
-        return connection.makefile().read().partition("Mode: ")[2].partition("\n")[0]
+        return connection.makefile().read().partition(f"{field}: ")[2].partition("\n")[0]
+
+
+def mode(port: int) -> str:
+    return report(port, "Mode")
 
 
 def start_real_zookeeper(lab: Lab, name: str) -> tuple[Process, int]:

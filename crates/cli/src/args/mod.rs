@@ -120,9 +120,10 @@ pub(crate) enum RootCommand {
     /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Create a member's data directory from etcd's snapshot file or stopped data directory
+    /// Create a member's data directory from etcd's snapshot, or the directory of a stopped etcd or ZooKeeper
     ///
-    /// History, revisions, leases, users and roles are kept, and the result is read back. FILE is not changed. Import each
+    /// Of etcd, history, revisions, leases, users and roles are kept. Of ZooKeeper, the znodes are kept with their ACLs and
+    /// Stats, but no sessions and ephemeral znodes. The result is read back, and FILE is not changed. Import each
     /// member from the same source, then start it with the same flags.
     Import(Box<RestoreArgs>),
     /// Check the performance of the cluster

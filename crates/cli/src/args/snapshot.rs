@@ -72,6 +72,10 @@ pub(crate) struct RestoreArgs {
     /// Data directory to create; must be empty or missing [default: NAME.trimaran]
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<String>,
+    /// A zoo.cfg, which supplies the settings as it does for `server`. Without FILE, `import` reads its dataDir and
+    /// dataLogDir
+    #[arg(long, value_name = "FILE")]
+    pub(crate) zookeeper_config: Option<String>,
     /// Name of the member in the new cluster [default: default]
     #[arg(long)]
     pub(crate) name: Option<String>,
@@ -105,7 +109,7 @@ pub(crate) struct RestoreArgs {
     /// Discard the history, so that watchers learn that they must read again; needs --bump-revision
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) mark_compacted: Option<bool>,
-    /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db
+    /// Accept a file of etcd without a valid SHA-256, such as a copy of its member/snap/db; ignore ZooKeeper's digest
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(crate) skip_hash_check: Option<bool>,
     /// Accepted for etcdutl's scripts; there is no memory map.

@@ -48,3 +48,4 @@ mod tokens;
 mod users;
 mod verbs;
 mod watches;
+mod zookeeper_data;

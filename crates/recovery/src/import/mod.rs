@@ -15,7 +15,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::checksum::content_id;
-use base::{ClusterId, GroupId, Incarnation, KeyspaceId, NodeId, Revision, Time};
+use base::limits::VOTERS_MAX;
+use base::{ClusterId, GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision, Time};
 use bytes::Bytes;
 use consensus::entry::Place;
 use consensus::members::Members;
@@ -29,7 +30,9 @@ use journal::record::{Owner, Record, RecordKind};
 use journal::recover::recover;
 use journal::wal::Options;
 use metadata::bootstrap::{Bootstrap, MemberSpec, QuorumSpec};
+use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
 use metadata::state::Metadata;
+use metadata::state::change::Change;
 use metadata::users::Users;
 use node::lane::boot::{new_identity, read_groups};
 use node::state::FIRST_ERA;
@@ -260,6 +263,33 @@ impl Importer {
     ) -> Result<(), ImportError> {
         self.metadata = Metadata::of_users(users).refounded(self.bootstrap.clone(), self.users);
         self.add_state(disk, KeyspaceId::DEFAULT, machine.into())
+    }
+
+    /// Adds a ZooKeeper's tree as the only keyspace. Like an ensemble, it has a replica on each of up to seven members.
+    pub fn add_zookeeper(
+        &mut self,
+        disk: &mut dyn Disk,
+        name: &str,
+        data: zookeeper::Data,
+    ) -> Result<(), ImportError> {
+        let id = KeyspaceId::named(name);
+        let keyspace = Keyspace {
+            id,
+            name: name.into(),
+            partition: Partition::default(),
+            service: ServiceKind::ZooKeeper,
+            protocol: self.bootstrap.protocol,
+            replicas: VOTERS_MAX,
+            shards: Vec::from([Shard::new(Vec::new(), NodeId::default())]),
+        };
+        self.metadata.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));
+        self.metadata = self.metadata.clone().refounded(self.bootstrap.clone(), false);
+        let shard = self.metadata.keyspaces().all().find_map(|it| it.group(0));
+        let shard = KeyspaceId(shard.ok_or(ImportError::Keyspace(id))?.0);
+        let mut machine = zookeeper::Machine::with(shard, data);
+        // A checkpoint at index zero does not count as one.
+        machine.skip(Index(1));
+        self.add_state(disk, shard, machine.into())
     }
 
     fn add_state(

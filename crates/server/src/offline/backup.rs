@@ -1,9 +1,10 @@
-//! Reads a backup, ours or etcd's, and restores a new member's data directory from it. Needs no running server.
+//! Reads a backup, or the data of etcd or ZooKeeper, and makes a member's data directory from it. Needs no server.
 
 use super::etcd_files::{self, is_etcd};
-pub use super::reading::{BackupFault, Progress, Stage};
+pub use super::reading::{Backup, BackupFault, BackupPart, Progress, Stage};
 use super::reading::{hash_of, unfit};
-use crate::config::{RESTORED_FROM, ServerConfig};
+use super::zookeeper_files::{self, is_zookeeper};
+use crate::config::{RESTORED_FROM, ServerConfig, ZOOKEEPER_KEYSPACE};
 use crate::os::clock;
 use crate::os::directory::NewDirectory;
 use crate::os::disk::RealDisk;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use metadata::bootstrap::MemberSpec;
 use metadata::state::Metadata;
 use metadata::users::Users;
+use model::contract::DataModel;
 use recovery::backup::{BackupError, Found, Reading, read_end, read_missing};
 pub use recovery::backup::{Head, ShardOf, end, missing};
 use recovery::import::{ImportOptions, Importer};
@@ -25,44 +27,6 @@ pub const DIRECTORY: KeyspaceId = KeyspaceId(0);
 
 /// The keyspace that every cluster has.
 pub const DEFAULT: &str = "default";
-
-/// A summary of a backup file.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Backup {
-    /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
-    pub parts: Vec<BackupPart>,
-    /// The shards that no member could provide.
-    pub missing: Vec<ShardOf>,
-    /// For some of the data, no majority confirmed that it was the latest.
-    pub partial: bool,
-    /// Bytes of the file.
-    pub size: u64,
-    /// The number of members that the cluster had, if the file is etcd's and says so; otherwise 0.
-    pub members: usize,
-    /// What an operator should know about it, as whole sentences.
-    pub remarks: Vec<String>,
-}
-
-/// The state of one shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BackupPart {
-    /// The keyspace it belongs to.
-    pub keyspace: String,
-    /// The shard's number in the keyspace, from 0.
-    pub number: usize,
-    /// The start of its checksum; for etcd's files, the hash that etcdutl prints.
-    pub hash: u32,
-    /// The revision at which it was saved.
-    pub revision: u64,
-    /// The log index there.
-    pub index: u64,
-    /// How many keys exist.
-    pub keys: u64,
-    /// Its size in the file.
-    pub bytes: u64,
-    /// Writes after the revision may be missing.
-    pub partial: bool,
-}
 
 /// What to restore of a backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,8 +41,11 @@ pub struct Selection<'a> {
     pub bump: u64,
     /// Whether the data of a cluster of several members may become a cluster of one.
     pub allow_alone: bool,
-    /// Whether a file of etcd may lack its SHA-256, or have a wrong one. Our own files are always verified.
+    /// Whether a file of etcd may lack its SHA-256, or have a wrong one, and whether ZooKeeper's digest is ignored.
+    /// Our own files are always verified.
     pub skip_hash_check: bool,
+    /// ZooKeeper's `dataLogDir`, if its logs are not beside its snapshots.
+    pub log_dir: Option<&'a Path>,
 }
 
 /// A data directory that was made from a backup.
@@ -95,7 +62,9 @@ pub struct Restored {
 /// Verifies the whole file and returns its summary.
 pub fn look(path: &Path) -> Result<Backup, BackupFault> {
     refuse_pipe(path)?;
-    if !is_etcd(path) {
+    if is_zookeeper(path) {
+        return Ok(zookeeper_files::read(path, path, true, &mut |_| {})?.0);
+    } else if !is_etcd(path) {
         return read(path, &mut |_| {}, |_| Ok(()));
     }
     let has_hash = path.metadata().is_ok_and(|it| etcd_files::has_hash(it.len()));
@@ -106,6 +75,7 @@ pub fn look(path: &Path) -> Result<Backup, BackupFault> {
         allow_alone: true,
         bump: 0,
         skip_hash_check: !has_hash,
+        log_dir: None,
     };
     let mut backup = read_etcd(path, selection, &mut |_| {})?.backup;
     let unchecked = "It has no SHA-256, so damage inside its values cannot be detected.";
@@ -118,6 +88,20 @@ fn refuse_pipe(path: &Path) -> Result<(), BackupFault> {
         true => Err(unfit(path, "it is read twice, so it must be a regular file")),
         false => Ok(()),
     }
+}
+
+fn refuse_split(path: &Path, members: usize, selection: Selection<'_>) -> Result<(), BackupFault> {
+    if members > 1 && !selection.allow_alone {
+        return Err(unfit(
+            path,
+            format!(
+                "it is from a cluster of {members} members, and without --initial-cluster each would become a cluster of its \
+             own\n  try: the --name, --initial-cluster and --initial-advertise-peer-urls of this member; for a cluster \
+             of one, an --initial-cluster with only this member"
+            ),
+        ));
+    }
+    Ok(())
 }
 
 /// What etcd's file holds.
@@ -135,16 +119,7 @@ fn read_etcd(
 ) -> Result<EtcdContents, BackupFault> {
     let mut database = etcd_files::read(path, !selection.skip_hash_check, progress)?;
     let members = database.members;
-    if members > 1 && !selection.allow_alone {
-        return Err(unfit(
-            path,
-            format!(
-                "it is from a cluster of {members} members, and without --initial-cluster each would become a cluster of its \
-             own\n  try: the --name, --initial-cluster and --initial-advertise-peer-urls of this member; for a cluster \
-             of one, an --initial-cluster with only this member"
-            ),
-        ));
-    }
+    refuse_split(path, members, selection)?;
     progress(Stage::Writing);
     let (hash, index, bytes, had_users) =
         (database.hash, database.applied, database.bytes, database.is_auth_enabled());
@@ -222,7 +197,17 @@ pub fn restore(
     refuse_pipe(path)?;
     let directory = NewDirectory::begin(&config.data_dir).map_err(BackupFault::Server)?;
     let disk = &mut RealDisk::of(directory.directory());
-    let (importer, backup, had_users) = if is_etcd(path) {
+    let (importer, backup, had_users) = if is_zookeeper(path) {
+        let (log_dir, checks_digest) =
+            (selection.log_dir.unwrap_or(path), !selection.skip_hash_check);
+        let (mut backup, data) = zookeeper_files::read(path, log_dir, checks_digest, progress)?;
+        refuse_split(path, backup.members, selection)?;
+        backup.remarks.extend(quota_remark(config, data.summary().bytes));
+        let options = import_options(config, selection, &data.hash().to_le_bytes());
+        let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
+        importer.add_zookeeper(disk, ZOOKEEPER_KEYSPACE, data).map_err(BackupFault::Found)?;
+        (importer, backup, false)
+    } else if is_etcd(path) {
         let EtcdContents { mut backup, machine, users, had_users } =
             read_etcd(path, selection, progress)?;
         // Two members of etcd hold the same data in different files.
@@ -231,12 +216,7 @@ pub fn restore(
             .concat();
         let options = import_options(config, selection, &contents);
         let mut importer = Importer::begin(disk, &options).map_err(BackupFault::Found)?;
-        if config.quota.is_some_and(|quota| machine.bytes_held() > quota / 10 * 9) {
-            let bytes = machine.bytes_held();
-            backup.remarks.push(format!(
-                "The data takes {bytes} bytes here: start with a --quota-backend-bytes above that."
-            ));
-        }
+        backup.remarks.extend(quota_remark(config, machine.bytes_held()));
         importer.add_etcd(disk, machine, users).map_err(BackupFault::Found)?;
         (importer, backup, had_users && !selection.users)
     } else {
@@ -247,6 +227,12 @@ pub fn restore(
     let imported = importer.finish(disk).map_err(BackupFault::Found)?;
     directory.finish().map_err(BackupFault::Server)?;
     Ok(Restored { backup, cluster: imported.cluster, lost_users: imported.lost_users || had_users })
+}
+
+fn quota_remark(config: &ServerConfig, bytes: u64) -> Option<String> {
+    config.quota.is_some_and(|quota| bytes > quota / 10 * 9).then(|| {
+        format!("The data takes {bytes} bytes here: start with a --quota-backend-bytes above that.")
+    })
 }
 
 fn import_own(

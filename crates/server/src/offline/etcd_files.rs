@@ -33,8 +33,9 @@ pub(super) fn read(
     }
     let member =
         [path.join("member"), path.into()].into_iter().find(|it| it.join("snap/db").is_file());
-    let member = member
-        .ok_or_else(|| unfit(path, "it is no data directory of etcd: it has no member/snap/db"))?;
+    let member = member.ok_or_else(|| {
+        unfit(path, "it is no data directory of etcd (it has no member/snap/db) or of ZooKeeper")
+    })?;
     let database = read_file(&member.join("snap/db"), false, progress)?;
     let log = member.join("wal");
     if !log.exists() {

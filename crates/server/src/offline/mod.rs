@@ -4,3 +4,4 @@ pub mod backup;
 mod etcd_files;
 mod reading;
 pub mod rescue;
+mod zookeeper_files;

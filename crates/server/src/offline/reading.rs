@@ -1,4 +1,4 @@
-//! What the readers of our backups and of etcd's files share: progress, errors, and the hash of a file.
+//! What the readers of backups and of other stores' files share: the summary, progress, errors, and the hash of a file.
 
 use crate::error::ServerError;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
@@ -8,6 +8,44 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// A summary of a backup file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Backup {
+    /// The state of `default`, and of each shard of the other keyspaces, in the order of the file.
+    pub parts: Vec<BackupPart>,
+    /// The shards that no member could provide.
+    pub missing: Vec<ShardOf>,
+    /// For some of the data, no majority confirmed that it was the latest.
+    pub partial: bool,
+    /// Bytes of the file.
+    pub size: u64,
+    /// The number of members that the cluster had, if etcd's or ZooKeeper's files say so; otherwise 0.
+    pub members: usize,
+    /// What an operator should know about it, as whole sentences.
+    pub remarks: Vec<String>,
+}
+
+/// The state of one shard.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BackupPart {
+    /// The keyspace it belongs to.
+    pub keyspace: String,
+    /// The shard's number in the keyspace, from 0.
+    pub number: usize,
+    /// The start of its checksum; for etcd's files, the hash that etcdutl prints.
+    pub hash: u32,
+    /// The revision at which it was saved.
+    pub revision: u64,
+    /// The log index there.
+    pub index: u64,
+    /// How many keys exist.
+    pub keys: u64,
+    /// Its size in the file.
+    pub bytes: u64,
+    /// Writes after the revision may be missing.
+    pub partial: bool,
+}
+
 /// What a restore is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the fields count bytes")]
@@ -16,7 +54,7 @@ pub enum Stage {
     Hashing { done: u64, total: u64 },
     /// It reads the file.
     Reading { done: u64, total: u64 },
-    /// It builds the state from etcd's versions, and writes it.
+    /// It builds the state from another store's data, and writes it.
     Writing,
     /// It reads the new directory back.
     Verifying,

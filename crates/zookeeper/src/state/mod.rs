@@ -1,5 +1,6 @@
 //! The replicated state, and the commands that begin and end sessions.
 
+mod import;
 mod quota;
 mod read;
 mod snapshot;
@@ -16,6 +17,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
 use bytes::Bytes;
+pub use import::StoredZnode;
 use model::Summary;
 use model::contract::NotRetained;
 use model::digest::digest;
@@ -300,8 +302,12 @@ impl Data {
         Ok(self.history.range(self.history.partition_point(|it| it.zxid < from)..))
     }
 
-    /// Skips zxids and forgets the history.
+    /// Skips zxids, forgets the history and ends all sessions. A client that kept its session would not learn that
+    /// writes were lost, and would trust its watches and its locks.
     pub(crate) fn skip(&mut self, by: u64) {
+        for id in self.sessions.iter().map(|it| it.id).collect::<Vec<_>>() {
+            self.end_session(id, Event::Other);
+        }
         self.zxid =
             Revision(self.zxid.0.saturating_add(by).min(i64::MAX as u64 / 2).max(self.zxid.0));
         (self.history, self.history_bytes, self.forgotten) = (VecDeque::new(), 0, self.zxid);

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
-const CONTAINER_GRACE_MS: u64 = 10_000;
+pub(super) const CONTAINER_GRACE_MS: u64 = 10_000;
 
 /// Who writes, and when.
 pub(super) struct Context<'a> {
@@ -173,7 +173,7 @@ impl Data {
 }
 
 impl Znode {
-    const fn restart_ttl(&mut self, log_time: u64) {
+    pub(super) const fn restart_ttl(&mut self, log_time: u64) {
         if let Mode::Ttl { ms } = self.mode {
             self.due = log_time.saturating_add(ms).saturating_add(1);
         }

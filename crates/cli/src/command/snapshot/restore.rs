@@ -1,4 +1,4 @@
-//! `snapshot restore` and `import`: create a member's data directory from a backup or from etcd's data.
+//! `snapshot restore` and `import`: create a member's data directory from a backup or another store's data.
 
 use super::save::PROGRESS_INTERVAL;
 use super::{failure, shard_names};
@@ -9,6 +9,7 @@ use crate::output::{Out, note, write};
 use crate::{print, server as node};
 use diagnosis::size::size;
 use server::backup::{self, Backup, Restored, Selection, Stage};
+use server::config::ZOOKEEPER_KEYSPACE;
 use std::path::Path;
 use std::time::Instant;
 
@@ -27,8 +28,13 @@ pub(in crate::command) fn run(
     context: &ClientContext,
     out: Out<'_>,
 ) -> Result<(), Failure> {
-    let [path] = args.words.as_slice() else {
-        return Err(Failure::arguments("snapshot restore requires exactly one argument"));
+    let (config, of_zookeeper) = node::restored(args)?;
+    let (path, log_dir) = match (args.words.as_slice(), &of_zookeeper) {
+        ([path], _) => (Path::new(path), None),
+        ([], Some([data, logs])) if purpose == Purpose::Import => {
+            (data.as_path(), Some(logs.as_path()))
+        }
+        _ => return Err(Failure::arguments("snapshot restore requires exactly one argument")),
     };
     if args.wal_dir.as_ref().is_some_and(|it| !it.is_empty()) {
         return Err(Failure::feature(
@@ -38,7 +44,6 @@ pub(in crate::command) fn run(
     if (args.bump_revision > 0) != args.mark_compacted.unwrap_or(false) {
         return Err(Failure::arguments("--bump-revision and --mark-compacted need each other"));
     }
-    let (path, config) = (Path::new(path), node::restored(args)?);
     let selection = Selection {
         keyspace: context.keyspace.as_deref(),
         users: !args.without_users,
@@ -48,6 +53,7 @@ pub(in crate::command) fn run(
             || config.initial_cluster.len() > 1,
         bump: args.bump_revision,
         skip_hash_check: args.skip_hash_check.unwrap_or(false),
+        log_dir,
     };
     let restored = backup::restore(path, selection, &config, &mut progress()).map_err(failure)?;
     let (contents, directory) =
@@ -75,7 +81,7 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
     }
     if *members > 1 && path.is_dir() {
         note!(
-            "If other members of etcd ran longer than this one, they hold acknowledged writes that it lacks.
+            "If other members ran longer than this one, they hold acknowledged writes that it lacks.
   \
              try: `trimaran snapshot status DIR` on each, and import the one with the highest revision"
         );
@@ -91,6 +97,16 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
              Kubernetes' then miss changes without an error, and fencing tokens repeat.\n  \
              try: --bump-revision 1000000000 --mark-compacted"
         );
+    }
+    if !path.is_dir() && parts.iter().any(|part| part.keyspace == ZOOKEEPER_KEYSPACE) {
+        match args.bump_revision {
+            0 => {
+                note!("Without that, a ZooKeeper client that has seen a later zxid cannot connect.")
+            }
+            _ => note!(
+                "The sessions of ZooKeeper's clients have ended, and their ephemeral znodes go at the start."
+            ),
+        }
     }
     if parts.iter().any(|part| part.partial) {
         note!("The snapshot is partial: writes that were acknowledged after it may be missing.");

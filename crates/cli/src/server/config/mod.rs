@@ -21,6 +21,7 @@ use server::config::{
     ServerConfig, TXN_OPS_MAX, has_node, name_in,
 };
 use settings::Settings;
+use std::path::PathBuf;
 use std::time::Duration;
 use tls::Options;
 
@@ -57,12 +58,14 @@ pub(crate) fn resolve(args: &ServerArgs, settings: &Settings<'_>) -> Result<Reso
 }
 
 /// The configuration for a restored data directory. It matches that of a server with the same flags, so that server
-/// finds its own identity there.
-pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
+/// finds its own identity there. With a `zoo.cfg`, also its `dataDir` and `dataLogDir`.
+pub(crate) fn restored(
+    args: &RestoreArgs,
+) -> Result<(ServerConfig, Option<[PathBuf; 2]>), Failure> {
     // etcdutl does not read the server's variables.
     let environment: &dyn Environment =
         if Program::current() == Program::Trimaran { &ProcessEnv } else { &NoEnv };
-    let server = ServerArgs {
+    let mut server = ServerArgs {
         name: args.name.clone(),
         data_dir: args.data_dir.clone(),
         initial_cluster: args.initial_cluster.clone(),
@@ -75,15 +78,17 @@ pub(crate) fn restored(args: &RestoreArgs) -> Result<ServerConfig, Failure> {
         insecure: true,
         ..ServerArgs::default()
     };
-    let resolved =
-        Settings::new(&server, environment).and_then(|settings| resolve(&server, &settings));
-    let config = resolved.map_err(Failure::arguments)?.config;
+    server.zookeeper.zookeeper_config.clone_from(&args.zookeeper_config);
+    let mut settings = Settings::new(&server, environment).map_err(Failure::arguments)?;
+    // The new directory will not be empty, which is what a node checks this for.
+    settings.zoo_cfg.old_data = None;
+    let config = resolve(&server, &settings).map_err(Failure::arguments)?.config;
     if config.listed_as.is_some() {
         return Err(Failure::arguments(
             "a restore needs --initial-cluster; it cannot use ETCD_DISCOVERY_SRV",
         ));
     }
-    Ok(config)
+    Ok((config, settings.zoo_cfg.directories))
 }
 
 fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, String> {

@@ -38,6 +38,8 @@ pub(crate) struct ZooCfg {
     pub(crate) ignored: Vec<String>,
     /// A directory with ZooKeeper's snapshots or logs, if there is one.
     pub(crate) old_data: Option<PathBuf>,
+    /// `dataDir` and `dataLogDir`.
+    pub(crate) directories: Option<[PathBuf; 2]>,
 }
 
 /// The keys of the file that have not been translated yet.
@@ -83,7 +85,8 @@ fn parse(
             format!("{} must hold the N of this node's server.N", dir.join("myid").display())
         })?,
     };
-    let mut cfg = ZooCfg { old_data, ..ZooCfg::default() };
+    let directories = Some([dir.clone(), log_dir.clone().unwrap_or_else(|| dir.clone())]);
+    let mut cfg = ZooCfg { old_data, directories, ..ZooCfg::default() };
     cfg.values.insert("name", format!("zk{id}"));
     cfg.values.insert("data-dir", dir.join("trimaran").display().to_string());
     cfg.add_peers(&mut keys, &members, id, peer_scheme)?;

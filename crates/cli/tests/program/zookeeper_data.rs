@@ -1,0 +1,220 @@
+//! ZooKeeper's keyspace comes from a ZooKeeper's files, and goes through a backup.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
+
+use crate::as_etcd::{called, words};
+use crate::harness::{Output, PATIENCE, Running, directory, output, ports, wait_until};
+use std::fmt::Write as _;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+/// The tests of `recovery::zk` say what it holds. Its last zxid is 42.
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/zookeeper/version-2");
+const FIRST_ZXID: i64 = 1 << 32;
+
+const NO_NODE: i32 = -101;
+const NO_AUTH: i32 = -102;
+const PERSISTENT: i32 = 0;
+const EPHEMERAL: i32 = 1;
+const SEQUENTIAL: i32 = 2;
+
+fn trimaran(dir: &Path, line: &str) -> Output {
+    output(called("trimaran", dir), &words(line))
+}
+
+fn serve(dir: &Path, flags: &str) -> Running {
+    let mut command = called("trimaran", dir);
+    command.arg("server").args(words(flags)).stderr(fs::File::create(dir.join("log")).unwrap());
+    Running::start(command)
+}
+
+/// Copies the golden snapshots to `dir/data` and the logs to `dir/logs`, and writes the `zoo.cfg`.
+fn install(dir: &Path, id: usize, lines: &str) {
+    for file in fs::read_dir(GOLDEN).unwrap().map(Result::unwrap) {
+        let is_log = file.file_name().to_string_lossy().starts_with("log");
+        let to = dir.join(if is_log { "logs/version-2" } else { "data/version-2" });
+        fs::create_dir_all(&to).unwrap();
+        fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+    fs::write(dir.join("data/myid"), id.to_string()).unwrap();
+    let common =
+        "dataDir=data\ndataLogDir=logs\nclientPortAddress=127.0.0.1\nmaxSessionTimeout=600000";
+    fs::write(dir.join("zoo.cfg"), format!("{common}\n{lines}")).unwrap();
+}
+
+fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    [&(bytes.as_ref().len() as i32).to_be_bytes(), bytes.as_ref()].concat()
+}
+
+fn number(bytes: &[u8]) -> i64 {
+    bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
+}
+
+struct Client {
+    socket: TcpStream,
+    /// The id and the password, as a connect request has them. The id of an expired session is zero.
+    session: Vec<u8>,
+    zxid: i64,
+}
+
+impl Client {
+    fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
+        let new = [vec![0; 8], string([0; 16])].concat();
+        let timeout = 600_000_i32.to_be_bytes();
+        let request =
+            [&[0; 4], &zxid.to_be_bytes()[..], &timeout, session.unwrap_or(&new)].concat();
+        let mut client = None;
+        wait_until("the node takes a client", || {
+            client = TcpStream::connect(("127.0.0.1", port)).ok().and_then(|mut socket| {
+                let session = exchange(&mut socket, &request).ok()?.split_off(8);
+                Some(Self { socket, session, zxid })
+            });
+            client.is_some()
+        });
+        client.unwrap()
+    }
+
+    /// The body of the reply, or its error.
+    fn call(&mut self, opcode: i32, fields: &[&[u8]]) -> Result<Vec<u8>, i32> {
+        let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), &fields.concat()[..]].concat();
+        let mut reply = exchange(&mut self.socket, &request).unwrap();
+        self.zxid = self.zxid.max(number(&reply[4..12]));
+        match number(&reply[12..16]) as i32 {
+            0 => Ok(reply.split_off(16)),
+            error => Err(error),
+        }
+    }
+
+    fn create(&mut self, path: &str, flags: i32) -> String {
+        let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();
+        let reply = self.call(1, &[&string(path), &string(""), &acl, &flags.to_be_bytes()]);
+        String::from_utf8(reply.unwrap().split_off(4)).unwrap()
+    }
+
+    /// The data with its length, and then the `Stat`.
+    fn get(&mut self, path: &str) -> Result<Vec<u8>, i32> {
+        self.call(4, &[&string(path), &[0]])
+    }
+
+    fn stat(&mut self, path: &str) -> [i64; 11] {
+        let reply = self.call(3, &[&string(path), &[0]]).unwrap();
+        let mut rest = &reply[..];
+        [8, 8, 8, 8, 4, 4, 4, 8, 4, 4, 8].map(|bytes| number(rest.split_off(..bytes).unwrap()))
+    }
+}
+
+fn exchange(socket: &mut TcpStream, request: &[u8]) -> std::io::Result<Vec<u8>> {
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.write_all(&string(request))?;
+    let mut length = [0; 4];
+    socket.read_exact(&mut length)?;
+    let mut reply = vec![0; number(&length) as usize];
+    socket.read_exact(&mut reply).map(|()| reply)
+}
+
+#[test]
+fn three_members_go_on_with_a_zookeepers_tree() {
+    let dir = directory("zookeeper-import");
+    let (clients, peers, etcd) = (ports::<3>(), ports::<3>(), ports::<3>());
+    let mut servers = String::new();
+    for (id, peer) in peers.iter().enumerate() {
+        writeln!(servers, "server.{id}=127.0.0.1:{peer}:1").unwrap();
+    }
+    let _nodes = [0, 1, 2].map(|id| {
+        let home = dir.join(id.to_string());
+        install(&home, id, &format!("{servers}clientPort={}", clients[id]));
+        if id == 2 {
+            // As after a crash during the snapshot.
+            fs::write(home.join("data/version-2/snapshot.15"), "ZKSN").unwrap();
+        }
+        let imported = trimaran(&home, "import --zookeeper-config zoo.cfg");
+        assert!(imported.err.contains("is 0x2a, and the tree matches"), "{imported:?}");
+        assert!(imported.err.contains("ephemeral znodes (2) are left out"), "{imported:?}");
+        assert_eq!(imported.err.contains("An older snapshot was used"), id == 2);
+        imported.ok();
+        let listen = format!("--listen-client-urls http://127.0.0.1:{}", etcd[id]);
+        serve(&home, &format!("--zookeeper-config zoo.cfg {listen}"))
+    });
+    for port in clients {
+        let mut client = Client::connect(port, 42, None);
+        // As ZooKeeper answered it.
+        let time = 1_798_369_942_884;
+        assert_eq!(client.stat("/new/queue"), [26, 26, time, time, 0, 6, 0, 0, 0, 2, 40]);
+        // ZooKeeper had a seventh child, which was ephemeral.
+        assert_eq!(client.stat("/old")[4..], [1, 8, 0, 0, 3, 6, FIRST_ZXID]);
+        assert!(client.get("/old").unwrap().starts_with(&string("two")));
+        assert!(client.get("/new/null").unwrap().starts_with(&[0xff; 4]));
+        let errors = ["/new/open", "/new/failed", "/old/secret"].map(|it| client.get(it).err());
+        assert_eq!(errors, [NO_NODE, NO_NODE, NO_AUTH].map(Some));
+        client.call(100, &[&[0; 4], &string("digest"), &string("user:password")]).unwrap();
+        assert!(client.get("/old/secret").unwrap().starts_with(&string("hidden")));
+    }
+    let mut client = Client::connect(clients[0], 42, None);
+    let created = client.create("/old/queue/item-", SEQUENTIAL);
+    assert_eq!(created, "/old/queue/item-0000000004");
+    assert!(client.stat(&created)[0] > FIRST_ZXID);
+}
+
+#[test]
+fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
+    let dir = directory("zookeeper-refused");
+    install(&dir, 1, "clientPort=1");
+    let refused = |line: &str, why: &str| {
+        let result = trimaran(&dir, line);
+        assert!(result.code == Some(1) && result.err.contains(why), "{result:?}");
+        assert!(!dir.join("data/trimaran").exists());
+    };
+    refused("import data --zookeeper-config zoo.cfg", "no transaction logs");
+    let log = fs::File::options().append(true).open(dir.join("logs/version-2/log.16")).unwrap();
+    refused("import --zookeeper-config zoo.cfg", "stop ZooKeeper");
+    drop(log);
+    // A new file, because a process that another test is starting may still have inherited the old one.
+    fs::remove_file(dir.join("logs/version-2/log.16")).unwrap();
+    fs::copy(Path::new(GOLDEN).join("log.16"), dir.join("logs/version-2/log.16")).unwrap();
+    fs::remove_file(dir.join("logs/version-2/log.1")).unwrap();
+    fs::remove_file(dir.join("data/version-2/snapshot.15")).unwrap();
+    refused("import --zookeeper-config zoo.cfg", "after zxid 0x0 are missing");
+}
+
+#[test]
+fn a_restore_keeps_the_tree_and_with_a_bump_takes_clients_that_have_seen_more() {
+    let dir = directory("zookeeper-restore");
+    let [port, etcd] = ports();
+    let start = |data: &str| {
+        let flags = format!(
+            "--data-dir {data} --listen-zookeeper-urls tcp://127.0.0.1:{port} --listen-client-urls \
+             http://127.0.0.1:{etcd} --listen-peer-urls http://127.0.0.1:0 --zookeeper-max-session-timeout 600000"
+        );
+        serve(&dir, &flags)
+    };
+    let node = start("first");
+    let mut old = Client::connect(port, 0, None);
+    old.create("/kept", PERSISTENT);
+    old.create("/lock", EPHEMERAL);
+    let kept = old.get("/kept");
+    trimaran(&dir, &format!("--endpoints 127.0.0.1:{etcd} snapshot save backup.snap")).ok();
+    let saved_at = old.zxid;
+    (0..10).for_each(|_| drop(old.create("/lost-", SEQUENTIAL)));
+    drop(node);
+
+    trimaran(&dir, "snapshot restore backup.snap --data-dir plain").ok();
+    let node = start("plain");
+    let mut resumed = Client::connect(port, saved_at, Some(&old.session));
+    assert_eq!((resumed.get("/kept"), resumed.get("/lock").err()), (kept.clone(), None));
+    drop(node);
+
+    let bump = "--bump-revision 1000 --mark-compacted";
+    trimaran(&dir, &format!("snapshot restore backup.snap --data-dir bumped {bump}")).ok();
+    let _node = start("bumped");
+    assert_eq!(Client::connect(port, old.zxid, Some(&old.session)).session[..8], [0; 8]);
+    let mut new = Client::connect(port, old.zxid, None);
+    assert_eq!((new.get("/kept"), new.get("/lost-0000000002")), (kept, Err(NO_NODE)));
+    wait_until("the ephemeral znode is gone", || new.get("/lock") == Err(NO_NODE));
+    assert!(new.zxid > saved_at + 1000);
+}

@@ -1,0 +1,199 @@
+//! Replays a transaction log of ZooKeeper.
+//!
+//! ```text
+//! log          "ZKLG" | 2 | database id | records | zeros
+//! record       Adler-32 | length | transaction | "B"
+//! transaction  session | xid | zxid | time | type | fields | digest of the tree, since 3.6
+//! ```
+//!
+//! The snapshot may already hold the effect of a transaction, or of later ones. That does no harm: a transaction has the
+//! resulting values, a creation replaces the whole znode, and a change of a missing znode is skipped.
+
+use super::database::{CONTAINER, COUNTER_BITS, TTL, Znode, ZooKeeperDatabase};
+use super::error::{ZkError, check};
+use super::jute::Input;
+use zookeeper::{Path, Stat};
+
+const CREATE: i32 = 1;
+const DELETE: i32 = 2;
+const SET_DATA: i32 = 5;
+const SET_ACL: i32 = 7;
+const CHECK: i32 = 13;
+const MULTI: i32 = 14;
+const CREATE2: i32 = 15;
+const RECONFIG: i32 = 16;
+const CREATE_CONTAINER: i32 = 19;
+const DELETE_CONTAINER: i32 = 20;
+const CREATE_TTL: i32 = 21;
+const ERROR: i32 = -1;
+const CREATE_SESSION: i32 = -10;
+const CLOSE_SESSION: i32 = -11;
+
+/// The last byte of a record.
+const END: u8 = b'B';
+
+const DIGEST_VERSION: i32 = 2;
+const DIGEST_BYTES: usize = 12;
+
+/// What the operations of a transaction share.
+#[derive(Clone, Copy)]
+struct Header {
+    session: i64,
+    zxid: i64,
+    time: i64,
+}
+
+impl ZooKeeperDatabase {
+    /// Applies the transactions of a log that follow [`Self::zxid`]. Pass the logs in their order.
+    ///
+    /// # Errors
+    /// The file is damaged, or transactions are missing before or in it.
+    pub fn replay(&mut self, file: &[u8]) -> Result<(), ZkError> {
+        let mut input = Input(file);
+        if !is_blank(file) {
+            input.header(*b"ZKLG")?;
+        }
+        while !is_blank(input.0) {
+            match record(&mut input) {
+                Ok(transaction) => self.on_transaction(transaction).map_err(|why| match why {
+                    ZkError::Short => ZkError::Damaged("a transaction"),
+                    why => why,
+                })?,
+                Err(ZkError::Short) => {
+                    self.has_torn_record = true;
+                    break;
+                }
+                Err(why) => return Err(why),
+            }
+        }
+        Ok(())
+    }
+
+    fn on_transaction(&mut self, mut input: Input<'_>) -> Result<(), ZkError> {
+        let (session, _xid, zxid, time) =
+            (input.long()?, input.int()?, input.long()?, input.long()?);
+        if zxid <= self.zxid {
+            return Ok(());
+        }
+        if zxid - 1 != self.zxid && zxid & COUNTER_BITS != 1 {
+            return Err(ZkError::Gap(self.zxid));
+        }
+        self.apply(Header { session, zxid, time }, input.int()?, &mut input)?;
+        let has_digest = input.0.len() == DIGEST_BYTES && input.int()? == DIGEST_VERSION;
+        self.digest = if has_digest { Some(input.long()?.cast_unsigned()) } else { None };
+        self.zxid = zxid;
+        Ok(())
+    }
+
+    fn apply(&mut self, header: Header, kind: i32, input: &mut Input<'_>) -> Result<(), ZkError> {
+        match kind {
+            CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL => self.create(header, kind, input)?,
+            DELETE | DELETE_CONTAINER => self.delete(&input.path()?, header.zxid),
+            SET_DATA | RECONFIG => {
+                let (path, data, version) = (input.path()?, input.buffer()?, input.int()?);
+                if let Some(Znode { data: old, stat, .. }) = self.znodes.get_mut(&path) {
+                    (*old, stat.version) = (data, version);
+                    (stat.mzxid, stat.mtime) = (header.zxid, header.time);
+                }
+            }
+            SET_ACL => {
+                let (path, acl, version) = (input.path()?, input.acl()?, input.int()?);
+                if let Some(znode) = self.znodes.get_mut(&path) {
+                    (znode.acl, znode.stat.aversion) = (Some(acl), version);
+                }
+            }
+            MULTI => self.multi(header, input)?,
+            CREATE_SESSION => {
+                let _timeout = input.int()?;
+                self.sessions.insert(header.session);
+            }
+            CLOSE_SESSION => self.close_session(header, input),
+            CHECK => _ = (input.path()?, input.int()?),
+            ERROR => _ = input.int()?,
+            other => return Err(ZkError::Transaction(other)),
+        }
+        Ok(())
+    }
+
+    /// A `multi` that failed is logged with the operations before the failure, and has no effect.
+    fn multi(&mut self, header: Header, input: &mut Input<'_>) -> Result<(), ZkError> {
+        let operations = input.list(|it| Ok((it.int()?, it.slice()?.unwrap_or_default())))?;
+        if operations.iter().any(|(kind, _)| *kind == ERROR) {
+            return Ok(());
+        }
+        operations.into_iter().try_for_each(|(kind, fields)| {
+            check(kind != MULTI, "a multi")?;
+            self.apply(header, kind, &mut Input(fields))
+        })
+    }
+
+    fn create(&mut self, header: Header, kind: i32, input: &mut Input<'_>) -> Result<(), ZkError> {
+        let Header { session, zxid, time } = header;
+        let (path, data, acl) = (input.path()?, input.buffer()?, Some(input.acl()?));
+        let is_ephemeral = matches!(kind, CREATE | CREATE2) && input.take(1)? != [0];
+        let created = input.int()?;
+        let ephemeral_owner = match kind {
+            CREATE_CONTAINER => CONTAINER,
+            CREATE_TTL => TTL | input.long()?,
+            _ if is_ephemeral => session,
+            _ => 0,
+        };
+        let parent = self.znodes.get_mut(&path.parent());
+        if let Some(Znode { stat, .. }) = parent.filter(|it| it.stat.cversion < created) {
+            (stat.cversion, stat.pzxid) = (created, zxid);
+        }
+        let mut stat = Stat { ctime: time, mtime: time, ephemeral_owner, ..Stat::default() };
+        (stat.czxid, stat.mzxid, stat.pzxid) = (zxid, zxid, zxid);
+        self.insert(path, Znode { data, acl, stat });
+        Ok(())
+    }
+
+    fn delete(&mut self, path: &Path, zxid: i64) {
+        self.znodes.remove(path);
+        if let Some(Znode { stat, .. }) = self.znodes.get_mut(&path.parent()) {
+            stat.pzxid = stat.pzxid.max(zxid);
+        }
+    }
+
+    /// Since 3.6 the transaction can list the ephemeral znodes, and nothing but its length says whether it does.
+    fn close_session(&mut self, Header { session, zxid, .. }: Header, input: &mut Input<'_>) {
+        let mut ahead = *input;
+        let listed = ahead.list(Input::path).ok();
+        if let Some(paths) = listed.filter(|_| matches!(ahead.0.len(), 0 | DIGEST_BYTES)) {
+            paths.iter().for_each(|path| self.delete(path, zxid));
+            *input = ahead;
+        }
+        for path in self.owned.remove(&session).unwrap_or_default() {
+            if self.znodes.get(&path).is_some_and(|it| it.stat.ephemeral_owner == session) {
+                self.delete(&path, zxid);
+            }
+        }
+        self.sessions.remove(&session);
+    }
+}
+
+/// The transaction of the next record. [`ZkError::Short`] means that it is incomplete, and that nothing follows.
+fn record<'a>(input: &mut Input<'a>) -> Result<Input<'a>, ZkError> {
+    let (checksum, length) = (input.long()?, input.int()?);
+    let length = usize::try_from(length).map_err(|_| ZkError::Damaged("a length"))?;
+    if is_blank(input.0.get(length..).unwrap_or_default()) {
+        // A damaged length that reaches over the later records looks the same, but its transaction is complete.
+        let mut sum = adler2::Adler32::new();
+        let is_complete = input.0.iter().take(length).any(|byte| {
+            let ends = *byte == END && checksum == sum.checksum().into();
+            sum.write_slice(&[*byte]);
+            ends
+        });
+        return Err(if is_complete { ZkError::Damaged("a length") } else { ZkError::Short });
+    }
+    let transaction = input.take(length)?;
+    let is_intact = checksum == adler2::adler32_slice(transaction).into();
+    check(is_intact && input.take(1)? == [END], "the checksum of a transaction")?;
+    Ok(Input(transaction))
+}
+
+/// Whether these bytes were allocated and never written.
+fn is_blank(bytes: &[u8]) -> bool {
+    const ZEROS: &[u8] = &[0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
+}

@@ -1,0 +1,57 @@
+//! Reads a snapshot of ZooKeeper.
+//!
+//! ```text
+//! snapshot  "ZKSN" | 2 | database id | sessions | ACLs by number | znodes, parents first | "/" | Adler-32 | "/" | …
+//! znode     path | data | number of its ACL | Stat
+//! ```
+
+use super::database::{Znode, ZooKeeperDatabase};
+use super::error::{ZkError, check};
+use super::jute::{Input, RawAcl};
+use alloc::collections::BTreeMap;
+use zookeeper::Stat;
+
+/// The number of the ACL that allows everything, which is not listed.
+const OPEN_ACL: i64 = -1;
+
+impl ZooKeeperDatabase {
+    /// Reads the snapshot whose name has this zxid. It may hold some effects of later transactions, because ZooKeeper
+    /// goes on while it writes one.
+    ///
+    /// # Errors
+    /// The file is truncated or damaged.
+    pub fn read_snapshot(zxid: i64, file: &[u8]) -> Result<Self, ZkError> {
+        let (mut input, mut database) = (Input(file), Self { zxid, ..Self::default() });
+        input.header(*b"ZKSN")?;
+        let sessions = input.list(|it| Ok((it.long()?, it.int()?)))?;
+        database.sessions.extend(sessions.into_iter().map(|(id, _timeout)| id));
+        let mut acls = BTreeMap::from([(OPEN_ACL, RawAcl::default())]);
+        acls.extend(input.list(|it| Ok((it.long()?, it.acl()?)))?);
+        loop {
+            let mut ahead = input;
+            if ahead.slice()? == Some(b"/") {
+                let covered = Input(file).take(file.len() - ahead.0.len())?;
+                check(ahead.long()? == adler2::adler32_slice(covered).into(), "its checksum")?;
+                return Ok(database);
+            }
+            let (path, data, acl) = (input.path()?, input.buffer()?, input.long()?);
+            let (acl, stat) = (acls.get(&acl).cloned(), stat(&mut input)?);
+            database.insert(path, Znode { data, acl, stat });
+        }
+    }
+}
+
+fn stat(input: &mut Input<'_>) -> Result<Stat, ZkError> {
+    Ok(Stat {
+        czxid: input.long()?,
+        mzxid: input.long()?,
+        ctime: input.long()?,
+        mtime: input.long()?,
+        version: input.int()?,
+        cversion: input.int()?,
+        aversion: input.int()?,
+        ephemeral_owner: input.long()?,
+        pzxid: input.long()?,
+        ..Stat::default()
+    })
+}

@@ -1,0 +1,74 @@
+//! Reads the files of a ZooKeeper 3.9.5. It ran the same requests below `/old` and, after a restart, below `/new`: every
+//! kind of znode, a failed `multi`, a session that closed, and one that stayed open with an ephemeral znode.
+
+use super::{ZkError, ZooKeeperDatabase};
+use model::contract::DataModel;
+
+macro_rules! file {
+    ($name:literal) => {
+        include_bytes!(concat!("../../../../tests/golden/zookeeper/version-2/", $name))
+    };
+}
+
+const EMPTY: &[u8] = file!("snapshot.0");
+const SNAPSHOT: &[u8] = file!("snapshot.15");
+const FIRST_LOG: &[u8] = file!("log.1");
+const LOG: &[u8] = file!("log.16");
+
+fn read(zxid: i64, snapshot: &[u8], logs: &[&[u8]]) -> Result<ZooKeeperDatabase, ZkError> {
+    let mut database = ZooKeeperDatabase::read_snapshot(zxid, snapshot)?;
+    logs.iter().try_for_each(|log| database.replay(log))?;
+    Ok(database)
+}
+
+fn hash(database: ZooKeeperDatabase) -> u64 {
+    database.into_data().unwrap().hash()
+}
+
+/// The bytes of a log before the zeros.
+fn written(log: &[u8]) -> usize {
+    log.iter().rposition(|byte| *byte != 0).unwrap() + 1
+}
+
+#[test]
+fn every_snapshot_leads_to_zookeepers_digest_even_if_it_holds_later_transactions() {
+    let hashes =
+        [(0, EMPTY), (0x15, SNAPSHOT), (0, SNAPSHOT), (9, SNAPSHOT)].map(|(zxid, file)| {
+            let database = read(zxid, file, &[FIRST_LOG, LOG]).unwrap();
+            assert_eq!((database.zxid, database.sessions(), database.ephemerals()), (42, 2, 2));
+            assert_eq!(database.check_digest(), Ok(true));
+            hash(database)
+        });
+    assert_eq!(hashes, [hashes[0]; 4]);
+}
+
+#[test]
+fn missing_transactions_are_noticed() {
+    assert_eq!(read(0, EMPTY, &[LOG]).err(), Some(ZkError::Gap(0)));
+    assert_eq!(read(9, SNAPSHOT, &[]).unwrap().into_data().err(), Some(ZkError::Gap(9)));
+    assert_eq!(read(0x15, EMPTY, &[LOG]).unwrap().check_digest(), Err(ZkError::Digest));
+}
+
+#[test]
+fn a_torn_last_record_is_left_out() {
+    let cut = &LOG[..written(LOG) - 5];
+    for log in [cut, &[cut, &[0; 100]].concat()] {
+        let database = read(0x15, SNAPSHOT, &[log]).unwrap();
+        assert_eq!((database.zxid, database.has_torn_record), (41, true));
+    }
+}
+
+#[test]
+fn no_flipped_bit_changes_the_tree_unnoticed() {
+    let intact = hash(read(0x15, SNAPSHOT, &[LOG]).unwrap());
+    let flipped = |file: &[u8], at: usize| {
+        let mut file = file.to_vec();
+        file[at] ^= 1 << (at % 8);
+        file
+    };
+    let snapshots = (0..SNAPSHOT.len()).map(|at| read(0x15, &flipped(SNAPSHOT, at), &[LOG]));
+    let logs = (0..written(LOG)).map(|at| read(0x15, SNAPSHOT, &[&flipped(LOG, at)]));
+    for database in snapshots.chain(logs).flatten() {
+        assert_eq!(hash(database), intact);
+    }
+}

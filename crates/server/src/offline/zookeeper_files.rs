@@ -1,0 +1,166 @@
+//! Reads the snapshot and the transaction logs of a stopped ZooKeeper, without changing them.
+
+use super::reading::{Backup, BackupFault, BackupPart, Progress, Stage, unfit};
+use crate::config::ZOOKEEPER_KEYSPACE;
+use flate2::read::GzDecoder;
+use model::contract::DataModel;
+use recovery::zk::ZooKeeperDatabase;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+const SNAPSHOT: &str = "snapshot.";
+const LOG: &str = "log.";
+
+/// What has been read.
+struct Files {
+    database: ZooKeeperDatabase,
+    /// The size of the files that were needed.
+    bytes: u64,
+    /// What an operator should know, as whole sentences.
+    remarks: Vec<String>,
+}
+
+/// Whether this is a `dataDir` or `dataLogDir` of ZooKeeper, or the `version-2` in one.
+pub(super) fn is_zookeeper(path: &Path) -> bool {
+    [SNAPSHOT, LOG].iter().any(|prefix| list(path, prefix).is_ok_and(|all| !all.is_empty()))
+}
+
+/// The summary and the state of a ZooKeeper that has its snapshots in `path`.
+pub(super) fn read(
+    path: &Path,
+    log_dir: &Path,
+    checks_digest: bool,
+    progress: Progress<'_>,
+) -> Result<(Backup, zookeeper::Data), BackupFault> {
+    let Files { database, bytes, mut remarks } = read_files(path, log_dir, progress)?;
+    let is_checked = checks_digest && database.check_digest().map_err(|why| unfit(path, why))?;
+    let (last, members) = (database.zxid, database.members());
+    let (sessions, ephemerals) = (database.sessions(), database.ephemerals());
+    progress(Stage::Writing);
+    let data = database.into_data().map_err(|why| unfit(path, why))?;
+    let checked = if is_checked { ", and the tree matches its digest" } else { "" };
+    let first = data.revision().0;
+    remarks.push(format!(
+        "ZooKeeper's last zxid is {last:#x}{checked}. New zxids are above {first:#x}."
+    ));
+    remarks.extend((sessions + ephemerals > 0).then(|| {
+        format!(
+            "Open sessions ({sessions}) and ephemeral znodes ({ephemerals}) are left out. Their clients are told that \
+             their sessions have expired."
+        )
+    }));
+    let part = BackupPart {
+        keyspace: ZOOKEEPER_KEYSPACE.into(),
+        number: 0,
+        hash: (data.hash() >> 32) as u32,
+        revision: last.cast_unsigned(),
+        index: 0,
+        keys: data.summary().keys,
+        bytes,
+        partial: false,
+    };
+    let (parts, missing) = (vec![part], Vec::new());
+    Ok((Backup { parts, missing, partial: false, size: bytes, members, remarks }, data))
+}
+
+/// Reads the newest intact snapshot in `path` and the later transactions in `log_dir`, as ZooKeeper does at its start.
+fn read_files(path: &Path, log_dir: &Path, progress: Progress<'_>) -> Result<Files, BackupFault> {
+    let snapshots = list(path, SNAPSHOT).map_err(fault(path))?;
+    let mut logs = list(log_dir, LOG).map_err(fault(log_dir))?;
+    if snapshots.is_empty() || logs.is_empty() {
+        let missing = if logs.is_empty() { "transaction logs" } else { "snapshot" };
+        let why = format!(
+            "it has no {missing}\n  try: if ZooKeeper has a dataLogDir, --zookeeper-config without a FILE, or a copy \
+             with the files of both directories"
+        );
+        return Err(unfit(path, why));
+    }
+    if let Some(pid) = logs.last().and_then(|(_, newest)| process_with(newest)) {
+        return Err(unfit(path, format!("process {pid} has its log open\n  try: stop ZooKeeper")));
+    }
+    let mut files = newest_snapshot(path, &snapshots)?;
+    // A log is named after its first transaction.
+    let older = logs.partition_point(|(first, _)| *first - 1 <= files.database.zxid);
+    logs.drain(..older.saturating_sub(1));
+    let size = |(_, log): &(i64, PathBuf)| log.metadata().map_or(0, |it| it.len());
+    let total = files.bytes + logs.iter().map(size).sum::<u64>();
+    for (_, log) in &logs {
+        progress(Stage::Reading { done: files.bytes, total });
+        let content = fs::read(log).map_err(fault(log))?;
+        files.database.replay(&content).map_err(|why| unfit(log, why))?;
+        files.bytes += content.len() as u64;
+    }
+    let torn = "A log ends inside a transaction, as after a crash. That transaction was left out.";
+    files.remarks.extend(files.database.has_torn_record.then(|| torn.to_owned()));
+    Ok(files)
+}
+
+fn newest_snapshot(path: &Path, snapshots: &[(i64, PathBuf)]) -> Result<Files, BackupFault> {
+    let mut failures = Vec::new();
+    for (zxid, file) in snapshots.iter().rev() {
+        if file.extension().is_some_and(|it| it == "snappy") {
+            let why = "Snappy is not supported\n  try: run ZooKeeper without snapshot.compression.method until it has \
+                       written a snapshot";
+            return Err(unfit(file, why));
+        }
+        let read = uncompressed(file).map_err(fault(file)).and_then(|content| {
+            let database = ZooKeeperDatabase::read_snapshot(*zxid, &content);
+            Ok((database.map_err(|why| unfit(file, why))?, content.len() as u64))
+        });
+        match read {
+            Ok((database, bytes)) => {
+                let remark = |why| format!("An older snapshot was used in place of {why}.");
+                return Ok(Files {
+                    database,
+                    bytes,
+                    remarks: failures.iter().map(remark).collect(),
+                });
+            }
+            Err(why) => failures.push(why),
+        }
+    }
+    Err(failures.into_iter().next().unwrap_or_else(|| unfit(path, "it has no snapshot")))
+}
+
+fn uncompressed(file: &Path) -> io::Result<Vec<u8>> {
+    if file.extension().is_none_or(|it| it != "gz") {
+        return fs::read(file);
+    }
+    let mut content = Vec::new();
+    GzDecoder::new(File::open(file)?).read_to_end(&mut content).map(|_| content)
+}
+
+/// The files `PREFIX.ZXID[.EXTENSION]`, by ascending zxid.
+fn list(directory: &Path, prefix: &str) -> io::Result<Vec<(i64, PathBuf)>> {
+    let inner = directory.join("version-2");
+    let mut files = Vec::new();
+    for entry in fs::read_dir(if inner.is_dir() { &inner } else { directory })? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|it| it.to_str()?.strip_prefix(prefix));
+        let zxid = name.and_then(|it| i64::from_str_radix(it.split('.').next()?, 16).ok());
+        files.extend(zxid.filter(|it| *it >= 0).map(|zxid| (zxid, path)));
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// A process that has this file open for writing, among those that this user can see. ZooKeeper takes no lock.
+fn process_with(file: &Path) -> Option<u32> {
+    let file = file.canonicalize().ok()?;
+    let mut processes = fs::read_dir("/proc").ok()?.flatten();
+    processes.find_map(|process| {
+        let pid = process.file_name().to_str()?.parse().ok()?;
+        let mut open = fs::read_dir(process.path().join("fd")).ok()?.flatten();
+        let is_writing = |link: &fs::DirEntry| {
+            // The permissions of the link say how the file was opened.
+            fs::read_link(link.path()).is_ok_and(|it| it == file)
+                && link.metadata().is_ok_and(|it| !it.permissions().readonly())
+        };
+        open.any(|link| is_writing(&link)).then_some(pid)
+    })
+}
+
+fn fault(path: &Path) -> impl FnOnce(io::Error) -> BackupFault {
+    |why| BackupFault::File { path: path.into(), why }
+}

@@ -1,0 +1,92 @@
+//! Builds a state from the znodes of a ZooKeeper.
+
+use super::write::CONTAINER_GRACE_MS;
+use super::znodes::Znode;
+use super::{CONFIG, Data, FIXED, QUOTAS};
+use crate::acl::{self, Acls};
+use crate::path::Path;
+use crate::request::Mode;
+use crate::response::Stat;
+use alloc::vec::Vec;
+use base::Revision;
+use base::limits::{ENTRY_BYTES_MAX, STATE_BYTES_MAX};
+use bytes::Bytes;
+
+/// A znode as ZooKeeper stores it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredZnode {
+    /// `None` is null.
+    pub data: Option<Bytes>,
+    /// Its access control list.
+    pub acls: Acls,
+    /// What deletes it.
+    pub mode: Mode,
+    /// Here `cversion` counts only the children that were created. `data_length`, `num_children` and `ephemeral_owner`
+    /// are ignored.
+    pub stat: Stat,
+}
+
+impl Data {
+    /// The state at `zxid` with these znodes, parents first, and without sessions.
+    ///
+    /// Ephemeral znodes count as deleted at `zxid`. Every TTL starts again. `/zookeeper/config` is not taken over.
+    ///
+    /// # Errors
+    /// The path of a znode that cannot be stored, and why.
+    pub fn import(
+        zxid: Revision,
+        znodes: impl IntoIterator<Item = (Path, StoredZnode)>,
+    ) -> Result<Self, (Path, &'static str)> {
+        let mut data = Self { znodes: Self::default().znodes, ..Self::empty(zxid) };
+        let mut of_quotas = Vec::new();
+        for (path, znode) in znodes.into_iter().filter(|(path, _)| path.bytes() != CONFIG) {
+            data.import_znode(&path, &znode).map_err(|why| (path.clone(), why))?;
+            of_quotas.extend(path.bytes().starts_with(QUOTAS.as_bytes()).then_some(path));
+        }
+        // ZooKeeper does not log the usage of a quota, so each member's snapshot has that of another time.
+        for path in of_quotas {
+            if let Some((text, old)) = data.usage_text(&path).zip(data.znodes.get(&path).cloned()) {
+                data.znodes.set(&path, Some(old.with_data(Some(&text))));
+            }
+        }
+        Ok(data)
+    }
+
+    fn import_znode(&mut self, path: &Path, stored: &StoredZnode) -> Result<(), &'static str> {
+        let StoredZnode { data, acls, mode, stat } = stored;
+        let bytes = path.bytes().len() + data.as_ref().map_or(0, Bytes::len) + acl::bytes_of(acls);
+        if !path.is_legal() {
+            return Err("has an illegal path");
+        } else if bytes > ENTRY_BYTES_MAX {
+            return Err("is larger than a log entry");
+        } else if self.znodes.bytes > STATE_BYTES_MAX {
+            return Err("does not fit, because the tree is larger than a shard");
+        }
+        let mut parent = self.znodes.get(&path.parent()).ok_or("has no parent")?.clone();
+        if *mode == Mode::Ephemeral {
+            parent.stat.pzxid = self.zxid.0.cast_signed();
+            self.set_imported(parent);
+            return Ok(());
+        }
+        let mut new = Znode::new(path, acls, Some(&parent.acls));
+        let num_children = self.znodes.get(path).map_or(0, |fixed| fixed.stat.num_children);
+        (new.mode, new.created) = (*mode, stat.cversion);
+        new.stat = Stat { num_children, ephemeral_owner: 0, ..*stat };
+        new.restart_ttl(0);
+        if *mode == Mode::Container && new.created > 0 {
+            new.due = CONTAINER_GRACE_MS;
+        }
+        if !FIXED.iter().any(|it| path.bytes() == it) {
+            parent.stat.num_children += 1;
+            self.set_imported(parent);
+        }
+        self.set_imported(new.with_data(data.as_deref()));
+        Ok(())
+    }
+
+    /// The version that clients see counts creations and deletions, and each missing child was deleted.
+    fn set_imported(&mut self, mut znode: Znode) {
+        znode.stat.cversion = znode.created.wrapping_mul(2).wrapping_sub(znode.stat.num_children);
+        self.znodes.set(&znode.path.clone(), Some(znode));
+    }
+}

@@ -1,4 +1,4 @@
-//! Benchmarks of Trimaran and etcd. See `bench/README.md`.
+//! Benchmarks of Trimaran beside etcd, ZooKeeper and Consul. See `bench/README.md`.
 
 mod harness;
 mod load;
@@ -11,7 +11,7 @@ use scenario::{
 };
 use std::process::ExitCode;
 
-/// Benchmark Trimaran and etcd. Use an otherwise idle machine.
+/// Benchmark Trimaran beside etcd, ZooKeeper and Consul. Use an otherwise idle machine.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -24,6 +24,10 @@ struct Cli {
 enum Command {
     /// Compare throughput, latency and CPU time with etcd
     Peers(peers::Args),
+    /// Compare throughput, latency, CPU time, failover and memory with ZooKeeper
+    Zookeeper(peers::zookeeper::Args),
+    /// Compare the key-value store, blocking queries, DNS and failover with Consul
+    Consul(peers::consul::Args),
     /// Measure throughput, CPU time and failover beside etcd, and draw them as a chart
     Chart(peers::chart::Args),
     /// Measure the write outage after the leader is killed or frozen
@@ -58,6 +62,8 @@ fn main() -> ExitCode {
     let Cli { command, setup } = Cli::parse();
     xtask::exit_code(match &command {
         Command::Peers(args) => peers::run(&setup, args),
+        Command::Zookeeper(args) => peers::zookeeper::run(&setup, args),
+        Command::Consul(args) => peers::consul::run(&setup, args),
         Command::Chart(args) => peers::chart::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
         Command::Links(args) => links::run(&setup, args),

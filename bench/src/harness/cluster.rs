@@ -15,8 +15,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 use xtask::{Result, shell};
 
-const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The ports of a node. For Trimaran and etcd: clients, peers, and up to two further listeners.
+pub(super) type Ports = [u16; 4];
 
 /// The server to measure.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,7 +44,7 @@ impl System<'_> {
 }
 
 pub(crate) struct Cluster {
-    /// The client for status queries and administration, also of etcd.
+    /// The client for status queries and administration, also of etcd. ZooKeeper and Consul have none.
     trimaran: PathBuf,
     /// The server, and the arguments that all members get.
     program: (PathBuf, Vec<String>),
@@ -53,6 +56,8 @@ pub(crate) struct Node {
     command: Command,
     child: Child,
     pub(crate) endpoint: String,
+    /// The addresses for the clients of ZooKeeper or Consul.
+    pub(crate) listeners: Vec<String>,
     pub(crate) data: PathBuf,
 }
 
@@ -73,23 +78,41 @@ impl Cluster {
 
     /// The same with further flags for all members.
     pub(crate) fn start_with(setup: &Setup, system: System<'_>, flags: &str) -> Result<Self> {
-        let (trimaran, dir) = (setup.trimaran()?, work_dir()?.join(system.name()));
+        Self::launch(setup, system, flags, &[])
+    }
+
+    /// Starts Trimaran with further listeners, each given as `FLAG=SCHEME`.
+    pub(crate) fn start_listening(setup: &Setup, flags: &str, listeners: &[&str]) -> Result<Self> {
+        Self::launch(setup, System::Trimaran, flags, listeners)
+    }
+
+    /// A cluster with an empty folder, and no members yet.
+    pub(super) fn empty(name: &str) -> Result<Self> {
+        let dir = work_dir()?.join(name);
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir_all(&dir)?;
+        Ok(Self { trimaran: PathBuf::new(), program: Default::default(), dir, nodes: Vec::new() })
+    }
+
+    fn launch(setup: &Setup, system: System<'_>, flags: &str, listeners: &[&str]) -> Result<Self> {
+        let trimaran = setup.trimaran()?;
         let (program, args) = match system {
             System::Trimaran => (trimaran.clone(), vec!["server"]),
             System::Protocol(name) => (trimaran.clone(), vec!["server", "--protocol", name]),
             System::Baseline(program) => (program.into(), vec!["server"]),
             System::Etcd => (setup.etcd()?, vec![]),
         };
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir)?;
         let args = args.into_iter().chain(flags.split_whitespace()).map(String::from).collect();
-        let mut cluster = Self { trimaran, program: (program, args), dir, nodes: Vec::new() };
-        let addresses = free_addresses(NODES)?;
-        let members = (1..).zip(&addresses).map(|(at, (_, peer))| format!("n{at}=http://{peer}"));
+        let mut cluster = Self::empty(system.name())?;
+        (cluster.trimaran, cluster.program) = (trimaran, (program, args));
+        let ports = free_ports(NODES)?;
+        let members =
+            (1..).zip(&ports).map(|(at, [_, peer, ..])| format!("n{at}=http://{}", address(*peer)));
         let members = members.collect::<Vec<_>>().join(",");
-        for address in addresses {
+        for ports in ports {
             cluster.spawn(
-                address,
+                ports,
+                listeners,
                 &format!("--initial-cluster {members} --initial-cluster-state new"),
             )?;
         }
@@ -100,14 +123,15 @@ impl Cluster {
     /// Adds members of Trimaran, one after the other, until there are `count`.
     pub(crate) fn grow_to(&mut self, count: usize) -> Result {
         while self.nodes.len() < count {
-            let address = free_addresses(1)?.pop().ok_or("no address is free")?;
-            self.spawn(address, &format!("--join {}", self.endpoints().join(",")))?;
+            let ports = free_ports(1)?.pop().ok_or("no port is free")?;
+            self.spawn(ports, &[], &format!("--join {}", self.endpoints().join(",")))?;
             self.nodes.last().map_or(Ok(()), |node| self.wait_until_serving(node))?;
         }
         Ok(())
     }
 
-    fn spawn(&mut self, (client, peer): (String, String), membership: &str) -> Result {
+    fn spawn(&mut self, ports: Ports, listeners: &[&str], membership: &str) -> Result {
+        let [client, peer, further @ ..] = ports.map(address);
         let name = format!("n{}", self.nodes.len() + 1);
         // Both systems run with their defaults, except that both keep an hour of history.
         let flags = format!(
@@ -118,7 +142,11 @@ impl Cluster {
         );
         let mut command = Command::new(&self.program.0);
         command.args(&self.program.1).args(flags.split(' '));
-        self.nodes.push(Node::start(command, client, self.dir.join(name))?);
+        command.args(listeners.iter().zip(&further).map(|(flag, at)| format!("{flag}://{at}")));
+        let data = self.dir.join(name);
+        command.arg("--data-dir").arg(&data);
+        let listeners = further.into_iter().take(listeners.len()).collect();
+        self.nodes.push(Node::start(command, client, listeners, data)?);
         Ok(())
     }
 
@@ -155,6 +183,15 @@ impl Cluster {
 
     pub(crate) fn leader(&self) -> Result<&Node> {
         let leads = |node: &&Node| matches!(self.status(node), Some((_, true)));
+        Ok(self.nodes.iter().find(leads).ok_or("no member is the leader")?)
+    }
+
+    /// The leader of a keyspace with one shard.
+    pub(crate) fn leader_of(&self, keyspace: &str) -> Result<&Node> {
+        let output = self.client(&format!("keyspace show {keyspace} -w json"))?;
+        let shards: Value = serde_json::from_str(output.lines().last().unwrap_or_default())?;
+        let name = shards.pointer("/0/leader").and_then(Value::as_str);
+        let leads = |node: &&Node| name.is_some_and(|name| node.data.ends_with(name));
         Ok(self.nodes.iter().find(leads).ok_or("no member is the leader")?)
     }
 
@@ -220,7 +257,7 @@ impl Cluster {
         })
     }
 
-    fn log_tails(&self) -> String {
+    pub(crate) fn log_tails(&self) -> String {
         let tail = |node: &Node| {
             let log = fs::read_to_string(node.data.with_extension("log")).unwrap_or_default();
             let lines = log.lines().skip(log.lines().count().saturating_sub(5));
@@ -238,17 +275,21 @@ impl Drop for Cluster {
 }
 
 impl Node {
-    fn start(mut command: Command, endpoint: String, data: PathBuf) -> Result<Self> {
+    pub(super) fn start(
+        mut command: Command,
+        endpoint: String,
+        listeners: Vec<String>,
+        data: PathBuf,
+    ) -> Result<Self> {
         for (name, _) in std::env::vars_os() {
             if ["ETCD_", "TRIMARAN_"].iter().any(|it| name.to_string_lossy().starts_with(it)) {
                 command.env_remove(name);
             }
         }
         let log = File::create(data.with_extension("log"))?;
-        command.arg("--data-dir").arg(&data);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
-        Ok(Self { command, child, endpoint, data })
+        Ok(Self { command, child, endpoint, listeners, data })
     }
 
     pub(crate) fn pid(&self) -> u32 {
@@ -262,15 +303,20 @@ impl Node {
 
     /// The value of a metric, summed over its labels.
     pub(crate) fn metric(&self, name: &str) -> Result<f64> {
-        let mut socket = TcpStream::connect(&self.endpoint)?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
         // With HTTP/1.0 the response is not chunked and ends with the connection.
         let request = format!("GET /metrics HTTP/1.0\r\nHost: {}\r\n\r\n", self.endpoint);
-        socket.write_all(request.as_bytes())?;
-        let mut page = String::new();
-        socket.read_to_string(&mut page)?;
-        Ok(sum_metric(&page, name))
+        Ok(sum_metric(&ask(&self.endpoint, &request)?, name))
     }
+}
+
+/// Sends a request, and reads until the server closes the connection.
+pub(super) fn ask(address: &str, request: &str) -> Result<String> {
+    let mut socket = TcpStream::connect(address)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.write_all(request.as_bytes())?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 fn sum_metric(page: &str, name: &str) -> f64 {
@@ -299,12 +345,17 @@ pub(crate) fn status_field(status: &str, name: &str) -> u64 {
     status.lines().find_map(value).unwrap_or(0)
 }
 
-/// The client and peer addresses of `nodes` nodes. All are bound at the same time, so that they differ.
-fn free_addresses(nodes: usize) -> Result<Vec<(String, String)>> {
-    let bind = || TcpListener::bind("127.0.0.1:0");
-    let listeners: Result<Vec<_>> = (0..nodes).map(|_| Ok((bind()?, bind()?))).collect();
-    let address = |it: &TcpListener| it.local_addr().map(|it| it.to_string());
-    listeners?.iter().map(|(client, peer)| Ok((address(client)?, address(peer)?))).collect()
+/// The ports of `nodes` nodes. All are bound at the same time, so that they differ.
+pub(super) fn free_ports(nodes: usize) -> Result<Vec<Ports>> {
+    let bind = |_| TcpListener::bind(address(0));
+    let listeners: Vec<_> =
+        (0..nodes * Ports::default().len()).map(bind).collect::<Result<_, _>>()?;
+    let ports = listeners.iter().map(|it| Ok(it.local_addr()?.port()));
+    Ok(ports.collect::<Result<Vec<_>>>()?.as_chunks().0.to_vec())
+}
+
+pub(super) fn address(port: u16) -> String {
+    format!("127.0.0.1:{port}")
 }
 
 #[cfg(test)]

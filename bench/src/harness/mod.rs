@@ -1,7 +1,9 @@
 //! What the scenarios share: the programs under test, their clusters, and tables and charts of results. It may use `load`.
 
 pub(crate) mod cluster;
+pub(crate) mod consul;
 pub(crate) mod dev;
 pub(crate) mod results;
 pub(crate) mod setup;
 pub(crate) mod svg;
+pub(crate) mod zookeeper;

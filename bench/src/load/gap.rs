@@ -9,7 +9,7 @@ use client::wire::PutRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use xtask::Result;
 
 const PUT_INTERVAL: Duration = Duration::from_millis(10);
@@ -42,12 +42,28 @@ pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<
     let builder = |endpoint| Client::builder([endpoint]).timeout(PUT_TIMEOUT);
     let connect = |endpoint| Ok(builder(endpoint).connect_timeout(PUT_TIMEOUT).build()?.plain());
     let clients = endpoints.iter().map(connect).collect::<Result<Vec<_>>>()?;
+    measure_with(clients, put, || Ok(pid), signal)
+}
+
+async fn put(client: Client, number: u64) -> Result {
+    let key = format!("gap/{number:010}").into();
+    let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
+    Ok(client.send_put(request).await.map(drop)?)
+}
+
+/// Measures with any kind of client. `put` gets a client and a new number; `victim` names the process to signal.
+pub(super) fn measure_with<C: Clone, F: Future<Output = Result> + Send + 'static>(
+    clients: Vec<C>,
+    put: fn(C, u64) -> F,
+    victim: impl FnOnce() -> Result<u32>,
+    signal: Signal,
+) -> Result<Duration> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let outage = runtime.block_on(async {
         let mut ticks = interval(PUT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut writer = Writer { clients, ticks, puts: JoinSet::new(), next_key: 0 };
+        let mut writer = Writer { clients, put, ticks, puts: JoinSet::new(), next_key: 0 };
         let start = Instant::now();
         let mut accepted = false;
         while writer.next_success(start, start + WARMUP).await.is_some() {
@@ -56,6 +72,7 @@ pub(crate) fn measure(endpoints: &[String], pid: u32, signal: Signal) -> Result<
         if !accepted {
             return Err("no write was accepted before the signal".into());
         }
+        let pid = victim()?;
         let signalled = Instant::now();
         writer.ticks.reset_immediately();
         send_signal(pid, signal)?;
@@ -71,15 +88,16 @@ pub(crate) fn send_signal(pid: u32, signal: Signal) -> Result {
     Ok(kill_process(process, signal).map_err(|error| format!("cannot signal {pid}: {error}"))?)
 }
 
-struct Writer {
-    clients: Vec<Client>,
+struct Writer<C, F> {
+    clients: Vec<C>,
+    put: fn(C, u64) -> F,
     ticks: Interval,
     /// A successful put yields its start and end.
     puts: JoinSet<Option<(Instant, Instant)>>,
     next_key: u64,
 }
 
-impl Writer {
+impl<C: Clone, F: Future<Output = Result> + Send + 'static> Writer<C, F> {
     /// Writes until a put that started at or after `since` succeeds, and returns when it did.
     async fn next_success(&mut self, since: Instant, deadline: Instant) -> Option<Instant> {
         while Instant::now() < deadline {
@@ -98,11 +116,11 @@ impl Writer {
     fn start_puts(&mut self) {
         for client in self.clients.iter().cloned() {
             self.next_key += 1;
-            let (key, start) = (format!("gap/{:010}", self.next_key).into(), Instant::now());
-            let request = PutRequest { key, value: vec![b'v'; 256].into(), ..Default::default() };
-            let put =
-                async move { client.send_put(request).await.ok().map(|_| (start, Instant::now())) };
-            self.puts.spawn(put);
+            let (put, start) = ((self.put)(client, self.next_key), Instant::now());
+            self.puts.spawn(async move {
+                timeout(PUT_TIMEOUT, put).await.ok()?.ok()?;
+                Some((start, Instant::now()))
+            });
         }
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub(crate) clients: usize,
     /// Number of connections [default: 16, or --clients if that is less]
     #[arg(long)]
-    conns: Option<usize>,
+    pub(crate) conns: Option<usize>,
     /// Start this many operations per second (open loop) [default: closed loop]
     #[arg(long, value_parser = value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,

@@ -1,8 +1,13 @@
-//! Compares throughput, latency and CPU time with etcd.
+//! Compares throughput, latency and CPU time with etcd. `zookeeper` and `consul` compare with those systems.
 //!
 //! Every run gets a new cluster. The systems alternate, so that noise on the machine affects both.
 
 pub(crate) mod chart;
+pub(crate) mod consul;
+pub(crate) mod zookeeper;
+
+mod side;
+mod table;
 
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::results::{CPU, Metric, P50, P99, Results, THROUGHPUT, Target, rotated};

@@ -1,0 +1,77 @@
+//! Starts an ensemble of ZooKeeper, tuned for a small machine, and finds its leader.
+
+use super::cluster::{Cluster, NODES, Node, Ports, address, ask, free_ports};
+use super::setup::Setup;
+use crate::load::plain::zookeeper::SESSION_TIMEOUT_MS;
+use std::fs;
+use std::process::Command;
+use xtask::{Result, shell};
+
+/// A fixed heap, and the collector that needs the least CPU time.
+pub(crate) const FOR_SPEED: &str = "-XX:+UseParallelGC -Xms1g -Xmx1g -XX:+AlwaysPreTouch";
+/// A heap that a full collection shrinks to little more than the live objects, and watches stored as bit sets.
+pub(crate) const FOR_MEMORY: &str = "-XX:+UseG1GC -Xms64m -Xmx4g -XX:MinHeapFreeRatio=5 \
+    -XX:MaxHeapFreeRatio=10 \
+    -Dzookeeper.watchManagerName=org.apache.zookeeper.server.watch.WatchManagerOptimized";
+
+/// Fewer hand-offs between threads, no digest of the tree, and rare snapshots. Every write is synced, as by default.
+const PROPERTIES: &str = "-Dzookeeper.nio.numWorkerThreads=0 \
+    -Dzookeeper.commitProcessor.numWorkerThreads=0 -Dzookeeper.digest.enabled=false \
+    -Dzookeeper.snapCount=1000000";
+
+/// The timeouts are those of ZooKeeper's `zoo_sample.cfg`, if the tick is 2,000 ms.
+const SETTINGS: &str = "initLimit=10
+syncLimit=5
+maxClientCnxns=0
+clientPortListenBacklog=1024
+clientPortAddress=127.0.0.1
+admin.enableServer=false
+metricsProvider.className=org.apache.zookeeper.metrics.impl.NullMetricsProvider";
+
+/// For jars that include logback, as those of a release do. Without a configuration, it logs every request.
+const LOGBACK: &str = r#"<configuration>
+<appender name="out" class="ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %m%n</pattern></encoder></appender>
+<root level="ERROR"><appender-ref ref="out"/></root>
+</configuration>"#;
+
+/// Starts three servers with these options for Java, and does not wait for them.
+pub(crate) fn start(setup: &Setup, tick_ms: u32, java_options: &str) -> Result<Cluster> {
+    let (jars, mut cluster) = (setup.zookeeper()?, Cluster::empty("zookeeper")?);
+    let logback = cluster.dir.join("logback.xml");
+    fs::write(&logback, LOGBACK)?;
+    let ports = free_ports(NODES)?;
+    let server = |(id, [_, quorum, election, _]): (usize, &Ports)| {
+        format!("server.{id}=127.0.0.1:{quorum}:{election}\n")
+    };
+    let servers: String = (1..).zip(&ports).map(server).collect();
+    for (id, [client, ..]) in (1..).zip(ports) {
+        let data = cluster.dir.join(format!("n{id}"));
+        fs::create_dir(&data)?;
+        fs::write(data.join("myid"), format!("{id}"))?;
+        let config = format!(
+            "{SETTINGS}\n{servers}tickTime={tick_ms}\nmaxSessionTimeout={SESSION_TIMEOUT_MS}\n\
+             clientPort={client}\ndataDir={}\n",
+            data.display()
+        );
+        fs::write(data.join("zoo.cfg"), config)?;
+        let mut command = Command::new("java");
+        command.args(PROPERTIES.split_whitespace()).args(java_options.split_whitespace());
+        command.arg(format!("-Dlogback.configurationFile={}", logback.display()));
+        command.arg("-cp").arg(jars.join("*"));
+        command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(data.join("zoo.cfg"));
+        cluster.nodes.push(Node::start(command, address(client), vec![address(client)], data)?);
+    }
+    Ok(cluster)
+}
+
+pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
+    let leads =
+        |node: &&Node| ask(&node.endpoint, "srvr").is_ok_and(|it| it.contains("Mode: leader"));
+    Ok(cluster.nodes.iter().find(leads).ok_or("no member is the leader")?)
+}
+
+/// Runs a full garbage collection in every server.
+pub(crate) fn collect_garbage(cluster: &Cluster) -> Result {
+    let collect = |pid| shell::output(&format!("jcmd {pid} GC.run")).map(drop);
+    cluster.pids().into_iter().try_for_each(collect)
+}

@@ -1,0 +1,100 @@
+//! Closed loops: each client sends a request when its previous one has its response.
+//!
+//! Clients that share a connection pipeline their requests, which only ZooKeeper's protocol allows.
+
+use super::call::{Call, next_serial};
+use super::connection::{Connection, join};
+use super::window::{Window, set_up};
+use crate::load::plan::{Plan, share};
+use crate::load::run::block_on;
+use crate::load::stats::report::Report;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Instant;
+use tokio::task::JoinSet;
+use xtask::Result;
+
+/// A prime. Its multiples visit all keys in a scattered order.
+const KEY_STRIDE: u64 = 2_654_435_761;
+
+/// Sends `call` for scattered keys during the plan's time.
+pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
+    block_on(async {
+        let connections =
+            set_up(Connection::open_many(&plan.endpoints, plan.conns(), call)).await?;
+        let (window, mut tasks) = (Rc::new(Window::new(plan)), JoinSet::new());
+        for (index, mut connection) in connections.into_iter().enumerate() {
+            let depth = share(plan.clients, plan.conns(), index);
+            let (window, call, keys) = (Rc::clone(&window), call.clone(), plan.keys);
+            // Each connection starts somewhere else, so that they seldom want the same key.
+            let mut key = next_serial().wrapping_mul(KEY_STRIDE).rotate_right(16) % keys;
+            tasks.spawn_local(async move {
+                let next_key = |now| {
+                    key = (key + KEY_STRIDE) % keys;
+                    (now < window.end).then_some(key)
+                };
+                let record = |sent, now| window.record(sent, now);
+                drive(&mut connection, &call, depth, next_key, record).await
+            });
+        }
+        window.measure(plan, join(tasks)).await
+    })
+}
+
+/// Sends `call` once for each of the plan's keys.
+pub(crate) fn for_each_key(plan: &Plan, call: &Call) -> Result {
+    hold(plan, call, || Ok(()))
+}
+
+/// Sends `call` once for each of the plan's keys, and runs `work` while the connections are still open.
+pub(crate) fn hold<T>(plan: &Plan, call: &Call, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    block_on(async {
+        let _connections = set_up(send_all(plan, call)).await?;
+        work()
+    })
+}
+
+/// The same within a runtime. Returns the connections.
+pub(super) async fn send_all(plan: &Plan, call: &Call) -> Result<Vec<Connection>> {
+    let connections = Connection::open_many(&plan.endpoints, plan.conns(), call).await?;
+    let mut tasks = JoinSet::new();
+    for (index, mut connection) in connections.into_iter().enumerate() {
+        let (call, depth) = (call.clone(), share(plan.clients, plan.conns(), index));
+        let mut keys = (index as u64..plan.keys).step_by(plan.conns());
+        tasks.spawn_local(async move {
+            drive(&mut connection, &call, depth, |_| keys.next(), |_, _| ()).await?;
+            Ok(connection)
+        });
+    }
+    join(tasks).await
+}
+
+/// Keeps `depth` requests in flight until there is no next key. `record` gets the start and end of each.
+async fn drive(
+    connection: &mut Connection,
+    call: &Call,
+    depth: usize,
+    mut next_key: impl FnMut(Instant) -> Option<u64>,
+    record: impl Fn(Instant, Instant),
+) -> Result {
+    let (mut in_flight, mut now) = (VecDeque::with_capacity(depth), Instant::now());
+    loop {
+        while in_flight.len() < depth {
+            let Some(key) = next_key(now) else { break };
+            connection.push(call, key);
+            in_flight.push_back(now);
+        }
+        if in_flight.is_empty() {
+            return Ok(());
+        }
+        connection.flush().await?;
+        connection.receive(call).await?;
+        now = Instant::now();
+        loop {
+            record(in_flight.pop_front().ok_or("a response has no request")?, now);
+            if connection.received(call)?.is_none() {
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! DNS queries over UDP for the services that `http::register` creates.
+
+use super::call::{Call, Response, Transport, bytes_at, digits, next_serial, patch};
+use std::sync::Arc;
+use xtask::Result;
+
+/// One question and one additional record (RFC 1035, section 4.1.1).
+const HEADER: &[u8] = &[0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1];
+/// The A records of `s00000000.service.consul`.
+const QUESTION: &[u8] = b"\x09s00000000\x07service\x06consul\0\0\x01\0\x01";
+/// Allows a response of 4,096 bytes (RFC 6891). Without it, Consul gives only three answers.
+const EDNS: &[u8] = &[0, 0, 41, 0x10, 0, 0, 0, 0, 0, 0, 0];
+/// The flag for truncation, and the response code.
+const FAILURE_FLAGS: u16 = 0x020f;
+
+/// Asks for the addresses of a service, and expects all of its `instances`.
+pub(crate) fn addresses(instances: usize) -> Call {
+    let template = [HEADER, QUESTION, EDNS].concat();
+    let encode = move |service, out: &mut Vec<u8>| {
+        let start = out.len();
+        out.extend_from_slice(&template);
+        patch(out, start, &(next_serial() as u16).to_be_bytes());
+        patch(out, start + HEADER.len() + 2, &digits(service));
+    };
+    Call { transport: Transport::Udp, encode: Arc::new(encode), parse, size_min: instances }
+}
+
+fn parse(datagram: &[u8]) -> Result<Option<Response>> {
+    let field =
+        |at| bytes_at(datagram, at).map(u16::from_be_bytes).ok_or("a response is too short");
+    let (flags, answers) = (field(2)?, field(6)?);
+    if flags & FAILURE_FLAGS != 0 {
+        return Err(format!("a DNS query has failed with the flags {flags:#06x}").into());
+    }
+    Ok(Some(Response { len: datagram.len(), size: answers.into(), index: 0 }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+
+    #[test]
+    fn errors_and_truncated_responses_do_not_count() {
+        let answers = |flags: [u8; 2]| {
+            let datagram = [0, 1, flags[0], flags[1], 0, 1, 0, 10, 0, 0, 0, 0];
+            parse(&datagram).ok().flatten().map(|it| it.size)
+        };
+        assert_eq!([[0x84, 0], [0x86, 0], [0x84, 3]].map(answers), [Some(10), None, None]);
+    }
+}

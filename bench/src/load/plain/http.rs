@@ -1,0 +1,123 @@
+//! Requests of Consul's HTTP API. A key is `bench/NNNNNNNN`.
+
+use super::call::{Call, DIGITS, Response, Transport, digits, next_serial, patch, value};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use xtask::Result;
+
+const KEY_PATH: &str = "/v1/kv/bench/00000000";
+const LAST_CHUNK: &str = "\r\n0\r\n\r\n";
+
+/// Writes a new value.
+pub(crate) fn put(size: usize) -> Call {
+    let template = request("PUT", KEY_PATH, &value(size));
+    call("true".len(), move |key, out| {
+        append(&template, key, out);
+        let serial_at = out.len() - DIGITS;
+        patch(out, serial_at, &digits(next_serial()));
+    })
+}
+
+/// A linearizable read of a value that must have `size` bytes.
+pub(crate) fn consistent_get(size: usize) -> Call {
+    let template = request("GET", &format!("{KEY_PATH}?consistent"), "");
+    call(size, move |key, out| append(&template, key, out))
+}
+
+/// A read that returns when the key has changed after `index`.
+pub(super) fn blocking_get(index: u64) -> Call {
+    let template = request("GET", &format!("{KEY_PATH}?index={index}&wait=10m"), "");
+    call(0, move |key, out| append(&template, key, out))
+}
+
+/// Registers an instance on a node of its own. Each `instances` consecutive numbers form the service `sNNNNNNNN`.
+pub(crate) fn register(instances: u64) -> Call {
+    call("true".len(), move |number, out| {
+        let address = Ipv4Addr::from_bits((10 << 24) + 1 + number as u32).to_string();
+        let body = serde_json::json!({
+            "Node": format!("node-{number}"),
+            "Address": address,
+            "Service": { "Service": format!("s{:0DIGITS$}", number / instances), "Port": 8080 },
+        });
+        out.extend(request("PUT", "/v1/catalog/register", &body.to_string()));
+    })
+}
+
+fn call(size_min: usize, encode: impl Fn(u64, &mut Vec<u8>) + Send + Sync + 'static) -> Call {
+    Call { transport: Transport::Tcp, encode: Arc::new(encode), parse, size_min }
+}
+
+fn request(method: &str, target: &str, body: &str) -> Vec<u8> {
+    let length = match body.len() {
+        0 => String::new(),
+        length => format!("Content-Length: {length}\r\n"),
+    };
+    format!("{method} {target} HTTP/1.1\r\nHost: localhost\r\n{length}\r\n{body}").into_bytes()
+}
+
+/// Appends a `GET` or `PUT` of a key.
+fn append(template: &[u8], key: u64, out: &mut Vec<u8>) {
+    let digits_at = out.len() + "GET ".len() + KEY_PATH.len() - DIGITS;
+    out.extend_from_slice(template);
+    patch(out, digits_at, &digits(key));
+}
+
+/// Requests are not pipelined, so the input holds at most one response, and all responses here are ASCII.
+fn parse(input: &[u8]) -> Result<Option<Response>> {
+    let text = str::from_utf8(input)?;
+    let (mut rest, mut length, mut index) = (text, None, 0);
+    loop {
+        let Some((line, next)) = rest.split_once('\n') else { return Ok(None) };
+        rest = next;
+        if line.len() <= "\r".len() {
+            break;
+        } else if let Some(value) = header(line, "content-length:") {
+            length = Some(value.parse()?);
+        } else if let Some(value) = header(line, "x-consul-index:") {
+            index = value.parse()?;
+        }
+    }
+    if !length.map_or_else(|| text.ends_with(LAST_CHUNK), |length: usize| rest.len() >= length) {
+        return Ok(None);
+    }
+    if !text.starts_with("HTTP/1.1 200 ") {
+        let status = text.lines().next().unwrap_or_default();
+        return Err(format!("a request has failed: {status}: {rest}").into());
+    }
+    Ok(Some(Response { len: text.len(), size: rest.len(), index }))
+}
+
+/// The value of a header line, if it has this name and colon.
+fn header<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    // The colon's position rejects most lines at little cost.
+    if line.as_bytes().get(name.len() - 1) != Some(&b':') {
+        return None;
+    }
+    let (start, value) = line.split_at_checked(name.len())?;
+    start.eq_ignore_ascii_case(name).then(|| value.trim_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_and_successful_response_counts() {
+        for rest in ["Content-Length: 4\r\n\r\ntrue", "\r\n4\r\ntrue\r\n0\r\n\r\n"] {
+            let good = format!("HTTP/1.1 200 OK\r\nX-Consul-Index: 17\r\n{rest}");
+            let parsed = parse(good.as_bytes()).unwrap().unwrap();
+            assert_eq!((parsed.len, parsed.index), (good.len(), 17));
+            assert!((0..good.len()).all(|len| parse(&good.as_bytes()[..len]).unwrap().is_none()));
+            assert!(parse(good.replace("200", "500").as_bytes()).is_err());
+        }
+    }
+
+    #[test]
+    fn two_puts_of_a_key_have_different_values() {
+        let [mut first, mut second] = [Vec::new(), Vec::new()];
+        (put(256).encode)(42, &mut first);
+        (put(256).encode)(42, &mut second);
+        assert!(first.starts_with(b"PUT /v1/kv/bench/00000042 HTTP/1.1\r\n"));
+        assert_ne!(first, second);
+    }
+}

@@ -1,0 +1,14 @@
+//! Load for the protocols without HTTP/2: ZooKeeper's, and Consul's HTTP/1.1 and DNS.
+//!
+//! The first failed request ends a run with an error. It may use `gap`, `plan`, `run`, `stats` and the timer of `worker`.
+
+pub(crate) mod blocking;
+pub(crate) mod call;
+pub(crate) mod closed;
+pub(crate) mod dns;
+pub(crate) mod http;
+pub(crate) mod outage;
+pub(crate) mod zookeeper;
+
+mod connection;
+mod window;

@@ -1,0 +1,160 @@
+//! Requests of ZooKeeper's client protocol. The znode of a key is `/kNNNNNNNN`.
+
+use super::call::{Call, DIGITS, Response, Transport, bytes_at, digits, next_serial, patch, value};
+use std::sync::Arc;
+use xtask::Result;
+
+/// Sessions outlast a benchmark, so they need no pings. The servers must allow this timeout.
+pub(crate) const SESSION_TIMEOUT_MS: i32 = 1_200_000;
+/// The znodes that one request of [`create_batch`] creates.
+pub(crate) const BATCH: u64 = 100;
+
+const CREATE: i32 = 1;
+const GET_DATA: i32 = 4;
+const SET_DATA: i32 = 5;
+const SYNC: i32 = 9;
+const MULTI: i32 = 14;
+const ANY_VERSION: i32 = -1;
+const ALL_PERMISSIONS: i32 = 31;
+
+const PATH: &[u8] = b"/k00000000";
+/// Where the digits are in an encoded path, and in a request that begins with a path.
+const DIGITS_IN_PATH: usize = 4 + PATH.len() - DIGITS;
+const DIGITS_IN_REQUEST: usize = 12 + DIGITS_IN_PATH;
+/// The length, xid, zxid and error code of a response.
+const HEADER_BYTES: usize = 20;
+const STAT_BYTES: usize = 68;
+
+/// Sets the data of a znode.
+pub(crate) fn set(size: usize) -> Call {
+    let body = [buffer(PATH), buffer(value(size).as_bytes()), int(ANY_VERSION)].concat();
+    keyed(SET_DATA, &body, STAT_BYTES)
+}
+
+/// Reads a znode, which must have `size` bytes, and optionally sets a watch on it.
+pub(crate) fn get(size: usize, sets_watch: bool) -> Call {
+    keyed(GET_DATA, &[buffer(PATH), vec![sets_watch.into()]].concat(), 4 + size + STAT_BYTES)
+}
+
+/// Waits until the member has caught up with the leader. The znode need not exist.
+pub(crate) fn sync() -> Call {
+    keyed(SYNC, &buffer(PATH), 0)
+}
+
+/// For the number `n`, creates the znodes from `n * BATCH` on in one `multi`.
+pub(crate) fn create_batch(size: usize) -> Call {
+    let header =
+        |operation, is_last: bool| [int(operation), vec![is_last.into()], int(-1)].concat();
+    let acl = [int(1), int(ALL_PERMISSIONS), buffer(b"world"), buffer(b"anyone")].concat();
+    let create = [header(CREATE, false), buffer(PATH), buffer(value(size).as_bytes()), acl, int(0)];
+    let (create, last) = (create.concat(), header(-1, true));
+    let (stride, first) = (create.len(), DIGITS_IN_REQUEST + last.len());
+    let template = request(MULTI, &[create.repeat(BATCH as usize), last].concat());
+    call(0, move |number, out| {
+        let start = append(&template, out);
+        for (key, at) in
+            (number * BATCH..(number + 1) * BATCH).zip((start + first..).step_by(stride))
+        {
+            patch(out, at, &digits(key));
+        }
+    })
+}
+
+fn keyed(operation: i32, body: &[u8], size_min: usize) -> Call {
+    let template = request(operation, body);
+    call(size_min, move |key, out| {
+        let start = append(&template, out);
+        patch(out, start + DIGITS_IN_REQUEST, &digits(key));
+    })
+}
+
+fn call(size_min: usize, encode: impl Fn(u64, &mut Vec<u8>) + Send + Sync + 'static) -> Call {
+    let transport = Transport::Session(connect_request, parse_connect);
+    Call { transport, encode: Arc::new(encode), parse, size_min }
+}
+
+/// Appends a request with a new xid, and returns where it starts.
+fn append(template: &[u8], out: &mut Vec<u8>) -> usize {
+    let start = out.len();
+    out.extend_from_slice(template);
+    patch(out, start + 4, &(next_serial() as i32 & i32::MAX).to_be_bytes());
+    start
+}
+
+fn request(operation: i32, body: &[u8]) -> Vec<u8> {
+    buffer(&[&int(0), &int(operation), body].concat())
+}
+
+/// The protocol version, last zxid, timeout, session id, password and read-only flag of a new session.
+fn connect_request() -> Vec<u8> {
+    let fields =
+        [int(0), vec![0; 8], int(SESSION_TIMEOUT_MS), vec![0; 8], buffer(&[0; 16]), vec![0]];
+    buffer(&fields.concat())
+}
+
+fn int(value: i32) -> Vec<u8> {
+    value.to_be_bytes().to_vec()
+}
+
+fn buffer(bytes: &[u8]) -> Vec<u8> {
+    [&int(bytes.len() as i32), bytes].concat()
+}
+
+fn int_at(frame: &[u8], at: usize) -> Result<i32> {
+    Ok(bytes_at(frame, at).map(i32::from_be_bytes).ok_or("a response is too short")?)
+}
+
+/// The first frame with its length, if it is complete.
+fn frame(input: &[u8]) -> Option<&[u8]> {
+    input.get(..4 + u32::from_be_bytes(bytes_at(input, 0)?) as usize)
+}
+
+fn parse_connect(input: &[u8]) -> Result<Option<Response>> {
+    let Some(frame) = frame(input) else { return Ok(None) };
+    match int_at(frame, 8)? {
+        SESSION_TIMEOUT_MS => Ok(Some(Response { len: frame.len(), size: 0, index: 0 })),
+        other => Err(format!("the server grants a session timeout of {other} ms").into()),
+    }
+}
+
+fn parse(input: &[u8]) -> Result<Option<Response>> {
+    let Some(frame) = frame(input) else { return Ok(None) };
+    // A failed `multi` has no error code; its first result has the type -1. No other body here begins with -1.
+    match (int_at(frame, HEADER_BYTES - 4)?, int_at(frame, HEADER_BYTES)) {
+        (0, Ok(-1)) => Err("a multi has failed".into()),
+        (0, _) => {
+            Ok(Some(Response { len: frame.len(), size: frame.len() - HEADER_BYTES, index: 0 }))
+        }
+        (code, _) => Err(format!("a request has failed with the code {code}").into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn response(code: i32, body: &[u8]) -> Vec<u8> {
+        buffer(&[&[0; 12][..], &int(code), body].concat())
+    }
+
+    #[test]
+    fn only_a_complete_and_successful_response_counts() {
+        let good = response(0, &[0; STAT_BYTES]);
+        let parsed = parse(&good.repeat(2)).unwrap();
+        assert_eq!(parsed, Some(Response { len: good.len(), size: STAT_BYTES, index: 0 }));
+        assert!((0..good.len()).all(|len| parse(&good[..len]).unwrap().is_none()));
+        assert!(parse(&response(-101, &[])).is_err());
+        assert!(parse(&response(0, &int(-1))).is_err());
+    }
+
+    #[test]
+    fn a_batch_has_each_of_its_paths_once() {
+        let mut out = Vec::new();
+        (create_batch(16).encode)(3, &mut out);
+        assert_eq!(frame(&out), Some(&out[..]));
+        let text = String::from_utf8_lossy(&out);
+        let keys = text.split("/k").skip(1).map(|rest| rest[..DIGITS].parse::<u64>().unwrap());
+        assert!(keys.eq(3 * BATCH..4 * BATCH));
+        assert!(out.ends_with(&[255, 255, 255, 255, 1, 255, 255, 255, 255]));
+    }
+}

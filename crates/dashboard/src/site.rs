@@ -19,6 +19,9 @@ use std::net::IpAddr;
 /// The header that every call of the page has.
 pub const CALL_HEADER: &str = "trimaran-dashboard";
 
+/// The paths of [`Route::View`] begin with this.
+pub const VIEW_PREFIX: &str = "/ui/api/view/";
+
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
@@ -54,6 +57,8 @@ pub enum Route {
     Session,
     /// The view of the cluster.
     Cluster,
+    /// The data of a view that the JSON gateway cannot supply. It changes nothing.
+    View,
     /// The call of the JSON gateway with this path.
     Gateway(&'static str),
     /// The state or a command of the dev cluster.
@@ -87,6 +92,7 @@ impl Site {
         match (&parts.method, call) {
             (&Method::GET, "/session") => Route::Session,
             (&Method::GET, "/cluster") => Route::Cluster,
+            (&Method::GET, _) if parts.uri.path().starts_with(VIEW_PREFIX) => Route::View,
             (&Method::GET | &Method::POST, "/dev") if self.is_dev => Route::Dev,
             (&Method::POST, _) if self.is_read_only && WRITES.contains(&call) => {
                 refuse(StatusCode::FORBIDDEN, "the dashboard of this node is read-only")
@@ -209,6 +215,7 @@ mod tests {
         for line in [
             "GET /ui/api/session",
             "GET /ui/api/cluster",
+            "GET /ui/api/view/zookeeper/sessions",
             "POST /ui/api/v3/kv/txn",
             "POST /ui/api/dev",
         ] {

@@ -1,6 +1,6 @@
 // Starts the page, and shows the view that the address names.
 
-import { cluster } from "./data/cluster.js";
+import { cluster, keyspaces } from "./data/cluster.js";
 import { needsLogin, session } from "./data/session.js";
 import { h, mount, redraw } from "./lib/dom.js";
 import { route } from "./lib/route.js";
@@ -18,11 +18,14 @@ import { Login } from "./views/login.js";
  * @property {() => void} [close] Stops the view's requests.
  */
 
+/** A view with a `model` is offered only while the cluster has a keyspace of that data model. */
 const VIEWS = [
   { path: "overview", title: "Overview", load: () => import("./views/overview.js") },
   { path: "cluster", title: "Cluster", load: () => import("./views/cluster.js") },
   { path: "keys", title: "Keys", load: () => import("./views/keys/index.js") },
   { path: "locks", title: "Locks and leases", short: "Locks", load: () => import("./views/locks.js") },
+  { path: "zookeeper", title: "ZooKeeper", short: "ZK", model: "zookeeper",
+    load: () => import("./views/zookeeper/index.js") },
   { path: "failovers", title: "Failovers", load: () => import("./views/failovers.js") },
 ];
 
@@ -46,10 +49,15 @@ function navigate() {
   redraw();
 }
 
+function isOffered({ model }) {
+  return !model || Boolean(cluster.value && keyspaces(model).length > 0);
+}
+
 function content() {
   if (needsLogin()) return login.draw();
   if (current.error) return notice("bad", "This view could not be loaded.", "Reload the page when the node is back.");
   if (!current.View || !cluster.value) return empty(session.error || cluster.error ? "No data yet" : "Loading…");
+  if (!isOffered(current.entry)) return empty(`This port serves no ${current.entry.title} data yet`);
   current.view ??= new current.View();
   if (current.address !== location.hash) {
     current.address = location.hash;
@@ -61,9 +69,10 @@ function content() {
 navigate();
 addEventListener("hashchange", navigate);
 addEventListener("resize", redraw);
-mount(document.getElementById("page"), () => frame(VIEWS, current.entry, content(), !needsLogin() && lab?.draw()));
+mount(document.getElementById("page"),
+  () => frame(VIEWS.filter(isOffered), current.entry, content(), !needsLogin() && lab?.draw()));
 setInterval(redraw, 1000); // Ages grow while nothing arrives.
-setTimeout(() => Promise.allSettled(VIEWS.map((it) => it.load())), PRELOAD_AFTER_MS);
+setTimeout(() => Promise.allSettled(VIEWS.filter(isOffered).map((it) => it.load())), PRELOAD_AFTER_MS);
 
 if (document.documentElement.dataset.host === "dev") {
   lab = new (await import("./dev/lab.js")).Lab();

@@ -5,8 +5,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The four-letter words that a node can answer. None of them shows a path, a session or a client's address.
-pub const WORDS: [&str; 8] = ["conf", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"];
+/// The four-letter words that a node can answer.
+pub const WORDS: [&str; 15] = [
+    "conf", "cons", "crst", "dirs", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat",
+    "wchc", "wchp", "wchs",
+];
+
+/// Those that it answers unless an operator lists others. None shows a path, a session or a client's address.
+const DEFAULT_WORDS: [&str; 8] = ["conf", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"];
 
 /// The settings that all connections of a node share.
 #[derive(Clone, PartialEq, Eq)]
@@ -27,6 +33,14 @@ pub struct Settings {
     pub words: Vec<String>,
 }
 
+impl Settings {
+    /// Whether a four-letter word is in the whitelist.
+    #[must_use]
+    pub fn answers(&self, word: &str) -> bool {
+        self.words.iter().any(|it| it == word)
+    }
+}
+
 impl Default for Settings {
     /// The timeouts of ZooKeeper's sample configuration.
     fn default() -> Self {
@@ -37,7 +51,7 @@ impl Default for Settings {
             super_digest: None,
             super_users: Vec::new(),
             sasl_users: BTreeMap::new(),
-            words: WORDS.map(String::from).into(),
+            words: DEFAULT_WORDS.map(String::from).into(),
         }
     }
 }

@@ -33,6 +33,8 @@ pub struct Survey {
     pub members: Vec<Member>,
     /// The keyspaces that it knows, besides `default`.
     pub keyspaces: Vec<Keyspace>,
+    /// The data model of each of them, by name, such as `zookeeper`.
+    pub models: BTreeMap<String, String>,
     /// The members that are to hold no shards.
     pub drained: Vec<u64>,
     /// Whether authentication is enabled.

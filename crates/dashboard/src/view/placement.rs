@@ -113,6 +113,7 @@ pub(super) fn keyspaces(survey: &Survey, health: &ClusterHealth) -> Value {
             let shards: Vec<ShardView> = planned.shards.iter().map(shard).collect();
             json!({
                 "name": name,
+                "model": survey.models.get(name).map_or("etcd", String::as_str),
                 "protocol": protocol,
                 "replicas": planned.replicas,
                 "led": led,

@@ -85,6 +85,11 @@ export async function call(path, body, options) {
   return (await exchange(path, body, options)).json;
 }
 
+/** Gets the data of a view from `api/view/`. The parameters must need no escapes in a URL, as base64 does not. */
+export function viewData(path, parameters) {
+  return call(`view/${path}?${Object.entries(parameters).map((pair) => pair.join("=")).join("&")}`);
+}
+
 function noAnswer(error) {
   const isLate = error.name === "TimeoutError";
   throw new ApiError(Code.UNAVAILABLE, isLate ? "the node did not answer in time" : "the node does not answer");

@@ -26,10 +26,10 @@ async function load(previous) {
   return { ...next, failovers, incidents: incidents(failovers), points: mergePoints(previous?.points, next.series) };
 }
 
-/** The keyspaces that this listener serves. */
-export function keyspaces() {
+/** The keyspaces of a data model that this listener serves. */
+export function keyspaces(model = "etcd") {
   const only = session.value.keyspace;
-  return cluster.value.keyspaces.filter((it) => only === null || it.name === only);
+  return cluster.value.keyspaces.filter((it) => it.model === model && (only === null || it.name === only));
 }
 
 /** The keyspace for calls on keys: the one that the address names, or else the listener's. */

@@ -6,6 +6,7 @@ use super::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
 use api::etcd::error::Status as Failure;
 use api::etcd::kv as etcd_api;
+use api::zookeeper::Figure;
 use base::{KeyspaceId, NodeId, Revision};
 use dashboard::report::FailoverRecord;
 use etcd::Query;
@@ -90,10 +91,15 @@ impl Probe {
         (view.events.newest(count), view.failovers.all())
     }
 
-    /// This node's metrics in Prometheus's text format, unless it is stopping.
-    pub(crate) async fn metrics(&self) -> Option<String> {
+    /// This node's metrics in Prometheus's text format, with these of ZooKeeper's, unless it is stopping.
+    pub(crate) async fn metrics(&self, zookeeper: &[Figure]) -> Option<String> {
         let (status, load) = (self.node_status().await.ok()?, self.load().await);
-        Some(self.dispatcher.metrics().text(&status, &load, self.dispatcher.inbox_depth()).await)
+        Some(
+            self.dispatcher
+                .metrics()
+                .text(&status, &load, self.dispatcher.inbox_depth(), zookeeper)
+                .await,
+        )
     }
 
     async fn read_locally(&self, query: StateQuery) -> Result<Response, String> {

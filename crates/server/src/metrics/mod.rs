@@ -7,9 +7,12 @@ pub(crate) mod other_cluster;
 mod queues;
 mod recent;
 mod scrape;
+pub(crate) mod zookeeper;
 
+use self::zookeeper::ZooKeeperMeters;
 use crate::config::ServerConfig;
 use crate::os::process::{DiskSampler, process};
+use api::zookeeper::Figure;
 use base::NodeId;
 use calls::CallMeters;
 use node::event::{KeyspaceLoad, Status};
@@ -46,6 +49,7 @@ pub(crate) struct Metrics {
     health: [Gauge<u64, AtomicU64>; 2],
     /// Metrics that queues and connections update directly.
     pub(crate) counted: LiveMetrics,
+    pub(crate) zookeeper: ZooKeeperMeters,
 }
 
 impl Metrics {
@@ -73,6 +77,7 @@ impl Metrics {
             sent: Counter::default(),
             health: Default::default(),
             counted: LiveMetrics::default(),
+            zookeeper: ZooKeeperMeters::new(config),
         };
         metrics.register_counted();
         metrics.counted.register(&mut metrics.registry);
@@ -144,12 +149,14 @@ impl Metrics {
         status: &Status,
         load: &[KeyspaceLoad],
         waits: InboxDepth,
+        zookeeper: &[Figure],
     ) -> String {
         let disk = self.disk.sample().await;
         let mut scrape = Scrape::default();
         scrape.add_status(self.me, status, self.keep_history);
         scrape.add_queues(&status.queues, waits);
         scrape.add_load(load);
+        scrape.add_zookeeper(zookeeper);
         scrape.add_process(process(), disk);
         scrape.add_certificates(&self.certificates);
         let mut text = String::new();

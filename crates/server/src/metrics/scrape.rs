@@ -4,6 +4,7 @@ use super::queues::{InboxDepth, class_name};
 use crate::config::bounds::{INBOX_FRAME_BYTES_MAX, PEER_QUEUE_BYTES_MAX};
 use crate::os::process::{DiskUsage, ProcessStats};
 use api::etcd::VERSION;
+use api::zookeeper::Figure;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
 use node::event::{Class, KeyspaceLoad, Queues, Status};
@@ -171,6 +172,13 @@ impl Scrape {
         self.0.register("trimaran_keyspace_keys", "Keys of the shards that it leads", keys);
         self.0.register("trimaran_keyspace_bytes", "Bytes of those shards", bytes);
         self.0.register("trimaran_hot_shard_requests_per_second", "Its busiest shards", hot);
+    }
+
+    /// All are gauges, as in ZooKeeper's own Prometheus provider.
+    pub(super) fn add_zookeeper(&mut self, figures: &[Figure]) {
+        for Figure { name, help, value } in figures {
+            self.0.register(*name, *help, ConstGauge::new(value.parse().unwrap_or(f64::NAN)));
+        }
     }
 
     fn numbers<const N: usize>(&mut self, gauges: [(&str, &str, u64); N]) {

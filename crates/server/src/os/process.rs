@@ -98,12 +98,17 @@ pub(crate) fn process() -> ProcessStats {
     ProcessStats {
         memory: memory().unwrap_or(0),
         memory_limit: crate::os::memory::limit().unwrap_or(0),
-        descriptors: fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64),
+        descriptors: files_open(),
         descriptors_max: files_max(),
         cpu_seconds: [USER_TIME, SYSTEM_TIME].into_iter().filter_map(seconds_at).sum(),
         started: started().unwrap_or(0.0),
         clock: clock::wall_ms() as f64 / 1000.0,
     }
+}
+
+/// How many files the process has open.
+pub(crate) fn files_open() -> u64 {
+    fs::read_dir("/proc/self/fd").map_or(0, |all| all.count() as u64)
 }
 
 /// How many files the process may have open.

@@ -113,7 +113,7 @@ async fn respond(
         _ if !site::has_path(parts.uri.path()) => whole(redirect()),
         Route::Done(response) => whole(*response),
         Route::Dev => whole(controls.respond(&parts, body).await),
-        Route::Session | Route::Cluster | Route::Gateway(_) => {
+        Route::Session | Route::Cluster | Route::View | Route::Gateway(_) => {
             match forward::to_node(&controls.home, Request::from_parts(parts, Either::Right(body)))
                 .await
             {

@@ -40,11 +40,15 @@ impl QuotaUsage {
 
     /// How to gain space.
     fn remedy(&self, cluster: &ClusterFacts) -> String {
-        let larger = self.quota.unwrap_or_default().saturating_mul(2);
         match 2 * self.history > self.held {
             true => format!("trimaran compaction {}", cluster.revision()),
-            false => format!("delete keys, or start members with --quota-backend-bytes {larger}"),
+            false => self.larger_quota("keys"),
         }
+    }
+
+    fn larger_quota(&self, items: &str) -> String {
+        let larger = self.quota.unwrap_or_default().saturating_mul(2);
+        format!("delete {items}, or start members with --quota-backend-bytes {larger}")
     }
 }
 
@@ -104,11 +108,16 @@ pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let findings = full.map(|(name, held)| {
         let of = size(quota);
         let problem = format!("{name} has used {} % of its quota of {of}", percent(held));
+        let remedy = match name.strip_suffix(" of zookeeper") {
+            // A tree has no history that a compaction could free.
+            Some(_) => usage.larger_quota("znodes"),
+            None => usage.remedy(cluster),
+        };
         Finding::new(
             Severity::Warning,
             problem,
             "writes are refused when the quota is reached",
-            usage.remedy(cluster),
+            remedy,
         )
     });
     Some(findings.collect())

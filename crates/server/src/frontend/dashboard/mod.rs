@@ -3,6 +3,7 @@
 
 mod report;
 mod survey;
+pub(super) mod views;
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;

@@ -34,7 +34,7 @@ pub(super) async fn report(probe: &Probe, hash_revision: u64) -> Option<MemberRe
     let has_revision = (1..=status.state.revision.0).contains(&hash_revision);
     let hash = if has_revision { probe.hash(Revision(hash_revision)).await } else { None };
     let hash = hash.and_then(|response| hash_in(response, header).ok());
-    let metrics = probe.metrics().await?;
+    let metrics = probe.metrics(&[]).await?;
     let is_used = |line: &&str| !UNUSED_METRICS.iter().any(|start| line.starts_with(start));
     let (events, failovers) = probe.history(EVENTS_MAX);
     let round_trips = dispatcher.metrics().counted.last_round_trips().clone();

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dashboard::view::Survey;
 use diagnosis::summary::sort_members;
 use futures_util::future::join_all;
+use metadata::keyspace::Keyspace;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -95,7 +96,9 @@ impl Surveyor {
             (self.probe.members().await?, self.probe.placement().await?);
         let mut members: Vec<_> = members.into_iter().map(cluster::to_wire).collect();
         sort_members(&mut members);
+        let model = |it: &Keyspace| (it.name.clone(), format!("{:?}", it.service).to_lowercase());
         Ok(Survey {
+            models: keyspaces.iter().map(model).collect(),
             me: self.probe.dispatcher.header().member_id.0,
             at_ms: clock::wall_ms(),
             members,

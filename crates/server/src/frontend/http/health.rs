@@ -1,8 +1,10 @@
 //! Health checks for load balancers and kubelets.
 
 use crate::auth::probe::Probe;
+use crate::auth::zookeeper;
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
+use base::KeyspaceId;
 use etcd::{Alarm, AlarmKind};
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -30,6 +32,8 @@ pub(super) enum HealthCheck {
     DiskSpace,
     /// The local disk responds, as do enough others to commit writes.
     DiskStall,
+    /// ZooKeeper's clients can be served. Only a node that listens for them has this check.
+    ZooKeeper,
 }
 
 pub(super) const LIVE: &[HealthCheck] = &[HealthCheck::SerializableRead];
@@ -40,6 +44,7 @@ pub(super) const READY: &[HealthCheck] = &[
     HealthCheck::NonLearner,
     HealthCheck::DiskSpace,
     HealthCheck::DiskStall,
+    HealthCheck::ZooKeeper,
 ];
 
 impl HealthCheck {
@@ -51,7 +56,14 @@ impl HealthCheck {
             Self::NonLearner => "non_learner",
             Self::DiskSpace => "disk_space",
             Self::DiskStall => "disk_stall",
+            Self::ZooKeeper => "zookeeper",
         }
+    }
+
+    /// The listener of a keyspace describes only that keyspace.
+    fn applies(self, probe: &Probe) -> bool {
+        let is_served = probe.dispatcher.metrics().zookeeper.is_served;
+        self != Self::ZooKeeper || (is_served && probe.keyspace == KeyspaceId::DEFAULT)
     }
 
     async fn run(self, probe: &Probe) -> Result<(), String> {
@@ -70,6 +82,7 @@ impl HealthCheck {
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => check_read(probe).await,
+            Self::ZooKeeper => zookeeper::check_ready(&probe.dispatcher).await,
         }
     }
 }
@@ -81,6 +94,7 @@ pub(super) async fn report(
     query: &str,
 ) -> (StatusCode, String) {
     let excluded: Vec<_> = values(query, "exclude").collect();
+    let checks: Vec<_> = checks.iter().filter(|check| check.applies(probe)).collect();
     let (mut report, mut healthy) = (String::new(), true);
     // Run concurrently, so that a check that waits for a leader does not use up the others' time.
     let until = Instant::now() + PROBE_TIMEOUT;
@@ -126,7 +140,12 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
-    in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))
+    in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
+    let check = HealthCheck::ZooKeeper;
+    if !check.applies(probe) || excluded(check.name()) {
+        return Ok(());
+    }
+    in_time(probe, until, check.run(probe)).await.map_err(|why| format!("ZOOKEEPER ERROR:{why}"))
 }
 
 /// Runs a check with a deadline.
@@ -188,7 +207,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_probe_has_its_response_before_it_gives_up() {
         let (dispatcher, _open) = without_lane(&crate::ServerConfig::new("", ""));
-        let probe = Probe { dispatcher, keyspace: base::KeyspaceId::DEFAULT };
+        let probe = Probe { dispatcher, keyspace: KeyspaceId::DEFAULT };
         let second = Duration::from_secs(1);
         for checks in [READY, LIVE, &[HealthCheck::LinearizableRead]] {
             let (status, _) = timeout(second, report(&probe, checks, "")).await.unwrap();

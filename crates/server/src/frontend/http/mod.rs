@@ -14,7 +14,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
-use crate::frontend::dashboard::Dashboard;
+use crate::frontend::dashboard::{Dashboard, views};
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -103,14 +103,15 @@ impl HttpRoutes {
                 "this port has no dashboard; see --ui",
             ));
         };
-        let is_session = match dashboard.site.route(&parts, is_secure) {
+        let (is_session, is_view) = match dashboard.site.route(&parts, is_secure) {
             Route::Done(response) => return done(*response),
             Route::Gateway(path) => {
                 site::address_to_gateway(&mut parts, path);
                 return self.route_api(client, parts, body);
             }
-            Route::Session => true,
-            Route::Cluster | Route::Dev => false,
+            Route::Session => (true, false),
+            Route::View => (false, true),
+            Route::Cluster | Route::Dev => (false, false),
         };
         let ((origin, shares, _), dispatcher) = (client, self.dispatcher.clone());
         let call = self.identify(origin, &parts);
@@ -125,6 +126,7 @@ impl HttpRoutes {
         let response = async move {
             match call {
                 call if is_session => dashboard.session(&dispatcher, keyspace, call.ok()).await,
+                Ok(call) if is_view => views::serve(&dispatcher, call, &parts.uri).await,
                 Ok(call) => dashboard.cluster(&dispatcher, call).await,
                 Err(why) => site::error(StatusCode::UNAUTHORIZED, &why.text),
             }

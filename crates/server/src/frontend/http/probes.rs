@@ -2,6 +2,7 @@
 
 use super::health::{self, LIVE, READY};
 use crate::auth::probe::Probe;
+use crate::auth::zookeeper;
 use api::etcd::{STORAGE_VERSION, VERSION};
 use axum::Router;
 use axum::extract::{RawQuery, State};
@@ -60,7 +61,11 @@ async fn version() -> Response {
 
 async fn metrics(State(probe): State<Probe>) -> Response {
     const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-    let Some(text) = probe.metrics().await else {
+    let figures = match probe.dispatcher.metrics().zookeeper.is_served {
+        true => zookeeper::report(&probe.dispatcher, 0).await.figures(),
+        false => Vec::new(),
+    };
+    let Some(text) = probe.metrics(&figures).await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the server is stopping\n").into_response();
     };
     ([(CONTENT_TYPE, OPEN_METRICS)], text).into_response()

@@ -1,0 +1,163 @@
+//! Counts the frames and the latency of each connection.
+
+use crate::zookeeper::wire::opcode;
+use alloc::collections::VecDeque;
+use base::Time;
+use core::net::SocketAddr;
+use core::time::Duration;
+use zookeeper::{Outcome, Response};
+
+/// Frames, and the time from a request to its response. Pings have no latency.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Traffic {
+    pub(super) received: u64,
+    pub(super) sent: u64,
+    responses: u64,
+    latency_sum: Duration,
+    latency_min: Option<Duration>,
+    latency_max: Duration,
+}
+
+/// What `cons` shows of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientReport {
+    pub(super) from: SocketAddr,
+    /// When it was opened, in Unix milliseconds.
+    pub(super) opened_ms: u64,
+    /// The id and the timeout in milliseconds.
+    pub(super) session: Option<(i64, u64)>,
+    pub(super) outstanding: usize,
+    pub(super) traffic: Traffic,
+    pub(super) last: Option<LastResponse>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastResponse {
+    pub(super) operation: &'static str,
+    pub(super) xid: i32,
+    pub(super) zxid: u64,
+    pub(super) at: Time,
+    pub(super) latency: Duration,
+}
+
+/// The counters of one connection.
+#[derive(Debug)]
+pub struct ClientStats {
+    report: ClientReport,
+    /// Its part of the node's traffic, which is reset apart from its own.
+    pub contribution: Traffic,
+    /// The operation, the xid and the arrival of each request without a response. The driver bounds their number.
+    pending: VecDeque<(&'static str, i32, Time)>,
+    is_new: bool,
+}
+
+impl Traffic {
+    /// Adds other traffic.
+    pub fn add(&mut self, other: &Self) {
+        self.received += other.received;
+        self.sent += other.sent;
+        self.responses += other.responses;
+        self.latency_sum = self.latency_sum.saturating_add(other.latency_sum);
+        self.latency_min = self.latency_min.into_iter().chain(other.latency_min).min();
+        self.latency_max = self.latency_max.max(other.latency_max);
+    }
+
+    /// The least, the mean and the greatest latency; zero without a response.
+    pub(super) fn latencies(&self) -> [Duration; 3] {
+        let mean = self.latency_sum.as_micros().checked_div(self.responses.into()).unwrap_or(0);
+        [self.latency_min.unwrap_or_default(), Duration::from_micros(mean as u64), self.latency_max]
+    }
+}
+
+impl ClientStats {
+    /// The counters of a connection that is opened at this Unix time.
+    #[must_use]
+    pub fn new(from: SocketAddr, opened_ms: u64) -> Self {
+        let (traffic, pending) = (Traffic::default(), VecDeque::new());
+        let report =
+            ClientReport { from, opened_ms, session: None, outstanding: 0, traffic, last: None };
+        Self { report, contribution: traffic, pending, is_new: true }
+    }
+
+    /// Counts a frame of the client, without its length.
+    pub fn on_frame(&mut self, frame: &[u8], now: Time) {
+        self.count(&Traffic { received: 1, ..Traffic::default() });
+        let int_at = |at| frame.get(at..)?.first_chunk().copied().map(i32::from_be_bytes);
+        if core::mem::take(&mut self.is_new) {
+            self.pending.push_back(("SESS", 0, now));
+        } else if let Some((xid, code)) = int_at(0).zip(int_at(4))
+            && code != opcode::PING
+        {
+            self.pending.push_back((operation(code), xid, now));
+        }
+    }
+
+    /// Counts the response to the oldest request; `None` if that was refused.
+    pub fn on_response(&mut self, response: Option<&Response>, now: Time) {
+        let Some((operation, xid, begun)) = self.pending.pop_front() else { return };
+        let (latency, reply) = (now.since(begun), response.and_then(|it| it.replies.last()));
+        self.count(&Traffic {
+            received: 0,
+            sent: 1,
+            responses: 1,
+            latency_sum: latency,
+            latency_min: Some(latency),
+            latency_max: latency,
+        });
+        if let Some(&Outcome::Connected { id, timeout_ms }) =
+            reply.and_then(|it| it.outcomes.first())
+        {
+            self.report.session = Some((id, timeout_ms));
+        }
+        let known = self.report.last.map_or(0, |it| it.zxid);
+        let zxid = reply.map_or(known, |it| it.zxid.0);
+        self.report.last = Some(LastResponse { operation, xid, zxid, at: now, latency });
+    }
+
+    /// Counts a watch event or the reply to a ping.
+    pub fn on_other_frame(&mut self) {
+        self.count(&Traffic { sent: 1, ..Traffic::default() });
+    }
+
+    /// Resets what `cons` shows.
+    pub fn reset(&mut self) {
+        (self.report.traffic, self.report.last) = (Traffic::default(), None);
+    }
+
+    /// The number of requests without a response.
+    #[must_use]
+    pub fn outstanding(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// What `cons` shows.
+    #[must_use]
+    pub fn report(&self) -> ClientReport {
+        ClientReport { outstanding: self.outstanding(), ..self.report }
+    }
+
+    fn count(&mut self, traffic: &Traffic) {
+        self.report.traffic.add(traffic);
+        self.contribution.add(traffic);
+    }
+}
+
+/// The name that `cons` has for an operation.
+const fn operation(code: i32) -> &'static str {
+    match code {
+        opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => "CREA",
+        opcode::DELETE => "DELE",
+        opcode::EXISTS => "EXIS",
+        opcode::GET_DATA => "GETD",
+        opcode::SET_DATA => "SETD",
+        opcode::GET_ACL => "GETA",
+        opcode::SET_ACL => "SETA",
+        opcode::GET_CHILDREN | opcode::GET_CHILDREN2 => "GETC",
+        opcode::SYNC => "SYNC",
+        opcode::MULTI => "MULT",
+        opcode::MULTI_READ => "MLTR",
+        opcode::SET_WATCHES | opcode::SET_WATCHES2 => "SETW",
+        opcode::CLOSE_SESSION => "CLOS",
+        _ => "NA",
+    }
+}

@@ -1,0 +1,34 @@
+//! Serves `GET api/view/…`: the data of the views that the JSON gateway cannot supply.
+//!
+//! To add a view, write a function here that reads with its [`ViewRequest`], name it in [`serve`], and list the view's module
+//! in `main.js` of the page. The lane then checks and audits the caller, as for any other request.
+
+mod request;
+mod zookeeper;
+
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use bytes::Bytes;
+use dashboard::site;
+use http::{Response, StatusCode, Uri};
+use request::ViewRequest;
+
+/// Responds to a request for [`site::Route::View`].
+pub(in crate::frontend) async fn serve(
+    dispatcher: &Dispatcher,
+    call: Call,
+    uri: &Uri,
+) -> Response<Bytes> {
+    let request = ViewRequest { dispatcher, call, query: uri.query().unwrap_or_default() };
+    let result = match uri.path().strip_prefix(site::VIEW_PREFIX).unwrap_or_default() {
+        "zookeeper/children" => zookeeper::children(&request).await,
+        "zookeeper/znode" => zookeeper::znode(&request).await,
+        "zookeeper/sessions" => zookeeper::sessions(&request).await,
+        "zookeeper/session" => zookeeper::session(&request).await,
+        _ => Err((StatusCode::NOT_FOUND, "the dashboard has no such view".into())),
+    };
+    match result {
+        Ok(json) => site::json(json.to_string()),
+        Err((status, why)) => site::error(status, &why),
+    }
+}

@@ -1,0 +1,87 @@
+//! What every view gets: its parameters, and reads with the rights of its caller.
+
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::status::mismatch;
+use base::KeyspaceId;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use http::StatusCode;
+use metadata::users::{ROOT, UsersQuery, UsersResponse};
+use node::event::{Caller, Response, ServiceResponse, StateQuery};
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Code;
+
+/// A read fails well before the page gives up.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An HTTP status, and what the page shows.
+pub(super) type Refusal = (StatusCode, String);
+
+/// One request of a view.
+#[derive(Debug)]
+pub(super) struct ViewRequest<'a> {
+    pub(super) dispatcher: &'a Dispatcher,
+    pub(super) call: Call,
+    pub(super) query: &'a str,
+}
+
+impl ViewRequest<'_> {
+    /// A parameter as it is in the URL; empty if it is missing.
+    pub(super) fn text(&self, name: &str) -> &str {
+        let mut pairs = self.query.split('&').filter_map(|it| it.split_once('='));
+        pairs.find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+    }
+
+    /// A parameter in base64.
+    pub(super) fn bytes(&self, name: &str) -> Result<Bytes, Refusal> {
+        let invalid = |_| (StatusCode::BAD_REQUEST, format!("{name} is not base64"));
+        BASE64_STANDARD.decode(self.text(name)).map(Bytes::from).map_err(invalid)
+    }
+
+    /// Performs a linearizable read. The listener of a keyspace serves no other one.
+    pub(super) async fn read(
+        &self,
+        keyspace: KeyspaceId,
+        query: impl Into<StateQuery>,
+    ) -> Result<ServiceResponse, Refusal> {
+        if ![KeyspaceId::DEFAULT, keyspace].contains(&self.call.listener()) {
+            return Err((StatusCode::FORBIDDEN, "this port serves another keyspace".into()));
+        }
+        let request = self.call_about(keyspace).read(query);
+        match self.dispatcher.request(request).await.map_err(|why| refusal(&why))? {
+            (Response::Service(response), _) => Ok(response),
+            _ => Err(refusal(&mismatch())),
+        }
+    }
+
+    /// Whether the caller has logged in and has the role root. Without users, nobody has.
+    pub(super) async fn is_root(&self) -> Result<bool, Refusal> {
+        let Caller::User { name, .. } = self.call.caller() else { return Ok(false) };
+        if !self.dispatcher.requires_users() {
+            return Ok(false);
+        }
+        let roles = StateQuery::Users(UsersQuery::User(name.clone()));
+        let request = self.call_about(KeyspaceId::DEFAULT).read(roles);
+        let response = self.dispatcher.users(request).await;
+        let (roles, _) = response.map_err(|why| refusal(&why))?;
+        Ok(matches!(roles, UsersResponse::Names(all) if all.iter().any(|it| *it == ROOT)))
+    }
+
+    fn call_about(&self, keyspace: KeyspaceId) -> Call {
+        self.call.about(keyspace).until(Some(Instant::now() + READ_TIMEOUT))
+    }
+}
+
+/// Says why the lane has refused a request.
+pub(super) fn refusal(why: &tonic::Status) -> Refusal {
+    let status = match why.code() {
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, why.message().to_owned())
+}

@@ -1,0 +1,80 @@
+//! Answers a four-letter word: checks its caller, and gathers what it shows.
+
+use super::service::Service;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::zookeeper::{report, sessions, watches};
+use crate::transport::identity::Origin;
+use api::zookeeper::{Report, answer_word, is_restricted_word};
+use metadata::users::Need;
+use std::path::Path;
+use tls::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::spawn_blocking;
+
+/// An answer lists at most so many connections, sessions and ephemeral znodes.
+const LISTED_MAX: usize = 10_000;
+
+/// It lists the watches that take so much memory: about 10,000 with short paths.
+const WATCH_BYTES_MAX: usize = 2 << 20;
+
+/// Answers a word that has arrived at `port`, and ends the connection.
+pub(super) async fn answer(
+    mut stream: Stream,
+    word: &str,
+    (origin, port): (&Origin, u16),
+    service: &Service,
+) -> Option<()> {
+    let (dispatcher, settings) = (&service.dispatcher, &service.settings);
+    let text = if !settings.answers(word) || matches!(word, "ruok" | "envi") {
+        answer_word(word, settings, &Report::default())
+    } else if is_restricted_word(word) && !is_root(dispatcher, origin, word).await {
+        format!(
+            "{word} is not executed because it needs the certificate of a user with the role root.\n"
+        )
+    } else {
+        answer_word(word, settings, &Report { port, ..execute(word, service).await })
+    };
+    stream.write_all(text.as_bytes()).await.ok()?;
+    stream.shutdown().await.ok()?;
+    // A socket that is closed with unread bytes, such as the newline, resets the connection.
+    stream.read(&mut [0; 64]).await.ok().map(drop)
+}
+
+/// Without users, everybody is. A word has no login, so only a certificate can name a user.
+async fn is_root(dispatcher: &Dispatcher, origin: &Origin, word: &str) -> bool {
+    let Ok(call) = dispatcher.authenticate(origin, &http::HeaderMap::new()) else { return false };
+    let call = call.about(base::KeyspaceId::DEFAULT);
+    dispatcher.permit(&call, Need::Root, ("ZooKeeper word", word)).await.is_ok()
+}
+
+async fn execute(word: &str, service: &Service) -> Report {
+    let dispatcher = &service.dispatcher;
+    let meters = &dispatcher.metrics().zookeeper;
+    // Monitors send `stat` without a user, so it lists only what everybody may learn from `cons`.
+    let is_public = service.settings.answers("cons") && !dispatcher.requires_users();
+    let clients_max = if word == "cons" || (word == "stat" && is_public) { LISTED_MAX } else { 0 };
+    service.prepare().await;
+    let mut report = report(dispatcher, clients_max).await;
+    match word {
+        "crst" => meters.reset_clients(),
+        "srst" => meters.reset_node(),
+        "dump" => report.sessions = sessions(dispatcher, LISTED_MAX).await.unwrap_or_default(),
+        "wchc" | "wchp" => report.watches = watches(dispatcher, WATCH_BYTES_MAX).await,
+        "dirs" => {
+            let directory = meters.data_dir.clone();
+            report.disk_bytes = spawn_blocking(move || sizes(&directory)).await.unwrap_or_default();
+        }
+        _ => {}
+    }
+    report
+}
+
+/// The bytes of the checkpoints and of the log, which all keyspaces share.
+fn sizes(directory: &Path) -> (u64, u64) {
+    let of = |prefix: &str| {
+        let all = directory.read_dir().into_iter().flatten().flatten();
+        let files = all.filter(|it| it.file_name().to_string_lossy().starts_with(prefix));
+        files.filter_map(|it| Some(it.metadata().ok()?.len())).sum()
+    };
+    (of("state-"), of("wal-"))
+}

@@ -1,0 +1,120 @@
+//! Keeps the counters of ZooKeeper's clients. Each connection has its own, so that threads do not contend for them.
+
+use crate::config::{ServerConfig, ZooKeeperConfig};
+use crate::os::clock;
+use api::zookeeper::{ClientStats, Report, Traffic};
+use base::Time;
+use node::event::{ClientOutput, ServiceResponse};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The counters of all connections.
+#[derive(Debug)]
+pub(crate) struct ZooKeeperMeters {
+    /// Whether the node listens for ZooKeeper's clients.
+    pub(crate) is_served: bool,
+    pub(crate) data_dir: PathBuf,
+    started: Time,
+    clients: Mutex<Clients>,
+}
+
+#[derive(Debug, Default)]
+struct Clients {
+    open: BTreeMap<u64, Arc<Mutex<ClientStats>>>,
+    last_number: u64,
+    /// The traffic of the closed connections.
+    closed: Traffic,
+}
+
+/// The counters of one connection, which counts as open until this is dropped.
+#[derive(Debug)]
+pub(crate) struct ClientMeter<'a> {
+    all: &'a ZooKeeperMeters,
+    number: u64,
+    stats: Arc<Mutex<ClientStats>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl ZooKeeperMeters {
+    pub(super) fn new(config: &ServerConfig) -> Self {
+        let ZooKeeperConfig { listen, listen_linearizable, .. } = &config.zookeeper;
+        Self {
+            is_served: !listen.is_empty() || !listen_linearizable.is_empty(),
+            data_dir: config.data_dir.clone(),
+            started: clock::now(),
+            clients: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn open(&self, from: SocketAddr) -> ClientMeter<'_> {
+        let stats = Arc::new(Mutex::new(ClientStats::new(from, clock::wall_ms())));
+        let mut clients = lock(&self.clients);
+        clients.last_number += 1;
+        let number = clients.last_number;
+        clients.open.insert(number, Arc::clone(&stats));
+        ClientMeter { all: self, number, stats }
+    }
+
+    pub(crate) fn has_clients(&self) -> bool {
+        !lock(&self.clients).open.is_empty()
+    }
+
+    /// The counters, with those of the first `clients_max` connections.
+    pub(crate) fn report(&self, clients_max: usize) -> Report {
+        let (clients, uptime) = (lock(&self.clients), clock::now().since(self.started));
+        let mut report = Report { traffic: clients.closed, uptime, ..Report::default() };
+        for stats in clients.open.values().map(|it| lock(it)) {
+            report.traffic.add(&stats.contribution);
+            report.connections += 1;
+            report.outstanding += stats.outstanding() as u64;
+            if report.clients.len() < clients_max {
+                report.clients.push(stats.report());
+            }
+        }
+        report
+    }
+
+    /// Resets the traffic of the node.
+    pub(crate) fn reset_node(&self) {
+        let mut clients = lock(&self.clients);
+        clients.closed = Traffic::default();
+        clients.open.values().for_each(|it| lock(it).contribution = Traffic::default());
+    }
+
+    /// Resets that of each connection.
+    pub(crate) fn reset_clients(&self) {
+        lock(&self.clients).open.values().for_each(|it| lock(it).reset());
+    }
+}
+
+impl ClientMeter<'_> {
+    /// Counts a frame of the client, without its length.
+    pub(crate) fn on_frame(&self, frame: &[u8]) {
+        lock(&self.stats).on_frame(frame, clock::now());
+    }
+
+    pub(crate) fn on_output(&self, output: &ClientOutput) {
+        let mut stats = lock(&self.stats);
+        match output {
+            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(response))) => {
+                stats.on_response(Some(response), clock::now());
+            }
+            ClientOutput::Response(_) => stats.on_response(None, clock::now()),
+            ClientOutput::Event(_) | ClientOutput::Pong => stats.on_other_frame(),
+            ClientOutput::Closed(_) => {}
+        }
+    }
+}
+
+impl Drop for ClientMeter<'_> {
+    fn drop(&mut self) {
+        let mut clients = lock(&self.all.clients);
+        clients.open.remove(&self.number);
+        clients.closed.add(&lock(&self.stats).contribution);
+    }
+}

@@ -1,0 +1,69 @@
+//! Lists children and sessions for operators, in pages of bounded size.
+
+use super::{Data, Session};
+use crate::acl::Identity;
+use crate::acl::permission::READ;
+use crate::path::Path;
+use crate::response::{Child, Code, Outcome, SessionSummary};
+use alloc::vec::Vec;
+
+const CHILDREN_MAX: usize = 100;
+
+/// A page has no further name or path once it has so many bytes of them.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+impl Data {
+    /// The children of a znode whose names are not before `from`.
+    pub(super) fn child_page(
+        &self,
+        path: &Path,
+        from: &[u8],
+        caller: &[Identity],
+    ) -> Result<Outcome, Code> {
+        self.find(path, caller, READ)?;
+        let (start, _) = path.descendants();
+        let name = from.split(|byte| *byte == b'/').next().unwrap_or_default();
+        let rest = self.znodes.iter_from(&[&start.bytes()[..], name].concat().into());
+        let rest = rest.map(|it| &it.path).skip_while(|it| it.is_root());
+        let (mut children, mut bytes) = (Vec::new(), 0);
+        for child in rest.take_while(|it| it.parts().0 == start.parts().0) {
+            let name = child.name();
+            if children.len() == CHILDREN_MAX || bytes >= PAGE_BYTES_MAX {
+                return Ok(Outcome::ChildPage { children, next: Some(name) });
+            }
+            bytes += name.len();
+            let stat = self.find(child, caller, READ).ok().map(|it| it.stat);
+            children.push(Child { name, stat });
+        }
+        Ok(Outcome::ChildPage { children, next: None })
+    }
+
+    /// Answers [`crate::Query::Sessions`].
+    pub(super) fn session_page(
+        &self,
+        from: i64,
+        (sessions_max, mut paths_left): (u64, u64),
+        caller: &[Identity],
+    ) -> Outcome {
+        let may_read = |path: &Path| self.find(path, caller, READ).is_ok();
+        let (mut sessions, mut bytes) = (Vec::new(), 0);
+        for &Session { id, timeout_ms, .. } in self.sessions.iter_from(&from) {
+            if sessions.len() as u64 == sessions_max {
+                return Outcome::SessionPage { sessions, next: Some(id) };
+            }
+            let mut paths = Vec::new();
+            for path in self.znodes.ephemerals_of(id) {
+                if paths_left == 0 || bytes >= PAGE_BYTES_MAX {
+                    break;
+                }
+                (paths_left, bytes) = (paths_left - 1, bytes + path.bytes().len());
+                if may_read(path) && may_read(&path.parent()) {
+                    paths.push(path.bytes().clone());
+                }
+            }
+            let ephemerals = self.znodes.ephemeral_count_of(id);
+            sessions.push(SessionSummary { id, timeout_ms, ephemerals, paths });
+        }
+        Outcome::SessionPage { sessions, next: None }
+    }
+}

@@ -329,6 +329,14 @@ mutants! {
     FailureBranchNotAuthorized,
     /// All users share one space of sequence numbers.
     SequenceNumbersShared,
+
+    // Ordered connections.
+    /// A node sends to a client although no leader has confirmed its session for a third of the timeout.
+    SentWithoutConfirmedSession,
+    /// A response is sent before the watch events for the changes that it shows.
+    ResponseOvertakesEvents,
+    /// A connection's writes have no sequence number, so one that is proposed again takes effect twice.
+    PipelinedWritesNotNumbered,
 }
 
 static CHOSEN: AtomicUsize = AtomicUsize::new(0);

@@ -226,7 +226,7 @@ pub enum CloseReason {
     OutcomeUnknown,
     /// Watch events were lost, or the client does not take them.
     EventsLost,
-    /// Its watches may no longer be allowed.
+    /// A watch has fired, and the caller must log in again, or the node cannot confirm its rights.
     RightsChanged,
     /// It began without a leader, and now there is one.
     LeaderFound,

@@ -4,8 +4,9 @@
 use crate::request::{Change, Command, Filter, Query, ServiceResponse};
 use alloc::vec::Vec;
 use core::time::Duration;
+use model::Need;
 use model::session::ConnectionId;
-pub use zookeeper::Notice;
+pub use zookeeper::{Notice, WatchReport};
 use zookeeper::{Outcome, Response};
 
 /// The session that a connection holds.
@@ -42,6 +43,15 @@ impl Query {
     #[must_use]
     pub fn sets_watches(&self) -> bool {
         matches!(self, Self::ZooKeeper(query) if query.sets_watches())
+    }
+
+    /// If it has parts that fail separately, makes those fail that need something which `allows` refuses. Returns whether
+    /// there was one.
+    pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
+        match self {
+            Self::ZooKeeper(query) => query.deny_reads(allows),
+            Self::Etcd(_) | Self::Counter(_) => false,
+        }
     }
 }
 
@@ -109,6 +119,12 @@ impl Subscriptions {
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.count()
+    }
+
+    /// See [`zookeeper::Watches::report`].
+    #[must_use]
+    pub fn report(&self, bytes_max: usize) -> WatchReport {
+        self.0.report(bytes_max)
     }
 
     /// Forgets a connection.

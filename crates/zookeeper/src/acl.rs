@@ -4,6 +4,9 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
 
+/// The accounted memory of an entry of a list, beside its id.
+const ENTRY_COST: usize = 48;
+
 /// The bits of [`Acl::permissions`].
 pub mod permission {
     /// Get the data and list the children.
@@ -117,7 +120,7 @@ pub(crate) fn allows(acls: &[Acl], caller: &[Identity], wanted: i32) -> bool {
         || caller.iter().any(|it| it.scheme == Scheme::Super)
 }
 
-/// The accounted memory of a list.
+/// The accounted memory of a list. It is the same in every build.
 pub(crate) fn bytes_of(acls: &[Acl]) -> usize {
-    acls.iter().map(|acl| size_of::<Acl>() + acl.identity.id.len()).sum()
+    acls.iter().map(|acl| ENTRY_COST + acl.identity.id.len()).sum()
 }

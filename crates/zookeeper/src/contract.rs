@@ -162,27 +162,55 @@ impl contract::Command for Command {
     }
 }
 
+impl Read {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        match self {
+                Self::Descendants { path }
+                | Self::ChildPage { path, .. }
+                | Self::Watch { path, kind: WatchKind::Recursive, .. } => {
+                    need_path(need, path, Access::READ);
+                    let stem = path.bytes().strip_suffix(b"/").unwrap_or(path.bytes());
+                    need_span(need, stem, [b"/", b"0"], Access::READ);
+                }
+                Self::Exists { path, .. }
+                | Self::Data { path, .. }
+                | Self::Children { path, .. }
+                | Self::Acl { path }
+                | Self::Watch { path, .. }
+// It shows whether a watch has fired.
+| Self::FindWatch { path, .. } => need_path(need, path, Access::READ),
+                Self::Ephemerals { .. } | Self::Denied => {}
+            }
+    }
+}
+
+impl Query {
+    /// Of several reads, replaces by [`Read::Denied`] those that need something which `allows` refuses. Returns whether
+    /// there was one.
+    pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
+        let Self::Read { reads, .. } = self else { return false };
+        let [_, _, ..] = reads[..] else { return false };
+        let mut has_denied = false;
+        for read in reads {
+            let mut is_allowed = true;
+            read.each_need(&mut |need| is_allowed &= allows(need));
+            if !is_allowed {
+                (*read, has_denied) = (Read::Denied, true);
+            }
+        }
+        has_denied
+    }
+}
+
 impl Operation for Query {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         if matches!(self, Self::Renew { .. }) {
             need(Need::Node);
         }
-        for read in self.reads() {
-            match read {
-                Read::Descendants { path }
-                | Read::Watch { path, kind: WatchKind::Recursive, .. } => {
-                    need_path(need, path, Access::READ);
-                    let stem = path.bytes().strip_suffix(b"/").unwrap_or(path.bytes());
-                    need_span(need, stem, [b"/", b"0"], Access::READ);
-                }
-                Read::Exists { path, .. }
-                | Read::Data { path, .. }
-                | Read::Children { path, .. }
-                | Read::Acl { path }
-                | Read::Watch { path, .. } => need_path(need, path, Access::READ),
-                Read::Ephemerals { .. } | Read::FindWatch { .. } => {}
-            }
+        if matches!(self, Self::Sessions { .. }) {
+            need_span(need, b"", [b"/", b"0"], Access::READ);
         }
+        self.reads().iter().for_each(|read| read.each_need(need));
     }
 
     fn has_large_response(&self, _: bool) -> bool {
@@ -213,7 +241,7 @@ impl contract::Response for Response {
     }
 
     fn bytes(&self) -> u64 {
-        (size_of::<Self>() + self.outcomes().map(Outcome::bytes).sum::<usize>()) as u64
+        self.outcomes().map(Outcome::bytes).sum::<usize>() as u64
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::acl::{Acl, Identity, Scheme};
 use crate::path::Path;
 use crate::request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};
-use crate::response::{Change, Code, Event, Outcome, Reply, Response, Stat};
+use crate::response::{Change, Child, Code, Event, Outcome, Reply, Response, SessionSummary, Stat};
 use alloc::vec::Vec;
 use base::codec::Reader;
 use bytes::Bytes;
@@ -63,6 +63,8 @@ record!(Acl { permissions, identity });
 record!(Attachment { id, owner });
 record!(Reply { zxid, outcomes });
 record!(Response { replies });
+record!(Child { name, stat });
+record!(SessionSummary { id, timeout_ms, ephemerals, paths });
 record!(Change { zxid, event, path, acls });
 record! {
     Stat { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, data_length, num_children, pzxid }
@@ -74,7 +76,7 @@ variants! { WatchKind { 1 => Data, 2 => Exists, 3 => Children, 4 => Persistent, 
 variants! { Event { 1 => Created, 2 => Deleted, 3 => Data, 4 => Children, 5 => Other, 6 => Detached { id } } }
 
 variants! { Command {
-    1 => Connect { id, secret, timeout_ms, seen },
+    1 => Connect { id, secret, timeout_ms, seen, source },
     2 => Close { session },
     3 => Write { session, credentials, time_ms, transactions },
     4 => Expire { ids },
@@ -92,7 +94,12 @@ variants! { Op {
     6 => Fail { code },
 } }
 
-variants! { Query { 1 => Read { session, credentials, reads }, 2 => Renew { id }, 3 => Statistics } }
+variants! { Query {
+    1 => Read { session, credentials, reads },
+    2 => Renew { id },
+    3 => Statistics,
+    4 => Sessions { from, sessions_max, paths_max, credentials },
+} }
 
 variants! { Read {
     1 => Exists { path, watch },
@@ -103,6 +110,8 @@ variants! { Read {
     6 => Ephemerals { prefix },
     7 => Watch { path, kind, since },
     8 => FindWatch { path, kinds, remove },
+    9 => ChildPage { path, from },
+    10 => Denied,
 } }
 
 variants! { Outcome {
@@ -118,6 +127,8 @@ variants! { Outcome {
     10 => Missed { path, event },
     11 => Connected { id, timeout_ms },
     12 => Statistics { znodes, ephemerals, sessions, bytes },
+    13 => ChildPage { children, next },
+    14 => SessionPage { sessions, next },
 } }
 
 variants! { Code {

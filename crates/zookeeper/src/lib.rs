@@ -21,9 +21,9 @@ pub use contract::WatchFilter;
 pub use path::Path;
 pub use policy::Policy;
 pub use request::{Attachment, Command, Mode, Op, Query, Read, WatchKind};
-pub use response::{Change, Code, Event, Outcome, Reply, Response, Stat};
+pub use response::{Change, Child, Code, Event, Outcome, Reply, Response, SessionSummary, Stat};
 pub use state::{CONFIG, Data, EPHEMERALS_PER_ENTRY_MAX, StoredZnode};
-pub use watches::{Notice, Watches};
+pub use watches::{Notice, WatchReport, Watches};
 
 /// The state machine of a keyspace.
 pub type Machine = model::machine::Machine<Data>;

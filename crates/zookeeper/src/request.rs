@@ -25,8 +25,8 @@ pub struct Attachment {
 #[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum Command {
     /// Begins a session if `id` is 0, and otherwise takes it up. `secret` is a hash of its password, and `seen` the
-    /// highest zxid that the client knows.
-    Connect { id: i64, secret: Bytes, timeout_ms: u64, seen: i64 },
+    /// highest zxid that the client knows. `source` stands for the client's address, which has a share of the sessions.
+    Connect { id: i64, secret: Bytes, timeout_ms: u64, seen: i64, source: u64 },
     /// Ends a session and deletes its ephemeral znodes.
     Close { session: Attachment },
     /// Runs transactions in order. Each is atomic, and has its own zxid and its own reply. `time_ms` is Unix time.
@@ -107,6 +107,9 @@ pub enum Query {
     Renew { id: i64 },
     /// Counts znodes and sessions.
     Statistics,
+    /// Lists sessions from the id `from` on. It looks at `paths_max` of their ephemeral znodes in all, and names those
+    /// that the credentials may read and list.
+    Sessions { from: i64, sessions_max: u64, paths_max: u64, credentials: Credentials },
 }
 
 /// One read. Those with `watch` also set a watch that fires once.
@@ -128,6 +131,11 @@ pub enum Read {
     Acl {
         path: Path,
     },
+    /// Some children, from the name `from` on.
+    ChildPage {
+        path: Path,
+        from: Bytes,
+    },
     /// The number of all descendants.
     Descendants {
         path: Path,
@@ -148,6 +156,8 @@ pub enum Read {
         kinds: Vec<WatchKind>,
         remove: bool,
     },
+    /// Takes the place of a read that the caller's user may not make, and fails with [`Code::NoAuth`].
+    Denied,
 }
 
 /// What a watch waits for.

@@ -6,6 +6,10 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 
+/// The accounted memory of an outcome beside its lists and data. It decides which responses every replica caches, so it
+/// must not depend on the build.
+const OUTCOME_COST: usize = 112;
+
 /// Why an operation failed. The numbers are those of ZooKeeper's `KeeperException.Code`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "named as in ZooKeeper's API")]
@@ -14,7 +18,7 @@ pub enum Code {
     RuntimeInconsistency = -2,
     /// The client has seen a zxid that this cluster never gave out.
     DataInconsistency = -3,
-    /// The request is malformed, or its response would be too large.
+    /// The request is malformed, or its response or its changes would be too large.
     MarshallingError = -5,
     Unimplemented = -6,
     BadArguments = -8,
@@ -33,7 +37,7 @@ pub enum Code {
     ReconfigDisabled = -123,
     /// A hard quota, the keyspace's quota or a disk is exhausted.
     QuotaExceeded = -125,
-    /// The connection has its share of the node's watches.
+    /// The connection has its share of the node's watches, or its source has its share of the sessions.
     Throttled = -127,
 }
 
@@ -52,6 +56,28 @@ pub struct Stat {
     pub data_length: i32,
     pub num_children: i32,
     pub pzxid: i64,
+}
+
+/// A znode in a list of children.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Child {
+    /// The last part of its path.
+    pub name: Bytes,
+    /// `None` if the caller may not read it.
+    pub stat: Option<Stat>,
+}
+
+/// A session in a list of sessions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SessionSummary {
+    /// The zxid at which it began.
+    pub id: i64,
+    /// The timeout that its client was given.
+    pub timeout_ms: u64,
+    /// The number of its ephemeral znodes.
+    pub ephemerals: u64,
+    /// The paths of some of them.
+    pub paths: Vec<Bytes>,
 }
 
 /// The result of one operation or read.
@@ -97,6 +123,16 @@ pub enum Outcome {
     Connected {
         id: i64,
         timeout_ms: u64,
+    },
+    /// `next` is the name with which the next page begins.
+    ChildPage {
+        children: Vec<Child>,
+        next: Option<Bytes>,
+    },
+    /// `next` is the id with which the next page begins.
+    SessionPage {
+        sessions: Vec<SessionSummary>,
+        next: Option<i64>,
     },
     /// `bytes` are those of paths and data.
     Statistics {
@@ -152,7 +188,7 @@ pub struct Change {
     pub event: Event,
     /// The znode; the root for a session.
     pub path: Path,
-    /// The znode's ACL. A watcher needs the permission to read.
+    /// The znode's ACL, because a watcher needs the permission to read. Empty if no watch sees the event.
     pub acls: Acls,
 }
 
@@ -165,13 +201,20 @@ impl From<Code> for Outcome {
 impl Outcome {
     /// Its approximate size on the wire.
     pub(crate) fn bytes(&self) -> usize {
-        size_of::<Self>()
+        OUTCOME_COST
             + match self {
                 Self::Created { path, .. } => path.len(),
                 Self::Missed { path, .. } => path.bytes().len(),
                 Self::Data { data, .. } => data.as_ref().map_or(0, Bytes::len),
                 Self::Children { names, .. } | Self::Paths { paths: names } => {
                     names.iter().map(|it| 4 + it.len()).sum()
+                }
+                Self::ChildPage { children, .. } => {
+                    children.iter().map(|it| size_of::<Child>() + it.name.len()).sum()
+                }
+                Self::SessionPage { sessions, .. } => {
+                    let paths = sessions.iter().flat_map(|it| &it.paths);
+                    size_of_val(&sessions[..]) + paths.map(|it| 4 + it.len()).sum::<usize>()
                 }
                 Self::Acl { acls, .. } => acl::bytes_of(acls),
                 _ => 0,

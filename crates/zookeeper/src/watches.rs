@@ -29,6 +29,19 @@ pub enum Notice {
     Detached,
 }
 
+/// The watches of a node, for operators.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct WatchReport {
+    /// The connections that have a watch.
+    pub connections: usize,
+    /// The different paths that are watched.
+    pub paths: usize,
+    /// The watched paths, summed over the connections.
+    pub total: usize,
+    /// The first of those, in the order of the paths, each with its session.
+    pub listed: Vec<(Bytes, i64)>,
+}
+
 /// The watches on one keyspace.
 #[derive(Default, Debug)]
 pub struct Watches {
@@ -39,6 +52,8 @@ pub struct Watches {
     sessions: BTreeMap<(i64, ConnectionId), Revision>,
     /// How many of `by_path` are recursive. Without any, a change looks only at its own path.
     recursive: usize,
+    /// The number of different paths in `by_path`.
+    paths: usize,
     bytes: usize,
 }
 
@@ -54,6 +69,23 @@ impl Watches {
     /// The number of watched paths, summed over the connections.
     pub fn count(&self) -> usize {
         self.by_path.len()
+    }
+
+    /// Counts the watches, and lists those that take the first `bytes_max` of their memory.
+    pub fn report(&self, bytes_max: usize) -> WatchReport {
+        let mut bytes = 0;
+        let listed = self.by_path.keys().map_while(|(path, connection)| {
+            bytes += WATCH_COST + path.len();
+            let session = self.watchers.get(connection).map_or(0, |it| it.session);
+            (bytes <= bytes_max).then(|| (path.clone(), session))
+        });
+        let connections = self.watchers.values().filter(|it| !it.paths.is_empty()).count();
+        WatchReport {
+            connections,
+            paths: self.paths,
+            total: self.count(),
+            listed: listed.collect(),
+        }
     }
 
     /// Whether a connection has any watch.
@@ -178,6 +210,7 @@ impl Watches {
         match (before, kinds) {
             (0, 0) => {}
             (0, _) => {
+                self.paths += usize::from(!is_watched(&self.by_path, path));
                 let path = Bytes::copy_from_slice(path);
                 watcher.paths.insert(path.clone());
                 self.by_path.insert((path, connection), kinds);
@@ -186,11 +219,16 @@ impl Watches {
             (_, 0) => {
                 watcher.paths.remove(path);
                 self.by_path.remove(&key);
+                self.paths -= usize::from(!is_watched(&self.by_path, path));
                 (watcher.bytes, self.bytes) = (watcher.bytes - cost, self.bytes - cost);
             }
             _ => _ = self.by_path.insert(key, kinds),
         }
     }
+}
+
+fn is_watched(by_path: &BTreeMap<(Bytes, ConnectionId), u8>, path: &Bytes) -> bool {
+    by_path.range((path.clone(), ConnectionId(0))..).next().is_some_and(|((it, _), _)| it == path)
 }
 
 const fn bit(kind: WatchKind) -> u8 {

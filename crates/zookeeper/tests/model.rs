@@ -8,7 +8,7 @@
 
 use base::KeyspaceId;
 use bytes::Bytes;
-use model::contract::DataModel;
+use model::contract::{Change as _, DataModel};
 use model::machine::snapshot::{Frozen, Restore};
 use model::session::ConnectionId;
 use zookeeper::permission::{ALL, READ};
@@ -47,7 +47,7 @@ fn set(path: &'static str, data: &'static str) -> Op {
 }
 
 fn connect(id: i64, secret: &'static str, seen: i64) -> Command {
-    Command::Connect { id, secret: secret.into(), timeout_ms: 4000, seen }
+    Command::Connect { id, secret: secret.into(), timeout_ms: 4000, seen, source: 0 }
 }
 
 fn identity(scheme: Scheme, id: &'static str) -> Identity {
@@ -247,5 +247,47 @@ fn each_kind_of_watch_gets_its_events_and_none_for_a_znode_that_it_may_not_read(
         assert_eq!(events.join(","), expected);
         watches.remove(ConnectionId(1));
         assert_eq!(watches.count(), 0);
+    }
+}
+
+/// Anybody could open sessions without end, also without a user.
+#[test]
+fn a_source_that_has_its_share_of_sessions_begins_no_more_until_one_ends() {
+    let mut tree = Tree::new();
+    let is_admitted = |_: &u32| tree.apply(&connect(0, "secret", 0)).failure().is_none();
+    assert_eq!((0..40_000).take_while(is_admitted).count(), 32_767);
+    tree.machine = tree.restored();
+    assert_eq!(tree.apply(&connect(0, "secret", 0)).failure(), Some(Code::Throttled));
+    let other = Command::Connect { id: 0, secret: "".into(), timeout_ms: 1, seen: 0, source: 1 };
+    assert_eq!(tree.apply(&other).failure(), None);
+    assert_eq!(tree.apply(&connect(2, "secret", 0)).failure(), None);
+    tree.apply(&Command::Close { session: tree.session });
+    let failures = [(); 2].map(|()| tree.apply(&connect(0, "secret", 0)).failure());
+    assert_eq!(failures, [None, Some(Code::Throttled)]);
+}
+
+/// The changes of one zxid, each with its ACL, made a response of 70 MB to a node that polled for them.
+#[test]
+fn the_changes_of_one_zxid_are_bounded_in_bytes() {
+    let large = |mode| {
+        let mut op = create_with("/n-", mode, Acl::world(ALL));
+        let Op::Create { acls, .. } = &mut op else { panic!() };
+        let identity = Identity { scheme: Scheme::Sasl, id: vec![b'a'; 4000].into() };
+        *acls = [Acl::world(ALL), Acl { permissions: ALL, identity }].into();
+        op
+    };
+    for mode in [Mode::Ephemeral, Mode::Ttl { ms: 1 }] {
+        let mut tree = Tree::new();
+        let refused = tree.write(vec![large(mode); 4000]);
+        assert_eq!(refused.failure(), Some(Code::MarshallingError));
+        (0..4).for_each(|_| assert_eq!(tree.write(vec![large(mode); 1000]).failure(), None));
+        let mut command = Command::Close { session: tree.session };
+        while tree.machine.summary().keys > 4 {
+            let (index, from) = (tree.machine.applied().next(), tree.machine.revision().next());
+            let body = tree.machine.encode_own(&std::mem::replace(&mut command, Command::Clean));
+            tree.machine.apply(index, 1000, &body, &|| true).unwrap().unwrap();
+            let bytes: u64 = tree.machine.changes_since(from).unwrap().map(|it| it.bytes()).sum();
+            assert!((1..7 << 20).contains(&bytes), "{bytes}");
+        }
     }
 }

@@ -29,7 +29,9 @@ const ACL_ID_BYTES_MAX: usize = 4 << 10;
 /// The realm that ZooKeeper's clients expect.
 const REALM: &str = "zk-sasl-md5";
 
-pub(super) fn name_of(scheme: Scheme) -> &'static [u8] {
+/// The name of a scheme in an ACL.
+#[must_use]
+pub fn name_of(scheme: Scheme) -> &'static [u8] {
     SCHEMES.iter().find(|it| it.1 == scheme).map_or(&[], |it| it.0.as_bytes())
 }
 

@@ -9,10 +9,14 @@ mod settings;
 mod wire;
 mod words;
 
+pub use auth::name_of as scheme_name;
 pub use connection::{Connection, Disconnect, Login, Peer, Step};
 pub use settings::{Settings, WORDS};
 pub use wire::{FRAME_BYTES_MAX, frame_length};
-pub use words::{Report, answer_word, word_in};
+pub use words::{
+    ClientReport, ClientStats, Figure, Followers, KeyspaceReport, Report, Traffic, answer_word,
+    is_restricted_word, word_in,
+};
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use super::wire::Input;
 use super::wire::opcode::{
     ADD_WATCH, CHECK, CHECK_WATCHES, CREATE, CREATE_CONTAINER, CREATE_TTL, CREATE2, DELETE, EXISTS,
     GET_ACL, GET_ALL_CHILDREN_NUMBER, GET_CHILDREN, GET_CHILDREN2, GET_DATA, GET_EPHEMERALS,
-    REMOVE_WATCHES, SET_ACL, SET_DATA, SET_WATCHES2,
+    REMOVE_WATCHES, SET_ACL, SET_DATA,
 };
 use alloc::vec::Vec;
 use zookeeper::{Acls, Code, Identity, Mode, Op, Read, WatchKind};
@@ -120,19 +120,6 @@ pub(super) fn read(input: &mut Input, opcode: i32) -> Result<Read, Code> {
         }
         _ => return Err(Code::MarshallingError),
     })
-}
-
-/// Decodes the watches that a client sets again after it has reconnected.
-pub(super) fn watches(input: &mut Input, opcode: i32) -> Result<Vec<Read>, Code> {
-    use WatchKind::{Children, Data, Exists, Persistent, Recursive};
-    let (since, mut all) = (input.long()?, Vec::new());
-    for kind in [Data, Exists, Children, Persistent, Recursive]
-        .into_iter()
-        .take(if opcode == SET_WATCHES2 { 5 } else { 3 })
-    {
-        all.extend(input.list(|it| Ok(Read::Watch { path: it.path()?, kind, since }))?);
-    }
-    Ok(all)
 }
 
 /// Decodes the list of a `multi` or `multiRead`: the operation codes, and what `item` makes of each.

@@ -7,7 +7,7 @@ use base::prng::Prng;
 use bytes::Bytes;
 use model::contract::DataModel;
 use std::sync::Arc;
-use zookeeper::Machine;
+use zookeeper::{Code, Command, Machine, Query, Response};
 
 fn body(write: impl FnOnce(&mut Output<'_>)) -> Vec<u8> {
     let mut out = Vec::new();
@@ -138,4 +138,48 @@ fn a_multi_that_is_too_long_and_a_path_that_is_too_deep_are_refused() {
     };
     assert!((1..=256).all(|depth| error_of(create(depth)) == 0));
     assert_eq!(error_of(create(257)), -8);
+}
+
+/// One such request kept the node from all others for a second.
+#[test]
+fn a_long_list_of_watches_is_set_in_parts_and_has_one_reply() {
+    let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    call(&mut connection, &mut machine, connect(0)).1.unwrap();
+    let request = body(|out| {
+        out.int(5).int(101).long(0).int(1).string(b"/gone").int(0).int(5000);
+        (0..5000).for_each(|_| _ = out.string(b"/"));
+    });
+    let (first, _) = connection.on_frame(request.into(), 0).unwrap();
+    assert!(!connection.is_reading());
+    let steps: Vec<Step> = std::iter::successors(Some(first), |_| connection.next_step()).collect();
+    let (mut sizes, mut out) = (Vec::new(), Vec::new());
+    for step in steps {
+        let Step::Read(query @ Query::Read { reads, .. }) = &step else { panic!() };
+        sizes.push(reads.len());
+        connection.on_response(Ok(machine.query(query)), &mut out).unwrap();
+    }
+    assert_eq!(sizes, [1024, 1024, 1024, 1024, 905]);
+    let mut expected = Vec::new();
+    frame(&mut expected, |out| _ = out.int(-1).long(-1).int(0).int(2).int(3).string(b"/gone"));
+    frame(&mut expected, |out| _ = out.int(5).long(1).int(0));
+    assert!(out == expected && connection.is_reading());
+}
+
+#[test]
+fn a_session_counts_for_the_network_of_its_client_and_its_refusal_has_a_reason() {
+    let source = |address: &str| {
+        let peer = Peer { address: address.parse().unwrap(), subject: None, random: [[7; 16]; 2] };
+        let mut connection = Connection::new(Arc::default(), peer);
+        let (step, _) = connection.on_frame(connect(0).into(), 0).unwrap();
+        let Step::Write(Command::Connect { source, .. }) = step else { panic!() };
+        let refusal = Response::of(base::Revision(1), vec![Code::Throttled.into()]);
+        let result = connection.on_response(Ok(refusal), &mut Vec::new());
+        assert_eq!(result, Err(Disconnect::TOO_MANY_SESSIONS));
+        source
+    };
+    assert_eq!(
+        ["10.0.0.1", "2001:db8::1"].map(source),
+        ["::ffff:10.0.0.1", "2001:db8::2"].map(source)
+    );
+    assert!(source("10.0.0.1") != source("10.0.0.2") && source("1::") != source("2::"));
 }

@@ -161,6 +161,8 @@ pub(super) enum ThemeName {
     Consistency,
     /// More members than voters, in zones; the cluster replaces and removes silent ones
     Repair,
+    /// ZooKeeper's sessions, watches and locks
+    Zookeeper,
 }
 
 impl From<ThemeName> for Theme {
@@ -176,6 +178,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Wan => Self::Wan,
             ThemeName::Consistency => Self::Consistency,
             ThemeName::Repair => Self::Repair,
+            ThemeName::Zookeeper => Self::ZooKeeper,
         }
     }
 }

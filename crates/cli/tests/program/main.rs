@@ -48,4 +48,5 @@ mod tokens;
 mod users;
 mod verbs;
 mod watches;
+mod zoo_cfg;
 mod zookeeper_data;

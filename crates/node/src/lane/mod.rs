@@ -223,8 +223,8 @@ impl Lane {
         out: &mut Vec<Action>,
         work: impl FnOnce(&mut Clients, &mut Context<'_>),
     ) {
-        let Self { host, subrequests, clients, .. } = self;
-        work(clients, &mut Context { host, subrequests, now, out });
+        let Self { host, authorizer, subrequests, clients, .. } = self;
+        work(clients, &mut Context { host, authorizer, subrequests, now, out });
         self.run_subrequests(now, out);
     }
 

@@ -95,6 +95,9 @@ impl Lane {
             }
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
+            Body::Watches { bytes_max } => {
+                Ok(Some(Response::Watches(self.clients.report(request.keyspace, bytes_max))))
+            }
             Body::MoveLeader(to) => execute::move_leader(host, now, admitted, to, out),
             Body::ChangeKeyspaces(change) => {
                 control.change_keyspaces(host, now, admitted, change, out)

@@ -283,6 +283,16 @@ impl Authorizer {
         self.rights.of_watch(users, open).map(drop)
     }
 
+    /// Checks that a caller has one permission in a keyspace.
+    pub(crate) fn authorize_need(
+        &mut self,
+        users: &Users,
+        who: (&Caller, KeyspaceId),
+        need: Need,
+    ) -> Result<(), RequestError> {
+        self.rights.of_need(users, who, need)
+    }
+
     /// Passes changed authentication settings to the driver.
     pub(crate) fn publish_identity(&mut self, host: &ReplicaHost, out: &mut Vec<Action>) {
         let Some(users) = host.users().filter(|it| it.revision() != self.identity_revision) else {
@@ -352,6 +362,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         Body::Status
         | Body::Shards
         | Body::Load
+        | Body::Watches { .. }
         | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
         // It takes effect without a log entry, so nothing checks it again.
         Body::MoveLeader(_)

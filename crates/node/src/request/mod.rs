@@ -81,6 +81,11 @@ pub enum Body {
     Shards,
     /// Report what this node has served of each keyspace, from local state.
     Load,
+    /// Report the watches of this node's ordered connections to the keyspace. Only the node asks.
+    Watches {
+        /// It lists those that take the first so many bytes of memory.
+        bytes_max: usize,
+    },
 }
 
 /// What can be read from the state machine of a group.
@@ -212,9 +217,8 @@ impl Request {
     pub(crate) fn group(&self) -> GroupId {
         match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
-            (None, Body::Status | Body::Shards | Body::Load | Body::MoveLeader(_)) => {
-                GroupId::DEFAULT
-            }
+            (None, Body::Status | Body::Shards | Body::Load | Body::Watches { .. })
+            | (None, Body::MoveLeader(_)) => GroupId::DEFAULT,
             (None, _) => GroupId::METADATA,
         }
     }

@@ -14,6 +14,7 @@ use metadata::member::{Member, MemberError};
 use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
 pub use model::{BadRequest, RequestError, Summary};
+use service::connection::WatchReport;
 use service::{Events, ServiceResponse};
 
 /// The term that clients see where no replica gave one.
@@ -74,6 +75,8 @@ pub enum Response {
     Shards(Vec<ShardStatus>),
     /// What this node has served of each keyspace, `default` first.
     Load(Vec<KeyspaceLoad>),
+    /// The watches of this node's ordered connections.
+    Watches(WatchReport),
     /// The drained members, in the order of their ids.
     Drained(Vec<NodeId>),
     /// The result of a change or query of users and roles.

@@ -1,17 +1,20 @@
 //! Ordered connections, with ZooKeeper's data model.
 
 use crate::harness::{Cluster, about, plain};
+use crate::users::{change, revoke, secure, user};
 use base::{GroupId, KeyspaceId};
 use bytes::Bytes;
 use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::users::{Access, Permission, Scope, UsersChange};
 use model::Consistency;
 use node::event::{
-    Body, Change, ClientInput, ClientOutput, CloseReason, ConnectionId, Event, Response,
+    Body, Change, ClientInput, ClientOutput, CloseReason, ConnectionId, Event, Request, Response,
     ServiceResponse,
 };
 use std::time::Duration;
 use zookeeper::{
-    Acl, Attachment, Code, Command, Mode, Op, Outcome, Query, Read, Reply, WatchKind, permission,
+    Acl, Attachment, Code, Command, Identity, Mode, Op, Outcome, Query, Read, Reply, Scheme,
+    WatchKind, permission,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(6);
@@ -27,6 +30,7 @@ struct Client {
     at: usize,
     id: ConnectionId,
     session: Attachment,
+    user: Option<&'static str>,
 }
 
 fn keyspace() -> KeyspaceId {
@@ -40,6 +44,10 @@ fn create(path: &str, mode: Mode, is_sequential: bool) -> Op {
 
 fn set(path: &'static str) -> Op {
     Op::SetData { path: path.into(), data: None, version: -1 }
+}
+
+fn watch(path: &'static str, kind: WatchKind) -> Read {
+    Read::Watch { path: path.into(), kind, since: 0 }
 }
 
 impl Scene {
@@ -78,21 +86,28 @@ impl Scene {
     }
 
     fn send(&mut self, client: Client, body: Body, level: Consistency) {
-        self.input(client, ClientInput::Request(about(keyspace(), body).with(level).into()));
+        let request = about(keyspace(), body).with(level);
+        let request =
+            Request { caller: client.user.map_or(request.caller.clone(), user), ..request };
+        self.input(client, ClientInput::Request(request.into()));
     }
 
     fn write(&mut self, client: Client, op: Op) {
-        let (session, transactions) = (client.session, vec![vec![op]]);
+        self.write_all(client, vec![op]);
+    }
+
+    fn write_all(&mut self, client: Client, ops: Vec<Op>) {
+        let (session, transactions) = (client.session, vec![ops]);
         let command = Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
         self.send(client, Body::Write(command.into()), Consistency::LINEARIZABLE);
     }
 
     fn read(&mut self, client: Client, read: Read) {
-        let query = Query::Read {
-            session: Some(client.session),
-            credentials: [].into(),
-            reads: vec![read],
-        };
+        self.read_all(client, vec![read]);
+    }
+
+    fn read_all(&mut self, client: Client, reads: Vec<Read>) {
+        let query = Query::Read { session: Some(client.session), credentials: [].into(), reads };
         self.send(client, Body::Read(query.into()), Consistency::SESSION);
     }
 
@@ -113,13 +128,31 @@ impl Scene {
         self.reply(client).outcomes.remove(0)
     }
 
+    /// The path of the next output, which must be an event.
+    fn event(&mut self, client: Client) -> Bytes {
+        match self.next(client) {
+            ClientOutput::Event(Change::ZooKeeper(change)) => change.path.bytes().clone(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Enables authentication. Returns connections of `root`, and of `ann`, who may read what begins with `/a`.
+    fn with_users(&mut self) -> [Client; 2] {
+        secure(&mut self.cluster, &[0]);
+        let scope = Scope { keyspace: keyspace(), key: "/a".into(), range_end: "/b".into() };
+        let permission = Permission { scope, access: Access::Read };
+        change(&mut self.cluster, 0, UsersChange::GrantPermission { role: "a".into(), permission });
+        ["root", "ann"].map(|name| Client { user: Some(name), ..self.connect(0, 0) })
+    }
+
     fn connect(&mut self, at: usize, id: i64) -> Client {
         self.last += 1;
         let session = Attachment { id, owner: Default::default() };
-        let client = Client { at, id: ConnectionId(self.last), session };
+        let client = Client { at, id: ConnectionId(self.last), session, user: None };
         self.input(client, ClientInput::Open(keyspace()));
         let timeout_ms = TIMEOUT.as_millis() as u64;
-        let connect = Command::Connect { id, secret: "secret".into(), timeout_ms, seen: 0 };
+        let connect =
+            Command::Connect { id, secret: "secret".into(), timeout_ms, seen: 0, source: 0 };
         self.send(client, Body::Write(connect.into()), Consistency::LINEARIZABLE);
         let Reply { zxid, outcomes } = self.reply(client);
         let [Outcome::Connected { id, .. }] = outcomes[..] else { panic!("{outcomes:?}") };
@@ -189,6 +222,27 @@ fn a_watch_misses_nothing_and_fires_before_a_response_shows_its_change() {
             assert_eq!(event.zxid.0.cast_signed(), seen.mzxid + 1);
         }
     }
+}
+
+/// At a node without a replica, a response that the network had delayed once showed the state before an earlier event.
+#[test]
+fn a_read_is_no_older_than_an_event_before_it() {
+    let mut scene = Scene::new(1);
+    let (writer, reader) =
+        (scene.connect(scene.node(true), 0), scene.connect(scene.node(false), 0));
+    scene.read(reader, watch("/a", WatchKind::Persistent));
+    scene.reply(reader);
+    scene.pass(Duration::from_millis(100));
+    scene.cluster.run(|it| it.outgoing.is_empty());
+    scene.read(reader, Read::Exists { path: "/a".into(), watch: false });
+    let is_frame = |it: &(usize, Event)| it.0 == reader.at && matches!(it.1, Event::Frame { .. });
+    scene.cluster.run(|it| it.outgoing.front().is_some_and(is_frame));
+    let delayed = scene.cluster.outgoing.pop_front();
+    scene.write(writer, create("/a", Mode::Persistent, false));
+    assert_eq!(scene.event(reader), "/a");
+    scene.cluster.outgoing.extend(delayed);
+    let outcome = scene.outcome(reader);
+    assert!(matches!(outcome, Outcome::Stat { .. }), "{outcome:?}");
 }
 
 #[test]
@@ -286,5 +340,78 @@ fn the_leader_deletes_a_znode_after_its_ttl_and_a_container_after_its_last_child
         scene.read(client, Read::Children { path: "/".into(), watch: false });
         let Outcome::Children { names, .. } = scene.outcome(client) else { panic!() };
         assert_eq!(names, left);
+    }
+}
+
+/// The client lost all the watches that it set again.
+#[test]
+fn a_forbidden_read_fails_alone() {
+    let mut scene = Scene::new(3);
+    let [root, ann] = scene.with_users();
+    let paths = ["/secret", "/a", "/zookeeper"];
+    scene.read_all(ann, paths.map(|it| watch(it, WatchKind::Exists)).into());
+    let denied = Outcome::from(Code::NoAuth);
+    assert_eq!(scene.reply(ann).outcomes, [denied.clone(), Outcome::Done, denied]);
+    scene.write_all(root, ["/secret", "/a"].map(|it| create(it, Mode::Persistent, false)).into());
+    assert_eq!(scene.event(ann), "/a");
+}
+
+/// It closed every connection that had a watch.
+#[test]
+fn a_revocation_ends_the_events_of_its_user_and_disturbs_nobody_else() {
+    let mut scene = Scene::new(3);
+    let [root, ann] = scene.with_users();
+    for client in [root, ann] {
+        scene.read(client, watch("/a", WatchKind::Persistent));
+        scene.reply(client);
+    }
+    change(&mut scene.cluster, 0, revoke());
+    scene.pass(Duration::from_millis(500));
+    scene.write(root, create("/a", Mode::Persistent, false));
+    assert_eq!(scene.event(root), "/a");
+    scene.reply(root);
+    // An event would come before this response.
+    scene.read_all(ann, Vec::new());
+    scene.reply(ann);
+}
+
+#[test]
+fn a_watch_from_before_authentication_was_enabled_closes_its_connection_when_it_fires() {
+    let mut scene = Scene::new(3);
+    let early = scene.connect(0, 0);
+    scene.read(early, watch("/", WatchKind::Recursive));
+    scene.reply(early);
+    let [root, _] = scene.with_users();
+    scene.write(root, create("/a", Mode::Persistent, false));
+    assert_eq!(scene.next(early), ClientOutput::Closed(CloseReason::RightsChanged));
+}
+
+#[test]
+fn a_client_that_takes_no_events_is_closed_and_a_herd_beside_it_wakes_once() {
+    let mut scene = Scene::new(3);
+    let (writer, deaf) = (scene.connect(0, 0), scene.connect(0, 0));
+    // An event counts with its ACL.
+    let identity = Identity { scheme: Scheme::Sasl, id: vec![b'a'; 4000].into() };
+    let acls = [Acl::world(permission::ALL), Acl { permissions: permission::ALL, identity }].into();
+    scene.write(writer, Op::SetAcl { path: "/".into(), acls, version: -1 });
+    scene.reply(writer);
+    let herd: Vec<Client> = (0..200).map(|_| scene.connect(0, 0)).collect();
+    for client in &herd {
+        scene.read(*client, Read::Data { path: "/".into(), watch: true });
+        scene.reply(*client);
+    }
+    scene.read(deaf, watch("/", WatchKind::Persistent));
+    scene.reply(deaf);
+    for _ in 0..20 {
+        scene.write_all(writer, vec![set("/"); 1000]);
+        assert_eq!(scene.reply(writer).outcomes.len(), 1000);
+        scene.input(writer, ClientInput::Credit(u64::MAX));
+    }
+    let outputs = &scene.cluster.outputs;
+    assert_eq!(outputs[&deaf.id].back(), Some(&ClientOutput::Closed(CloseReason::EventsLost)));
+    assert!(outputs[&deaf.id].iter().map(ClientOutput::bytes).sum::<u64>() < 65 << 20);
+    for client in herd {
+        assert_eq!(scene.event(client), "/");
+        assert!(scene.cluster.outputs[&client.id].is_empty());
     }
 }

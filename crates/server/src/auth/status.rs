@@ -24,6 +24,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Keyspaces(_)
         | Response::Shards(_)
         | Response::Load(_)
+        | Response::Watches(_)
         | Response::Drained(_)
         | Response::Changes(_)
         | Response::Status(_)

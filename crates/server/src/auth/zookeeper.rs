@@ -1,17 +1,25 @@
-//! What the node does with its own rights for ZooKeeper's clients: it creates their keyspace, lists the members in it,
-//! counts its znodes, and finds out whether a client is a user.
+//! What the node does with its own rights for ZooKeeper's clients: it looks for their keyspace, lists the members in it,
+//! reports on it, and finds out whether a client is a user.
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
 use super::users;
 use crate::config::ZOOKEEPER_KEYSPACE;
+use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;
-use api::zookeeper::{Login, Report};
+use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
 use base::KeyspaceId;
 use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
-use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse, StateQuery};
-use zookeeper::{Command, Outcome, Query, Read};
+use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::event::{
+    Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,
+};
+use std::time::Duration;
+use tokio::time::timeout;
+use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
+
+/// A scrape or a monitor waits no longer for the keyspace. After a restart, even a local read may need a leader.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn keyspace() -> KeyspaceId {
     KeyspaceId::named(ZOOKEEPER_KEYSPACE)
@@ -44,18 +52,17 @@ async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
     }
 }
 
-/// Creates the keyspace unless it exists. Like an ensemble, it has a replica on each of up to seven members.
-pub(crate) async fn ensure_keyspace(dispatcher: &Dispatcher) -> Result<(), &'static str> {
-    let of_cluster = async |body| ask(dispatcher, KeyspaceId::DEFAULT, body).await;
-    let Some(Response::Keyspaces(all)) = of_cluster(Body::Read(StateQuery::Keyspaces)).await else {
-        return Err("the node does not answer");
-    };
-    match all.iter().find(|it| it.id == keyspace()) {
-        Some(it) if it.service == ServiceKind::ZooKeeper => return Ok(()),
-        Some(_) => {
-            return Err("the keyspace `zookeeper` exists and has another data model; remove it");
-        }
-        None => {}
+pub(crate) const NO_RIGHT_TO_CREATE: &str =
+    "the keyspace `zookeeper` does not exist; as root, run `trimaran keyspace create zookeeper`";
+
+/// Creates the keyspace unless it exists, with the rights of the caller, who is anonymous if there is no `call`. Like an
+/// ensemble, it has a replica on each of up to seven members.
+pub(crate) async fn ensure_keyspace(
+    dispatcher: &Dispatcher,
+    call: Option<&Call>,
+) -> Result<(), &'static str> {
+    if find_keyspace(dispatcher).await?.is_some() {
+        return Ok(());
     }
     let count = members(dispatcher).await.map_or(0, |all| all.len().min(VOTERS_MAX));
     let new = NewKeyspace {
@@ -66,11 +73,15 @@ pub(crate) async fn ensure_keyspace(dispatcher: &Dispatcher) -> Result<(), &'sta
         partition: Partition::default(),
         protocol: None,
     };
-    match of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await {
-        Some(
+    let anonymous = Call::of_node(KeyspaceId::DEFAULT).by(Caller::Anonymous);
+    let call = call.map_or(anonymous, |it| it.about(KeyspaceId::DEFAULT));
+    let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+    match dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
+        Ok(
             Response::Keyspaces(_)
             | Response::KeyspaceUnchanged(metadata::keyspace::KeyspaceError::Exists),
         ) => Ok(()),
+        Err(RequestError::Forbidden(_)) => Err(NO_RIGHT_TO_CREATE),
         _ => Err("the keyspace `zookeeper` cannot be created now"),
     }
 }
@@ -100,28 +111,85 @@ pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
     ask(dispatcher, keyspace(), Body::Write(configure.into())).await.map(drop)
 }
 
-/// What this node knows of the keyspace.
-pub(crate) async fn report(dispatcher: &Dispatcher) -> Option<Report> {
-    let (zxid, Outcome::Statistics { znodes, ephemerals, sessions, bytes }) =
+/// The keyspace, as this node knows it; `None` until the first client has created it.
+async fn find_keyspace(dispatcher: &Dispatcher) -> Result<Option<Keyspace>, &'static str> {
+    let all = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Keyspaces)).await;
+    let Some(Response::Keyspaces(all)) = all else { return Err("the node does not answer") };
+    match all.into_iter().find(|it| it.id == keyspace()) {
+        Some(it) if it.service != ServiceKind::ZooKeeper => {
+            Err("the keyspace `zookeeper` exists and has another data model; remove it")
+        }
+        found => Ok(found),
+    }
+}
+
+/// Checks that the keyspace serves linearizable reads, if it exists. A probe does not create it.
+pub(crate) async fn check_ready(dispatcher: &Dispatcher) -> Result<(), String> {
+    if find_keyspace(dispatcher).await?.is_none() {
+        return Ok(());
+    }
+    let read = Call::of_node(keyspace()).read(Query::Statistics);
+    dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
+}
+
+/// The figures of this node, and its first `clients_max` connections.
+pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Report {
+    let keyspace = timeout(REPORT_TIMEOUT, keyspace_report(dispatcher)).await.ok().flatten();
+    let (watches, files) = (watches(dispatcher, 0).await, (files_open(), files_max()));
+    Report { keyspace, watches, files, ..dispatcher.metrics().zookeeper.report(clients_max) }
+}
+
+async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
+    let shard = find_keyspace(dispatcher).await.ok()??.shards.into_iter().next()?;
+    let (zxid, Outcome::Statistics { znodes, ephemerals, sessions, bytes: data_bytes }) =
         read(dispatcher, Query::Statistics).await?
     else {
         return None;
     };
-    let (status, header) = dispatcher.status(&Call::of_node(keyspace())).await.ok()?;
-    // A node without a replica reports the metadata group, which has no keys.
-    let leads = status.leader.map(|leader| leader == header.member_id && status.state.keys > 0);
-    let (watches, outstanding) = (status.queues.watches as u64, status.queues.requests as u64);
-    Some(Report {
+    let Response::Shards(held) = ask(dispatcher, KeyspaceId::DEFAULT, Body::Shards).await? else {
+        return None;
+    };
+    let (me, replica) =
+        (dispatcher.header().member_id, held.iter().find(|it| it.group == shard.group));
+    // A node without a replica has just been answered by one.
+    let leads = replica.map_or(Some(false), |it| it.leader.map(|leader| leader == me));
+    let followers = replica.filter(|_| leads == Some(true)).map(|it| {
+        let reached = it.reached.iter().filter(|id| **id != me);
+        let synced =
+            reached.clone().filter(|id| !it.behind.contains(id) && !it.stalled.contains(id));
+        Followers { reached: reached.count() as u64, synced: synced.count() as u64 }
+    });
+    let quorum_size = replica.map_or(shard.nodes.len(), |it| it.voters.len()) as u64;
+    Some(KeyspaceReport {
         leads,
         zxid,
         znodes,
         ephemerals,
         sessions,
-        data_bytes: bytes,
-        watches,
-        outstanding,
-        ..Report::default()
+        data_bytes,
+        quorum_size,
+        followers,
     })
+}
+
+/// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
+pub(crate) async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
+    match ask(dispatcher, keyspace(), Body::Watches { bytes_max }).await {
+        Some(Response::Watches(report)) => report,
+        _ => WatchReport::default(),
+    }
+}
+
+/// The first sessions and their first ephemeral znodes, whatever their ACLs say. Only root may see them.
+pub(crate) async fn sessions(dispatcher: &Dispatcher, most: usize) -> Option<Vec<SessionSummary>> {
+    let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
+    let (sessions_max, paths_max) = (most as u64, most as u64);
+    match read(dispatcher, Query::Sessions { from: 0, sessions_max, paths_max, credentials })
+        .await?
+    {
+        (_, Outcome::SessionPage { sessions, .. }) => Some(sessions),
+        _ => None,
+    }
 }
 
 /// The call of the user that a client has proven to be; `None` if it has not. Fails if that cannot be decided now.

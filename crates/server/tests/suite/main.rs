@@ -27,3 +27,4 @@ mod service;
 mod three;
 mod upkeep;
 mod zookeeper;
+mod zookeeper_access;

@@ -1,33 +1,40 @@
 //! ZooKeeper's protocol over real sockets.
 
+mod operations;
+
 use crate::world::LONG;
+use crate::world::zookeeper::{
+    CREATE, Client, GET_DATA, Session, create, create_with, exist_watches, get, int, string,
+};
 use server::config::{Listen, ZooKeeperConfig, ZooKeeperSettings};
 use server::{Listeners, Server, ServerConfig};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
-const NO_AUTH: i32 = -102;
-
-/// A cluster of one node, and its port for ZooKeeper's clients.
-fn start(name: &str, root_password: Option<&str>) -> (Server, SocketAddr) {
-    let home = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("zookeeper").join(name);
-    let _ = std::fs::remove_dir_all(&home);
-    std::fs::create_dir_all(&home).unwrap();
-    std::fs::write(home.join("password"), root_password.unwrap_or_default()).unwrap();
+/// A free port for clients that send no pings.
+pub(crate) fn listener() -> ZooKeeperConfig {
     let listen: Vec<Listen> = vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
-    // These clients send no pings.
     let (session_timeout_min, session_timeout_max) = (10 * LONG, 10 * LONG);
     let settings =
         ZooKeeperSettings { session_timeout_min, session_timeout_max, ..Default::default() };
-    let config = ServerConfig {
-        zookeeper: ZooKeeperConfig { listen, settings, ..ZooKeeperConfig::default() },
+    ZooKeeperConfig { listen, settings, ..ZooKeeperConfig::default() }
+}
+
+/// A cluster of one node, and its port for ZooKeeper's clients.
+pub(crate) fn start_with(
+    name: &str,
+    change: impl FnOnce(&mut ServerConfig),
+) -> (Server, SocketAddr) {
+    let home = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("zookeeper").join(name);
+    let _ = std::fs::remove_dir_all(&home);
+    let mut config = ServerConfig {
+        zookeeper: listener(),
         initial_cluster: vec![(name.into(), vec!["http://127.0.0.1:1".into()])],
-        root_password: root_password.map(|_| home.join("password")),
-        password_cost: 4,
         segment_bytes: 4 << 20,
-        ..ServerConfig::new(name, home.join("data"))
+        ..ServerConfig::new(name, home)
     };
+    change(&mut config);
     let listeners = Listeners::bind(&config).unwrap();
     let address = listeners.zookeeper_addresses()[0].address.tcp().unwrap();
     let server = Server::start_on(&config, listeners).unwrap();
@@ -35,85 +42,13 @@ fn start(name: &str, root_password: Option<&str>) -> (Server, SocketAddr) {
     (server, address)
 }
 
-fn string(bytes: &[u8]) -> Vec<u8> {
-    [&(bytes.len() as i32).to_be_bytes(), bytes].concat()
-}
-
-fn int(value: i32) -> Vec<u8> {
-    value.to_be_bytes().into()
-}
-
-fn create(path: &str, data: &[u8]) -> Vec<u8> {
-    [
-        string(path.as_bytes()),
-        string(data),
-        int(1),
-        int(31),
-        string(b"world"),
-        string(b"anyone"),
-        int(0),
-    ]
-    .concat()
-}
-
-fn get(path: &str, watch: bool) -> Vec<u8> {
-    [string(path.as_bytes()), vec![watch.into()]].concat()
-}
-
-struct Client(TcpStream);
-
-impl Client {
-    fn open(address: SocketAddr, first: &[u8]) -> Self {
-        let mut socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(LONG)).unwrap();
-        socket.write_all(first).unwrap();
-        Self(socket)
-    }
-
-    fn connect(address: SocketAddr) -> Self {
-        let request = [vec![0; 12], int(1), vec![0; 8], string(&[0; 16])].concat();
-        let mut client = Self::open(address, &string(&request));
-        assert_eq!(client.frame().len(), 36);
-        client
-    }
-
-    fn frame(&mut self) -> Vec<u8> {
-        let mut length = [0; 4];
-        self.0.read_exact(&mut length).unwrap();
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut frame).unwrap();
-        frame
-    }
-
-    fn send(&mut self, xid: i32, opcode: i32, body: &[u8]) {
-        self.0.write_all(&string(&[&int(xid), &int(opcode), body].concat())).unwrap();
-    }
-
-    /// The xid, the error and the body.
-    fn reply(&mut self) -> (i32, i32, Vec<u8>) {
-        let frame = self.frame();
-        let int_at = |at: usize| i32::from_be_bytes(frame[at..at + 4].try_into().unwrap());
-        (int_at(0), int_at(12), frame[16..].into())
-    }
-
-    fn error_of(&mut self, opcode: i32, body: &[u8]) -> i32 {
-        self.send(1, opcode, body);
-        self.reply().1
-    }
-
-    /// What comes until the server closes the connection.
-    fn rest(mut self) -> String {
-        let mut rest = Vec::new();
-        if let Err(why) = self.0.read_to_end(&mut rest) {
-            assert_eq!(why.kind(), std::io::ErrorKind::ConnectionReset);
-        }
-        String::from_utf8_lossy(&rest).into()
-    }
+fn start(name: &str) -> (Server, SocketAddr) {
+    start_with(name, |_| {})
 }
 
 #[test]
 fn a_long_pipeline_is_answered_in_order_beside_clients_that_misbehave() {
-    let (_server, address) = start("pipeline", None);
+    let (_server, address) = start("pipeline");
     let (mut client, mut deaf) = (Client::connect(address), Client::connect(address));
     assert_eq!(client.error_of(1, &create("/large", &[7; 1_000_000])), 0);
     (0..100).for_each(|xid| deaf.send(xid, 4, &get("/large", false)));
@@ -146,15 +81,67 @@ fn a_long_pipeline_is_answered_in_order_beside_clients_that_misbehave() {
 }
 
 #[test]
-fn with_users_enabled_a_session_can_do_nothing_until_it_has_logged_in() {
-    let (_server, address) = start("users", Some("pw"));
-    let mut client = Client::connect(address);
-    for (login, expected) in [("root:wrong", NO_AUTH), ("root:pw", 0)] {
-        assert_eq!(client.error_of(4, &get("/", true)), NO_AUTH);
-        assert_eq!(
-            client.error_of(100, &[int(0), string(b"digest"), string(login.as_bytes())].concat()),
-            0
-        );
-        assert_eq!(client.error_of(1, &create("/a", b"")), expected);
+fn a_bad_frame_in_a_session_gets_an_error_or_ends_its_connection() {
+    let (_server, address) = start("frames");
+    for bad in [int(-1), int(1 << 20), string(b""), string(b"1234567")] {
+        let mut client = Client::connect(address);
+        client.0.write_all(&bad).unwrap();
+        assert_eq!(client.rest(), "");
     }
+    // A request that follows the connect request at once waits for the session.
+    let early = string(&[int(7), int(CREATE), create("/a", b"")].concat());
+    let mut client = Client::open(address, &[Session::default().request(0), early].concat());
+    client.session().unwrap();
+    assert_eq!(client.reply(), (7, 0, string(b"/a")));
+    for (body, error) in [
+        (int(i32::MAX), -5),
+        ([string(b"/b"), int(-2)].concat(), -5),
+        (create("b", b""), -8),
+        (create("/a/..", b""), -8),
+        (create("/a\0", b""), -8),
+    ] {
+        assert_eq!(client.error_of(CREATE, &body), error);
+    }
+    assert_eq!(client.error_of(101, &[vec![0; 8], int(i32::MAX)].concat()), -5);
+}
+
+#[test]
+fn a_client_with_the_session_of_another_or_a_higher_zxid_is_refused_and_disturbs_nobody() {
+    let (_server, address) = start("refused");
+    let mut owner = Client::open(address, &Session::default().request(0));
+    let session = owner.session().unwrap();
+    let mut thief = Client::open(address, &Session { password: [1; 16], ..session }.request(0));
+    assert_eq!((thief.session().unwrap(), thief.rest()), (Session::default(), String::new()));
+    for ahead in [session, Session::default()] {
+        assert_eq!(Client::open(address, &ahead.request(i64::MAX)).rest(), "");
+    }
+    assert_eq!(owner.error_of(CREATE, &create("/a", b"")), 0);
+}
+
+#[test]
+fn megabytes_of_watches_are_set_again() {
+    let (_server, address) = start("watches");
+    let (mut watcher, mut writer) = (Client::connect(address), Client::connect(address));
+    let paths: Vec<String> = (0..60_000).map(|number| format!("/{number:040}")).collect();
+    for part in paths.chunks(20_000) {
+        assert_eq!(watcher.error_of(101, &exist_watches(part)), 0);
+    }
+    for path in [0, 19_999, 31_000, 59_999].map(|at| &paths[at]) {
+        assert_eq!(writer.error_of(CREATE, &create(path, b"")), 0);
+        assert_eq!(watcher.event(), *path);
+    }
+}
+
+#[test]
+fn the_ephemerals_of_a_large_session_all_go_when_it_closes() {
+    let (_server, address) = start("ephemerals");
+    let (mut owner, mut watcher) = (Client::connect(address), Client::connect(address));
+    let one = [int(CREATE), vec![0], int(-1), create_with("/", b"", ["world", "anyone"], 3)];
+    let multi = [one.concat().repeat(4000), int(-1), vec![1], int(-1)].concat();
+    (0..3).for_each(|_| assert_eq!(owner.error_of(14, &multi), 0));
+    assert_eq!(watcher.error_of(GET_DATA, &get("/0000011999", true)), 0);
+    assert_eq!(owner.error_of(-11, &[]), 0);
+    assert_eq!(watcher.event(), "/0000011999");
+    watcher.send(1, 104, &string(b"/"));
+    assert_eq!(watcher.reply().2, int(3));
 }

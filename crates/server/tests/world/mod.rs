@@ -20,6 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 pub(crate) mod http2;
 pub(crate) mod proxy;
 pub(crate) mod relay;
+pub(crate) mod zookeeper;
 
 /// Longer than any machine needs: it ends a test that hangs, and decides nothing else.
 pub(crate) const LONG: Duration = Duration::from_secs(60);

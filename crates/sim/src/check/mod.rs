@@ -9,6 +9,6 @@ pub mod etcd;
 pub mod live;
 pub mod permissions;
 pub mod progress;
-pub mod register;
 pub mod replicas;
 pub mod retransmission;
+pub mod zookeeper;

@@ -43,6 +43,8 @@ pub enum Theme {
     Consistency,
     /// More members than voters, in zones. The cluster moves the votes and shards of silent members, and removes them.
     Repair,
+    /// ZooKeeper's sessions pipeline requests, move, expire, watch and contend for a lock.
+    ZooKeeper,
 }
 
 impl Theme {
@@ -58,6 +60,7 @@ impl Theme {
         Self::Wan,
         Self::Consistency,
         Self::Repair,
+        Self::ZooKeeper,
     ];
 
     /// Its display name.
@@ -74,6 +77,7 @@ impl Theme {
             Self::Wan => "wan",
             Self::Consistency => "consistency",
             Self::Repair => "repair",
+            Self::ZooKeeper => "zookeeper",
         }
     }
 }
@@ -310,10 +314,12 @@ impl Params {
 
     /// Lets the clients of one run in four keep their connections and pipeline. There are then fewer of them.
     ///
-    /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node.
+    /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node, and those
+    /// of ZooKeeper's sessions, which are to have most of the load.
     pub(crate) fn draw_pipelining(&mut self, seed: u64) {
+        let is_excluded = self.is_far() || self.theme == Theme::ZooKeeper;
         let mut prng = Prng::new(seed ^ PIPELINING_STREAM);
-        if prng.chance(1, 4) && self.tcp.is_some() && !self.is_far() {
+        if prng.chance(1, 4) && self.tcp.is_some() && !is_excluded {
             let depth = one_of(&mut prng, &[2, 4, 8]);
             self.load.pipeline = Some(depth);
             self.load.clients = self.load.clients.div_ceil(depth).max(2);

@@ -23,6 +23,7 @@ impl Params {
                 self.draw_high_latency(prng);
                 return self.shorten(prng);
             }
+            Theme::ZooKeeper => return self.prepare_for_sessions(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
                 self.fill_disks(prng);
@@ -37,6 +38,33 @@ impl Params {
             self.prepare_for_repair(prng);
         }
         self.keep_in_proportion();
+    }
+
+    /// Sessions in a keyspace of their own, beside little load on the default one.
+    fn prepare_for_sessions(&mut self, prng: &mut Prng) {
+        self.prepare_for_shards(prng);
+        self.fill_disks(prng);
+        // The keyspace has three replicas, so a fourth node serves it without one.
+        self.nodes = self.nodes.min(4);
+        if self.nodes == 3 {
+            // No member can leave, and every node holds the keyspace, so one may lose its copy.
+            self.faults.members = Duration::ZERO;
+            self.faults.losses = one_of(prng, &[0, 1_000]);
+            self.faults.log_corruption = one_of(prng, &[0, 3_000]);
+        }
+        // The largest drift at which a client still gives up its session first.
+        self.clocks = self.clocks.min(50);
+        // Sessions need calm between the faults, or they would spend the run reconnecting.
+        (self.fault_time, self.faults.every) = (self.election * 8, self.election * 3);
+        self.faults.cut = self.election * some(prng.between(2, 4));
+        self.faults.down = self.election * some(prng.between(1, 2));
+        (self.faults.pause, self.faults.total_partitions) = (self.faults.cut, 500);
+        self.faults.new_leader_isolations = self.faults.new_leader_isolations.min(2_000);
+        self.faults.majority_crashes = self.faults.majority_crashes.min(500);
+        self.faults.operator *= 4;
+        // Fewer turns make a run cheaper.
+        (self.heartbeat, self.turn) = (self.election / 5, self.turn.max(ms(1)));
+        (self.load.clients, self.load.watchers, self.load.think_time) = (2, 0, self.election);
     }
 
     /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.

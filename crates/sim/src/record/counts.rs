@@ -170,6 +170,18 @@ counts! {
     unknown "unknown",
     /// Requests sent on a connection that had others in flight.
     pipelined "pipelined requests",
+    /// Sessions that a new connection took up.
+    sessions_moved "sessions moved",
+    /// Clients that came back and found their session expired.
+    sessions_expired "sessions found expired",
+    /// Events that a watch had missed when it was set again.
+    missed_events "events caught up on",
+    /// Times at which a lock passed to another session.
+    lock_handovers "lock handovers",
+    /// Those among them that followed the expiry of the holder.
+    expired_holders "lock holders expired",
+    /// Pipelined writes that were in flight during a change of leader, and were answered.
+    failover_writes "pipelined writes over a failover",
     /// Event batches delivered to watchers.
     batches "watch batches",
     /// Event batches of a shard that came through a node without a replica of it.

@@ -39,6 +39,8 @@ pub(crate) enum Traced {
     TcpSend,
     CopyDisk = 40,
     RollBack,
+    ClientInput,
+    ClientOutput,
 }
 
 /// The trace of a run. Identical runs have the same hash.

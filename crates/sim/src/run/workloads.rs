@@ -6,7 +6,6 @@ use crate::faults::scenario::Scenario;
 use crate::faults::scenario_runner::ScenarioRunner;
 use crate::params::Theme;
 use crate::workload::Workload;
-use crate::workload::churn::ChurnWorkload;
 use crate::workload::consistency::ConsistencyWorkload;
 use crate::workload::etcd::EtcdWorkload;
 use crate::workload::etcd::settle::StabilityCheck;
@@ -15,7 +14,9 @@ use crate::workload::operator::Operator;
 use crate::workload::permissions::PermissionWorkload;
 use crate::workload::progress::ProgressMonitor;
 use crate::workload::shards::ShardWorkload;
+use crate::workload::shards::churn::ChurnWorkload;
 use crate::workload::shards::watchers::ShardWatchWorkload;
+use crate::workload::zookeeper::ZooKeeperWorkload;
 use crate::world::World;
 use crate::world::script::Step;
 use base::Time;
@@ -65,6 +66,9 @@ pub(super) fn create(
     }
     if matches!(params.theme, Theme::Shards | Theme::Repair) {
         all.push(Box::new(ShardWatchWorkload::new(prng.fork(), world)));
+    }
+    if params.theme == Theme::ZooKeeper {
+        all.push(Box::new(ZooKeeperWorkload::new(prng.fork(), world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));

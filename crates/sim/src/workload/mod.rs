@@ -1,8 +1,6 @@
 //! Workloads: everything that acts on a simulated cluster, each with its clients and its checkers. `run/workloads`
 //! lists them. Uses `world` and the folders below it.
 
-pub(crate) mod churn;
-mod connection;
 pub(crate) mod consistency;
 pub(crate) mod etcd;
 pub(crate) mod generate;
@@ -12,6 +10,7 @@ mod pending;
 pub(crate) mod permissions;
 pub(crate) mod progress;
 pub(crate) mod shards;
+pub(crate) mod zookeeper;
 
 use crate::check::consistency::SessionCall;
 use crate::check::etcd::evidence::Evidence;

@@ -30,7 +30,7 @@ use event_queue::EventQueue;
 use invariants::Invariants;
 use journal::memory::OpId;
 use metadata::users::ROOT;
-use node::event::{Action, Caller, Event, Request};
+use node::event::{Action, Caller, ClientInput, ConnectionId, Event, Request};
 pub(crate) use observed::{Message, Observed};
 use script::{ScriptAction, Step};
 use std::collections::{BTreeMap, VecDeque};
@@ -216,6 +216,14 @@ impl World {
         });
         self.deliver(node, Event::Request { id, request: request.into() });
         Some(id)
+    }
+
+    /// Passes an input of an ordered connection to a node. It is lost if the node is down.
+    pub(crate) fn client_input(&mut self, node: usize, id: ConnectionId, input: ClientInput) {
+        self.trace.add(self.now, Traced::ClientInput, &[node as u64, id.0], || {
+            format!("ask   {} {id:?} {input:?}", name(node))
+        });
+        self.deliver(node, Event::Client { id, input });
     }
 
     /// Sends a message to the workloads after a delay.

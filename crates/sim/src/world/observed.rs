@@ -2,7 +2,7 @@
 
 use base::{RequestId, WatchKey};
 use core::any::Any;
-use node::event::{Response, Served, WatchEvent};
+use node::event::{ClientOutput, ConnectionId, Response, Served, WatchEvent};
 
 /// Something that happened in the cluster.
 #[derive(Debug)]
@@ -11,6 +11,8 @@ pub(crate) enum Observed {
     Response { id: RequestId, served: Option<Served>, response: Response, remembers: bool },
     /// A node has sent a watch event.
     Watch { key: WatchKey, event: WatchEvent },
+    /// A node has sent something on an ordered connection.
+    Client { id: ConnectionId, output: ClientOutput },
     /// A node reports that it leads the default group.
     Leads { node: usize },
     /// A node has replaced its state of the default group with a checkpoint.

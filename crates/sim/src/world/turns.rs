@@ -89,8 +89,11 @@ impl World {
                 });
                 self.observed.push(Observed::Watch { key, event });
             }
-            // No workload opens an ordered connection.
-            Action::Client { .. } => {}
+            Action::Client { id, output } => {
+                let content = || format!("tell  {} {id:?} {output:?}", name(node));
+                self.trace.add(self.now, Traced::ClientOutput, &[node as u64, id.0], content);
+                self.observed.push(Observed::Client { id, output });
+            }
             Action::Note(note) => self.on_note(node, &note),
             // The simulator needs no peer addresses, and requests carry their caller's identity.
             Action::Peers(_) | Action::Identity(_) => {}

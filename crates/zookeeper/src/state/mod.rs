@@ -1,13 +1,15 @@
 //! The replicated state, and the commands that begin and end sessions.
 
 mod import;
+mod inspect;
 mod quota;
 mod read;
 mod snapshot;
+mod sources;
 mod write;
 mod znodes;
 
-use crate::acl::{Acl, permission};
+use crate::acl::{Acl, Acls, permission};
 use crate::encode::record;
 use crate::path::Path;
 use crate::request::{Attachment, Command};
@@ -17,12 +19,14 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
 use bytes::Bytes;
+use core::ops::Bound::{Excluded, Unbounded};
 pub use import::StoredZnode;
 use model::Summary;
 use model::contract::NotRetained;
 use model::digest::digest;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
+use sources::Sources;
 pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 
@@ -38,6 +42,15 @@ pub const EPHEMERALS_PER_ENTRY_MAX: usize = 10_000;
 /// The changes of older transactions are dropped when all take more than this.
 const HISTORY_BYTES_MAX: usize = 8 << 20;
 
+/// A transaction runs no further operation once its changes take more than this. They share a zxid, so a node that polls
+/// for them gets them in one response.
+const TRANSACTION_BYTES_MAX: usize = 6 << 20;
+const _: () = assert!(TRANSACTION_BYTES_MAX < HISTORY_BYTES_MAX, "the history holds a transaction");
+
+/// The accounted memory of a change beside its path and ACL. It decides where a transaction ends, so it must not depend
+/// on the build.
+const CHANGE_COST: usize = 80;
+
 /// The most that a session outlives its timeout, to allow for the time that a response needs to reach its client.
 const GRACE_MS_MAX: u64 = 1000;
 
@@ -48,9 +61,11 @@ struct Session {
     owner: Revision,
     timeout_ms: u64,
     secret: Bytes,
+    /// That of the connection that began it.
+    source: u64,
 }
 
-record!(Session { id, owner, timeout_ms, secret });
+record!(Session { id, owner, timeout_ms, secret, source });
 
 /// The state of a keyspace.
 #[derive(Clone, Debug)]
@@ -61,6 +76,7 @@ pub struct Data {
     pub(crate) timers: Sessions,
     sessions: Tree<Session>,
     sessions_digest: u64,
+    sources: Sources,
     /// The sessions that have ended and still have ephemeral znodes.
     ended: BTreeSet<i64>,
     /// All changes after `forgotten`. They are not replicated: a checkpoint has none.
@@ -88,7 +104,8 @@ impl Item for Session {
 
 impl Session {
     fn digest(&self) -> u64 {
-        digest(&[self.id.cast_unsigned(), self.owner.0, self.timeout_ms, hash64(&self.secret)])
+        let Self { id, owner, timeout_ms, secret, source } = self;
+        digest(&[id.cast_unsigned(), owner.0, *timeout_ms, hash64(secret), *source])
     }
 }
 
@@ -116,6 +133,7 @@ impl Data {
             timers,
             sessions,
             sessions_digest: 0,
+            sources: Sources::default(),
             ended,
             history,
             history_bytes: 0,
@@ -135,8 +153,8 @@ impl Data {
                 };
                 return Response { replies: transactions.iter().map(reply).collect() };
             }
-            Command::Connect { id, secret, timeout_ms, seen } => {
-                self.connect((*id, secret), *timeout_ms, *seen, log_time)
+            Command::Connect { id, secret, timeout_ms, seen, source } => {
+                self.connect((*id, secret, *source), *timeout_ms, *seen, log_time)
             }
             Command::Close { session } => self.check_session(*session).map(|()| {
                 self.end_session(session.id, Event::Other);
@@ -177,7 +195,7 @@ impl Data {
 
     fn connect(
         &mut self,
-        (id, secret): (i64, &Bytes),
+        (id, secret, source): (i64, &Bytes, u64),
         timeout_ms: u64,
         seen: i64,
         log_time: u64,
@@ -194,6 +212,8 @@ impl Data {
         let session = if let Some(known) = known {
             self.timers.renew(id, log_time);
             Session { owner, ..known }
+        } else if !self.sources.admits(source) {
+            return Err(Code::Throttled);
         } else {
             let ttl_ms = timeout_ms.max(1).saturating_add((timeout_ms / 8).min(GRACE_MS_MAX));
             self.timers.grant(self.next_zxid(), ttl_ms, log_time);
@@ -202,6 +222,7 @@ impl Data {
                 owner,
                 timeout_ms,
                 secret: Bytes::copy_from_slice(secret),
+                source,
             }
         };
         let (id, timeout_ms) = (session.id, session.timeout_ms);
@@ -214,6 +235,8 @@ impl Data {
         let [old, added] =
             [self.sessions.get(&id), new.as_ref()].map(|it| it.map_or(0, Session::digest));
         self.sessions_digest = self.sessions_digest.wrapping_sub(old).wrapping_add(added);
+        self.sessions.get(&id).into_iter().for_each(|old| self.sources.remove(old.source));
+        new.iter().for_each(|new| self.sources.add(new.source));
         match new {
             Some(session) => self.sessions.insert(session),
             None => _ = self.sessions.remove(&id),
@@ -236,27 +259,25 @@ impl Data {
 
     /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
     fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
-        let mut left = EPHEMERALS_PER_ENTRY_MAX;
-        while left > 0 && !self.ended.is_empty() {
-            let share = left.div_ceil(self.ended.len());
-            for id in self.ended.iter().copied().take(left).collect::<Vec<_>>() {
-                let paths: Vec<Path> =
-                    self.znodes.ephemerals_of(id).take(share.min(left)).cloned().collect();
-                left -= paths.len();
-                paths.iter().for_each(|path| self.remove(path, log_time));
-                if self.znodes.ephemerals_of(id).next().is_none() {
-                    self.ended.remove(&id);
-                }
+        let (end, mut last) = (self.history_bytes + TRANSACTION_BYTES_MAX, i64::MIN);
+        for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
+            let next = self.ended.range((Excluded(last), Unbounded)).next().or(self.ended.first());
+            let Some(&id) = next.filter(|_| self.history_bytes <= end) else { break };
+            let path = self.znodes.ephemerals_of(id).next().cloned();
+            path.iter().for_each(|path| self.remove(path, log_time));
+            if self.znodes.ephemerals_of(id).next().is_none() {
+                self.ended.remove(&id);
             }
+            last = id;
         }
         Outcome::Done
     }
 
     fn delete_due(&mut self, log_time: u64) -> Outcome {
+        let end = self.history_bytes + TRANSACTION_BYTES_MAX;
         for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
-            let Some((_, path)) = self.znodes.next_due().filter(|(due, _)| *due <= log_time) else {
-                break;
-            };
+            let due = self.znodes.next_due().filter(|(due, _)| *due <= log_time);
+            let Some((_, path)) = due.filter(|_| self.history_bytes <= end) else { break };
             self.remove(&path.clone(), log_time);
         }
         Outcome::Done
@@ -276,8 +297,9 @@ impl Data {
     /// Adds a change of an existing znode to the running transaction.
     fn record(&mut self, event: Event, path: &Path) {
         if let Some(Znode { path, acls, .. }) = self.znodes.get(path) {
-            let change =
-                Change { zxid: self.zxid.next(), event, path: path.clone(), acls: acls.clone() };
+            let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
+            let acls = if is_watched { acls.clone() } else { Acls::default() };
+            let change = Change { zxid: self.zxid.next(), event, path: path.clone(), acls };
             self.history_bytes += change.cost();
             self.history.push_back(change);
         }
@@ -331,6 +353,6 @@ impl Data {
 impl Change {
     /// Its accounted memory.
     pub(crate) fn cost(&self) -> usize {
-        size_of::<Self>() + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
+        CHANGE_COST + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
     }
 }

@@ -21,6 +21,9 @@ impl Data {
             }
             // Only the leader's timers can answer it.
             Query::Renew { .. } => Vec::from([Code::Unimplemented.into()]),
+            Query::Sessions { from, sessions_max, paths_max, credentials } => {
+                Vec::from([self.session_page(*from, (*sessions_max, *paths_max), credentials)])
+            }
             Query::Statistics => Vec::from([Outcome::Statistics {
                 znodes: self.znodes.count(),
                 ephemerals: self.znodes.ephemeral_count(),
@@ -66,6 +69,7 @@ impl Data {
                 let names = self.znodes.children(path).map(|it| it.path.name());
                 Outcome::Children { names: bounded(names), stat }
             }
+            Read::ChildPage { path, from } => self.child_page(path, from, caller)?,
             Read::Acl { path } => {
                 let Znode { acls, stat, .. } = self.find(path, caller, READ | ADMIN)?;
                 let is_admin = acl::allows(acls, caller, ADMIN);
@@ -87,6 +91,7 @@ impl Data {
             },
             // The node that has the connection answers it.
             Read::FindWatch { .. } => Outcome::Done,
+            Read::Denied => return Err(Code::NoAuth),
         })
     }
 

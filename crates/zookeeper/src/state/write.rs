@@ -1,7 +1,7 @@
 //! Runs transactions. Each operation makes its checks in ZooKeeper's order, because clients see which one fails first.
 
 use super::znodes::{Znode, own_acls};
-use super::{Data, FIXED};
+use super::{Data, FIXED, TRANSACTION_BYTES_MAX};
 use crate::acl::{self, Acls, Identity, permission};
 use crate::path::Path;
 use crate::request::{Attachment, Mode, Op};
@@ -31,8 +31,10 @@ impl Data {
         let before =
             (ops.len() > 1).then(|| (self.znodes.clone(), self.history.len(), self.history_bytes));
         let mut outcomes = Vec::with_capacity(ops.len());
+        let end = self.history_bytes + TRANSACTION_BYTES_MAX;
         for op in ops {
-            match self.run(context, op) {
+            let has_room = refuse_if(self.history_bytes > end, Code::MarshallingError);
+            match has_room.and_then(|()| self.run(context, op)) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
                     if let Some((znodes, changes, bytes)) = before {
@@ -190,4 +192,42 @@ const fn next_version(current: i32, expected: i32) -> Result<i32, Code> {
         return Err(Code::BadVersion);
     }
     Ok(if current == -2 { 0 } else { current.wrapping_add(1) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::Acl;
+    use crate::request::Command;
+    use base::Revision;
+
+    #[test]
+    fn at_their_ends_versions_wrap_around_and_sequence_numbers_stop() {
+        let (mut data, root) = (Data::default(), Path::from("/"));
+        let secret = Bytes::new();
+        data.execute(&Command::Connect { id: 0, secret, timeout_ms: 1, seen: 0, source: 0 }, 0);
+        let mut old = data.znodes.get(&root).unwrap().clone();
+        (old.stat.version, old.stat.aversion, old.stat.cversion) = (i32::MAX, -2, i32::MAX);
+        old.created = i32::MAX - 1;
+        data.znodes.set(&root, Some(old));
+        let acls: Acls = [Acl::world(permission::ALL)].into();
+        let create = |is_sequential| {
+            let (path, acls) = ("/n".into(), acls.clone());
+            Op::Create { path, data: None, acls, mode: Mode::Persistent, is_sequential }
+        };
+        let session = Attachment { id: 1, owner: Revision(1) };
+        let context = Context { session, credentials: &[], time_ms: 0, log_time: 0 };
+        let failures = [
+            Op::SetData { path: root.clone(), data: None, version: i32::MAX },
+            Op::SetAcl { path: root.clone(), acls: acls.clone(), version: -2 },
+            create(true),
+            create(true),
+            create(false),
+        ]
+        .map(|op| data.run(&context, &op).err());
+        assert_eq!(failures, [None, None, None, Some(Code::BadArguments), None]);
+        assert!(data.znodes.get(&"/n2147483646".into()).is_some());
+        let stat = data.znodes.get(&root).unwrap().stat;
+        assert_eq!((stat.version, stat.aversion, stat.cversion), (i32::MIN, 0, i32::MIN + 1));
+    }
 }

@@ -208,6 +208,11 @@ impl Znodes {
         self.ephemerals.weight()
     }
 
+    pub(super) fn ephemeral_count_of(&self, session: i64) -> u64 {
+        let [start, end] = [session, session.saturating_add(1)].map(|id| (id, Path::from("")));
+        self.ephemerals.weight_of((Excluded(&start), Excluded(&end)))
+    }
+
     pub(super) fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Path> {
         let all = self.ephemerals.iter_from(&(session, Path::from("")));
         all.take_while(move |it| it.0.0 == session).map(|it| &it.0.1)

@@ -509,7 +509,7 @@ mod tests {
             ([local, "http://127.0.0.1:1"], "expected tcp://IP:PORT"),
             (["--zookeeper-min-session-timeout", "199"], "200 <= minimum"),
             (["--zookeeper-max-session-timeout", "1s"], "minimum <= maximum"),
-            (["--zookeeper-words", "ruok,dump"], "has \"dump\""),
+            (["--zookeeper-words", "ruok,nope"], "has \"nope\""),
         ] {
             let error = resolved(&flags, &[]).err().unwrap_or_default();
             assert!(error.contains(part), "{flags:?}: {error}");

@@ -22,8 +22,8 @@ pub(super) fn resolve(
 ) -> Result<(), String> {
     if let Some(old) = settings.zoo_cfg.old_data.as_ref().filter(|_| !has_node(&config.data_dir)) {
         return Err(format!(
-            "{} holds ZooKeeper's data, which Trimaran cannot import: this node would start with an empty tree\n  \
-             try: if that is intended, move this directory away",
+            "{} holds ZooKeeper's data, which has not been imported: this node would start with an empty tree\n  \
+             try: `trimaran import --zookeeper-config FILE`, or move this directory away",
             old.display()
         ));
     }
@@ -43,7 +43,9 @@ pub(super) fn resolve(
         let known = ZOOKEEPER_WORDS.join(", ");
         return Err(format!("--zookeeper-words has {word:?}; expected * or some of {known}"));
     }
-    if !words.is_empty() && !words.iter().any(|it| it == "*") {
+    if words.iter().any(|it| it == "*") {
+        shared.words = ZOOKEEPER_WORDS.map(String::from).into();
+    } else if !words.is_empty() {
         shared.words = words;
     }
     Ok(())

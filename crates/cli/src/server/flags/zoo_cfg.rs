@@ -267,7 +267,7 @@ mod tests {
             ("listen-zookeeper-urls", "tcp://127.0.0.1:2182"),
             ("zookeeper-min-session-timeout", "1000"),
             ("zookeeper-max-session-timeout", "7000"),
-            ("zookeeper-words", "mntr,ruok,srvr"),
+            ("zookeeper-words", "dump,mntr,ruok,srvr"),
         ] {
             assert_eq!(cfg.values[flag], value);
         }

@@ -9,7 +9,7 @@ use crate::request::poll::{Poll, PollMode};
 use crate::request::{Body, Request};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
-use base::{GroupId, Index, KeyspaceId, Revision};
+use base::{GroupId, Index, KeyspaceId, Revision, mutant};
 use model::contract::{Change as _, NotRetained};
 use model::session::ConnectionId;
 use service::connection::Subscriptions;
@@ -85,7 +85,8 @@ impl Feed {
     pub(super) fn next(&mut self, ends_turn: bool) -> Option<Next> {
         let first = self.waiting.first_key_value().map(|((revision, _), _)| *revision);
         let limit = first.or(ends_turn.then_some(self.known))?.min(self.known);
-        if self.changes.front().is_some_and(|change| change.revision() <= limit) {
+        let is_due = self.changes.front().is_some_and(|change| change.revision() <= limit);
+        if is_due && mutant!(ResponseOvertakesEvents, true, first.is_none()) {
             return self.changes.pop_front().map(Next::Change);
         }
         self.passed = self.passed.max(limit);

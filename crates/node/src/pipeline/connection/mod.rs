@@ -7,11 +7,12 @@
 
 mod feed;
 mod queue;
+mod rights;
 mod session;
 
 use crate::event::{Action, ClientInput, ClientOutput, CloseReason, Response, Served};
 use crate::host::ReplicaHost;
-use crate::pipeline::authorizer::users_are_fresh;
+use crate::pipeline::authorizer::Authorizer;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::request::{Body, Request};
@@ -20,13 +21,14 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::time::earliest;
 use base::{KeyspaceId, Revision, Time};
+use bytes::Bytes;
 use feed::{Feed, Next};
 use metadata::users::Caller;
-use model::contract::Response as _;
+use model::contract::{Change as _, Response as _};
 use model::session::ConnectionId;
-use model::{BadRequest, RequestError, Unavailable};
+use model::{BadRequest, KeyRange, RequestError, Unavailable};
 use queue::RequestQueue;
-use service::connection::Notice;
+use service::connection::{Notice, WatchReport};
 use service::{Change, ServiceResponse};
 use session::SessionKeeper;
 
@@ -45,6 +47,7 @@ const LEADERLESS_TIMEOUTS: u32 = 2;
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) host: &'a mut ReplicaHost,
+    pub(crate) authorizer: &'a mut Authorizer,
     pub(crate) subrequests: &'a mut Subrequests,
     pub(crate) now: Time,
     pub(crate) out: &'a mut Vec<Action>,
@@ -62,8 +65,6 @@ pub(crate) struct Clients {
     leaderless: BTreeSet<ConnectionId>,
     /// The sum of their `unsent`.
     unsent: u64,
-    /// The revocation fence of the users against which their watches were authorized.
-    fence: u64,
     /// A request has begun since the replicas last ended a turn.
     needs_turn: bool,
 }
@@ -71,12 +72,16 @@ pub(crate) struct Clients {
 #[derive(Debug)]
 struct Client {
     keyspace: KeyspaceId,
+    /// That of its newest request.
+    caller: Caller,
     opened: Time,
     queue: RequestQueue,
     session: Option<SessionKeeper>,
     uses_feed: bool,
     /// Its place among the responses that wait in the feed.
     place: Option<Revision>,
+    /// The revision of its last event. No later read shows an older state.
+    notified: Revision,
     /// Outputs that wait until the session is confirmed.
     held: Vec<ClientOutput>,
     /// The bytes of the outputs for which no credit has come.
@@ -87,22 +92,7 @@ struct Client {
 impl Clients {
     pub(crate) fn on_input(&mut self, cx: &mut Context<'_>, id: ConnectionId, input: ClientInput) {
         if let ClientInput::Open(keyspace) = input {
-            let (queue, session, place, held, alarm) = Default::default();
-            let opened = cx.now;
-            self.all.insert(
-                id,
-                Client {
-                    keyspace,
-                    opened,
-                    queue,
-                    session,
-                    uses_feed: false,
-                    place,
-                    held,
-                    unsent: 0,
-                    alarm,
-                },
-            );
+            self.all.insert(id, Client::new(keyspace, cx.now));
         }
         let Some(client) = self.all.get_mut(&id) else { return };
         if let (Some(session), ClientInput::Request(_) | ClientInput::Ping) =
@@ -133,6 +123,7 @@ impl Clients {
             self.leaderless.insert(id);
             return self.send(cx, id, ClientOutput::Response(Err(Unavailable::NoLeader.into())));
         }
+        client.caller.clone_from(&request.caller);
         client.queue.push(request);
     }
 
@@ -205,9 +196,9 @@ impl Clients {
         });
         feed.users += usize::from(!core::mem::replace(&mut client.uses_feed, true));
         client.place.into_iter().for_each(|place| feed.cancel((place, id)));
-        if feed.has_passed(revision)
-            && client.queue.query().is_some_and(service::Query::sets_watches)
-        {
+        // A read that another node has served may have been overtaken by changes.
+        let is_too_old = |it: &service::Query| it.sets_watches() || revision < client.notified;
+        if feed.has_passed(revision) && client.queue.query().is_some_and(is_too_old) {
             let (place, index) = feed.hold(id);
             client.place = Some(place);
             client.queue.observe(served.group, index);
@@ -226,6 +217,10 @@ impl Clients {
             feed.cancel((place, id));
         }
         let is_local = feed.is_some_and(|feed| cx.host.can_serve(feed.group));
+        let oldest = client.queue.oldest_mut();
+        if oldest.is_some_and(|it| rights::deny_reads((cx.host, cx.authorizer), it, why)) {
+            return client.queue.repeat();
+        }
         match client.queue.fail(cx.now, why, is_local) {
             Ok(true) => self.send(cx, id, ClientOutput::Response(Err(why))),
             Ok(false) => {}
@@ -266,7 +261,7 @@ impl Clients {
             return;
         };
         if feed.on_polled(served, response).is_err() {
-            self.close_watchers(cx.out, Some(keyspace), CloseReason::EventsLost);
+            self.close_watchers(cx.out, keyspace);
         }
         self.run_feed(cx, keyspace, false);
     }
@@ -278,7 +273,7 @@ impl Clients {
             .get_mut(&keyspace)
             .is_some_and(|it| it.fill(cx.host, cx.subrequests, keyspace).is_err())
         {
-            self.close_watchers(cx.out, Some(keyspace), CloseReason::EventsLost);
+            self.close_watchers(cx.out, keyspace);
         }
         while let Some(next) = self.feeds.get_mut(&keyspace).and_then(|it| it.next(ends_turn)) {
             match next {
@@ -291,15 +286,24 @@ impl Clients {
     fn notify(&mut self, cx: &mut Context<'_>, keyspace: KeyspaceId, change: &Change) {
         let (Some(feed), mut notices) = (self.feeds.get_mut(&keyspace), Vec::new()) else { return };
         feed.subscriptions.on_change(change, &mut |id, notice| notices.push((id, notice)));
+        let mut key = None;
         for (id, notice) in notices {
+            let Some(Client { caller, unsent, .. }) = self.all.get(&id) else { continue };
+            let key =
+                key.get_or_insert_with(|| KeyRange::One(Bytes::copy_from_slice(change.key())));
             let most =
                 if self.unsent > ALL_UNSENT_BYTES_MAX { WINDOW_BYTES } else { UNSENT_BYTES_MAX };
-            match notice {
-                Notice::Detached => self.close(cx.out, id, CloseReason::Detached),
-                Notice::Event if self.all.get(&id).is_some_and(|it| it.unsent > most) => {
-                    self.close(cx.out, id, CloseReason::EventsLost);
+            let is_sent = match notice {
+                Notice::Detached => Err(CloseReason::Detached),
+                Notice::Event if *unsent > most => Err(CloseReason::EventsLost),
+                Notice::Event => {
+                    rights::may_see((cx.host, cx.authorizer), cx.now, (caller, keyspace), key)
                 }
-                Notice::Event => self.send(cx, id, ClientOutput::Event(change.clone())),
+            };
+            match is_sent {
+                Ok(true) => self.send(cx, id, ClientOutput::Event(change.clone())),
+                Ok(false) => {}
+                Err(reason) => self.close(cx.out, id, reason),
             }
         }
     }
@@ -325,6 +329,9 @@ impl Clients {
 
     fn send(&mut self, cx: &mut Context<'_>, id: ConnectionId, output: ClientOutput) {
         let Some(client) = self.all.get_mut(&id) else { return };
+        if let ClientOutput::Event(change) = &output {
+            client.notified = change.revision();
+        }
         let bytes = output.bytes();
         (client.unsent, self.unsent) = (client.unsent + bytes, self.unsent + bytes);
         if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
@@ -360,12 +367,6 @@ impl Clients {
     /// Runs once per heartbeat interval.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.feeds.values_mut().for_each(|feed| feed.has_failed = false);
-        if let Some(users) = cx.host.users() {
-            let is_revoked = core::mem::replace(&mut self.fence, users.fence()) < users.fence();
-            if is_revoked || users.enabled() && !users_are_fresh(cx.host, cx.now) {
-                self.close_watchers(cx.out, None, CloseReason::RightsChanged);
-            }
-        }
         let has_leader = |it: &Client| {
             replica_of(cx.host, it.keyspace).is_none_or(|it| it.log.leader().is_some())
         };
@@ -380,21 +381,20 @@ impl Clients {
         self.feeds.values().map(|feed| feed.subscriptions.count()).sum()
     }
 
+    /// Answers [`Body::Watches`].
+    pub(crate) fn report(&self, keyspace: KeyspaceId, bytes_max: usize) -> WatchReport {
+        self.feeds.get(&keyspace).map(|it| it.subscriptions.report(bytes_max)).unwrap_or_default()
+    }
+
     /// Closes all connections, because the node stops serving.
     pub(crate) fn stop(&mut self, out: &mut Vec<Action>) {
         self.close_if(out, CloseReason::Stopped, |_, _, _| true);
     }
 
-    /// Closes the connections that have watches, in one keyspace or in all. Their clients set them again.
-    fn close_watchers(
-        &mut self,
-        out: &mut Vec<Action>,
-        keyspace: Option<KeyspaceId>,
-        reason: CloseReason,
-    ) {
-        self.close_if(out, reason, |all, id, it| {
-            keyspace.is_none_or(|wanted| wanted == it.keyspace)
-                && all.feeds.get(&it.keyspace).is_some_and(|feed| feed.subscriptions.has(id))
+    /// Closes the connections that have watches in a keyspace whose changes were lost. Their clients set them again.
+    fn close_watchers(&mut self, out: &mut Vec<Action>, keyspace: KeyspaceId) {
+        self.close_if(out, CloseReason::EventsLost, |all, id, _| {
+            all.feeds.get(&keyspace).is_some_and(|feed| feed.subscriptions.has(id))
         });
     }
 
@@ -432,6 +432,24 @@ impl Clients {
 }
 
 impl Client {
+    fn new(keyspace: KeyspaceId, opened: Time) -> Self {
+        let (queue, session, uses_feed, place, held, unsent, alarm) = Default::default();
+        let (caller, notified) = (Caller::Anonymous, Revision::ZERO);
+        Self {
+            keyspace,
+            caller,
+            opened,
+            queue,
+            session,
+            uses_feed,
+            place,
+            notified,
+            held,
+            unsent,
+            alarm,
+        }
+    }
+
     /// Whether no request has been made that a refusal could overtake.
     fn is_unused(&self) -> bool {
         !self.uses_feed && self.queue.is_empty()

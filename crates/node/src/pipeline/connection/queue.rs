@@ -10,7 +10,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use base::consistency::Positions;
 use base::prng::Prng;
-use base::{GroupId, Index, Time};
+use base::{GroupId, Index, Time, mutant};
 use core::time::Duration;
 use metadata::users::Caller;
 use model::{BadRequest, RequestError, Unavailable};
@@ -50,6 +50,10 @@ impl RequestQueue {
         self.retry_at
     }
 
+    pub(super) fn oldest_mut(&mut self) -> Option<&mut Request> {
+        self.requests.front_mut().map(|it| &mut **it)
+    }
+
     /// The oldest request, if it is a read.
     pub(super) fn query(&self) -> Option<&Query> {
         match &self.requests.front()?.body {
@@ -84,7 +88,7 @@ impl RequestQueue {
         self.number.take_if(|(owner, ..)| *owner != *caller);
         let (_, client, number) =
             self.number.get_or_insert_with(|| (caller.clone(), prng.next(), 1));
-        *sequence = Some((*client, *number));
+        *sequence = mutant!(PipelinedWritesNotNumbered, Some((*client, *number)), None);
         Some(request)
     }
 

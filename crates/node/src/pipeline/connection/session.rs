@@ -5,7 +5,7 @@
 //! successful renewal. Then the client gives up first, even if it never learns that its connection was closed.
 
 use super::queue::RETRY_PAUSE;
-use base::Time;
+use base::{Time, mutant};
 use core::time::Duration;
 use service::Query;
 use service::connection::HeldSession;
@@ -46,7 +46,7 @@ impl SessionKeeper {
     }
 
     pub(super) fn may_send(&self, now: Time) -> bool {
-        now < self.confirmed + self.session.timeout / 3
+        mutant!(SentWithoutConfirmedSession, now < self.confirmed + self.session.timeout / 3, true)
     }
 
     /// When the connection must be closed.

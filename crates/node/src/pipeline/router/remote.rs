@@ -47,6 +47,8 @@ struct RemoteCall {
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     is_write: bool,
+    /// It is a write that a node has got and not answered, so it may take effect even if another node refuses it.
+    is_uncertain: bool,
     /// How often it may outlast the request timeout.
     extensions: u32,
     /// The node that was asked; `None` while no node is available.
@@ -76,6 +78,7 @@ impl RemoteCall {
         better.for_each(|node| host.monitor(now, *node));
         let Some((to, process)) = chosen else { return };
         host.monitor(now, to);
+        self.is_uncertain |= self.is_write && self.to.is_some();
         self.earlier.extend(self.to.replace(to));
         self.process = process;
         self.send(host, to, call_id);
@@ -92,6 +95,14 @@ impl RemoteCall {
     }
 
     fn complete(&self, host: &mut ReplicaHost, served: Option<Served>, response: Response) {
+        let is_refusal = matches!(
+            response,
+            Response::Error(RequestError::Unavailable(_) | RequestError::Forbidden(_))
+        );
+        if is_refusal && self.is_uncertain {
+            host.requests.fail(self.id, UnknownOutcome::OutcomeLost);
+            return;
+        }
         if host.requests.has(self.id)
             && let Some((replica, served)) = host.groups.get_mut(self.group).zip(served.as_ref())
         {
@@ -137,6 +148,7 @@ impl RemoteCalls {
             deadline: request.deadline,
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
+            is_uncertain: false,
             extensions: if matches!(request.body, Body::Poll(_)) {
                 POLL_TIMEOUTS_MAX - 1
             } else {
@@ -179,7 +191,7 @@ impl RemoteCalls {
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
         self.served.retain(|_, (_, at)| now.since(*at) < host.requests.timeout());
         self.sent.retain(|call_id, call| {
-            if call.to.is_none() && host.can_serve(call.group) {
+            if call.to.is_none() && !call.is_uncertain && host.can_serve(call.group) {
                 // The shard has moved to this node meanwhile.
                 if let Ok(request) = decode_request(&call.body, now)
                     && host.requests.finish(call.id)
@@ -318,9 +330,11 @@ impl RemoteCalls {
         self.sent.retain(|_, call| {
             let is_expired = expired.contains(&call.id);
             if is_expired {
-                let why = call.to.map_or(RequestError::Unavailable(Unavailable::NoLeader), |_| {
+                let why = if call.to.is_some() || call.is_uncertain {
                     RequestError::Unknown(UnknownOutcome::TimedOut)
-                });
+                } else {
+                    RequestError::Unavailable(Unavailable::NoLeader)
+                };
                 host.requests.fail(call.id, why);
             }
             !is_expired

@@ -83,7 +83,7 @@ impl Rights {
                 }
                 command.each_need(need);
             }
-            Body::Fence(_) | Body::Poll(_) => need(Need::Node),
+            Body::Fence(_) | Body::Poll(_) | Body::Watches { .. } => need(Need::Node),
             Body::Read(query) => each_need_of_read(users, caller, query, need),
             Body::Status | Body::Shards | Body::Load => need(Need::User),
             Body::ChangeMembers(_)
@@ -105,6 +105,17 @@ impl Rights {
         })?;
         // The keys of a session change while a watch is open, so it cannot be checked against them.
         if granted.sessions.is_empty() { Ok(granted) } else { Err(Forbidden::Denied.into()) }
+    }
+
+    /// Checks one permission that does not depend on the keys of a session.
+    pub(crate) fn of_need(
+        &mut self,
+        users: &Users,
+        (caller, keyspace): (&Caller, KeyspaceId),
+        need: Need,
+    ) -> Result<(), RequestError> {
+        let granted = self.check(users, caller, keyspace, |check| check(need))?;
+        if granted.sessions.is_empty() { Ok(()) } else { Err(Forbidden::Denied.into()) }
     }
 
     fn check(

@@ -4,6 +4,7 @@ use super::service::Service;
 use crate::auth::call::Call;
 use crate::auth::ordered::OrderedConnection;
 use crate::auth::zookeeper::log_in;
+use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
@@ -16,13 +17,16 @@ use node::event::{
 };
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
+use tracing::warn;
+use zookeeper::{Query, Read};
 
 /// The socket is not read while so many requests, or requests with so many bytes, have no response.
 const REQUESTS_MAX: usize = 1000;
@@ -61,20 +65,25 @@ struct Client<'a> {
     pings: usize,
     shares: Shares,
     charges: [Charge; 2],
+    meter: ClientMeter<'a>,
 }
 
 /// Serves a connection whose first four bytes have been read. Returns why it has ended.
 pub(super) async fn serve(
     (mut stream, prefix): (Stream, [u8; 4]),
-    origin: &Origin,
+    (origin, from): (&Origin, SocketAddr),
     service: &Service,
     is_linearizable: bool,
 ) -> &'static str {
-    if !service.prepare().await {
+    let Ok(call) = service.dispatcher.authenticate(origin, &http::HeaderMap::new()) else {
+        return "the caller cannot be identified";
+    };
+    if !service.prepare_for(Some(&call)).await {
         return "there is no keyspace";
     }
-    let Some(mut client) = Client::new(service, origin, prefix, is_linearizable) else {
-        return "the caller cannot be identified";
+    let Some(mut client) = Client::new(service, (origin, from, call), prefix, is_linearizable)
+    else {
+        return "there are no random bytes for its password";
     };
     let Err(why) = tokio::select! {
         ended = client.run(&mut stream) => ended,
@@ -82,6 +91,9 @@ pub(super) async fn serve(
     };
     if let Some(audit) = service.dispatcher.audit().filter(|_| why == Disconnect::AUTH_FAILED) {
         audit.unauthenticated("ZooKeeper authentication", origin.from, why.0);
+    }
+    if why == Disconnect::TOO_MANY_SESSIONS {
+        warn!(from = %origin.from, "too many ZooKeeper sessions, in all or from this address: refused a client");
     }
     let last = async {
         stream.write_all(client.output.get(client.written..).unwrap_or_default()).await?;
@@ -98,16 +110,14 @@ fn charges_of(share: &Share) -> [Charge; 2] {
 impl<'a> Client<'a> {
     fn new(
         service: &'a Service,
-        origin: &'a Origin,
+        (origin, from, call): (&'a Origin, SocketAddr, Call),
         prefix: [u8; 4],
         is_linearizable: bool,
     ) -> Option<Self> {
-        let call = service.dispatcher.authenticate(origin, &http::HeaderMap::new()).ok()?;
         let mut peer =
             Peer { address: origin.from, subject: origin.subject(), random: Default::default() };
         getrandom::fill(peer.random.as_flattened_mut()).ok()?;
         let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::default());
-        service.connections.fetch_add(1, Relaxed);
         Some(Self {
             reads: if is_linearizable { Consistency::LINEARIZABLE } else { Consistency::SESSION },
             needed_user: service.dispatcher.requires_users(),
@@ -119,6 +129,7 @@ impl<'a> Client<'a> {
             requests: VecDeque::new(),
             request_bytes: 0,
             pings: 0,
+            meter: service.dispatcher.metrics().zookeeper.open(from),
             charges: charges_of(&service.dispatcher.share_of(&call, origin, &mut shares)),
             shares,
             service,
@@ -134,10 +145,10 @@ impl<'a> Client<'a> {
             while let Some(login) = self.take_frames()? {
                 self.log_in(login).await?;
             }
-            self.lane.flush();
-            // The lane may have run on this thread.
-            while let Some(output) = self.lane.try_next() {
-                self.on_output(output)?;
+            if self.exchange()? && self.output.is_empty() {
+                // The parts of a `setWatches` have no reply whose writing would wake this task.
+                yield_now().await;
+                continue;
             }
             let is_reading = self.charge()?;
             let unsent = self.output.get(self.written..).unwrap_or_default();
@@ -168,9 +179,26 @@ impl<'a> Client<'a> {
         }
     }
 
+    /// Passes the inputs to the lane, which may run on this thread, and takes its outputs. Returns whether it had any.
+    fn exchange(&mut self) -> Result<bool, Disconnect> {
+        if self.output.is_empty() {
+            self.lane.on_sent();
+        }
+        self.lane.flush();
+        let mut has_output = false;
+        while let Some(output) = self.lane.try_next() {
+            self.on_output(output)?;
+            has_output = true;
+        }
+        Ok(has_output)
+    }
+
     fn takes_requests(&self) -> bool {
-        self.protocol.is_reading()
-            && self.requests.len() + self.pings < REQUESTS_MAX
+        self.protocol.is_reading() && self.has_room()
+    }
+
+    fn has_room(&self) -> bool {
+        self.requests.len() + self.pings < REQUESTS_MAX
             && self.request_bytes < REQUEST_BYTES_MAX
             && self.output.len() < REQUEST_BYTES_MAX
     }
@@ -188,15 +216,17 @@ impl<'a> Client<'a> {
 
     /// Passes the whole frames to the lane, up to one with a login.
     fn take_frames(&mut self) -> Result<Option<Login>, Disconnect> {
+        self.take_steps();
         while self.takes_requests()
             && let Some(length) =
                 self.next_length()?.filter(|length| self.input.len() >= 4 + length)
         {
             self.input.advance(4);
-            self.service.received.fetch_add(1, Relaxed);
             let frame = self.input.split_to(length).freeze();
+            self.meter.on_frame(&frame);
             let (step, login) = self.protocol.on_frame(frame, clock::wall_ms().cast_signed())?;
-            self.submit(step, REQUEST_COST + length);
+            self.submit(step, length);
+            self.take_steps();
             if login.is_some() {
                 return Ok(login);
             }
@@ -204,7 +234,19 @@ impl<'a> Client<'a> {
         Ok(None)
     }
 
-    fn submit(&mut self, step: Step, cost: usize) {
+    /// Passes further steps of the last frame to the lane.
+    fn take_steps(&mut self) {
+        while self.has_room()
+            && let Some(step) = self.protocol.next_step()
+        {
+            self.submit(step, 0);
+        }
+    }
+
+    /// `length` is that of its frame.
+    fn submit(&mut self, step: Step, length: usize) {
+        let reads = if let Step::Read(Query::Read { reads, .. }) = &step { reads.len() } else { 0 };
+        let cost = REQUEST_COST + length + reads * size_of::<Read>();
         let request = match step {
             Step::Write(command) => self.call.request(Body::Write(command.into())),
             Step::Read(query) => self.call.read(query).with(self.reads),
@@ -256,6 +298,7 @@ impl<'a> Client<'a> {
     }
 
     fn on_output(&mut self, output: ClientOutput) -> Result<(), Disconnect> {
+        self.meter.on_output(&output);
         match output {
             ClientOutput::Response(Err(RequestError::Forbidden(why)))
                 if !self.needed_user || why == Forbidden::TokenInvalid =>
@@ -280,7 +323,6 @@ impl<'a> Client<'a> {
             }
             ClientOutput::Closed(reason) => return Err(Disconnect(describe(reason))),
         }
-        self.service.sent.fetch_add(1, Relaxed);
         Ok(())
     }
 
@@ -290,14 +332,7 @@ impl<'a> Client<'a> {
             self.output.clear();
             self.output.shrink_to(BUFFER_BYTES);
             self.written = 0;
-            self.lane.on_sent();
         }
-    }
-}
-
-impl Drop for Client<'_> {
-    fn drop(&mut self) {
-        self.service.connections.fetch_sub(1, Relaxed);
     }
 }
 
@@ -307,7 +342,7 @@ const fn describe(reason: CloseReason) -> &'static str {
         CloseReason::Detached => "its session has expired or moved",
         CloseReason::OutcomeUnknown => "the outcome of a write is unknown",
         CloseReason::EventsLost => "watch events were lost",
-        CloseReason::RightsChanged => "its watches must be authorized again",
+        CloseReason::RightsChanged => "a watch event cannot be authorized",
         CloseReason::LeaderFound => "the node is no longer read-only",
         CloseReason::Stopped => "the node stops",
     }

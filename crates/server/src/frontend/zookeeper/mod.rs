@@ -2,22 +2,22 @@
 
 mod client;
 mod service;
+mod words;
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::zookeeper::{keyspace, publish_members, report};
+use crate::auth::zookeeper::{keyspace, publish_members};
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
-use api::zookeeper::{Report, Settings, answer_word, word_in};
+use api::zookeeper::{Settings, word_in};
 use service::Service;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tls::{Security, Stream};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tls::Security;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -63,7 +63,7 @@ pub(super) fn serve(
     tasks.spawn(async move {
         loop {
             sleep(CONFIG_INTERVAL).await;
-            if service.connections.load(Relaxed) > 0 {
+            if service.dispatcher.metrics().zookeeper.has_clients() {
                 publish_members(&service.dispatcher).await;
             }
         }
@@ -86,33 +86,17 @@ async fn serve_connection(
     let begun = slots.silent.run(from.ip(), timeout(HANDSHAKE_TIMEOUT, begin)).await?.ok()?;
     let (stream, prefix) =
         begun.inspect_err(|why| service.dispatcher.log_tls_failure(from, why)).ok()?;
+    let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
     if let Some(word) = word_in(&prefix) {
-        let answer = timeout(HANDSHAKE_TIMEOUT, answer(stream, word, number, service));
+        let answer =
+            timeout(HANDSHAKE_TIMEOUT, words::answer(stream, word, (&origin, number), service));
         return slots.probes.run(from.ip(), answer).await?.ok()?;
     }
     let Some(_slot) = slots.client(from.ip()) else {
         warn!(%from, "too many connections: refused a client; raise the limit of open files");
         return None;
     };
-    let origin = Origin::plain(from.ip(), keyspace()).with_certificate(&stream);
-    let why = client::serve((stream, prefix), &origin, service, port.is_linearizable).await;
+    let why = client::serve((stream, prefix), (&origin, from), service, port.is_linearizable).await;
     debug!(%from, why, "a ZooKeeper connection has ended");
     Some(())
-}
-
-async fn answer(mut stream: Stream, word: &str, port: u16, service: &Service) -> Option<()> {
-    let needs_state =
-        !matches!(word, "ruok" | "envi") && service.settings.words.iter().any(|it| it == word);
-    let known = if needs_state && service.prepare().await {
-        report(&service.dispatcher).await
-    } else {
-        None
-    };
-    let [connections, received, sent] =
-        [&service.connections, &service.received, &service.sent].map(|it| it.load(Relaxed));
-    let report = Report { connections, received, sent, port, ..known.unwrap_or_default() };
-    stream.write_all(answer_word(word, &service.settings, &report).as_bytes()).await.ok()?;
-    stream.shutdown().await.ok()?;
-    // A socket that is closed with unread bytes, such as the newline, resets the connection.
-    stream.read(&mut [0; 64]).await.ok().map(drop)
 }

@@ -1,11 +1,11 @@
 //! What the connections of ZooKeeper's clients share.
 
+use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::zookeeper::{ensure_keyspace, publish_members};
+use crate::auth::zookeeper::{NO_RIGHT_TO_CREATE, ensure_keyspace, publish_members};
 use crate::transport::budget::share::Budgets;
 use api::zookeeper::Settings;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -19,40 +19,33 @@ pub(super) struct Service {
     pub(super) dispatcher: Dispatcher,
     pub(super) settings: Arc<Settings>,
     pub(super) budgets: Arc<Budgets>,
-    /// Open connections, and the frames of all connections so far.
-    pub(super) connections: AtomicU64,
-    pub(super) received: AtomicU64,
-    pub(super) sent: AtomicU64,
     prepared: Mutex<Option<(Instant, bool)>>,
 }
 
 impl Service {
     pub(super) fn new(dispatcher: Dispatcher, settings: Settings, budgets: Arc<Budgets>) -> Self {
-        let (connections, received, sent, prepared) = Default::default();
-        Self {
-            dispatcher,
-            settings: Arc::new(settings),
-            budgets,
-            connections,
-            received,
-            sent,
-            prepared,
-        }
+        Self { dispatcher, settings: Arc::new(settings), budgets, prepared: Mutex::default() }
     }
 
     /// Whether the keyspace exists. It is created for the first client, so a cluster without such clients has none.
     pub(super) async fn prepare(&self) -> bool {
+        self.prepare_for(None).await
+    }
+
+    /// The same for a client that may be a user. While authentication is enabled, only `root` creates the keyspace.
+    pub(super) async fn prepare_for(&self, call: Option<&Call>) -> bool {
         let mut prepared = self.prepared.lock().await;
         if let Some((_, exists)) = prepared.filter(|(at, _)| at.elapsed() < PREPARED_FOR) {
             return exists;
         }
-        let result = ensure_keyspace(&self.dispatcher).await;
+        let result = ensure_keyspace(&self.dispatcher, call).await;
         match result {
             Ok(()) if prepared.is_some_and(|(_, existed)| existed) => {}
             Ok(()) => _ = timeout(PREPARED_FOR, publish_members(&self.dispatcher)).await,
             Err(why) => warn!(why, "cannot serve ZooKeeper's clients"),
         }
-        *prepared = Some((Instant::now(), result.is_ok()));
+        // The next caller may have the right.
+        *prepared = (result != Err(NO_RIGHT_TO_CREATE)).then(|| (Instant::now(), result.is_ok()));
         result.is_ok()
     }
 }

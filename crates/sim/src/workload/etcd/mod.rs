@@ -2,6 +2,7 @@
 
 mod client_model;
 mod clients;
+mod connection;
 pub(crate) mod settle;
 mod watchers;
 pub(super) mod wire;

@@ -8,6 +8,7 @@
 //! One key is written repeatedly with sequence numbers. An unanswered write is retried, even if its shard has moved,
 //! and must take effect exactly once.
 
+pub(crate) mod churn;
 pub(crate) mod watchers;
 
 use super::pending::{Pending, Sent};

@@ -9,6 +9,7 @@
 //! number may supply the response.
 
 pub mod order;
+pub mod register;
 pub mod unversioned;
 
 use super::model::needs_space;

@@ -1,6 +1,6 @@
 //! Checks linearizability of leases and alarms, which have no revision. It uses only the client history, not the log.
 
-use crate::check::register::{RegisterCall, RegisterOp, first_non_linearizable};
+use super::register::{RegisterCall, RegisterOp, first_non_linearizable};
 use crate::record::Violation;
 use crate::record::history::etcd_result;
 use crate::record::history::{Op, Operation, Timestamp};

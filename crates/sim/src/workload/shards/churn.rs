@@ -8,11 +8,10 @@
 //!
 //! A deletion with an unknown outcome may take effect at any later time, so its tenant switches to a new name.
 
-use super::pending::{Pending, Sent};
-use super::{Driver, Signal, Workload};
 use crate::check::deleted::{ExpectedContents, leftovers};
 use crate::record::{Violation, name};
-use crate::workload::generate;
+use crate::workload::pending::{Pending, Sent};
+use crate::workload::{Driver, Signal, Workload, generate};
 use crate::world::{Message, Observed, World};
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, RequestId};

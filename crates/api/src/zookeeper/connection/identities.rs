@@ -1,0 +1,108 @@
+//! Collects the identities that a client proves: by its address and certificate, by `auth` requests, and by SASL.
+
+use super::step::{Login, Peer};
+use crate::zookeeper::auth;
+use crate::zookeeper::settings::Settings;
+use crate::zookeeper::wire::Input;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use base::checksum::content_id;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use zookeeper::{Code, Credentials, Identity, Scheme};
+
+/// Every write carries the identities of its connection.
+const IDENTITIES_MAX: usize = 16;
+const IDENTITY_BYTES_MAX: usize = 1024;
+
+/// The identities of one connection.
+#[derive(Debug)]
+pub(super) struct Identities {
+    pub(super) all: Credentials,
+    nonce: [u8; 16],
+    is_challenged: bool,
+}
+
+impl Identities {
+    pub(super) fn new(settings: &Settings, peer: &Peer) -> Self {
+        let all = [Identity { scheme: Scheme::Ip, id: peer.address.to_string().into() }].into();
+        let [_, nonce] = peer.random;
+        let mut new = Self { all, nonce, is_challenged: false };
+        // A subject that is too long is no identity.
+        if let Some(subject) = peer.subject.clone() {
+            let _ = new.add(settings, Identity { scheme: Scheme::X509, id: subject.into() });
+        }
+        new
+    }
+
+    /// Handles an `auth` request.
+    pub(super) fn on_auth(
+        &mut self,
+        settings: &Settings,
+        input: &mut Input,
+    ) -> Result<Option<Login>, Code> {
+        let (_kind, scheme, secret) = (input.int()?, input.string()?, input.string()?);
+        match &scheme[..] {
+            b"digest" => {
+                self.add(settings, auth::digest(&secret))?;
+                let pair = str::from_utf8(&secret).ok().and_then(|it| it.split_once(':'));
+                Ok(pair
+                    .map(|(name, word)| Login { name: name.into(), password: Some(word.into()) }))
+            }
+            b"ip" => Ok(None),
+            b"x509" if self.has(Scheme::X509) => Ok(None),
+            _ => Err(Code::AuthFailed),
+        }
+    }
+
+    /// Handles a SASL token. Returns the one for the client.
+    pub(super) fn on_sasl(
+        &mut self,
+        settings: &Settings,
+        token: &[u8],
+    ) -> Result<(String, Option<Login>), Code> {
+        let nonce = BASE64_STANDARD.encode(self.nonce);
+        if self.has(Scheme::Sasl) {
+            return Ok((String::new(), None));
+        }
+        if !core::mem::replace(&mut self.is_challenged, true) {
+            return Ok((auth::challenge(&nonce), None));
+        }
+        let (name, proof) = auth::verify(settings, &nonce, token).ok_or(Code::AuthFailed)?;
+        self.add(settings, Identity { scheme: Scheme::Sasl, id: name.clone().into() })?;
+        Ok((proof, Some(Login { name, password: None })))
+    }
+
+    /// The scheme and the user of each, for `whoAmI`.
+    pub(super) fn pairs(&self) -> Vec<Bytes> {
+        let pair = |it: &Identity| {
+            let user = if it.scheme == Scheme::Digest { auth::user_in(&it.id) } else { &it.id };
+            [auth::name_of(it.scheme), user].map(Bytes::copy_from_slice)
+        };
+        self.all.iter().flat_map(pair).collect()
+    }
+
+    fn has(&self, scheme: Scheme) -> bool {
+        self.all.iter().any(|it| it.scheme == scheme)
+    }
+
+    fn add(&mut self, settings: &Settings, identity: Identity) -> Result<(), Code> {
+        let Settings { super_digest, super_users, .. } = settings;
+        let supers =
+            if identity.scheme == Scheme::Digest { super_digest.as_slice() } else { super_users };
+        // Hashes are compared, so that the time of the comparison tells nothing.
+        let is_super =
+            supers.iter().any(|it| content_id(it.as_bytes()) == content_id(&identity.id));
+        let (mut all, length) = (self.all.to_vec(), identity.id.len());
+        let new = [
+            is_super.then_some(Identity { scheme: Scheme::Super, id: Bytes::new() }),
+            Some(identity),
+        ];
+        all.extend(new.into_iter().flatten().filter(|it| !self.all.contains(it)));
+        if all.len() > IDENTITIES_MAX || length > IDENTITY_BYTES_MAX {
+            return Err(Code::AuthFailed);
+        }
+        self.all = all.into();
+        Ok(())
+    }
+}

@@ -1,0 +1,273 @@
+//! The protocol of one connection. Every request becomes a [`Step`] and gets one response, in order, also if this
+//! module could answer it alone: only the node knows whether the client may still trust its session.
+
+mod expected;
+mod handshake;
+mod identities;
+mod step;
+mod watch_list;
+
+use super::reply::{self, reply};
+use super::request::{self, Decoder};
+use super::settings::Settings;
+use super::wire::Input;
+use super::wire::opcode::{
+    ADD_WATCH, AUTH, CHECK, CHECK_WATCHES, CLOSE_SESSION, CREATE, CREATE_CONTAINER, CREATE_TTL,
+    CREATE2, DELETE, EXISTS, GET_ACL, GET_ALL_CHILDREN_NUMBER, GET_CHILDREN, GET_CHILDREN2,
+    GET_DATA, GET_EPHEMERALS, MULTI, MULTI_READ, PING, RECONFIG, REMOVE_WATCHES, SASL, SET_ACL,
+    SET_DATA, SET_WATCHES, SET_WATCHES2, SYNC, WHO_AM_I,
+};
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use base::Revision;
+use bytes::Bytes;
+use expected::Expected;
+use handshake::Handshake;
+use identities::Identities;
+use model::RequestError;
+pub use step::{Disconnect, Login, Peer, Step};
+use watch_list::WatchList;
+use zookeeper::{Attachment, Change, Code, Command, Op, Query, Read, Reply, Response};
+
+const PING_XID: i32 = -2;
+
+/// One connection of a client.
+#[derive(Debug)]
+pub struct Connection {
+    settings: Arc<Settings>,
+    phase: Phase,
+    identities: Identities,
+    /// The steps without a response, oldest first, with the xids of their requests.
+    pending: VecDeque<(i32, Expected)>,
+    /// A `setWatches` that has further steps, with its xid.
+    watches: Option<(i32, WatchList)>,
+    /// The error of an earlier step of the request that is answered next.
+    earlier_error: Option<Code>,
+    /// The newest zxid that the client has been told.
+    zxid: i64,
+}
+
+#[derive(Debug)]
+enum Phase {
+    New(Peer),
+    Connecting(Handshake),
+    Session(Attachment),
+    ReadOnly,
+    /// It has begun its last request.
+    Ending,
+}
+
+impl Connection {
+    /// A connection before its first frame.
+    #[must_use]
+    pub fn new(settings: Arc<Settings>, peer: Peer) -> Self {
+        let (identities, phase) = (Identities::new(&settings, &peer), Phase::New(peer));
+        let (pending, watches, earlier_error, zxid) = Default::default();
+        Self { settings, phase, identities, pending, watches, earlier_error, zxid }
+    }
+
+    /// Whether it takes the next frame now.
+    #[must_use]
+    pub const fn is_reading(&self) -> bool {
+        !matches!(self.phase, Phase::Connecting(_) | Phase::Ending) && self.watches.is_none()
+    }
+
+    /// Whether the client has been told that it is connected.
+    #[must_use]
+    pub const fn is_established(&self) -> bool {
+        !matches!(self.phase, Phase::New(_) | Phase::Connecting(_))
+    }
+
+    /// Handles a frame, without its length, at this Unix time. The login comes before the step, and those of
+    /// [`Connection::next_step`] after it.
+    pub fn on_frame(
+        &mut self,
+        frame: Bytes,
+        time_ms: i64,
+    ) -> Result<(Step, Option<Login>), Disconnect> {
+        let (mut input, mut login) = (Input(frame), None);
+        if let Phase::New(peer) = &self.phase {
+            let handshake = Handshake::decode(&mut input, &self.settings, peer)
+                .map_err(|_| Disconnect("the connect request is malformed"))?;
+            let command = handshake.command(peer.address);
+            (self.zxid, self.phase) = (handshake.seen, Phase::Connecting(handshake));
+            return Ok((Step::Write(command), None));
+        }
+        let header = input.int().and_then(|xid| Ok((xid, input.int()?)));
+        let (xid, opcode) = header.map_err(|_| Disconnect("a frame has no header"))?;
+        let decoded = match opcode {
+            PING => return Ok((Step::Ping, None)),
+            AUTH | SASL => self.authenticate(opcode, &mut input, &mut login),
+            SET_WATCHES | SET_WATCHES2 => {
+                WatchList::decode(&mut input, opcode).map(|list| self.set_watches(xid, list))
+            }
+            _ => self.request(opcode, &mut input, time_ms),
+        };
+        let (step, expected) = decoded.unwrap_or_else(|code| match code {
+            Code::Unimplemented | Code::AuthFailed => {
+                (self.read(Vec::new()), Expected::Last { error: Some(code) })
+            }
+            _ => (self.read(Vec::new()), Expected::Known { result: Err(code), is_list: false }),
+        });
+        if matches!(expected, Expected::Last { .. }) {
+            self.phase = Phase::Ending;
+        }
+        self.pending.push_back((xid, expected));
+        Ok((step, login))
+    }
+
+    /// A further step of the last frame. Only a long `setWatches` has any, and only its last one gets a reply.
+    pub fn next_step(&mut self) -> Option<Step> {
+        let (xid, list) = self.watches.take()?;
+        let (step, expected) = self.set_watches(xid, list);
+        self.pending.push_back((xid, expected));
+        Some(step)
+    }
+
+    fn set_watches(&mut self, xid: i32, mut list: WatchList) -> (Step, Expected) {
+        let (reads, is_last) = (list.take_part(), list.is_empty());
+        self.watches = (!is_last).then_some((xid, list));
+        (self.read(reads), Expected::Watches { is_last })
+    }
+
+    fn authenticate(
+        &mut self,
+        opcode: i32,
+        input: &mut Input,
+        login: &mut Option<Login>,
+    ) -> Result<(Step, Expected), Code> {
+        let mut strings = Vec::new();
+        *login = if opcode == SASL {
+            let (token, login) = self.identities.on_sasl(&self.settings, &input.string()?)?;
+            strings.push(token.into());
+            login
+        } else {
+            self.identities.on_auth(&self.settings, input)?
+        };
+        Ok((self.read(Vec::new()), Expected::Known { result: Ok(strings), is_list: false }))
+    }
+
+    fn request(
+        &self,
+        opcode: i32,
+        input: &mut Input,
+        time_ms: i64,
+    ) -> Result<(Step, Expected), Code> {
+        let (credentials, mut acl_bytes) = (&self.identities.all[..], 0);
+        let mut op = |input: &mut Input, part| {
+            let mut decoder = Decoder { input, credentials, acl_bytes, is_multi: opcode == MULTI };
+            decoder.op(part).inspect(|_| acl_bytes = decoder.acl_bytes)
+        };
+        Ok(match opcode {
+            CREATE | CREATE2 | CREATE_CONTAINER | CREATE_TTL | DELETE | SET_DATA | SET_ACL => {
+                (self.write(Vec::from([op(input, opcode)?]), time_ms)?, Expected::One { opcode })
+            }
+            MULTI => {
+                let allowed =
+                    [CREATE, CREATE2, CREATE_CONTAINER, CREATE_TTL, DELETE, SET_DATA, CHECK];
+                let (parts, ops) = request::multi(input, &allowed, op)?;
+                (self.write(ops, time_ms)?, Expected::Multi { opcode, parts })
+            }
+            EXISTS
+            | GET_DATA
+            | GET_ACL
+            | GET_CHILDREN
+            | GET_CHILDREN2
+            | GET_EPHEMERALS
+            | GET_ALL_CHILDREN_NUMBER
+            | ADD_WATCH
+            | CHECK_WATCHES
+            | REMOVE_WATCHES => {
+                (self.read(Vec::from([request::read(input, opcode)?])), Expected::One { opcode })
+            }
+            MULTI_READ => {
+                let (parts, reads) =
+                    request::multi(input, &[GET_DATA, GET_CHILDREN], request::read)?;
+                (self.read(reads), Expected::Multi { opcode, parts })
+            }
+            SYNC => {
+                self.session().ok_or(Code::NotReadOnly)?;
+                (Step::Sync(self.query(Vec::new())), Expected::Sync { path: input.string()? })
+            }
+            WHO_AM_I => {
+                let result = Ok(self.identities.pairs());
+                (self.read(Vec::new()), Expected::Known { result, is_list: true })
+            }
+            CLOSE_SESSION => {
+                let close = self.session().map(|session| Step::Write(Command::Close { session }));
+                (close.unwrap_or_else(|| self.read(Vec::new())), Expected::Last { error: None })
+            }
+            RECONFIG => return Err(Code::ReconfigDisabled),
+            _ => return Err(Code::Unimplemented),
+        })
+    }
+
+    const fn session(&self) -> Option<Attachment> {
+        if let Phase::Session(session) = self.phase { Some(session) } else { None }
+    }
+
+    fn query(&self, reads: Vec<Read>) -> Query {
+        Query::Read { session: self.session(), credentials: self.identities.all.clone(), reads }
+    }
+
+    fn read(&self, reads: Vec<Read>) -> Step {
+        Step::Read(self.query(reads))
+    }
+
+    fn write(&self, ops: Vec<Op>, time_ms: i64) -> Result<Step, Code> {
+        let (session, credentials) =
+            (self.session().ok_or(Code::NotReadOnly)?, self.identities.all.clone());
+        Ok(Step::Write(Command::Write {
+            session,
+            credentials,
+            time_ms,
+            transactions: Vec::from([ops]),
+        }))
+    }
+
+    /// Handles the response to the oldest step without one, and appends its reply.
+    pub fn on_response(
+        &mut self,
+        response: Result<Response, RequestError>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Disconnect> {
+        let response = response.map(|mut it| {
+            it.replies.pop().unwrap_or(Reply { zxid: Revision::ZERO, outcomes: Vec::new() })
+        });
+        if let Phase::Connecting(handshake) = &self.phase {
+            let session = handshake.answer(response, &self.settings, out)?;
+            self.zxid = session.map_or(self.zxid, |it| it.owner.0.cast_signed());
+            self.phase = session.map_or(Phase::ReadOnly, Phase::Session);
+            return Ok(());
+        }
+        let (xid, expected) =
+            self.pending.pop_front().ok_or(Disconnect("a response has no request"))?;
+        let (outcomes, refusal) = match response {
+            Ok(Reply { zxid, outcomes }) => {
+                // Only a node without a leader can be behind its client.
+                if zxid.0.cast_signed() < self.zxid && matches!(self.phase, Phase::ReadOnly) {
+                    return Err(Disconnect::CLIENT_AHEAD);
+                }
+                self.zxid = self.zxid.max(zxid.0.cast_signed());
+                (outcomes, None)
+            }
+            Err(why) => (Vec::new(), expected.refusal(why)?),
+        };
+        let error = refusal.or_else(|| expected.error(&outcomes)).or(self.earlier_error.take());
+        if matches!(expected, Expected::Watches { is_last: false }) {
+            self.earlier_error = error;
+        }
+        expected.answer((xid, self.zxid), (&outcomes, error), out)
+    }
+
+    /// Appends a watch event.
+    pub fn on_event(&self, change: &Change, out: &mut Vec<u8>) {
+        reply::event(out, change.zxid.0.cast_signed(), change.event, &change.path);
+    }
+
+    /// Appends the reply to a ping.
+    pub fn on_pong(&self, out: &mut Vec<u8>) {
+        reply(out, (PING_XID, self.zxid), None, |_| {});
+    }
+}

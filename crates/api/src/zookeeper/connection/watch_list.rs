@@ -1,0 +1,52 @@
+//! Decodes the watches that a client sets again after it has reconnected, a part at a time.
+
+use crate::zookeeper::wire::Input;
+use crate::zookeeper::wire::opcode::SET_WATCHES2;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use zookeeper::WatchKind::{Children, Data, Exists, Persistent, Recursive};
+use zookeeper::{Code, Read, WatchKind};
+
+/// A frame can hold 250,000 watches, and each may need an ACL check. The node serves others between parts of this size.
+const PART_WATCHES_MAX: usize = 1024;
+
+/// The watches of a `setWatches` that have not been taken yet.
+#[derive(Debug)]
+pub(super) struct WatchList {
+    since: i64,
+    /// For each kind that has some left: their count and their paths.
+    lists: VecDeque<(WatchKind, i32, Input)>,
+}
+
+impl WatchList {
+    /// Checks the whole request, so that a malformed one sets no watch.
+    pub(super) fn decode(input: &mut Input, opcode: i32) -> Result<Self, Code> {
+        let (since, mut lists) = (input.long()?, VecDeque::new());
+        let kinds = [Data, Exists, Children, Persistent, Recursive];
+        for kind in kinds.into_iter().take(if opcode == SET_WATCHES2 { 5 } else { 3 }) {
+            let (count, paths) = (input.int()?, Input(input.0.clone()));
+            (0..count).try_for_each(|_| input.buffer().map(drop))?;
+            lists.extend((count > 0).then_some((kind, count, paths)));
+        }
+        Ok(Self { since, lists })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.lists.is_empty()
+    }
+
+    pub(super) fn take_part(&mut self) -> Vec<Read> {
+        let mut reads = Vec::new();
+        while reads.len() < PART_WATCHES_MAX
+            && let Some((kind, count, paths)) = self.lists.front_mut()
+        {
+            let (kind, since) = (*kind, self.since);
+            reads.extend(paths.path().map(|path| Read::Watch { path, kind, since }));
+            *count -= 1;
+            if *count == 0 {
+                self.lists.pop_front();
+            }
+        }
+        reads
+    }
+}

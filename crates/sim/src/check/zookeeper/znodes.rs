@@ -1,0 +1,96 @@
+//! Checks znodes: what reads show of them, when ephemeral ones go, and the numbers of sequential ones.
+
+use super::history::History;
+use super::log::{Log, Transaction};
+use base::Revision;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use zookeeper::{Change, Code, Event, Mode, Op, Outcome, Read};
+
+/// The digits at the end of a sequential znode's name.
+const DIGITS: usize = 10;
+
+/// A read shows the znodes as the changes up to its zxid have left them.
+pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
+    let calls = history.connections.iter().flat_map(|it| &it.calls);
+    let mut calls: Vec<_> = calls.filter_map(|it| Some((it.reply.as_ref()?.zxid, it))).collect();
+    calls.sort_by_key(|(zxid, _)| *zxid);
+    // The zxid of each znode's last modification.
+    let mut tree: BTreeMap<&[u8], Revision> = BTreeMap::new();
+    let mut changes = log.changes.iter().peekable();
+    for (zxid, call) in calls {
+        while let Some(change) = changes.next_if(|it| it.zxid <= zxid) {
+            match change.event {
+                Event::Created | Event::Data => tree.insert(change.path.bytes(), change.zxid),
+                Event::Deleted => tree.remove(&change.path.bytes()[..]),
+                _ => None,
+            };
+        }
+        if let Some(wrong) = call.reads().find(|(read, outcome)| !shows(&tree, read, outcome)) {
+            return Err(format!("not the state at {zxid}: {wrong:?}"));
+        }
+    }
+    Ok(())
+}
+
+fn shows(tree: &BTreeMap<&[u8], Revision>, read: &Read, outcome: &Outcome) -> bool {
+    let (Read::Exists { path, .. } | Read::Data { path, .. } | Read::Children { path, .. }) = read
+    else {
+        return true;
+    };
+    let modified = tree.get(&path.bytes()[..]).map(|it| it.0.cast_signed());
+    match outcome {
+        Outcome::Stat { stat } | Outcome::Data { stat, .. } => modified == Some(stat.mzxid),
+        Outcome::Children { names, stat } => {
+            let below =
+                tree.keys().filter_map(|it| it.strip_prefix(&path.bytes()[..])?.strip_prefix(b"/"));
+            let children = below.filter(|name| !name.contains(&b'/'));
+            modified == Some(stat.mzxid) && children.eq(names.iter().map(|it| &it[..]))
+        }
+        _ => modified.is_none() && *outcome == Code::NoNode.into(),
+    }
+}
+
+/// An ephemeral znode goes with the transaction that ends its session, unless a client has deleted it before.
+pub(super) fn check_ephemerals(_: &History, log: &Log) -> Result<(), String> {
+    for (Transaction { session, reply, .. }, op, path) in log.creations() {
+        if !matches!(op, Op::Create { mode: Mode::Ephemeral, .. }) {
+            continue;
+        }
+        let is_about = |it: &Change, event| it.event == event && it.path.bytes() == path;
+        let later = log.changes.iter().skip(log.until(Revision(reply.zxid.0 - 1)).len());
+        let mut later = later.skip_while(|it| !is_about(it, Event::Created));
+        let deleted = later.find(|it| is_about(it, Event::Deleted)).map(|it| it.zxid);
+        let ended = log.ends.get(&session.id).map(|it| it.zxid);
+        let is_requested = deleted
+            .is_some_and(|zxid| ended.is_none_or(|end| zxid < end) && deletes(log, zxid, path));
+        if deleted != ended && !is_requested {
+            let id = session.id;
+            return Err(format!("{path:?} went at {deleted:?}, its session {id} at {ended:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the transaction with this zxid asks to delete the znode.
+fn deletes(log: &Log, zxid: Revision, znode: &Bytes) -> bool {
+    let first = log.transactions.partition_point(|it| it.reply.zxid < zxid);
+    let found = log.transactions.get(first).filter(|it| it.reply.zxid == zxid && it.is_ok());
+    let mut ops = found.into_iter().flat_map(|it| &it.ops);
+    ops.any(|op| matches!(op, Op::Delete { path, .. } if path.bytes() == znode))
+}
+
+/// The numbers of a znode's sequential children rise. The clients never delete such a parent.
+pub(super) fn check_sequence_numbers(_: &History, log: &Log) -> Result<(), String> {
+    let mut last: BTreeMap<&[u8], &[u8]> = BTreeMap::new();
+    for (_, op, path) in log.creations() {
+        if matches!(op, Op::Create { is_sequential: true, .. }) {
+            let parent = path.split_at(path.iter().rposition(|it| *it == b'/').unwrap_or(0)).0;
+            let number = path.split_at(path.len().saturating_sub(DIGITS)).1;
+            if let Some(earlier) = last.insert(parent, number).filter(|it| *it >= number) {
+                return Err(format!("{path:?} follows number {}", earlier.escape_ascii()));
+            }
+        }
+    }
+    Ok(())
+}

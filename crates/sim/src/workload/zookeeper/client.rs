@@ -1,0 +1,297 @@
+//! An application with a session: it pipelines random requests, contends for the lock, moves, and falls silent.
+
+use super::link::Link;
+use super::lock::LockRecipe;
+use super::requests;
+use super::session::{KEYSPACE, Session};
+use crate::check::zookeeper::{Asked, Call, History};
+use crate::params::Params;
+use crate::record::Violation;
+use crate::world::World;
+use base::prng::Prng;
+use base::{KeyspaceId, Revision, Time};
+use bytes::Bytes;
+use core::time::Duration;
+use model::{RequestError, Unavailable};
+use node::event::{Change, ClientOutput, ConnectionId, ServiceResponse};
+use zookeeper::{Code, Outcome, Reply};
+
+const IN_FLIGHT_MAX: usize = 24;
+
+/// Bytes need at most the session timeout divided by this to reach a client. The leader allows an eighth, and clocks
+/// that are off by 5 % use up more than half of that.
+const DELAY_DIVISOR: u32 = 25;
+
+/// One client.
+#[derive(Debug)]
+pub(super) struct Client {
+    prng: Prng,
+    pub(super) phase: Phase,
+    session: Session,
+    lock: LockRecipe,
+    /// The place of the recipe's request among those of the connection.
+    lock_call: Option<usize>,
+    /// It sends nothing until then, not even pings.
+    silent_until: Time,
+    /// It sends no random requests until then.
+    idle_until: Time,
+    /// The last znode that it has created.
+    created: Option<Bytes>,
+}
+
+/// What a client is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Phase {
+    Random,
+    /// It only keeps its session, and finishes an attempt to take the lock.
+    Calm,
+    /// It has held the lock so many times, and must do so once more.
+    LastLock(usize),
+    /// A sync brings the events that are still due. Then the client leaves its session to expire.
+    LastSync,
+    Done,
+}
+
+impl Client {
+    pub(super) fn new(index: usize, mut prng: Prng, params: &Params) -> Self {
+        // A renewal needs two round trips, within a third of the timeout.
+        let least = params.tcp.as_ref().map_or(Duration::ZERO, |it| it.trip * 6);
+        let election = params.election;
+        let timeout_ms = prng.span(election * 2, election * 5).max(least).as_millis() as u64;
+        Self {
+            prng,
+            phase: Phase::Random,
+            session: Session::new(index, Duration::from_millis(timeout_ms)),
+            lock: LockRecipe::default(),
+            lock_call: None,
+            silent_until: Time::ZERO,
+            idle_until: Time::ZERO,
+            created: None,
+        }
+    }
+
+    /// Makes it take the lock once more, and then leave.
+    pub(super) const fn finish(&mut self) {
+        self.phase = Phase::LastLock(self.lock.holds.len());
+    }
+
+    /// Adds what it has seen.
+    pub(super) fn add_to(&mut self, history: &mut History) {
+        history.connections.append(&mut self.session.past);
+        history.holds.append(&mut self.lock.holds);
+    }
+
+    fn link(&mut self) -> Option<&mut Link> {
+        self.session.connection.as_mut().map(|it| &mut it.link)
+    }
+
+    pub(super) fn has(&self, id: ConnectionId) -> bool {
+        self.session.connection.as_ref().is_some_and(|it| it.link.id == id)
+    }
+
+    /// Acts, and returns the pause before it acts again. `newest`: the highest zxid that any client has received.
+    pub(super) fn on_timer(&mut self, newest: Revision, world: &mut World) -> Duration {
+        self.maybe_time_out(world);
+        if self.phase == Phase::Random && world.now() < self.silent_until {
+            // Its process is paused.
+        } else if self.session.is_connected() {
+            self.act(newest, world);
+            self.run_recipe(newest, world);
+            self.session.maybe_ping(world);
+        } else if self.session.connection.is_none() {
+            self.connect(newest, world);
+        }
+        self.prng.span(Duration::ZERO, world.params.election / 10)
+    }
+
+    fn maybe_time_out(&mut self, world: &mut World) {
+        if self.session.deadline().is_some_and(|it| it <= world.now()) {
+            self.disconnect(world);
+        }
+    }
+
+    fn connect(&mut self, newest: Revision, world: &mut World) {
+        let Some(node) = self.prng.pick(&world.up()).copied() else { return };
+        let divisor = DELAY_DIVISOR * if self.prng.chance(1, 4) { 1 } else { 20 };
+        let delay = self.prng.span(Duration::ZERO, self.session.timeout / divisor);
+        let link = Link::open(node, KeyspaceId::named(KEYSPACE), delay, world);
+        self.session.connect(link, newest, world);
+    }
+
+    fn disconnect(&mut self, world: &mut World) {
+        self.lock.on_disconnected(self.session.disconnect(world));
+        self.lock_call = None;
+    }
+
+    fn act(&mut self, newest: Revision, world: &mut World) {
+        if self.phase == Phase::Random {
+            return self.act_randomly(newest, world);
+        }
+        self.lock.release(world.now());
+        match self.phase {
+            Phase::LastLock(before) if self.lock.holds.len() == before => self.lock.acquire(),
+            Phase::LastLock(_) if self.lock.is_idle() && self.session.in_flight() == 0 => {
+                self.phase = Phase::LastSync;
+            }
+            Phase::LastSync if self.session.in_flight() == 0 => {
+                self.session.send(Asked::Sync, newest, world);
+            }
+            _ => {}
+        }
+    }
+
+    fn act_randomly(&mut self, newest: Revision, world: &mut World) {
+        let (now, timeout) = (world.now(), self.session.timeout);
+        match self.prng.below(500) {
+            0..=3 => self.disconnect(world),
+            4 | 5 => self.link().into_iter().for_each(Link::cut),
+            6 => {
+                // The old node does not learn that the client has moved.
+                self.link().into_iter().for_each(Link::cut);
+                self.disconnect(world);
+            }
+            7..=10 => self.silent_until = now + self.prng.span(timeout / 2, timeout * 2),
+            11 => self.idle_until = now + self.prng.span(timeout / 2, timeout * 2),
+            12 => {
+                self.lock.on_session_ended(now);
+                self.lock_call = None;
+                self.session.send(Asked::Close, newest, world);
+            }
+            13..=60 => self.lock.acquire(),
+            61..=200 => self.lock.release(now),
+            201.. if self.idle_until <= now && self.prng.chance(60, 100) => {
+                self.send_burst(newest, world)
+            }
+            _ => {}
+        }
+    }
+
+    fn send_burst(&mut self, newest: Revision, world: &mut World) {
+        let count = if self.prng.chance(1, 4) { 1 } else { self.prng.between(2, 24) as usize };
+        let write_share = self.prng.between(1, 3);
+        for _ in 0..count.min(IN_FLIGHT_MAX.saturating_sub(self.session.in_flight())) {
+            let asked = if self.prng.chance(write_share, 5) {
+                requests::write(&mut self.prng, &mut self.created)
+            } else {
+                requests::read(&mut self.prng)
+            };
+            self.session.send(asked, newest, world);
+        }
+    }
+
+    fn run_recipe(&mut self, newest: Revision, world: &mut World) {
+        let is_awake = self.phase != Phase::Random || self.silent_until <= world.now();
+        if is_awake
+            && self.session.is_connected()
+            && let Some(asked) = self.lock.next_request(self.session.id)
+        {
+            self.lock_call = self.session.send(asked, newest, world);
+        }
+    }
+
+    /// The node has sent an output. The end of a connection does not always reach the client.
+    pub(super) fn on_sent(&mut self, output: &ClientOutput, world: &mut World) {
+        let is_lost = matches!(output, ClientOutput::Closed(_)) && self.prng.chance(1, 3);
+        if let Some(link) = self.link().filter(|_| !is_lost) {
+            link.send_back(output.clone(), world);
+        }
+    }
+
+    pub(super) fn on_node_down(&mut self, node: usize, world: &mut World) {
+        let is_noticed = self.prng.chance(2, 3);
+        if let Some(link) = self.link().filter(|it| it.node == node) {
+            if is_noticed {
+                link.reset(world);
+            }
+            link.cut();
+        }
+    }
+
+    /// An output has reached the client.
+    pub(super) fn on_output(
+        &mut self,
+        output: &ClientOutput,
+        newest: &mut Revision,
+        world: &mut World,
+    ) {
+        self.maybe_time_out(world);
+        let Some(link) = self.link() else { return };
+        link.on_received(output, world);
+        if matches!(output, ClientOutput::Closed(_)) {
+            return self.disconnect(world);
+        }
+        self.session.on_received(world.now());
+        match output {
+            ClientOutput::Pong => {}
+            ClientOutput::Event(Change::ZooKeeper(change)) => {
+                *newest = change.zxid.max(*newest);
+                self.session.on_event(change);
+                self.lock.on_event(&change.path);
+            }
+            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it))) if it.replies.len() == 1 => {
+                *newest = it.replies.iter().fold(*newest, |newest, it| newest.max(it.zxid));
+                world.counts.ok += 1;
+                self.on_response(it.replies.first().cloned(), *newest, world);
+            }
+            ClientOutput::Response(Err(why)) => {
+                world.counts.failed += 1;
+                self.on_response(None, *newest, world);
+                // The server has an error code for this refusal, and closes the connection after the others.
+                if *why != RequestError::Unavailable(Unavailable::NoSpace) {
+                    self.disconnect(world);
+                }
+            }
+            _ => report(format!("a connection got {output:?}"), world),
+        }
+        self.run_recipe(*newest, world);
+    }
+
+    fn on_response(&mut self, reply: Option<Reply>, newest: Revision, world: &mut World) {
+        let Some((place, call)) = self.session.on_response(reply, world.now()) else {
+            return report("a response has no request".into(), world);
+        };
+        if self.lock_call.take_if(|it| *it == place).is_some() {
+            let outcome = call.reply.as_ref().and_then(|it| it.outcomes.first());
+            self.lock.on_outcome(outcome, self.session.id, world.now());
+        } else {
+            self.on_outcomes(&call, world);
+        }
+        match (&call.asked, call.refusal()) {
+            (Asked::Close, _) | (_, Some(Code::SessionExpired)) => {
+                self.disconnect(world);
+                self.session.forget();
+                self.lock.on_session_ended(world.now());
+            }
+            (_, Some(_)) => self.disconnect(world),
+            (Asked::Connect(_), _) if !self.session.is_connected() => self.disconnect(world),
+            (Asked::Connect(_), _) => {
+                self.session.set_watches().and_then(|it| self.session.send(it, newest, world));
+            }
+            (Asked::Sync, _) if self.phase == Phase::LastSync => {
+                self.disconnect(world);
+                self.phase = Phase::Done;
+            }
+            _ => {}
+        }
+    }
+
+    fn on_outcomes(&mut self, call: &Call, world: &mut World) {
+        for outcome in call.reply.iter().flat_map(|it| &it.outcomes) {
+            match outcome {
+                // The parent of the sequential znodes is never deleted.
+                Outcome::Created { path, .. } if path != requests::QUEUE => {
+                    self.created = Some(path.clone());
+                }
+                Outcome::Missed { path, .. } => {
+                    world.counts.missed_events += 1;
+                    self.lock.on_event(path);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn report(what: String, world: &mut World) {
+    world.violations.push(Violation::new("zookeeper/api", what));
+}

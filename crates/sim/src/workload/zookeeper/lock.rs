@@ -1,0 +1,129 @@
+//! The lock recipe (ZooKeeper Recipes and Solutions, "Locks"): a client creates an ephemeral sequential znode, and holds
+//! the lock when that has the lowest number. Until then it watches the znode before its own.
+
+use super::requests::create;
+use crate::check::zookeeper::{Asked, LockHold};
+use base::Time;
+use bytes::Bytes;
+use zookeeper::{Code, Mode, Op, Outcome, Path, Read};
+
+const PARENT: &str = "/lock";
+
+/// One client's attempts to take the lock.
+#[derive(Default, Debug)]
+pub(super) struct LockRecipe {
+    stage: Stage,
+    /// The request of this stage has no response yet.
+    is_asking: bool,
+    /// Whenever the client has believed that it held the lock.
+    pub(super) holds: Vec<LockHold>,
+}
+
+#[derive(Default, Debug)]
+enum Stage {
+    #[default]
+    Idle,
+    CreateParent,
+    Create,
+    /// Lists the contenders. That also shows what became of a write whose response was lost.
+    List,
+    Watch(Path),
+    Wait(Path),
+    Hold {
+        own: Path,
+        session: i64,
+        from: Time,
+    },
+    Release(Path),
+}
+
+impl LockRecipe {
+    pub(super) const fn is_idle(&self) -> bool {
+        matches!(self.stage, Stage::Idle)
+    }
+
+    /// Begins an attempt, unless one is running.
+    pub(super) fn acquire(&mut self) {
+        if self.is_idle() {
+            self.stage = Stage::Create;
+        }
+    }
+
+    /// Gives up the lock, if it is held.
+    pub(super) fn release(&mut self, now: Time) {
+        if let Stage::Hold { own, session, from } = &self.stage {
+            self.holds.push(LockHold { session: *session, from: *from, until: now });
+            self.stage = Stage::Release(own.clone());
+        }
+    }
+
+    /// The request that is due.
+    pub(super) fn next_request(&mut self, session: i64) -> Option<Asked> {
+        let write = |op| Asked::Write(vec![op]);
+        let asked = match &self.stage {
+            _ if self.is_asking => return None,
+            Stage::Idle | Stage::Wait(_) | Stage::Hold { .. } => return None,
+            Stage::CreateParent => write(create(PARENT, Mode::Persistent, false)),
+            Stage::Create => write(create(format!("{PARENT}/{session}-"), Mode::Ephemeral, true)),
+            Stage::List => Asked::Read(vec![Read::Children { path: PARENT.into(), watch: false }]),
+            Stage::Watch(path) => Asked::Read(vec![Read::Data { path: path.clone(), watch: true }]),
+            Stage::Release(own) => write(Op::Delete { path: own.clone(), version: -1 }),
+        };
+        self.is_asking = true;
+        Some(asked)
+    }
+
+    /// Handles the outcome of its request; `None` if the node refused that.
+    pub(super) fn on_outcome(&mut self, outcome: Option<&Outcome>, session: i64, now: Time) {
+        self.is_asking = false;
+        self.stage = match (core::mem::take(&mut self.stage), outcome) {
+            (Stage::Create | Stage::CreateParent, None) | (Stage::Release(_), Some(_)) => {
+                Stage::Idle
+            }
+            (Stage::Create | Stage::List, Some(Outcome::Failed { code: Code::NoNode })) => {
+                Stage::CreateParent
+            }
+            (Stage::List, Some(Outcome::Children { names, .. })) => rank(names, session, now),
+            (Stage::Watch(path), Some(Outcome::Data { .. })) => Stage::Wait(path),
+            _ => Stage::List,
+        };
+    }
+
+    /// A watch on this znode has fired.
+    pub(super) fn on_event(&mut self, path: &Path) {
+        if matches!(&self.stage, Stage::Wait(watched) if watched == path) {
+            self.stage = Stage::List;
+        }
+    }
+
+    /// The client stopped trusting its connection at `at`. A waiting one relies on its watch being set again.
+    pub(super) fn on_disconnected(&mut self, at: Time) {
+        self.release(at);
+        self.is_asking = false;
+        if !matches!(self.stage, Stage::Idle | Stage::Wait(_)) {
+            self.stage = Stage::List;
+        }
+    }
+
+    /// The client has no session any more, or is about to close it.
+    pub(super) fn on_session_ended(&mut self, now: Time) {
+        self.on_disconnected(now);
+        self.stage = Stage::Idle;
+    }
+}
+
+/// What a session does next, given the names of all contenders: each is a session id, a hyphen and a number.
+fn rank(names: &[Bytes], session: i64, now: Time) -> Stage {
+    let names = names.iter().filter_map(|it| str::from_utf8(it).ok()?.split_once('-'));
+    let mut queue: Vec<(&str, &str)> = names.collect();
+    queue.sort_by_key(|(_, number)| *number);
+    let (id, mut before) = (session.to_string(), None);
+    for (owner, number) in queue {
+        let path = Path::from(format!("{PARENT}/{owner}-{number}"));
+        if owner == id {
+            return before.map_or(Stage::Hold { own: path, session, from: now }, Stage::Watch);
+        }
+        before = Some(path);
+    }
+    Stage::Create
+}

@@ -1,0 +1,208 @@
+//! The workload of the theme `zookeeper`: clients with sessions on ordered connections. After the healing each must take
+//! the lock once more. Then all leave, and their sessions must expire.
+
+mod client;
+mod link;
+mod lock;
+mod requests;
+mod session;
+
+use super::pending::Pending;
+use super::{Driver, Workload, generate};
+use crate::check::zookeeper::{Asked, History, Log, check};
+use crate::record::Violation;
+use crate::record::counts::Counts;
+use crate::world::{Message, Observed, World};
+use base::prng::Prng;
+use base::{GroupId, KeyspaceId, Revision};
+use client::{Client, Phase};
+use link::{InputArrives, OutputArrives};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::event::{Body, ConnectionId, Request, Response, ServiceResponse, StateQuery};
+use session::KEYSPACE;
+use zookeeper::{Outcome, Query};
+
+const CLIENTS: usize = 6;
+
+/// The deadline of the final phase, in election timeouts. A session timeout is a few of them.
+const ELECTIONS_MAX: u32 = 100;
+
+/// The timer of a client's next action.
+struct ClientDue(usize);
+
+/// The timer of the next request that needs no session.
+struct AdminDue;
+
+/// The workload of the theme `zookeeper`.
+#[derive(Debug)]
+pub(crate) struct ZooKeeperWorkload {
+    prng: Prng,
+    clients: Vec<Client>,
+    /// The keyspace's only shard, once it exists. The clients begin then.
+    group: Option<GroupId>,
+    pending: Pending<()>,
+    /// The highest zxid that a client has received.
+    newest: Revision,
+    /// All clients have left, and no session and no ephemeral znode remains.
+    is_empty: bool,
+}
+
+impl Workload for ZooKeeperWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(InputArrives(node, id, input)) = message.get() {
+            world.client_input(*node, *id, input.clone());
+        } else if let Some(OutputArrives(id, output)) = message.get() {
+            if let Some(client) = owner(&mut self.clients, *id) {
+                client.on_output(output, &mut self.newest, world);
+            }
+        } else if let Some(ClientDue(index)) = message.get() {
+            if let Some(client) = self.clients.get_mut(*index).filter(|it| it.phase != Phase::Done)
+            {
+                let pause = client.on_timer(self.newest, world);
+                world.set_timer(pause, ClientDue(*index));
+            }
+        } else if let Some(AdminDue) = message.get() {
+            self.on_admin_timer(world);
+        }
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Client { id, output } => {
+                owner(&mut self.clients, *id).into_iter().for_each(|it| it.on_sent(output, world));
+            }
+            Observed::Response { id, response, .. } if self.pending.take(*id).is_some() => {
+                self.on_admin_response(response, world);
+            }
+            Observed::Down { node } => {
+                self.pending.take_lost(*node);
+                self.clients.iter_mut().for_each(|it| it.on_node_down(*node, world));
+            }
+            _ => {}
+        }
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.clients.iter_mut().for_each(|it| it.phase = Phase::Calm);
+    }
+
+    fn verify(&mut self, driver: &mut Driver) {
+        self.clients.iter_mut().for_each(Client::finish);
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, _| it.is_empty) {
+            let phases: Vec<Phase> = self.clients.iter().map(|it| it.phase).collect();
+            let what =
+                format!("sessions remain in the healed cluster; the clients are at {phases:?}");
+            driver.world.violations.push(Violation::new("zookeeper/progress", what));
+        }
+    }
+
+    fn check_history(&mut self, driver: &mut Driver) {
+        let World { invariants, counts, violations, .. } = &mut driver.world;
+        let mut history = History { disk_was_full: counts.fills > 0, ..History::default() };
+        self.clients.iter_mut().for_each(|it| it.add_to(&mut history));
+        let entries = self.group.map(|group| invariants.logs.of(group)).unwrap_or_default();
+        match Log::replay(entries) {
+            Ok(log) => {
+                violations.extend(check(&history, &log));
+                count(&mut history, &log, counts);
+            }
+            Err(why) => violations.push(Violation::new("zookeeper/log", why)),
+        }
+    }
+}
+
+impl ZooKeeperWorkload {
+    pub(crate) fn new(mut prng: Prng, world: &mut World) -> Self {
+        world.set_timer(world.params.election, AdminDue);
+        let clients =
+            (0..CLIENTS).map(|index| Client::new(index, prng.fork(), &world.params)).collect();
+        let pending = Pending::default();
+        Self { prng, clients, group: None, pending, newest: Revision::ZERO, is_empty: false }
+    }
+
+    /// Creates the keyspace at the beginning, and counts its sessions at the end.
+    fn on_admin_timer(&mut self, world: &mut World) {
+        world.set_timer(world.params.election / 4, AdminDue);
+        let request = if self.is_empty || !self.pending.is_empty() {
+            return;
+        } else if self.group.is_none() {
+            self.create(world)
+        } else if self.clients.iter().all(|it| it.phase == Phase::Done) {
+            generate::request(KeyspaceId::named(KEYSPACE), Body::Read(Query::Statistics.into()))
+        } else {
+            return;
+        };
+        if let Some(node) = self.prng.pick(&world.up()).copied() {
+            self.pending.send(0, node, ((), request), world);
+        }
+    }
+
+    fn create(&mut self, world: &World) -> Request {
+        // The keyspace may exist already, if a response was lost.
+        if self.prng.chance(1, 3) {
+            return generate::of_cluster(Body::Read(StateQuery::Keyspaces));
+        }
+        // If members can leave, the remaining nodes must be able to hold all replicas.
+        let replicas = (world.size() - usize::from(world.params.changes_members())).clamp(1, 3);
+        generate::of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
+            name: KEYSPACE.into(),
+            service: ServiceKind::ZooKeeper,
+            shards: 1,
+            replicas: Some(replicas),
+            partition: Partition::default(),
+            protocol: Some(world.params.protocol),
+        })))
+    }
+
+    fn on_admin_response(&mut self, response: &Response, world: &mut World) {
+        match response {
+            Response::Keyspaces(all) => {
+                let keyspace = all.iter().find(|it| it.name == KEYSPACE);
+                self.group = keyspace.and_then(|it| it.shards.first()).map(|it| it.group);
+                if self.group.is_some() {
+                    (0..CLIENTS).for_each(|index| world.signal(ClientDue(index)));
+                }
+            }
+            Response::Service(ServiceResponse::ZooKeeper(it)) => {
+                let is_empty =
+                    |it| matches!(it, &Outcome::Statistics { sessions: 0, ephemerals: 0, .. });
+                self.is_empty = it.outcomes().any(is_empty);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The client that has this connection.
+fn owner(clients: &mut [Client], id: ConnectionId) -> Option<&mut Client> {
+    clients.iter_mut().find(|it| it.has(id))
+}
+
+/// Counts what the run has reached.
+fn count(history: &mut History, log: &Log, counts: &mut Counts) {
+    for call in history.connections.iter().flat_map(|it| it.calls.first()) {
+        let is_return = call.asked != Asked::Connect(0) && call.reply.is_some();
+        let counter = match call.refusal() {
+            Some(_) => &mut counts.sessions_expired,
+            None => &mut counts.sessions_moved,
+        };
+        *counter += u64::from(is_return);
+    }
+    history.holds.sort_by_key(|it| it.from);
+    for (one, next) in history.holds.iter().zip(history.holds.iter().skip(1)) {
+        let expired = log.ends.get(&one.session).and_then(|it| it.expired);
+        counts.lock_handovers += u64::from(one.session != next.session);
+        counts.expired_holders += u64::from(expired.is_some_and(|at| at <= next.from));
+    }
+    for calls in history.connections.iter().map(|it| &it.calls) {
+        for (one, next) in calls.iter().zip(calls.iter().skip(1)) {
+            let are_writes =
+                matches!((&one.asked, &next.asked), (Asked::Write(_), Asked::Write(_)));
+            let in_flight = next.sent..one.answered.unwrap_or(next.sent);
+            let has_failed_over = log.leader_changes.iter().any(|at| in_flight.contains(at));
+            counts.failover_writes +=
+                u64::from(are_writes && next.reply.is_some() && has_failed_over);
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! ZooKeeper's API in the simulator: each checker is shown wrong histories, and then some seeds run.
+
+use base::{Revision, Time};
+use sim::check::zookeeper::{
+    Asked, Call, ConnectionHistory, History, LockHold, Log, SessionEnd, Transaction, check,
+};
+use sim::params::{ProtocolKind, Theme};
+use sim::record::counts::Counts;
+use sim::{Options, run};
+use zookeeper::{Attachment, Change, Code, Event, Mode, Op, Outcome, Read, Reply, Stat, WatchKind};
+
+const WRITER: Attachment = Attachment { id: 1, owner: Revision(1) };
+const READER: Attachment = Attachment { id: 2, owner: Revision(2) };
+const MOVED_READER: Attachment = Attachment { id: 2, owner: Revision(8) };
+const FIRST: &str = "/q/0000000000";
+const SECOND: &str = "/q/0000000001";
+
+fn change(zxid: u64, event: Event, path: &'static str) -> Change {
+    Change { zxid: Revision(zxid), event, path: path.into(), acls: [].into() }
+}
+
+fn call(asked: Asked, zxid: u64, outcome: Outcome) -> Call {
+    let reply = Some(Reply { zxid: Revision(zxid), outcomes: vec![outcome] });
+    let (sent, answered) = (Time(zxid), Some(Time(zxid)));
+    Call { asked, sent, newest: Revision::ZERO, events: Vec::new(), answered, reply }
+}
+
+fn create(zxid: u64, path: &'static str, mode: Mode) -> Call {
+    let is_sequential = mode == Mode::Ephemeral;
+    let stem = if is_sequential { "/q/" } else { path };
+    let op = Op::Create { path: stem.into(), data: None, acls: [].into(), mode, is_sequential };
+    call(Asked::Write(vec![op]), zxid, Outcome::Created { path: path.into(), stat: stat(zxid) })
+}
+
+fn stat(zxid: u64) -> Stat {
+    Stat { mzxid: zxid.cast_signed(), ..Stat::default() }
+}
+
+fn children(zxid: u64, count: usize) -> Call {
+    let names = [FIRST, SECOND].into_iter().take(count).map(|it| it.split_at(3).1.into()).collect();
+    let read = Read::Children { path: "/q".into(), watch: true };
+    call(Asked::Read(vec![read]), zxid, Outcome::Children { names, stat: stat(3) })
+}
+
+fn connection(session: Attachment, calls: Vec<Call>) -> ConnectionHistory {
+    let (client, events) = (session.id as usize, Vec::new());
+    ConnectionHistory { client, session: Some(session), calls, events, trusted_until: Time(6) }
+}
+
+/// A writer creates two ephemeral znodes and expires. A reader watches them, and moves while they go.
+fn good() -> (History, Log) {
+    let writes = vec![
+        create(3, "/q", Mode::Persistent),
+        create(4, FIRST, Mode::Ephemeral),
+        create(5, SECOND, Mode::Ephemeral),
+    ];
+    let event = change(4, Event::Children, "/q");
+    let reads = vec![
+        children(3, 0),
+        Call { events: vec![event.clone()], ..children(5, 2) },
+        call(Asked::Sync, 6, Outcome::Done),
+    ];
+    let again = Read::Watch { path: "/q".into(), kind: WatchKind::Children, since: 6 };
+    let missed = Outcome::Missed { path: "/q".into(), event: Event::Children };
+    let transactions = writes.iter().filter_map(|it| match (it.asked.clone(), it.reply.clone()?) {
+        (Asked::Write(ops), reply) => Some(Transaction { session: WRITER, ops, reply }),
+        _ => None,
+    });
+    let log = Log {
+        changes: vec![
+            change(3, Event::Created, "/q"),
+            change(4, Event::Created, FIRST),
+            event,
+            change(5, Event::Created, SECOND),
+            change(5, Event::Children, "/q"),
+            change(7, Event::Deleted, FIRST),
+            change(7, Event::Deleted, SECOND),
+            change(7, Event::Children, "/q"),
+            change(8, Event::Detached { id: 2 }, "/"),
+        ],
+        transactions: transactions.collect(),
+        attachments: vec![WRITER, READER, MOVED_READER],
+        ends: [(1, SessionEnd { zxid: Revision(7), expired: Some(Time(7)) })].into(),
+        leader_changes: Vec::new(),
+    };
+    let connections = vec![
+        connection(WRITER, writes),
+        connection(READER, reads),
+        connection(MOVED_READER, vec![call(Asked::Read(vec![again]), 8, missed)]),
+    ];
+    let hold = |session, from, until| LockHold { session, from: Time(from), until: Time(until) };
+    (History { connections, holds: vec![hold(2, 8, 9), hold(1, 4, 6)], disk_was_full: false }, log)
+}
+
+#[track_caller]
+fn assert_found(checker: &str, damage: impl FnOnce(&mut History, &mut Log)) {
+    let (mut history, mut log) = good();
+    assert_eq!(check(&history, &log), []);
+    damage(&mut history, &mut log);
+    let found = check(&history, &log);
+    assert!(found.iter().any(|it| it.checker == format!("zookeeper/{checker}")), "{found:?}");
+}
+
+#[test]
+fn a_write_that_is_lost_repeated_reordered_or_refused_and_done_is_found() {
+    assert_found("writes", |_, log| log.transactions.truncate(2));
+    assert_found("writes", |_, log| log.transactions.extend_from_within(2..));
+    assert_found("writes", |_, log| log.transactions.swap(1, 2));
+    assert_found("writes", |history, _| history.connections[0].calls[2].reply = None);
+    // A gap among the writes without a response.
+    assert_found("writes", |history, log| {
+        history.connections[0]
+            .calls
+            .iter_mut()
+            .for_each(|it| (it.answered, it.reply) = (None, None));
+        log.transactions.remove(0);
+    });
+    // A read shows the write that follows it.
+    assert_found("writes", |history, _| history.connections[0].calls.insert(1, children(4, 1)));
+}
+
+#[test]
+fn a_response_that_goes_back_is_found() {
+    assert_found("zxids", |history, _| history.connections[1].calls.push(children(4, 1)));
+    assert_found("zxids", |history, _| history.connections[2].calls.insert(0, children(5, 2)));
+    assert_found("zxids", |history, _| history.connections[1].calls[2].newest = Revision(7));
+    assert_found("zxids", |history, _| history.connections[0].calls[0].newest = Revision(4));
+    assert_found("zxids", |history, _| history.connections[2].calls.push(children(9, 0)));
+    // It goes back behind an event.
+    assert_found("zxids", |history, _| {
+        history.connections[1].calls[1].reply = children(3, 0).reply;
+    });
+}
+
+#[test]
+fn a_session_that_is_served_too_long_or_refused_too_early_is_found() {
+    assert_found("sessions", |history, _| history.connections[0].calls.push(children(7, 0)));
+    assert_found("sessions", |history, _| history.connections[1].calls.push(children(8, 0)));
+    assert_found("sessions", |_, log| log.transactions[2].reply.zxid = Revision(8));
+    assert_found("sessions", |history, _| {
+        history.connections[2].calls.push(call(Asked::Connect(2), 8, Code::SessionExpired.into()));
+    });
+}
+
+#[test]
+fn a_read_of_another_state_than_its_zxid_is_found() {
+    assert_found("reads", |history, _| history.connections[1].calls[1] = children(5, 1));
+    for outcome in [Code::NoNode.into(), Outcome::Stat { stat: stat(3) }] {
+        let read = Asked::Read(vec![Read::Exists { path: FIRST.into(), watch: false }]);
+        assert_found("reads", |history, _| {
+            history.connections[1].calls.push(call(read, 6, outcome))
+        });
+    }
+}
+
+#[test]
+fn an_ephemeral_znode_that_goes_early_late_or_never_is_found() {
+    assert_found("ephemerals", |_, log| log.changes[5].zxid = Revision(6));
+    assert_found("ephemerals", |_, log| drop(log.changes.remove(6)));
+    assert_found("ephemerals", |_, log| log.changes[6..].iter_mut().for_each(|it| it.zxid.0 += 1));
+    assert_found("ephemerals", |_, log| log.ends.clear());
+}
+
+#[test]
+fn a_sequence_number_that_is_used_twice_is_found() {
+    assert_found("sequence", |_, log| {
+        log.transactions[2].reply.outcomes = log.transactions[1].reply.outcomes.clone();
+    });
+}
+
+#[test]
+fn an_event_that_is_lost_late_repeated_or_not_watched_is_found() {
+    let event = |zxid| change(zxid, Event::Children, "/q");
+    assert_found("watch", |history, _| history.connections[1].calls[1].events.clear());
+    assert_found("watch", |history, _| {
+        let calls = &mut history.connections[1].calls;
+        calls[2].events = std::mem::take(&mut calls[1].events);
+    });
+    assert_found("watch", |history, _| history.connections[1].calls[1].events.push(event(4)));
+    // A one-shot watch fires twice.
+    assert_found("watch", |history, _| history.connections[1].calls[1].events.push(event(5)));
+    assert_found("watch", |history, _| history.connections[0].events.push(event(7)));
+    // The watch that is set again does not report what it has missed.
+    assert_found("watch", |history, _| {
+        history.connections[2].calls[0].reply.as_mut().unwrap().outcomes = vec![Outcome::Done];
+    });
+}
+
+#[test]
+fn two_holders_and_a_session_that_expires_while_it_is_trusted_are_found() {
+    assert_found("lock", |history, _| history.holds[1].until = Time(9));
+    assert_found("trust", |history, _| history.connections[0].trusted_until = Time(8));
+}
+
+#[test]
+fn sessions_keep_their_guarantees_while_they_move_expire_and_lose_leaders() {
+    let mut sum = Counts::default();
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        for seed in 0..4 {
+            let report = run(Options {
+                seed,
+                theme: Some(Theme::ZooKeeper),
+                protocol,
+                ..Options::default()
+            });
+            assert!(report.passed(), "{report}");
+            sum += report.counts;
+        }
+    }
+    let Counts { sessions_expired, sessions_moved, missed_events, .. } = sum;
+    let Counts { lock_handovers, failover_writes, .. } = sum;
+    let reached =
+        [sessions_expired, sessions_moved, missed_events, lock_handovers, failover_writes];
+    assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+}

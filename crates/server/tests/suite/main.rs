@@ -29,3 +29,4 @@ mod service;
 mod three;
 mod upkeep;
 mod zookeeper;
+mod zookeeper_access;

@@ -107,7 +107,9 @@ impl Secret {
 impl AclPolicy {
     /// The greatest rule of this kind whose name is not above `name`.
     fn floor(&self, kind: (Resource, bool), name: &[u8]) -> Option<&Rule> {
-        let end = self.rules.partition_point(|it| ((it.resource, it.is_prefix), it.name.as_bytes()) <= (kind, name));
+        let end = self.rules.partition_point(|it| {
+            ((it.resource, it.is_prefix), it.name.as_bytes()) <= (kind, name)
+        });
         self.rules.get(end.checked_sub(1)?).filter(|it| (it.resource, it.is_prefix) == kind)
     }
 
@@ -149,7 +151,8 @@ impl Rights<'_> {
             let exact = policy.exact(resource, name).filter(|_| !as_prefix);
             exact.or_else(|| policy.longest_prefix(resource, name.as_bytes()))
         };
-        let best = policies.iter().filter_map(of_policy).chain(token.identity(resource, name)).max();
+        let best =
+            policies.iter().filter_map(of_policy).chain(token.identity(resource, name)).max();
         best.map_or(Grant::Deny, |(_, grant)| grant)
     }
 

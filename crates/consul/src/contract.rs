@@ -38,7 +38,12 @@ impl DataModel for Data {
     type Response = Response;
     type Filter = WatchFilter;
 
-    fn apply(&mut self, command: &Command, log_time: u64, _: &dyn Fn() -> bool) -> Executed<Response> {
+    fn apply(
+        &mut self,
+        command: &Command,
+        log_time: u64,
+        _: &dyn Fn() -> bool,
+    ) -> Executed<Response> {
         Executed { response: self.execute(command, log_time), is_dropped: false }
     }
 
@@ -54,7 +59,12 @@ impl DataModel for Data {
         Ok(self.history.since(from)?.cloned())
     }
 
-    fn changes(&self, filter: &WatchFilter, from: Revision, most: usize) -> Result<Page<Arc<[Change]>>, NotRetained> {
+    fn changes(
+        &self,
+        filter: &WatchFilter,
+        from: Revision,
+        most: usize,
+    ) -> Result<Page<Arc<[Change]>>, NotRetained> {
         self.history.page(from..self.revision().next(), most, |it| filter.keys.contains(&it.key))
     }
 
@@ -114,7 +124,8 @@ fn below(start: impl Into<Bytes>, access: Access) -> Need<'static> {
 impl Op {
     fn need(&self) -> Need<'static> {
         let access = if self.verb.writes() { Access::WRITE } else { Access::READ };
-        let on_node = |node: &str, id: &str| one(key::of(CATALOG, format_args!("{node}/{id}")), access);
+        let on_node =
+            |node: &str, id: &str| one(key::of(CATALOG, format_args!("{node}/{id}")), access);
         match &self.target {
             Target::Pair { key, .. } if matches!(self.verb, Verb::GetTree | Verb::DeleteTree) => {
                 below(key::pair(key), access)
@@ -133,7 +144,9 @@ impl Operation for Command {
         match &self.action {
             Action::Txn { ops, .. } => ops.iter().for_each(|op| need(op.need())),
             // A session's id is as good as its locks, so the audit log does not show it.
-            Action::CreateSession(_) | Action::DestroySession(_) => need(below(key::SESSIONS, Access::WRITE)),
+            Action::CreateSession(_) | Action::DestroySession(_) => {
+                need(below(key::SESSIONS, Access::WRITE))
+            }
             Action::Fire(event) => need(one(key::of(key::EVENTS, &event.name), Access::WRITE)),
             Action::Bootstrap(_) => need(Need::Root),
             Action::SetToken { token, .. } => need(write(ACL, token.accessor)),
@@ -153,7 +166,10 @@ impl Command {
     #[must_use]
     pub const fn changes_acl(&self) -> bool {
         use Action::{Bootstrap, DeletePolicy, DeleteToken, SetPolicy, SetToken};
-        matches!(self.action, Bootstrap(_) | SetToken { .. } | DeleteToken(_) | SetPolicy { .. } | DeletePolicy(_))
+        matches!(
+            self.action,
+            Bootstrap(_) | SetToken { .. } | DeleteToken(_) | SetPolicy { .. } | DeletePolicy(_)
+        )
     }
 }
 
@@ -210,9 +226,15 @@ impl Operation for Query {
             }
             Read::Session(_) | Read::Sessions(_) => below(key::SESSIONS, Access::READ),
             Read::SessionToRenew(_) => below(key::SESSIONS, Access::WRITE),
-            Read::Nodes | Read::Services | Read::Checks | Read::Instances(_) => below(CATALOG, Access::READ),
-            Read::Node(name) | Read::Agent(name) => below(key::of(CATALOG, format_args!("{name}/")), Access::READ),
-            Read::CheckToRenew { node, id } => one(key::of(CATALOG, format_args!("{node}/{id}")), Access::WRITE),
+            Read::Nodes | Read::Services | Read::Checks | Read::Instances(_) => {
+                below(CATALOG, Access::READ)
+            }
+            Read::Node(name) | Read::Agent(name) => {
+                below(key::of(CATALOG, format_args!("{name}/")), Access::READ)
+            }
+            Read::CheckToRenew { node, id } => {
+                one(key::of(CATALOG, format_args!("{node}/{id}")), Access::WRITE)
+            }
             Read::Events => below(key::EVENTS, Access::READ),
             Read::Tokens(_) | Read::Policies => below(ACL, Access::READ),
             Read::OwnToken | Read::Permission(..) | Read::Renew(_) => Need::User,

@@ -25,27 +25,44 @@ pub struct Command {
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Action {
     /// Runs the operations in order. If `wants_rows`, the response has the rows that they read or wrote.
-    Txn { ops: Vec<Op>, wants_rows: bool },
+    Txn {
+        ops: Vec<Op>,
+        wants_rows: bool,
+    },
     CreateSession(Box<Session>),
     DestroySession(Uuid),
     Fire(Box<Event>),
     /// Enables ACLs, with this first token. It gets the management policy.
     Bootstrap(Box<Token>),
     /// An update keeps the token's secret and times.
-    SetToken { token: Box<Token>, is_update: bool },
+    SetToken {
+        token: Box<Token>,
+        is_update: bool,
+    },
     DeleteToken(Uuid),
-    SetPolicy { policy: Box<AclPolicy>, is_update: bool },
+    SetPolicy {
+        policy: Box<AclPolicy>,
+        is_update: bool,
+    },
     DeletePolicy(Uuid),
     /// Makes these the instances of the service `consul`. Each node's address is also that of its instance.
     Members(Vec<(Node, u64)>),
     /// Adds a member to the runners of health checks, and returns its row.
     Join(u64),
     /// The results of a runner. One that is no longer its business is ignored.
-    Reports { member: u64, reports: Vec<Report> },
+    Reports {
+        member: u64,
+        reports: Vec<Report>,
+    },
     /// [`model::session::SessionChange::Expire`].
-    Expire { ids: Vec<i64> },
+    Expire {
+        ids: Vec<i64>,
+    },
     /// [`model::session::SessionChange::Renew`].
-    Renew { new_leader: bool, ids: Vec<i64> },
+    Renew {
+        new_leader: bool,
+        ids: Vec<i64>,
+    },
 }
 
 /// One operation of a transaction.
@@ -150,7 +167,10 @@ pub enum Read {
     /// A session, if the caller may renew it.
     SessionToRenew(Uuid),
     /// A check, if the caller may send its heartbeat.
-    CheckToRenew { node: String, id: String },
+    CheckToRenew {
+        node: String,
+        id: String,
+    },
     /// Restarts a timer that one of those two has shown, or a runner's. It is refused if the timer has ended.
     Renew(i64),
     /// The runners and the checks that they run; no rows unless the index is above this one. For nodes only.
@@ -183,12 +203,16 @@ impl Verb {
     /// Whether it may change a row.
     #[must_use]
     pub const fn writes(self) -> bool {
-        self.stores() || matches!(self, Self::Delete | Self::DeleteTree | Self::DeleteCas | Self::PruneChecks)
+        self.stores()
+            || matches!(self, Self::Delete | Self::DeleteTree | Self::DeleteCas | Self::PruneChecks)
     }
 
     /// Whether it stores its target.
     #[must_use]
     pub const fn stores(self) -> bool {
-        matches!(self, Self::Set | Self::Cas | Self::Lock | Self::Unlock | Self::Register | Self::Heartbeat)
+        matches!(
+            self,
+            Self::Set | Self::Cas | Self::Lock | Self::Unlock | Self::Register | Self::Heartbeat
+        )
     }
 }

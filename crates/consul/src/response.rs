@@ -79,7 +79,12 @@ impl Instance<'_> {
     /// The worst status of its checks.
     #[must_use]
     pub fn status(&self) -> Health {
-        self.checks.iter().filter_map(|row| row.check()).map(|it| it.status).max().unwrap_or(Health::Passing)
+        self.checks
+            .iter()
+            .filter_map(|row| row.check())
+            .map(|it| it.status)
+            .max()
+            .unwrap_or(Health::Passing)
     }
 }
 
@@ -88,7 +93,13 @@ impl Response {
     pub fn instances(&self) -> impl Iterator<Item = Instance<'_>> {
         self.rows.chunk_by(|_, next| next.node().is_none()).filter_map(|rows| {
             let [node_row, service_row, checks @ ..] = rows else { return None };
-            Some(Instance { node: node_row.node()?, node_row, service: service_row.service()?, service_row, checks })
+            Some(Instance {
+                node: node_row.node()?,
+                node_row,
+                service: service_row.service()?,
+                service_row,
+                checks,
+            })
         })
     }
 

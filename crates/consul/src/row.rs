@@ -40,9 +40,14 @@ pub enum Value {
     Token(Box<Token>),
     Policy(Box<AclPolicy>),
     /// A member that runs health checks for as long as it renews this timer.
-    Runner { member: u64, timer: i64 },
+    Runner {
+        member: u64,
+        timer: i64,
+    },
     /// A lock delay, which ends with this timer.
-    Delay { timer: i64 },
+    Delay {
+        timer: i64,
+    },
     /// An entry of a secondary index: the key of another row.
     Link(Bytes),
     /// A topic of blocking queries. Only its revision matters.
@@ -141,7 +146,8 @@ impl Uuid {
     pub fn parse(text: &str) -> Option<Self> {
         let has_form = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
         let mut digits = text.chars().filter(|it| *it != '-');
-        let number = digits.try_fold(0, |sum: u128, it| Some(sum << 4 | u128::from(it.to_digit(16)?)));
+        let number =
+            digits.try_fold(0, |sum: u128, it| Some(sum << 4 | u128::from(it.to_digit(16)?)));
         number.filter(|_| has_form).map(Self)
     }
 }

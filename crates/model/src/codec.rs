@@ -136,7 +136,9 @@ impl Codec for String {
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        str::from_utf8(&reader.bytes()?).map(Self::from).or_else(|why| invalid("text", why.valid_up_to() as u64))
+        str::from_utf8(&reader.bytes()?)
+            .map(Self::from)
+            .or_else(|why| invalid("text", why.valid_up_to() as u64))
     }
 }
 

@@ -9,7 +9,7 @@ use base::limits::WATCH_BATCH_BYTES_MAX;
 use core::ops::Range;
 
 /// The oldest changes are dropped when all take more than this.
-const BYTES_MAX: u64 = 8 << 20;
+pub const HISTORY_BYTES_MAX: u64 = 8 << 20;
 
 /// All changes after some revision. They are not replicated: a checkpoint has none.
 #[derive(Clone, Debug)]
@@ -44,9 +44,21 @@ impl<C: Change> History<C> {
         self.changes.back().map_or(self.forgotten, Change::revision)
     }
 
+    /// The memory of the changes.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Takes back the changes after this revision.
+    pub fn undo(&mut self, revision: Revision) {
+        let kept = self.changes.partition_point(|it| it.revision() <= revision);
+        self.bytes -= self.changes.drain(kept..).map(|it| it.bytes()).sum::<u64>();
+    }
+
     /// Drops what exceeds the bound. Call it before a command, so that watches can see all changes of the last one.
     pub fn trim(&mut self) {
-        while self.bytes > BYTES_MAX
+        while self.bytes > HISTORY_BYTES_MAX
             && let Some(change) = self.changes.pop_front()
         {
             self.bytes -= change.bytes();
@@ -64,7 +76,12 @@ impl<C: Change> History<C> {
 
     /// The wanted changes among about `most` of these revisions, whose end is the next one of the state. It ends between
     /// two revisions.
-    pub fn page(&self, revisions: Range<Revision>, most: usize, wants: impl Fn(&C) -> bool) -> Result<Page<Arc<[C]>>, NotRetained> {
+    pub fn page(
+        &self,
+        revisions: Range<Revision>,
+        most: usize,
+        wants: impl Fn(&C) -> bool,
+    ) -> Result<Page<Arc<[C]>>, NotRetained> {
         let (mut events, mut visited, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut next = revisions.end.max(revisions.start);
         for change in self.since(revisions.start)? {

@@ -26,7 +26,9 @@ impl ServiceKind {
     /// The kind with this number.
     #[must_use]
     pub fn from_u8(number: u8) -> Option<Self> {
-        [Self::Etcd, Self::Counter, Self::ZooKeeper, Self::Consul].into_iter().find(|kind| *kind as u8 == number)
+        [Self::Etcd, Self::Counter, Self::ZooKeeper, Self::Consul]
+            .into_iter()
+            .find(|kind| *kind as u8 == number)
     }
 
     pub(crate) fn take(reader: &mut Reader) -> Read<Self> {
@@ -127,9 +129,14 @@ mod tests {
     /// A keyspace of a kind that cannot be read back would stop every node.
     #[test]
     fn every_kind_of_service_is_read_back() {
-        for kind in [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper, ServiceKind::Consul] {
+        for kind in
+            [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper, ServiceKind::Consul]
+        {
             // Does not compile if a kind is missing here: add it above as well.
-            let (ServiceKind::Etcd | ServiceKind::Counter | ServiceKind::ZooKeeper | ServiceKind::Consul) = kind;
+            let (ServiceKind::Etcd
+            | ServiceKind::Counter
+            | ServiceKind::ZooKeeper
+            | ServiceKind::Consul) = kind;
             assert_eq!(ServiceKind::from_u8(kind as u8), Some(kind));
         }
     }

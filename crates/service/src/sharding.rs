@@ -43,7 +43,9 @@ impl Merge {
     pub fn add(&mut self, response: ServiceResponse) -> Option<ServiceResponse> {
         match response {
             ServiceResponse::Etcd(response) => self.0.add(response).map(Into::into),
-            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_)) => Some(other),
+            other @ (ServiceResponse::Counter(_)
+            | ServiceResponse::ZooKeeper(_)
+            | ServiceResponse::Consul(_)) => Some(other),
         }
     }
 
@@ -105,9 +107,9 @@ impl MissingReferences {
     ) -> ReferenceStep {
         match response {
             ServiceResponse::Etcd(response) => self.0.on_response(&mut known.0, response),
-            other @ (ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_)) => {
-                ReferenceStep::Rejected(other)
-            }
+            other @ (ServiceResponse::Counter(_)
+            | ServiceResponse::ZooKeeper(_)
+            | ServiceResponse::Consul(_)) => ReferenceStep::Rejected(other),
         }
     }
 }
@@ -119,6 +121,8 @@ pub fn after_verifying(response: &ServiceResponse) -> Vec<Command> {
         ServiceResponse::Etcd(response) => {
             etcd_shards::after_verifying(response).into_iter().map(Into::into).collect()
         }
-        ServiceResponse::Counter(_) | ServiceResponse::ZooKeeper(_) | ServiceResponse::Consul(_) => Vec::new(),
+        ServiceResponse::Counter(_)
+        | ServiceResponse::ZooKeeper(_)
+        | ServiceResponse::Consul(_) => Vec::new(),
     }
 }

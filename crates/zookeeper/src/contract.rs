@@ -9,7 +9,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::Reader;
-use base::limits::WATCH_BATCH_BYTES_MAX;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use model::codec::{self, Codec};
@@ -46,7 +45,7 @@ impl DataModel for Data {
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
-        Ok(self.history_from(from)?.cloned())
+        Ok(self.history.since(from)?.cloned())
     }
 
     fn changes(
@@ -55,18 +54,7 @@ impl DataModel for Data {
         from: Revision,
         most: usize,
     ) -> Result<Page<Arc<[Change]>>, NotRetained> {
-        let (mut events, mut bytes, mut next) =
-            (Vec::<Change>::new(), 0, self.zxid.next().max(from));
-        for change in self.history_from(from)? {
-            let is_full = events.len() >= most || bytes >= WATCH_BATCH_BYTES_MAX;
-            if is_full && events.last().is_some_and(|last| last.zxid < change.zxid) {
-                next = change.zxid;
-                break;
-            }
-            bytes += change.cost() as u64;
-            events.push(change.clone());
-        }
-        Ok(Page { visited: events.len(), events: events.into(), next })
+        self.history.page(from..self.zxid.next(), most, |_| true)
     }
 
     fn revision(&self) -> Revision {

@@ -8,45 +8,7 @@ use alloc::vec::Vec;
 use base::codec::Reader;
 use bytes::Bytes;
 use model::codec::{self, Codec};
-
-/// Encodes the fields of a struct in this order.
-macro_rules! record {
-    ($type:ident { $($field:ident),* }) => {
-        impl model::codec::Codec for $type {
-            fn put(&self, out: &mut alloc::vec::Vec<u8>) {
-                $(model::codec::Codec::put(&self.$field, out);)*
-            }
-
-            fn take(reader: &mut base::codec::Reader) -> model::codec::Read<Self> {
-                Ok(Self { $($field: model::codec::Codec::take(reader)?),* })
-            }
-        }
-    };
-}
-
-macro_rules! variants {
-    ($type:ident { $($tag:literal => $name:ident $({ $($field:ident),* })?),* $(,)? }) => {
-        impl Codec for $type {
-            fn put(&self, out: &mut Vec<u8>) {
-                match self {
-                    $(Self::$name $({ $($field),* })? => {
-                        out.push($tag);
-                        $($(Codec::put($field, out);)*)?
-                    })*
-                }
-            }
-
-            fn take(reader: &mut Reader) -> codec::Read<Self> {
-                match reader.u8()? {
-                    $($tag => Ok(Self::$name $({ $($field: Codec::take(reader)?),* })?),)*
-                    other => codec::invalid(concat!("kind of ", stringify!($type)), other),
-                }
-            }
-        }
-    };
-}
-
-pub(crate) use record;
+use model::{record, variants};
 
 impl Codec for Path {
     fn put(&self, out: &mut Vec<u8>) {

@@ -11,11 +11,17 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::limits::TXN_OPS;
-use consul::{Check, Health, Monitor, NODE_CHECK, Op, Read, Refusal, Response, Row, Service, Target, Verb};
+use consul::{
+    Check, Health, Monitor, NODE_CHECK, Op, Read, Refusal, Response, Row, Service, Target, Verb,
+};
 use serde_json::{Value as Json, json};
 
 /// A read of the agent's rows. It has no index.
-fn read(request: &Request, known: Option<u64>, render: impl Fn(&[Arc<Row>]) -> Reply + Send + Sync + 'static) -> Checked<Call> {
+fn read(
+    request: &Request,
+    known: Option<u64>,
+    render: impl Fn(&[Arc<Row>]) -> Reply + Send + Sync + 'static,
+) -> Checked<Call> {
     Ok(Call::Read {
         query: request.query(Read::Agent(request.context.host.name.clone())),
         level: request.level()?,
@@ -34,7 +40,10 @@ fn done_or(missing: String) -> super::Render {
 }
 
 fn write(request: &Request, ops: impl Into<Vec<Op>>, missing: String) -> Checked<Call> {
-    Ok(Call::Write { command: request.agent_command(all_or_nothing(ops)), render: done_or(missing) })
+    Ok(Call::Write {
+        command: request.agent_command(all_or_nothing(ops)),
+        render: done_or(missing),
+    })
 }
 
 fn unknown(what: &str, id: &str) -> String {
@@ -47,7 +56,11 @@ fn named_service(request: &Request) -> Checked<Target> {
 }
 
 fn named_check(request: &Request) -> Checked<Check> {
-    Ok(Check { node: request.context.host.name.clone(), id: request.required_name("check ID")?, ..Check::default() })
+    Ok(Check {
+        node: request.context.host.name.clone(),
+        id: request.required_name("check ID")?,
+        ..Check::default()
+    })
 }
 
 fn service_entry(service: &Service, datacenter: &str) -> Json {
@@ -71,10 +84,12 @@ pub(super) fn checks(request: &Request) -> Checked<Call> {
 
 /// It blocks by a hash of its content.
 pub(super) fn service(request: &Request) -> Checked<Call> {
-    let (id, datacenter) = (request.required_name("service ID")?, request.context.settings.datacenter.clone());
+    let (id, datacenter) =
+        (request.required_name("service ID")?, request.context.settings.datacenter.clone());
     let known = request.params.get("hash").and_then(|it| u64::from_str_radix(it, 16).ok());
     read(request, known, move |rows| {
-        let Some(service) = rows.iter().filter_map(|row| row.service()).find(|it| it.id == id) else {
+        let Some(service) = rows.iter().filter_map(|row| row.service()).find(|it| it.id == id)
+        else {
             return Reply { tag: Some(0), ..Reply::error(404, unknown("service", &id)) };
         };
         let entry = service_entry(service, &datacenter);
@@ -99,7 +114,8 @@ pub(super) fn register_service(request: &Request) -> Checked<Call> {
             _ if checks.len() > 1 => format!("service:{}:{number}", service.id),
             _ => format!("service:{}", service.id),
         };
-        let mut check = Check { service_id: service.id.clone(), ..definition::agent_check(fields, host, id)? };
+        let mut check =
+            Check { service_id: service.id.clone(), ..definition::agent_check(fields, host, id)? };
         if check.name.is_empty() {
             check.name = format!("Service '{}' check", service.name);
         }
@@ -113,7 +129,11 @@ pub(super) fn register_service(request: &Request) -> Checked<Call> {
 
 pub(super) fn deregister_service(request: &Request) -> Checked<Call> {
     let target = named_service(request)?;
-    write(request, [Verb::Get, Verb::Delete].map(|verb| Op::new(verb, target.clone())), unknown("service", request.name))
+    write(
+        request,
+        [Verb::Get, Verb::Delete].map(|verb| Op::new(verb, target.clone())),
+        unknown("service", request.name),
+    )
 }
 
 pub(super) fn register_check(request: &Request) -> Checked<Call> {
@@ -121,13 +141,21 @@ pub(super) fn register_check(request: &Request) -> Checked<Call> {
     if !fields.is_set("Name") {
         return Err(bad("Missing check name"));
     }
-    let check = definition::agent_check(&fields, &request.context.host, fields.name(&["ID", "CheckID", "Name"])?)?;
+    let check = definition::agent_check(
+        &fields,
+        &request.context.host,
+        fields.name(&["ID", "CheckID", "Name"])?,
+    )?;
     write(request, [Op::new(Verb::Register, Target::Check(check.into()))], String::new())
 }
 
 pub(super) fn deregister_check(request: &Request) -> Checked<Call> {
     let target = Target::Check(named_check(request)?.into());
-    write(request, [Verb::Get, Verb::Delete].map(|verb| Op::new(verb, target.clone())), unknown("check", request.name))
+    write(
+        request,
+        [Verb::Get, Verb::Delete].map(|verb| Op::new(verb, target.clone())),
+        unknown("check", request.name),
+    )
 }
 
 /// Maintenance is a critical check.
@@ -135,29 +163,51 @@ fn maintenance(request: &Request, id: String, name: &str, service_id: &str) -> C
     if request.params.get("enable").is_none() {
         return Err(bad("Missing value for enable"));
     }
-    let notes = definition::truncated(request.params.get("reason").unwrap_or("Maintenance mode is enabled.").into());
+    let notes = definition::truncated(
+        request.params.get("reason").unwrap_or("Maintenance mode is enabled.").into(),
+    );
     let monitor = Monitor::Client { kind: "maintenance".into(), definition: String::new() };
     let node = request.context.host.name.clone();
-    let check = Check { node, id, name: name.into(), notes, service_id: service_id.into(), monitor, ..Check::default() };
-    Ok(Op::new(if request.params.flag("enable")? { Verb::Set } else { Verb::Delete }, Target::Check(check.into())))
+    let check = Check {
+        node,
+        id,
+        name: name.into(),
+        notes,
+        service_id: service_id.into(),
+        monitor,
+        ..Check::default()
+    };
+    Ok(Op::new(
+        if request.params.flag("enable")? { Verb::Set } else { Verb::Delete },
+        Target::Check(check.into()),
+    ))
 }
 
 pub(super) fn service_maintenance(request: &Request) -> Checked<Call> {
     let (id, get) = (request.name, Op::new(Verb::Get, named_service(request)?));
-    let change = maintenance(request, format!("_service_maintenance:{id}"), "Service Maintenance Mode", id)?;
+    let change =
+        maintenance(request, format!("_service_maintenance:{id}"), "Service Maintenance Mode", id)?;
     write(request, [get, change], unknown("service", id))
 }
 
 pub(super) fn node_maintenance(request: &Request) -> Checked<Call> {
-    write(request, [maintenance(request, "_node_maintenance".into(), "Node Maintenance Mode", "")?], String::new())
+    write(
+        request,
+        [maintenance(request, "_node_maintenance".into(), "Node Maintenance Mode", "")?],
+        String::new(),
+    )
 }
 
 /// A heartbeat that changes nothing only restarts the leader's timer.
 fn heartbeat(request: &Request, status: Health, output: String) -> Checked<Call> {
     let check = Check { status, output: definition::truncated(output), ..named_check(request)? };
     Ok(Call::Renew {
-        lookup: request.query(Read::CheckToRenew { node: check.node.clone(), id: check.id.clone() }),
-        otherwise: Some(request.command(all_or_nothing([Op::new(Verb::Heartbeat, Target::Check(check.into()))]))),
+        lookup: request
+            .query(Read::CheckToRenew { node: check.node.clone(), id: check.id.clone() }),
+        otherwise: Some(
+            request
+                .command(all_or_nothing([Op::new(Verb::Heartbeat, Target::Check(check.into()))])),
+        ),
         render: done_or(unknown("check", request.name)),
     })
 }
@@ -193,16 +243,25 @@ pub(super) fn health_by_name(request: &Request) -> Checked<Call> {
 
 /// The status code tells the worst status, so that a load balancer can use it.
 fn health(request: &Request, is_id: bool) -> Checked<Call> {
-    let (name, datacenter) = (request.required_name("service")?, request.context.settings.datacenter.clone());
+    let (name, datacenter) =
+        (request.required_name("service")?, request.context.settings.datacenter.clone());
     let wants_text = request.params.get("format") == Some("text");
     read(request, None, move |rows| {
-        let services = rows.iter().filter_map(|row| row.service()).filter(|it| name == *if is_id { &it.id } else { &it.name });
+        let services = rows
+            .iter()
+            .filter_map(|row| row.service())
+            .filter(|it| name == *if is_id { &it.id } else { &it.name });
         let all = || rows.iter().filter_map(|row| row.check()).filter(|it| it.id != NODE_CHECK);
         let entry = |service: &Service| {
-            let checks = || all().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
+            let checks =
+                || all().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
             let status = checks().map(|it| it.status).max().unwrap_or(Health::Passing);
-            let (service, checks) = (service_entry(service, &datacenter), checks().map(shape::check).collect::<Json>());
-            (status, json!({ "AggregatedStatus": status.name(), "Service": service, "Checks": checks }))
+            let (service, checks) =
+                (service_entry(service, &datacenter), checks().map(shape::check).collect::<Json>());
+            (
+                status,
+                json!({ "AggregatedStatus": status.name(), "Service": service, "Checks": checks }),
+            )
         };
         let (statuses, entries): (Vec<_>, Vec<_>) = services.map(entry).unzip();
         let (Some(worst), Some(first)) = (statuses.into_iter().max(), entries.first()) else {

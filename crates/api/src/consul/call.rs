@@ -58,13 +58,28 @@ pub type Render<T = Response> = Box<dyn Fn(&T) -> Reply + Send + Sync>;
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Call {
     /// Read, and if `blocking` says so again after each change, until it is over or its time has passed.
-    Read { query: Query, level: Consistency, blocking: Option<Blocking>, render: Render },
-    Write { command: Command, render: Render },
+    Read {
+        query: Query,
+        level: Consistency,
+        blocking: Option<Blocking>,
+        render: Render,
+    },
+    Write {
+        command: Command,
+        render: Render,
+    },
     /// Read `lookup`, and renew the timer that [`Call::timer`] finds in the response. If it finds none, or the timer has
     /// ended, write `otherwise` if there is one. Render the last response, but in place of a renewal's that of `lookup`.
-    Renew { lookup: Query, otherwise: Option<Command>, render: Render },
+    Renew {
+        lookup: Query,
+        otherwise: Option<Command>,
+        render: Render,
+    },
     /// Describe the cluster, unless `permission` is refused.
-    Cluster { permission: Option<Query>, render: Render<Cluster> },
+    Cluster {
+        permission: Option<Query>,
+        render: Render<Cluster>,
+    },
 }
 
 /// A blocking query. It ends when its result differs from the one that its client has.
@@ -82,7 +97,12 @@ impl Default for Settings {
     /// Consul's defaults.
     fn default() -> Self {
         let (datacenter, domain) = ("dc1".into(), "consul".into());
-        Self { datacenter, domain, session_ttl_min: Duration::from_secs(10), value_bytes_max: 512 << 10 }
+        Self {
+            datacenter,
+            domain,
+            session_ttl_min: Duration::from_secs(10),
+            value_bytes_max: 512 << 10,
+        }
     }
 }
 
@@ -104,7 +124,13 @@ impl Host {
 pub(super) fn node_at(name: &str, address: &str) -> Node {
     let id = Secret::of(name).0.first_chunk().map_or(0, |half| u128::from_be_bytes(*half));
     let tagged_addresses = ["lan", "wan"].map(|tag| (tag.into(), address.into())).into();
-    Node { name: name.into(), id: Uuid(id).to_string(), address: address.into(), tagged_addresses, ..Node::default() }
+    Node {
+        name: name.into(),
+        id: Uuid(id).to_string(),
+        address: address.into(),
+        tagged_addresses,
+        ..Node::default()
+    }
 }
 
 impl Call {
@@ -112,7 +138,9 @@ impl Call {
     #[must_use]
     pub fn timer(found: &Response, otherwise: Option<&Command>) -> Option<i64> {
         let row = found.rows.first()?;
-        let Some(check) = row.check() else { return row.session().map(|it| it.timer).filter(|it| *it != 0) };
+        let Some(check) = row.check() else {
+            return row.session().map(|it| it.timer).filter(|it| *it != 0);
+        };
         let repeats = heartbeat_in(otherwise?) == Some((check.status, &check.output));
         Some(check.ttl_timer).filter(|it| repeats && *it != 0)
     }
@@ -123,7 +151,9 @@ impl Call {
             *render = Box::new(move |it| plain(it).pretty());
         }
         match &mut self {
-            Self::Read { render, .. } | Self::Write { render, .. } | Self::Renew { render, .. } => wrap(render),
+            Self::Read { render, .. } | Self::Write { render, .. } | Self::Renew { render, .. } => {
+                wrap(render)
+            }
             Self::Cluster { render, .. } => wrap(render),
         }
         self
@@ -132,7 +162,11 @@ impl Call {
 
 fn heartbeat_in(command: &Command) -> Option<(Health, &String)> {
     let consul::Action::Txn { ops, .. } = &command.action else { return None };
-    if let consul::Target::Check(check) = &ops.first()?.target { Some((check.status, &check.output)) } else { None }
+    if let consul::Target::Check(check) = &ops.first()?.target {
+        Some((check.status, &check.output))
+    } else {
+        None
+    }
 }
 
 impl Blocking {

@@ -32,7 +32,9 @@ impl Selection {
             node_meta: pairs.map(|(key, value)| (key.into(), value.into())).collect(),
             tags: params.all("tag").filter(|it| !it.is_empty()).map(Into::into).collect(),
             is_passing_only: params.flag("passing")?,
-            near: params.get("near").map(|it| if it == "_agent" { context.host.name.clone() } else { it.into() }),
+            near: params
+                .get("near")
+                .map(|it| if it == "_agent" { context.host.name.clone() } else { it.into() }),
         })
     }
 
@@ -57,8 +59,10 @@ impl Selection {
 
     /// Whether a node of this name is selected, among the nodes of a response.
     fn node_filter<'a>(&self, response: &'a Response) -> impl Fn(&str) -> bool + use<'a> {
-        let nodes = || response.rows.iter().filter_map(|row| row.node()).filter(|it| self.has_node(it));
-        let names: Option<BTreeSet<&str>> = (!self.node_meta.is_empty()).then(|| nodes().map(|it| it.name.as_str()).collect());
+        let nodes =
+            || response.rows.iter().filter_map(|row| row.node()).filter(|it| self.has_node(it));
+        let names: Option<BTreeSet<&str>> =
+            (!self.node_meta.is_empty()).then(|| nodes().map(|it| it.name.as_str()).collect());
         move |name| names.as_ref().is_none_or(|names| names.contains(name))
     }
 
@@ -74,17 +78,31 @@ fn service_in(row: &Row) -> Option<Json> {
 pub(super) fn register(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
     request.require_datacenter(&fields.text("Datacenter")?)?;
-    let (node, keeps_node) = (definition::node(&fields, "NodeMeta")?, fields.flag("SkipNodeUpdate")?);
+    let (node, keeps_node) =
+        (definition::node(&fields, "NodeMeta")?, fields.flag("SkipNodeUpdate")?);
     if node.address.is_empty() && !keeps_node {
         return Err(bad("Must provide address if SkipNodeUpdate is not set"));
     }
     let name = node.name.clone();
-    let mut ops = Vec::from([Op::new(if keeps_node { Verb::Register } else { Verb::Set }, Target::Node(node.into()))]);
+    let mut ops = Vec::from([Op::new(
+        if keeps_node { Verb::Register } else { Verb::Set },
+        Target::Node(node.into()),
+    )]);
     if fields.is_set("Service") {
-        ops.push(Op::new(Verb::Set, Target::Service(definition::service(&fields.object("Service")?, &name, true)?.into())));
+        ops.push(Op::new(
+            Verb::Set,
+            Target::Service(definition::service(&fields.object("Service")?, &name, true)?.into()),
+        ));
     }
-    for check in [fields.object("Check")?].iter().chain(&fields.objects("Checks")?).filter(|it| !it.is_empty()) {
-        ops.push(Op::new(Verb::Set, Target::Check(definition::catalog_check(check, &name)?.into())));
+    for check in [fields.object("Check")?]
+        .iter()
+        .chain(&fields.objects("Checks")?)
+        .filter(|it| !it.is_empty())
+    {
+        ops.push(Op::new(
+            Verb::Set,
+            Target::Check(definition::catalog_check(check, &name)?.into()),
+        ));
     }
     if ops.len() > TXN_OPS {
         return Err(bad(format!("A registration can have at most {TXN_OPS} parts")));
@@ -97,17 +115,27 @@ pub(super) fn deregister(request: &Request) -> Checked<Call> {
     request.require_datacenter(&fields.text("Datacenter")?)?;
     let node = definition::node(&fields, "NodeMeta")?;
     let target = match (fields.name(&["ServiceID"])?, fields.name(&["CheckID"])?) {
-        (id, _) if !id.is_empty() => Target::Service(Service { node: node.name, id, ..Service::default() }.into()),
-        (_, id) if !id.is_empty() => Target::Check(Check { node: node.name, id, ..Check::default() }.into()),
+        (id, _) if !id.is_empty() => {
+            Target::Service(Service { node: node.name, id, ..Service::default() }.into())
+        }
+        (_, id) if !id.is_empty() => {
+            Target::Check(Check { node: node.name, id, ..Check::default() }.into())
+        }
         _ => Target::Node(node.into()),
     };
-    Request::write(request.command(all_or_nothing([Op::new(Verb::Delete, target)])), |_| Reply::json(&true.into()))
+    Request::write(request.command(all_or_nothing([Op::new(Verb::Delete, target)])), |_| {
+        Reply::json(&true.into())
+    })
 }
 
 pub(super) fn nodes(request: &Request) -> Checked<Call> {
     let selection = Selection::of(request)?;
     request.read(Read::Nodes, move |response| {
-        let mut rows: Vec<_> = response.rows.iter().filter(|row| row.node().is_some_and(|it| selection.has_node(it))).collect();
+        let mut rows: Vec<_> = response
+            .rows
+            .iter()
+            .filter(|row| row.node().is_some_and(|it| selection.has_node(it)))
+            .collect();
         rows.sort_by_key(|row| row.node().is_some_and(|it| selection.is_far(it)));
         Reply::list(rows.into_iter().filter_map(|row| selection.node(row)))
     })
@@ -116,8 +144,11 @@ pub(super) fn nodes(request: &Request) -> Checked<Call> {
 pub(super) fn services(request: &Request) -> Checked<Call> {
     let selection = Selection::of(request)?;
     request.read(Read::Services, move |response| {
-        let (mut tags, has_node) = (BTreeMap::<&str, BTreeSet<&String>>::new(), selection.node_filter(response));
-        for service in response.rows.iter().filter_map(|row| row.service()).filter(|it| has_node(&it.node)) {
+        let (mut tags, has_node) =
+            (BTreeMap::<&str, BTreeSet<&String>>::new(), selection.node_filter(response));
+        for service in
+            response.rows.iter().filter_map(|row| row.service()).filter(|it| has_node(&it.node))
+        {
             tags.entry(&service.name).or_default().extend(&service.tags);
         }
         Reply::json(&json!(tags))
@@ -127,12 +158,19 @@ pub(super) fn services(request: &Request) -> Checked<Call> {
 /// A read of the instances of the service that the path names.
 fn instances(request: &Request, render: fn(&Selection, Vec<Instance>) -> Reply) -> Checked<Call> {
     let selection = Selection::of(request)?;
-    request.read(Read::Instances(request.required_name("service name")?), move |it| render(&selection, selection.instances(it)))
+    request.read(Read::Instances(request.required_name("service name")?), move |it| {
+        render(&selection, selection.instances(it))
+    })
 }
 
 pub(super) fn service(request: &Request) -> Checked<Call> {
     instances(request, |selection, all| {
-        let entry = |it: Instance| shape::indexed(it.service_row, shape::service_on_node(it.service, it.node, &selection.datacenter));
+        let entry = |it: Instance| {
+            shape::indexed(
+                it.service_row,
+                shape::service_on_node(it.service, it.node, &selection.datacenter),
+            )
+        };
         Reply::list(all.into_iter().map(entry))
     })
 }
@@ -141,7 +179,10 @@ pub(super) fn health_of_service(request: &Request) -> Checked<Call> {
     instances(request, |selection, all| {
         Reply::list(all.into_iter().map(|it| {
             let checks: Json = it.checks.iter().filter_map(|row| shape::check_in(row)).collect();
-            let parts = [("Node", selection.node(it.node_row).into()), ("Service", service_in(it.service_row).into())];
+            let parts = [
+                ("Node", selection.node(it.node_row).into()),
+                ("Service", service_in(it.service_row).into()),
+            ];
             shape::with(json!({}), parts.into_iter().chain([("Checks", checks)]))
         }))
     })
@@ -149,7 +190,10 @@ pub(super) fn health_of_service(request: &Request) -> Checked<Call> {
 
 pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
     instances(request, |_, all| {
-        let own = all.iter().flat_map(|it| it.checks).filter(|row| row.check().is_some_and(|it| !it.service_id.is_empty()));
+        let own = all
+            .iter()
+            .flat_map(|it| it.checks)
+            .filter(|row| row.check().is_some_and(|it| !it.service_id.is_empty()));
         Reply::list(own.filter_map(|row| shape::check_in(row)))
     })
 }
@@ -157,14 +201,25 @@ pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
 /// A read of the node that the path names; `null` if there is none.
 fn node_with(request: &Request, services: fn(&[Arc<Row>]) -> Json) -> Checked<Call> {
     let selection = Selection::of(request)?;
-    request.read(Read::Node(request.required_name("node name")?), move |Response { rows, .. }| {
-        let node = rows.first().and_then(|row| selection.node(row));
-        Reply::json(&node.map(|node| shape::with(json!({}), [("Node", node), ("Services", services(rows))])).into())
-    })
+    request.read(
+        Read::Node(request.required_name("node name")?),
+        move |Response { rows, .. }| {
+            let node = rows.first().and_then(|row| selection.node(row));
+            Reply::json(
+                &node
+                    .map(|node| {
+                        shape::with(json!({}), [("Node", node), ("Services", services(rows))])
+                    })
+                    .into(),
+            )
+        },
+    )
 }
 
 pub(super) fn node(request: &Request) -> Checked<Call> {
-    node_with(request, |rows| rows.iter().filter_map(|row| Some((row.service()?.id.clone(), service_in(row)?))).collect())
+    node_with(request, |rows| {
+        rows.iter().filter_map(|row| Some((row.service()?.id.clone(), service_in(row)?))).collect()
+    })
 }
 
 pub(super) fn node_services(request: &Request) -> Checked<Call> {
@@ -181,7 +236,14 @@ pub(super) fn checks_in_state(request: &Request) -> Checked<Call> {
     let (selection, state) = (Selection::of(request)?, request.required_name("check state")?);
     request.read(Read::Checks, move |response| {
         let has_node = selection.node_filter(response);
-        let is_wanted = |it: &Check| (state == "any" || state == it.status.name()) && has_node(&it.node);
-        Reply::list(response.rows.iter().filter(|row| row.check().is_some_and(is_wanted)).filter_map(|row| shape::check_in(row)))
+        let is_wanted =
+            |it: &Check| (state == "any" || state == it.status.name()) && has_node(&it.node);
+        Reply::list(
+            response
+                .rows
+                .iter()
+                .filter(|row| row.check().is_some_and(is_wanted))
+                .filter_map(|row| shape::check_in(row)),
+        )
     })
 }

@@ -48,7 +48,11 @@ impl Cluster {
     }
 
     fn leader_address(&self) -> String {
-        self.members.iter().find(|it| Some(it.id) == self.leader).map(ClusterMember::address).unwrap_or_default()
+        self.members
+            .iter()
+            .find(|it| Some(it.id) == self.leader)
+            .map(ClusterMember::address)
+            .unwrap_or_default()
     }
 }
 
@@ -64,7 +68,8 @@ fn describe(
     permission: Option<(Resource, &str)>,
     render: impl Fn(&Cluster) -> Json + Send + Sync + 'static,
 ) -> Checked<Call> {
-    let permission = permission.map(|(resource, name)| request.query(Read::Permission(resource, name.into())));
+    let permission =
+        permission.map(|(resource, name)| request.query(Read::Permission(resource, name.into())));
     Ok(Call::Cluster { permission, render: Box::new(move |cluster| Reply::json(&render(cluster))) })
 }
 
@@ -78,7 +83,9 @@ pub(super) fn leader(request: &Request) -> Checked<Call> {
 }
 
 pub(super) fn peers(request: &Request) -> Checked<Call> {
-    describe(request, None, |cluster| cluster.members.iter().filter(|it| it.is_voter).map(ClusterMember::address).collect())
+    describe(request, None, |cluster| {
+        cluster.members.iter().filter(|it| it.is_voter).map(ClusterMember::address).collect()
+    })
 }
 
 pub(super) fn configuration(request: &Request) -> Checked<Call> {
@@ -94,7 +101,12 @@ pub(super) fn configuration(request: &Request) -> Checked<Call> {
 }
 
 /// An entry of Consul's gossip pool. Status 1 is alive, 4 is failed.
-fn gossip_member(name: &str, (host, port): (&str, u16), is_alive: bool, (role, datacenter): (&str, &str)) -> Json {
+fn gossip_member(
+    name: &str,
+    (host, port): (&str, u16),
+    is_alive: bool,
+    (role, datacenter): (&str, &str),
+) -> Json {
     json!({
         "Name": name, "Addr": host, "Port": port, "Status": if is_alive { 1 } else { 4 },
         "Tags": { "role": role, "dc": datacenter, "build": format!("{VERSION}:trimaran"), "vsn": "2", "segment": "" },
@@ -105,7 +117,9 @@ fn gossip_member(name: &str, (host, port): (&str, u16), is_alive: bool, (role, d
 pub(super) fn members(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     describe(request, Some((Resource::Node, "")), move |cluster| {
-        let member = |it: &ClusterMember| gossip_member(&it.name, (&it.host, it.port), it.is_present, ("consul", &datacenter));
+        let member = |it: &ClusterMember| {
+            gossip_member(&it.name, (&it.host, it.port), it.is_present, ("consul", &datacenter))
+        };
         cluster.members.iter().map(member).collect()
     })
 }

@@ -31,7 +31,9 @@ fn require(text: String, what: &str) -> Checked<String> {
 }
 
 fn port(fields: &Fields) -> Checked<u64> {
-    Some(fields.number("Port")?).filter(|it| *it <= u16::MAX.into()).ok_or_else(|| bad("Invalid port"))
+    Some(fields.number("Port")?)
+        .filter(|it| *it <= u16::MAX.into())
+        .ok_or_else(|| bad("Invalid port"))
 }
 
 pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
@@ -49,8 +51,15 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
     fields.refuse(&["Kind", "Proxy", "Connect"], "the service mesh")?;
     fields.refuse(&["Namespace", "Partition"], "namespaces and partitions")?;
     let (name, weights) = (fields.name(&["Name", "Service"])?, fields.object("Weights")?);
-    let weights = if weights.is_empty() { [1, 1] } else { [weights.number("Passing")?, weights.number("Warning")?] };
-    let endpoint = |value: &_, name: &str| Fields::of(value, name).and_then(|it| Ok(Endpoint { address: it.name(&["Address"])?, port: port(&it)? }));
+    let weights = if weights.is_empty() {
+        [1, 1]
+    } else {
+        [weights.number("Passing")?, weights.number("Warning")?]
+    };
+    let endpoint = |value: &_, name: &str| {
+        Fields::of(value, name)
+            .and_then(|it| Ok(Endpoint { address: it.name(&["Address"])?, port: port(&it)? }))
+    };
     let service = Service {
         node: node.into(),
         name: if is_whole { require(name, "service name")? } else { name },
@@ -69,7 +78,9 @@ pub(super) fn service(fields: &Fields, node: &str, is_whole: bool) -> Checked<Se
         () if weights[0] == 0 || weights.iter().any(|it| *it > u16::MAX.into()) => {
             Err(bad("Invalid Weights: Passing must be 1 to 65535, and Warning 0 to 65535"))
         }
-        () if ["0.0.0.0", "::", "[::]"].contains(&service.address.as_str()) => Err(bad("Invalid service address")),
+        () if ["0.0.0.0", "::", "[::]"].contains(&service.address.as_str()) => {
+            Err(bad("Invalid service address"))
+        }
         () if names.map(|it| it.len() + size_of::<String>()).sum::<usize>() > TAG_BYTES_MAX => {
             Err(bad(format!("The tags of a service can take at most {TAG_BYTES_MAX} bytes")))
         }
@@ -88,7 +99,11 @@ fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
         id,
         name: fields.name(&["Name"])?,
         notes: truncated(fields.text("Notes")?),
-        status: if fields.is_set("Status") { status(&fields.text("Status")?)? } else { Health::Critical },
+        status: if fields.is_set("Status") {
+            status(&fields.text("Status")?)?
+        } else {
+            Health::Critical
+        },
         service_id: fields.name(&["ServiceID"])?,
         ..Check::default()
     })
@@ -96,13 +111,20 @@ fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
 
 /// A check that is given to the catalog. Nothing runs it.
 pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
-    let named = Some(fields.name(&["Node"])?).filter(|it| !it.is_empty()).unwrap_or_else(|| node.into());
-    let definition = if fields.is_set("Definition") { fields.get("Definition").to_string() } else { String::new() };
+    let named =
+        Some(fields.name(&["Node"])?).filter(|it| !it.is_empty()).unwrap_or_else(|| node.into());
+    let definition = if fields.is_set("Definition") {
+        fields.get("Definition").to_string()
+    } else {
+        String::new()
+    };
     if !node.is_empty() && !named.eq_ignore_ascii_case(node) {
         return Err(bad(format!("check node {named:?} does not match node {node:?}")));
     }
     if definition.len() > TARGET_BYTES_MAX {
-        return Err(bad(format!("The definition of a check can have at most {TARGET_BYTES_MAX} bytes")));
+        return Err(bad(format!(
+            "The definition of a check can have at most {TARGET_BYTES_MAX} bytes"
+        )));
     }
     let id = require(fields.name(&["CheckID", "Name"])?, "check ID")?;
     let monitor = Monitor::Client { kind: fields.name(&["Type"])?, definition };
@@ -111,15 +133,30 @@ pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
 
 /// A check that is given to the agent of `host`.
 pub(super) fn agent_check(fields: &Fields, host: &Host, id: String) -> Checked<Check> {
-    if ["Args", "ScriptArgs", "Script", "Shell", "DockerContainerID"].iter().any(|name| fields.is_set(name)) {
-        return Err(Reply::error(403, "Script and Docker checks are refused: they would run on the servers"));
+    if ["Args", "ScriptArgs", "Script", "Shell", "DockerContainerID"]
+        .iter()
+        .any(|name| fields.is_set(name))
+    {
+        return Err(Reply::error(
+            403,
+            "Script and Docker checks are refused: they would run on the servers",
+        ));
     }
-    fields.refuse(&["AliasNode", "AliasService", "H2PING", "UDP", "OSService"], "this kind of check")?;
+    fields.refuse(
+        &["AliasNode", "AliasService", "H2PING", "UDP", "OSService"],
+        "this kind of check",
+    )?;
     let (ttl, interval) = (fields.duration("TTL")?, fields.duration("Interval")?);
     let monitor = match target(fields)? {
         None if !ttl.is_zero() && interval.is_zero() => Monitor::Ttl(millis(ttl)),
-        Some(target) if ttl.is_zero() && !interval.is_zero() => Monitor::Probe(probe(fields, target, interval, host)?.into()),
-        _ => return Err(bad("Invalid check: it needs a TTL, or else an Interval and one of HTTP, TCP and GRPC")),
+        Some(target) if ttl.is_zero() && !interval.is_zero() => {
+            Monitor::Probe(probe(fields, target, interval, host)?.into())
+        }
+        _ => {
+            return Err(bad(
+                "Invalid check: it needs a TTL, or else an Interval and one of HTTP, TCP and GRPC",
+            ));
+        }
     };
     let after = Some(fields.duration("DeregisterCriticalServiceAfter")?).filter(|it| !it.is_zero());
     let deregister_after_ms = after.map_or(0, |it| millis(it.max(DEREGISTER_AFTER_MIN)));
@@ -127,9 +164,12 @@ pub(super) fn agent_check(fields: &Fields, host: &Host, id: String) -> Checked<C
 }
 
 fn target(fields: &Fields) -> Checked<Option<ProbeTarget>> {
-    let bytes: usize = ["HTTP", "Header", "Body"].iter().map(|name| fields.get(name).to_string().len()).sum();
+    let bytes: usize =
+        ["HTTP", "Header", "Body"].iter().map(|name| fields.get(name).to_string().len()).sum();
     if bytes > TARGET_BYTES_MAX {
-        return Err(bad(format!("The URL, headers and body of a check can have at most {TARGET_BYTES_MAX} bytes")));
+        return Err(bad(format!(
+            "The URL, headers and body of a check can have at most {TARGET_BYTES_MAX} bytes"
+        )));
     }
     Ok(Some(match ["HTTP", "TCP", "GRPC"].map(|name| fields.is_set(name)) {
         [true, false, false] => ProbeTarget::Http {
@@ -138,8 +178,14 @@ fn target(fields: &Fields) -> Checked<Option<ProbeTarget>> {
             headers: fields.map("Header", texts_of)?,
             body: fields.text("Body")?,
         },
-        [false, true, false] => ProbeTarget::Tcp { address: fields.name(&["TCP"])?, uses_tls: fields.flag("TCPUseTLS")? },
-        [false, false, true] => ProbeTarget::Grpc { address: fields.name(&["GRPC"])?, uses_tls: fields.flag("GRPCUseTLS")? },
+        [false, true, false] => ProbeTarget::Tcp {
+            address: fields.name(&["TCP"])?,
+            uses_tls: fields.flag("TCPUseTLS")?,
+        },
+        [false, false, true] => ProbeTarget::Grpc {
+            address: fields.name(&["GRPC"])?,
+            uses_tls: fields.flag("GRPCUseTLS")?,
+        },
         [false, false, false] => return Ok(None),
         _ => return Err(bad("Invalid check: it can have only one of HTTP, TCP and GRPC")),
     }))
@@ -150,7 +196,9 @@ fn probe(fields: &Fields, target: ProbeTarget, interval: Duration, host: &Host) 
     Ok(Probe {
         target,
         interval_ms: millis(interval.max(INTERVAL_MIN)),
-        timeout_ms: millis(Some(fields.duration("Timeout")?).filter(|it| !it.is_zero()).unwrap_or(TIMEOUT)),
+        timeout_ms: millis(
+            Some(fields.duration("Timeout")?).filter(|it| !it.is_zero()).unwrap_or(TIMEOUT),
+        ),
         skips_verification: fields.flag("TLSSkipVerify")?,
         server_name: fields.name(&["TLSServerName"])?,
         successes_before_passing: fields.number("SuccessBeforePassing")?,

@@ -7,7 +7,10 @@ use core::time::Duration;
 use serde_json::{Value as Json, json};
 
 /// Adds fields to an object.
-pub(super) fn with(mut object: Json, fields: impl IntoIterator<Item = (&'static str, Json)>) -> Json {
+pub(super) fn with(
+    mut object: Json,
+    fields: impl IntoIterator<Item = (&'static str, Json)>,
+) -> Json {
     if let Some(object) = object.as_object_mut() {
         object.extend(fields.into_iter().map(|(name, value)| (name.into(), value)));
     }
@@ -26,7 +29,9 @@ pub(super) fn node(node: &Node, datacenter: &str) -> Json {
 }
 
 fn tagged_addresses(service: &Service) -> Json {
-    let entry = |(tag, it): (&String, &Endpoint)| (tag.clone(), json!({ "Address": it.address, "Port": it.port }));
+    let entry = |(tag, it): (&String, &Endpoint)| {
+        (tag.clone(), json!({ "Address": it.address, "Port": it.port }))
+    };
     service.tagged_addresses.iter().map(entry).collect()
 }
 
@@ -57,7 +62,9 @@ pub(super) fn service_on_node(service: &Service, node: &Node, datacenter: &str) 
 /// The target of a probe is not shown: its headers may hold credentials.
 pub(super) fn check(check: &Check) -> Json {
     let (kind, definition) = match &check.monitor {
-        Monitor::Client { kind, definition } => (kind.as_str(), serde_json::from_str(definition).ok()),
+        Monitor::Client { kind, definition } => {
+            (kind.as_str(), serde_json::from_str(definition).ok())
+        }
         Monitor::Ttl(_) => ("ttl", None),
         Monitor::Probe(probe) => match probe.target {
             ProbeTarget::Http { .. } => ("http", None),
@@ -65,7 +72,9 @@ pub(super) fn check(check: &Check) -> Json {
             ProbeTarget::Grpc { .. } => ("grpc", None),
         },
     };
-    let times = check.probe().map(|it| [it.interval_ms, it.timeout_ms].map(|ms| format!("{:?}", Duration::from_millis(ms))));
+    let times = check.probe().map(|it| {
+        [it.interval_ms, it.timeout_ms].map(|ms| format!("{:?}", Duration::from_millis(ms)))
+    });
     let [interval, timeout] = times.unwrap_or_default();
     json!({
         "Node": check.node, "CheckID": check.id, "Name": check.name, "Status": check.status.name(), "Notes": check.notes,

@@ -39,16 +39,24 @@ pub(super) struct Params<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 pub(super) struct Fields(BTreeMap<String, Json>);
 
 pub(super) fn decode_path(path: &str) -> Checked<Cow<'_, str>> {
-    percent_encoding::percent_decode_str(path).decode_utf8().map_err(|_| bad("The path is not UTF-8"))
+    percent_encoding::percent_decode_str(path)
+        .decode_utf8()
+        .map_err(|_| bad("The path is not UTF-8"))
 }
 
 pub(super) fn checked_key(key: &str) -> Checked<String> {
-    if key.len() > KEY_BYTES_MAX { Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes"))) } else { Ok(key.into()) }
+    if key.len() > KEY_BYTES_MAX {
+        Err(bad(format!("A key can have at most {KEY_BYTES_MAX} bytes")))
+    } else {
+        Ok(key.into())
+    }
 }
 
 pub(super) fn checked_name(name: &str) -> Checked<String> {
     if name.len() > NAME_BYTES_MAX || name.contains('\0') {
-        return Err(bad(format!("A name or an id can have at most {NAME_BYTES_MAX} bytes, and no zero byte")));
+        return Err(bad(format!(
+            "A name or an id can have at most {NAME_BYTES_MAX} bytes, and no zero byte"
+        )));
     }
     Ok(name.into())
 }
@@ -66,7 +74,8 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
     ];
     let (mut rest, mut sum) = (if text == "0" { "0s" } else { text }, 0u128);
     loop {
-        let (number, after) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
+        let (number, after) =
+            rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
         let (name, unit) = UNITS.iter().find(|(name, _)| after.starts_with(name))?;
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         let fraction = fraction.get(..18).unwrap_or(fraction);
@@ -104,7 +113,10 @@ impl<'a> Params<'a> {
     }
 
     pub(super) fn number(&self, name: &'static str) -> Checked<Option<u64>> {
-        self.all(name).next().map(|it| it.parse().map_err(|_| bad(format!("Invalid {name}")))).transpose()
+        self.all(name)
+            .next()
+            .map(|it| it.parse().map_err(|_| bad(format!("Invalid {name}"))))
+            .transpose()
     }
 
     /// Without a value it is true.
@@ -117,7 +129,9 @@ impl<'a> Params<'a> {
     }
 
     fn duration(&self, name: &'static str) -> Checked<Option<Duration>> {
-        self.get(name).map(|it| duration(it).ok_or_else(|| bad(format!("Invalid {name} time")))).transpose()
+        self.get(name)
+            .map(|it| duration(it).ok_or_else(|| bad(format!("Invalid {name} time"))))
+            .transpose()
     }
 }
 
@@ -135,20 +149,26 @@ impl Request<'_> {
     }
 
     pub(super) fn require_datacenter(&self, name: &str) -> Checked<()> {
-        let is_own = name.is_empty() || name.eq_ignore_ascii_case(&self.context.settings.datacenter);
+        let is_own =
+            name.is_empty() || name.eq_ignore_ascii_case(&self.context.settings.datacenter);
         if is_own { Ok(()) } else { Err(Reply::error(500, "No path to datacenter")) }
     }
 
     /// The name after the endpoint's path, which must be there.
     pub(super) fn required_name(&self, what: &str) -> Checked<String> {
-        if self.name.is_empty() { Err(bad(format!("Missing {what}"))) } else { checked_name(self.name) }
+        if self.name.is_empty() {
+            Err(bad(format!("Missing {what}")))
+        } else {
+            checked_name(self.name)
+        }
     }
 
     pub(super) fn json(&self) -> Checked<Json> {
         if self.body.trim_ascii().is_empty() {
             return Ok(Json::Null);
         }
-        serde_json::from_slice(&self.body).map_err(|why| bad(format!("Request decode failed: {why}")))
+        serde_json::from_slice(&self.body)
+            .map_err(|why| bad(format!("Request decode failed: {why}")))
     }
 
     pub(super) fn fields(&self) -> Checked<Fields> {
@@ -170,10 +190,17 @@ impl Request<'_> {
 
     /// Consul's default mode may be stale for a moment after an election. Here it is linearizable, like `consistent`.
     pub(super) fn level(&self) -> Checked<Consistency> {
-        let bound = [self.params.duration("max-stale")?, self.params.duration("max_stale")?].into_iter().flatten().next();
+        let bound = [self.params.duration("max-stale")?, self.params.duration("max_stale")?]
+            .into_iter()
+            .flatten()
+            .next();
         match (self.params.has("stale"), self.params.has("consistent"), bound) {
-            (true, true, _) => Err(bad("Cannot specify ?stale with ?consistent, conflicting semantics.")),
-            (_, false, Some(bound)) if !bound.is_zero() => Ok(Consistency::only(Level::bounded(bound))),
+            (true, true, _) => {
+                Err(bad("Cannot specify ?stale with ?consistent, conflicting semantics."))
+            }
+            (_, false, Some(bound)) if !bound.is_zero() => {
+                Ok(Consistency::only(Level::bounded(bound)))
+            }
             (true, ..) => Ok(Consistency::EVENTUAL),
             _ => Ok(Consistency::LINEARIZABLE),
         }
@@ -182,30 +209,61 @@ impl Request<'_> {
     /// A query that blocks while its result has this index or hash. Consul adds up to a sixteenth to the time, so that
     /// clients do not come back together.
     pub(super) fn blocking(&self, known: Option<u64>) -> Checked<Option<Blocking>> {
-        let wait = self.params.duration("wait")?.filter(|it| !it.is_zero()).map_or(WAIT, |it| it.min(WAIT_MAX));
+        let wait = self
+            .params
+            .duration("wait")?
+            .filter(|it| !it.is_zero())
+            .map_or(WAIT, |it| it.min(WAIT_MAX));
         let spread = || wait / 16 / 256 * u32::from((self.context.random)() as u8);
         Ok(known.filter(|it| *it > 0).map(|known| Blocking::new(known, wait + spread())))
     }
 
     /// A read that may block. `render` gets only responses without a failure.
-    pub(super) fn read(&self, read: Read, render: impl Fn(&Response) -> Reply + Send + Sync + 'static) -> Checked<Call> {
-        let known = self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
+    pub(super) fn read(
+        &self,
+        read: Read,
+        render: impl Fn(&Response) -> Reply + Send + Sync + 'static,
+    ) -> Checked<Call> {
+        let known =
+            self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
         let render = move |response: &Response| {
             let reply = unless_refused(response, &render);
             let index = reply.tag.unwrap_or(response.index.0);
-            let reply = if matches!(reply.status, 200 | 404) { reply.with_header("x-consul-index", index) } else { reply };
-            if response.is_filtered { reply.with_header("x-consul-results-filtered-by-acls", true) } else { reply }
+            let reply = if matches!(reply.status, 200 | 404) {
+                reply.with_header("x-consul-index", index)
+            } else {
+                reply
+            };
+            if response.is_filtered {
+                reply.with_header("x-consul-results-filtered-by-acls", true)
+            } else {
+                reply
+            }
         };
-        Ok(Call::Read { query: self.query(read), level: self.level()?, blocking: self.blocking(known)?, render: Box::new(render) })
+        Ok(Call::Read {
+            query: self.query(read),
+            level: self.level()?,
+            blocking: self.blocking(known)?,
+            render: Box::new(render),
+        })
     }
 
     /// A write. `render` gets only responses without a failure.
-    pub(super) fn write(command: Command, render: impl Fn(&Response) -> Reply + Send + Sync + 'static) -> Checked<Call> {
-        Ok(Call::Write { command, render: Box::new(move |response| unless_refused(response, &render)) })
+    pub(super) fn write(
+        command: Command,
+        render: impl Fn(&Response) -> Reply + Send + Sync + 'static,
+    ) -> Checked<Call> {
+        Ok(Call::Write {
+            command,
+            render: Box::new(move |response| unless_refused(response, &render)),
+        })
     }
 }
 
-pub(super) fn unless_refused(response: &Response, render: impl FnOnce(&Response) -> Reply) -> Reply {
+pub(super) fn unless_refused(
+    response: &Response,
+    render: impl FnOnce(&Response) -> Reply,
+) -> Reply {
     response.refusal().map_or_else(|| render(response), |why| why.clone().into())
 }
 
@@ -218,20 +276,33 @@ fn wrong_type(name: &str, wanted: &str) -> Reply {
 }
 
 fn text_of(value: &Json, name: &str) -> Checked<String> {
-    value.as_str().or(value.is_null().then_some("")).map(Into::into).ok_or_else(|| wrong_type(name, "a string"))
+    value
+        .as_str()
+        .or(value.is_null().then_some(""))
+        .map(Into::into)
+        .ok_or_else(|| wrong_type(name, "a string"))
 }
 
 pub(super) fn items_of<'a>(value: &'a Json, name: &str) -> Checked<&'a [Json]> {
-    value.as_array().map(Vec::as_slice).or(value.is_null().then_some(&[])).ok_or_else(|| wrong_type(name, "an array"))
+    value
+        .as_array()
+        .map(Vec::as_slice)
+        .or(value.is_null().then_some(&[]))
+        .ok_or_else(|| wrong_type(name, "an array"))
 }
 
 pub(super) fn texts_of(value: &Json, name: &str) -> Checked<Vec<String>> {
     items_of(value, name)?.iter().map(|it| text_of(it, name)).collect()
 }
 
-fn entries_of<'a>(value: &'a Json, name: &str) -> Checked<impl Iterator<Item = (&'a String, &'a Json)> + use<'a>> {
+fn entries_of<'a>(
+    value: &'a Json,
+    name: &str,
+) -> Checked<impl Iterator<Item = (&'a String, &'a Json)> + use<'a>> {
     let is_valid = value.is_object() || value.is_null();
-    is_valid.then(|| value.as_object().into_iter().flatten()).ok_or_else(|| wrong_type(name, "an object"))
+    is_valid
+        .then(|| value.as_object().into_iter().flatten())
+        .ok_or_else(|| wrong_type(name, "an object"))
 }
 
 fn is_zero(value: &Json) -> bool {
@@ -244,7 +315,9 @@ fn is_zero(value: &Json) -> bool {
 
 impl Fields {
     pub(super) fn of(value: &Json, name: &str) -> Checked<Self> {
-        let loose = |(name, value): (&String, &Json)| (name.to_ascii_lowercase().replace('_', ""), value.clone());
+        let loose = |(name, value): (&String, &Json)| {
+            (name.to_ascii_lowercase().replace('_', ""), value.clone())
+        };
         Ok(Self(entries_of(value, name)?.map(loose).collect()))
     }
 
@@ -273,7 +346,10 @@ impl Fields {
 
     /// The first of these fields that is set, as a name or an id.
     pub(super) fn name(&self, names: &[&str]) -> Checked<String> {
-        names.iter().find(|name| self.is_set(name)).map_or(Ok(String::new()), |name| checked_name(&self.text(name)?))
+        names
+            .iter()
+            .find(|name| self.is_set(name))
+            .map_or(Ok(String::new()), |name| checked_name(&self.text(name)?))
     }
 
     pub(super) fn texts(&self, name: &str) -> Checked<Vec<String>> {
@@ -282,19 +358,27 @@ impl Fields {
 
     pub(super) fn number(&self, name: &str) -> Checked<u64> {
         let value = self.get(name);
-        value.as_u64().or(value.is_null().then_some(0)).ok_or_else(|| wrong_type(name, "a whole number, not negative"))
+        value
+            .as_u64()
+            .or(value.is_null().then_some(0))
+            .ok_or_else(|| wrong_type(name, "a whole number, not negative"))
     }
 
     pub(super) fn flag(&self, name: &str) -> Checked<bool> {
         let value = self.get(name);
-        value.as_bool().or(value.is_null().then_some(false)).ok_or_else(|| wrong_type(name, "true or false"))
+        value
+            .as_bool()
+            .or(value.is_null().then_some(false))
+            .ok_or_else(|| wrong_type(name, "true or false"))
     }
 
     /// A text, or a number of nanoseconds.
     pub(super) fn duration(&self, name: &str) -> Checked<Duration> {
         match self.get(name).as_str() {
             Some("") => Ok(Duration::ZERO),
-            Some(text) => duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\"")),
+            Some(text) => {
+                duration(text).ok_or_else(|| wrong_type(name, "a duration such as \"10s\""))
+            }
             None => self.number(name).map(Duration::from_nanos),
         }
     }
@@ -308,14 +392,23 @@ impl Fields {
     }
 
     /// An object whose names are the client's own.
-    pub(super) fn map<T>(&self, name: &str, read: impl Fn(&Json, &str) -> Checked<T>) -> Checked<BTreeMap<String, T>> {
-        entries_of(self.get(name), name)?.map(|(key, value)| Ok((key.clone(), read(value, name)?))).collect()
+    pub(super) fn map<T>(
+        &self,
+        name: &str,
+        read: impl Fn(&Json, &str) -> Checked<T>,
+    ) -> Checked<BTreeMap<String, T>> {
+        entries_of(self.get(name), name)?
+            .map(|(key, value)| Ok((key.clone(), read(value, name)?)))
+            .collect()
     }
 
     /// Metadata, within Consul's limits.
     pub(super) fn meta(&self, name: &str) -> Checked<Meta> {
         let meta = self.map(name, text_of)?;
-        let fits = meta.len() <= 64 && meta.iter().all(|(key, value)| (1..=128).contains(&key.len()) && value.len() <= 512);
-        fits.then_some(meta).ok_or_else(|| bad(format!("Invalid {name}: at most 64 pairs, keys of 1 to 128 bytes, values of 512")))
+        let fits = meta.len() <= 64
+            && meta.iter().all(|(key, value)| (1..=128).contains(&key.len()) && value.len() <= 512);
+        fits.then_some(meta).ok_or_else(|| {
+            bad(format!("Invalid {name}: at most 64 pairs, keys of 1 to 128 bytes, values of 512"))
+        })
     }
 }

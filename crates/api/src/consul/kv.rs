@@ -37,7 +37,10 @@ fn entry(row: &Row) -> Option<Json> {
     let value = (!pair.value.is_empty()).then(|| BASE64_STANDARD.encode(&pair.value));
     let entry = json!({ "Key": row.pair_key(), "LockIndex": pair.lock_index, "Flags": pair.flags });
     let session = pair.session.map(|id| ("Session", format!("{id}").into()));
-    Some(shape::indexed(row, shape::with(entry, session.into_iter().chain([("Value", value.into())]))))
+    Some(shape::indexed(
+        row,
+        shape::with(entry, session.into_iter().chain([("Value", value.into())])),
+    ))
 }
 
 fn key_of(name: &str, may_be_empty: bool) -> Checked<String> {
@@ -57,7 +60,9 @@ pub(super) fn get(request: &Request) -> Checked<Call> {
     let read = if is_list { Read::Pairs(key.clone()) } else { Read::Pair(key.clone()) };
     request.read(read, move |response| match response.rows.first().and_then(|row| row.pair()) {
         None if !(wants_keys && key.is_empty()) => Reply::error(404, ""),
-        Some(pair) if is_raw => Reply::text(&pair.value[..]).with_header("content-security-policy", "sandbox"),
+        Some(pair) if is_raw => {
+            Reply::text(&pair.value[..]).with_header("content-security-policy", "sandbox")
+        }
         _ if wants_keys => keys(&response.rows, key.len(), separator.as_deref()),
         _ => Reply::list(response.rows.iter().filter_map(|row| entry(row))),
     })
@@ -65,42 +70,69 @@ pub(super) fn get(request: &Request) -> Checked<Call> {
 
 /// The keys, each cut after the first separator that follows the prefix.
 fn keys(rows: &[Arc<Row>], prefix_bytes: usize, separator: Option<&str>) -> Reply {
-    let end = |key: &str| Some(prefix_bytes + key.get(prefix_bytes..)?.find(separator?)? + separator?.len());
+    let end = |key: &str| {
+        Some(prefix_bytes + key.get(prefix_bytes..)?.find(separator?)? + separator?.len())
+    };
     let keys = rows.iter().map(|row| row.pair_key());
-    let mut keys: Vec<&str> = keys.map(|key| end(key).and_then(|end| key.get(..end)).unwrap_or(key)).collect();
+    let mut keys: Vec<&str> =
+        keys.map(|key| end(key).and_then(|end| key.get(..end)).unwrap_or(key)).collect();
     keys.dedup();
     Reply::list(keys.into_iter().map(Json::from))
 }
 
 fn only_one_of(request: &Request, names: &[&'static str]) -> Checked<()> {
     let given: Vec<&str> = names.iter().copied().filter(|name| request.params.has(name)).collect();
-    if given.len() > 1 { Err(bad(format!("Conflicting flags: {}", given.join(", ")))) } else { Ok(()) }
+    if given.len() > 1 {
+        Err(bad(format!("Conflicting flags: {}", given.join(", "))))
+    } else {
+        Ok(())
+    }
 }
 
 pub(super) fn put(request: &Request) -> Checked<Call> {
     let (params, key) = (&request.params, key_of(request.name, false)?);
     only_one_of(request, &["cas", "acquire", "release"])?;
     let verbs = [("cas", Verb::Cas), ("acquire", Verb::Lock), ("release", Verb::Unlock)];
-    let verb = verbs.into_iter().find(|(name, _)| params.has(name)).map_or(Verb::Set, |(_, verb)| verb);
+    let verb =
+        verbs.into_iter().find(|(name, _)| params.has(name)).map_or(Verb::Set, |(_, verb)| verb);
     let session = params.get("acquire").or(params.get("release")).and_then(session_named);
-    let target = Target::Pair { key, value: request.body.clone(), flags: params.number("flags")?.unwrap_or(0), session };
+    let target = Target::Pair {
+        key,
+        value: request.body.clone(),
+        flags: params.number("flags")?.unwrap_or(0),
+        session,
+    };
     write(request, Op { verb, index: params.number("cas")?.unwrap_or(0), target })
 }
 
 pub(super) fn delete(request: &Request) -> Checked<Call> {
     only_one_of(request, &["recurse", "cas"])?;
     let (is_tree, index) = (request.params.has("recurse"), request.params.number("cas")?);
-    let verb = index.map_or(if is_tree { Verb::DeleteTree } else { Verb::Delete }, |_| Verb::DeleteCas);
-    let target = Target::Pair { key: key_of(request.name, is_tree)?, value: Bytes::new(), flags: 0, session: None };
+    let verb =
+        index.map_or(if is_tree { Verb::DeleteTree } else { Verb::Delete }, |_| Verb::DeleteCas);
+    let target = Target::Pair {
+        key: key_of(request.name, is_tree)?,
+        value: Bytes::new(),
+        flags: 0,
+        session: None,
+    };
     write(request, Op { verb, index: index.unwrap_or(0), target })
 }
 
 fn write(request: &Request, op: Op) -> Checked<Call> {
-    let session = if let Target::Pair { session, .. } = &op.target { session.unwrap_or_default() } else { Uuid(0) };
+    let session = if let Target::Pair { session, .. } = &op.target {
+        session.unwrap_or_default()
+    } else {
+        Uuid(0)
+    };
     let render = move |response: &Response| match response.refusal() {
         None => Reply::json(&true.into()),
-        Some(Refusal::Stale | Refusal::Locked | Refusal::LockDelay | Refusal::NotHolder) => Reply::json(&false.into()),
-        Some(Refusal::UnknownSession) => Reply::error(500, format!("invalid session \"{session}\"")),
+        Some(Refusal::Stale | Refusal::Locked | Refusal::LockDelay | Refusal::NotHolder) => {
+            Reply::json(&false.into())
+        }
+        Some(Refusal::UnknownSession) => {
+            Reply::error(500, format!("invalid session \"{session}\""))
+        }
         Some(why) => why.clone().into(),
     };
     Ok(Call::Write { command: request.command(all_or_nothing([op])), render: Box::new(render) })
@@ -110,15 +142,27 @@ pub(super) fn txn(request: &Request) -> Checked<Call> {
     let body = request.json()?;
     let items = items_of(&body, "the body")?;
     if items.len() > TXN_OPS {
-        return Err(Reply::error(413, format!("Transaction contains too many operations ({} > {TXN_OPS})", items.len())));
+        return Err(Reply::error(
+            413,
+            format!("Transaction contains too many operations ({} > {TXN_OPS})", items.len()),
+        ));
     }
-    let ops = items.iter().map(|item| op(&Fields::of(item, "an operation")?)).collect::<Checked<Vec<_>>>()?;
-    let (names, datacenter): (Vec<_>, _) = (ops.iter().map(describe).collect(), request.context.settings.datacenter.clone());
+    let ops = items
+        .iter()
+        .map(|item| op(&Fields::of(item, "an operation")?))
+        .collect::<Checked<Vec<_>>>()?;
+    let (names, datacenter): (Vec<_>, _) =
+        (ops.iter().map(describe).collect(), request.context.settings.datacenter.clone());
     let render = Box::new(move |response: &Response| results(response, &names, &datacenter));
     Ok(if ops.iter().any(|op| op.verb.writes()) {
         Call::Write { command: request.command(Action::Txn { ops, wants_rows: true }), render }
     } else {
-        Call::Read { query: request.query(Read::Txn(ops)), level: request.level()?, blocking: None, render }
+        Call::Read {
+            query: request.query(Read::Txn(ops)),
+            level: request.level()?,
+            blocking: None,
+            render,
+        }
     })
 }
 
@@ -130,15 +174,24 @@ fn op(item: &Fields) -> Checked<Op> {
     let verb = VERBS.iter().take(known).find(|(it, _)| *it == name).map(|(_, verb)| *verb);
     let verb = verb.ok_or_else(|| bad(format!("unknown {kind} verb {name:?}")))?;
     if kind == "KV" {
-        let value = BASE64_STANDARD.decode(fields.text("Value")?).map_err(|_| bad("Value must be base64"))?.into();
+        let value = BASE64_STANDARD
+            .decode(fields.text("Value")?)
+            .map_err(|_| bad("Value must be base64"))?
+            .into();
         let key = key_of(&fields.text("Key")?, matches!(verb, Verb::GetTree | Verb::DeleteTree))?;
         let (flags, session) = (fields.number("Flags")?, session_named(&fields.text("Session")?));
-        return Ok(Op { verb, index: fields.number("Index")?, target: Target::Pair { key, value, flags, session } });
+        return Ok(Op {
+            verb,
+            index: fields.number("Index")?,
+            target: Target::Pair { key, value, flags, session },
+        });
     }
     let row = fields.object(kind)?;
     let target = match kind {
         "Node" => Target::Node(definition::node(&row, "Meta")?.into()),
-        "Service" => Target::Service(definition::service(&row, &fields.name(&["Node"])?, verb.stores())?.into()),
+        "Service" => Target::Service(
+            definition::service(&row, &fields.name(&["Node"])?, verb.stores())?.into(),
+        ),
         _ => Target::Check(definition::catalog_check(&row, "")?.into()),
     };
     Ok(Op { verb, index: row.number("ModifyIndex")?, target })
@@ -158,25 +211,38 @@ fn describe(op: &Op) -> String {
 fn results(response: &Response, names: &[String], datacenter: &str) -> Reply {
     let result = |row: &Arc<Row>| match &row.value {
         Value::Node(node) => json!({ "Node": shape::indexed(row, shape::node(node, datacenter)) }),
-        Value::Service(service) => json!({ "Service": shape::indexed(row, shape::service(service)) }),
+        Value::Service(service) => {
+            json!({ "Service": shape::indexed(row, shape::service(service)) })
+        }
         Value::Check(check) => json!({ "Check": shape::indexed(row, shape::check(check)) }),
         _ => json!({ "KV": entry(row) }),
     };
     let error = |Failure { op, why }: &Failure| {
-        let (name, reply) = (names.get(*op as usize).map_or("", String::as_str), Reply::from(why.clone()));
-        let text = if *why == Refusal::Missing { "it doesn't exist".into() } else { String::from_utf8_lossy(&reply.body) };
+        let (name, reply) =
+            (names.get(*op as usize).map_or("", String::as_str), Reply::from(why.clone()));
+        let text = if *why == Refusal::Missing {
+            "it doesn't exist".into()
+        } else {
+            String::from_utf8_lossy(&reply.body)
+        };
         json!({ "OpIndex": op, "What": format!("failed to {name}, {text}") })
     };
     match response.refusal() {
-        Some(why @ (Refusal::UnknownToken | Refusal::NoSpace | Refusal::TooLarge)) => why.clone().into(),
+        Some(why @ (Refusal::UnknownToken | Refusal::NoSpace | Refusal::TooLarge)) => {
+            why.clone().into()
+        }
         Some(_) => {
             let errors: Vec<Json> = response.failures.iter().map(error).collect();
             Reply::json(&json!({ "Results": null, "Errors": errors })).with_status(409)
         }
         None => match Reply::list(response.rows.iter().map(result)) {
-            list if list.status == 200 => Reply { body: [b"{\"Results\":", &list.body[..], b",\"Errors\":null}"].concat(), ..list },
+            list if list.status == 200 => Reply {
+                body: [b"{\"Results\":", &list.body[..], b",\"Errors\":null}"].concat(),
+                ..list
+            },
             // The transaction has taken effect, so this is not an error that says otherwise.
-            _ => Reply::json(&json!({ "Results": null, "Errors": null })).with_header("x-consul-reason", "results-too-large"),
+            _ => Reply::json(&json!({ "Results": null, "Errors": null }))
+                .with_header("x-consul-reason", "results-too-large"),
         },
     }
 }

@@ -92,33 +92,60 @@ const ENDPOINTS: &[(&str, &str, Endpoint)] = &[
 
 /// The beginnings of the paths that are left out, and what they are for.
 const LEFT_OUT: &[(&[&str], &str)] = &[
-    (&["connect", "config", "discovery-chain", "agent/connect", "catalog/connect", "catalog/gateway-services"], "the service mesh"),
+    (
+        &[
+            "connect",
+            "config",
+            "discovery-chain",
+            "agent/connect",
+            "catalog/connect",
+            "catalog/gateway-services",
+        ],
+        "the service mesh",
+    ),
     (&["health/connect", "health/ingress"], "the service mesh"),
     (&["peering", "exported-services", "coordinate"], "federation"),
     (&["query"], "prepared queries"),
     (&["snapshot"], "Consul's snapshots; use `trimaran snapshot save`"),
     (&["acl/"], "ACL roles, auth methods and legacy tokens"),
-    (&["agent/", "operator/", "internal/"], "this call; use `trimaran status` and `trimaran member`"),
+    (
+        &["agent/", "operator/", "internal/"],
+        "this call; use `trimaran status` and `trimaran member`",
+    ),
 ];
 
 /// Parses a request. `target` is its path and query as they were sent.
 ///
 /// # Errors
 /// The reply to a request that is malformed, too large, or asks for something that is left out.
-pub fn route(method: &str, target: &str, body: bytes::Bytes, context: &Context) -> Result<Call, Reply> {
+pub fn route(
+    method: &str,
+    target: &str,
+    body: bytes::Bytes,
+    context: &Context,
+) -> Result<Call, Reply> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let path = input::decode_path(path.strip_prefix(PREFIX).unwrap_or_default())?;
-    let name_after = |pattern: &str| path.strip_prefix(pattern).filter(|rest| rest.is_empty() || pattern.ends_with('/'));
-    let matching = || ENDPOINTS.iter().filter_map(|(method, pattern, endpoint)| Some((*method, name_after(pattern)?, endpoint)));
+    let name_after = |pattern: &str| {
+        path.strip_prefix(pattern).filter(|rest| rest.is_empty() || pattern.ends_with('/'))
+    };
+    let matching = || {
+        ENDPOINTS.iter().filter_map(|(method, pattern, endpoint)| {
+            Some((*method, name_after(pattern)?, endpoint))
+        })
+    };
     let Some((_, name, endpoint)) = matching().find(|(wanted, ..)| *wanted == method) else {
         let allowed: Vec<&str> = matching().map(|(method, ..)| method).collect();
-        return Err(match LEFT_OUT.iter().find(|(paths, _)| paths.iter().any(|it| path.starts_with(it))) {
-            _ if !allowed.is_empty() => {
-                Reply::error(405, format!("method {method} not allowed")).with_header("allow", allowed.join(","))
-            }
-            Some((_, what)) => left_out(what),
-            None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
-        });
+        return Err(
+            match LEFT_OUT.iter().find(|(paths, _)| paths.iter().any(|it| path.starts_with(it))) {
+                _ if !allowed.is_empty() => {
+                    Reply::error(405, format!("method {method} not allowed"))
+                        .with_header("allow", allowed.join(","))
+                }
+                Some((_, what)) => left_out(what),
+                None => Reply::error(404, "Invalid URL path: not a recognized HTTP API endpoint"),
+            },
+        );
     };
     if body.len() > context.settings.value_bytes_max {
         return Err(Reply::too_large(body.len(), &context.settings));

@@ -52,7 +52,13 @@ impl Reply {
     /// The error for a body of at least so many bytes. OpenTofu splits its state when it reads "too large".
     #[must_use]
     pub fn too_large(bytes: usize, settings: &Settings) -> Self {
-        Self::error(413, format!("Request body({bytes} bytes) too large, max size: {} bytes", settings.value_bytes_max))
+        Self::error(
+            413,
+            format!(
+                "Request body({bytes} bytes) too large, max size: {} bytes",
+                settings.value_bytes_max
+            ),
+        )
     }
 
     pub(super) fn json(value: &Json) -> Self {
@@ -99,7 +105,10 @@ impl From<Refusal> for Reply {
             Refusal::UnknownToken => Self::error(403, "ACL not found"),
             Refusal::AclDisabled => Self::error(401, "ACL support disabled"),
             Refusal::NoSpace => Self::error(507, "The keyspace or a disk is full"),
-            Refusal::TooLarge => Self::error(413, format!("The response is too large, max size: {TXN_READ_BYTES} bytes")),
+            Refusal::TooLarge => Self::error(
+                413,
+                format!("The response is too large, max size: {TXN_READ_BYTES} bytes"),
+            ),
             Refusal::Missing => Self::error(404, "Not found"),
             Refusal::UnknownSession => Self::error(500, "invalid session"),
             Refusal::Conflict(text) => Self::error(500, text),
@@ -107,7 +116,9 @@ impl From<Refusal> for Reply {
             Refusal::Exists => Self::error(409, "it exists already"),
             Refusal::Locked => Self::error(409, "lock is already held"),
             Refusal::LockDelay => Self::error(409, "lock delay has not passed"),
-            Refusal::NotHolder => Self::error(409, "lock isn't held, or is held by another session"),
+            Refusal::NotHolder => {
+                Self::error(409, "lock isn't held, or is held by another session")
+            }
         }
     }
 }
@@ -115,7 +126,9 @@ impl From<Refusal> for Reply {
 impl From<RequestError> for Reply {
     /// `X-Consul-Reason` tells whether the request may have had an effect. Consul's clients retry only on 500.
     fn from(why: RequestError) -> Self {
-        let unavailable = |status, text: &str| Self::error(status, text).with_header("x-consul-reason", "unavailable");
+        let unavailable = |status, text: &str| {
+            Self::error(status, text).with_header("x-consul-reason", "unavailable")
+        };
         let unknown = || {
             Self::error(500, "The outcome of the request is unknown: it may have taken effect")
                 .with_header("x-consul-reason", "unknown-outcome")
@@ -123,15 +136,22 @@ impl From<RequestError> for Reply {
         match why {
             RequestError::Forbidden(Forbidden::TokenInvalid) => Refusal::UnknownToken.into(),
             RequestError::Forbidden(_) => Refusal::Denied.into(),
-            RequestError::Unavailable(Unavailable::TooManyRequests) => unavailable(429, "Too many requests"),
+            RequestError::Unavailable(Unavailable::TooManyRequests) => {
+                unavailable(429, "Too many requests")
+            }
             RequestError::Unavailable(Unavailable::NoSpace) => Refusal::NoSpace.into(),
-            RequestError::Unavailable(_) | RequestError::Bad(BadRequest::NoSuchKeyspace) => unavailable(500, "No cluster leader"),
+            RequestError::Unavailable(_) | RequestError::Bad(BadRequest::NoSuchKeyspace) => {
+                unavailable(500, "No cluster leader")
+            }
             RequestError::Bad(BadRequest::TooLarge) => Self::error(413, "Request too large"),
             RequestError::Unknown(_) | RequestError::Bad(BadRequest::SequenceOld) => unknown(),
             RequestError::Bad(BadRequest::SequenceGap) => {
-                bad("The request's number does not follow the last one").with_header("x-consul-reason", "sequence-gap")
+                bad("The request's number does not follow the last one")
+                    .with_header("x-consul-reason", "sequence-gap")
             }
-            RequestError::Bad(_) | RequestError::SeveralShards(_) => bad(format!("Bad request: {why:?}")),
+            RequestError::Bad(_) | RequestError::SeveralShards(_) => {
+                bad(format!("Bad request: {why:?}"))
+            }
         }
     }
 }

@@ -21,7 +21,8 @@ const EVENT_BYTES_MAX: usize = 16 << 10;
 
 fn entry(row: &Row) -> Option<Json> {
     let session = row.session()?;
-    let service_checks: Vec<Json> = session.service_checks.iter().map(|id| json!({ "ID": id, "Namespace": "" })).collect();
+    let service_checks: Vec<Json> =
+        session.service_checks.iter().map(|id| json!({ "ID": id, "Namespace": "" })).collect();
     let entry = json!({
         "ID": session.id.to_string(),
         "Name": session.name,
@@ -46,7 +47,9 @@ fn id_in(request: &Request) -> Checked<Uuid> {
 
 pub(super) fn create(request: &Request) -> Checked<Call> {
     let (fields, context) = (request.fields()?, request.context);
-    let node = Some(fields.name(&["Node"])?).filter(|it| !it.is_empty()).unwrap_or_else(|| context.host.name.clone());
+    let node = Some(fields.name(&["Node"])?)
+        .filter(|it| !it.is_empty())
+        .unwrap_or_else(|| context.host.name.clone());
     let deletes_keys = match fields.text("Behavior")?.as_str() {
         "" | "release" => false,
         "delete" => true,
@@ -66,7 +69,8 @@ pub(super) fn create(request: &Request) -> Checked<Call> {
         ttl_text,
         timer: 0,
     };
-    let command = if session.node == context.host.name { Request::agent_command } else { Request::command };
+    let command =
+        if session.node == context.host.name { Request::agent_command } else { Request::command };
     Request::write(command(request, Action::CreateSession(session.into())), |response| {
         let id = response.rows.first().and_then(|row| row.session()).map(|it| it.id.to_string());
         Reply::json(&json!({ "ID": id }))
@@ -79,7 +83,11 @@ fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
     let mut of_node = [fields.texts("NodeChecks")?, fields.texts("Checks")?].concat();
     of_node.extend(is_default.then(|| NODE_CHECK.into()));
     of_node.dedup();
-    let of_services = fields.objects("ServiceChecks")?.iter().map(|it| it.text("ID")).collect::<Checked<Vec<_>>>()?;
+    let of_services = fields
+        .objects("ServiceChecks")?
+        .iter()
+        .map(|it| it.text("ID"))
+        .collect::<Checked<Vec<_>>>()?;
     of_node.iter().chain(&of_services).try_for_each(|id| checked_name(id).map(drop))?;
     if of_node.len() + of_services.len() > CHECKS_MAX {
         return Err(bad(format!("A session can have at most {CHECKS_MAX} checks")));
@@ -91,29 +99,43 @@ fn checks(fields: &Fields) -> Checked<(Vec<String>, Vec<String>)> {
 fn lock_delay(fields: &Fields) -> Checked<Duration> {
     match fields.get("LockDelay") {
         Json::Null => Ok(LOCK_DELAY),
-        value => value.as_u64().filter(|it| *it < 1000).map_or_else(|| fields.duration("LockDelay"), |it| Ok(Duration::from_secs(it))),
+        value => value
+            .as_u64()
+            .filter(|it| *it < 1000)
+            .map_or_else(|| fields.duration("LockDelay"), |it| Ok(Duration::from_secs(it))),
     }
 }
 
 /// Patroni looks for the beginning of the error's text.
 fn ttl(text: &str, least: Duration) -> Checked<Duration> {
     let ttl = if text.is_empty() { Some(Duration::ZERO) } else { duration(text) };
-    ttl.filter(|it| it.is_zero() || (least..=TTL_MAX).contains(it))
-        .ok_or_else(|| Reply::error(500, format!("Invalid Session TTL '{text}', must be between [{least:?}=24h0m0s]")))
+    ttl.filter(|it| it.is_zero() || (least..=TTL_MAX).contains(it)).ok_or_else(|| {
+        Reply::error(
+            500,
+            format!("Invalid Session TTL '{text}', must be between [{least:?}=24h0m0s]"),
+        )
+    })
 }
 
 pub(super) fn destroy(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DestroySession(id_in(request)?)), |_| Reply::json(&true.into()))
+    Request::write(request.command(Action::DestroySession(id_in(request)?)), |_| {
+        Reply::json(&true.into())
+    })
 }
 
 pub(super) fn renew(request: &Request) -> Checked<Call> {
-    let not_found = Reply::error(404, format!("Session id '{}' not found", request.required_name("session")?));
+    let not_found =
+        Reply::error(404, format!("Session id '{}' not found", request.required_name("session")?));
     let render = move |response: &Response| match response.refusal() {
         None if !response.rows.is_empty() => entries(response),
         None | Some(Refusal::Missing) => not_found.clone(),
         Some(why) => why.clone().into(),
     };
-    Ok(Call::Renew { lookup: request.query(Read::SessionToRenew(id_in(request)?)), otherwise: None, render: Box::new(render) })
+    Ok(Call::Renew {
+        lookup: request.query(Read::SessionToRenew(id_in(request)?)),
+        otherwise: None,
+        render: Box::new(render),
+    })
 }
 
 pub(super) fn info(request: &Request) -> Checked<Call> {
@@ -141,9 +163,16 @@ pub(super) fn fire(request: &Request) -> Checked<Call> {
         return Err(left_out("filters of events: every agent sees every event"));
     }
     if request.body.len() > EVENT_BYTES_MAX {
-        return Err(Reply::error(413, format!("Event payload too large, max size: {EVENT_BYTES_MAX} bytes")));
+        return Err(Reply::error(
+            413,
+            format!("Event payload too large, max size: {EVENT_BYTES_MAX} bytes"),
+        ));
     }
-    let event = Event { id: Uuid((request.context.random)()), name: request.required_name("name")?, payload: request.body.clone() };
+    let event = Event {
+        id: Uuid((request.context.random)()),
+        name: request.required_name("name")?,
+        payload: request.body.clone(),
+    };
     Request::write(request.command(Action::Fire(event.into())), |response| {
         Reply::json(&response.rows.first().and_then(|row| event_entry(row)).into())
     })
@@ -153,7 +182,11 @@ pub(super) fn fire(request: &Request) -> Checked<Call> {
 pub(super) fn events(request: &Request) -> Checked<Call> {
     let name = request.params.get("name").map(String::from);
     request.read(Read::Events, move |response| {
-        let wanted = || response.rows.iter().filter(|row| row.event().is_some_and(|it| name.as_ref().is_none_or(|name| it.name == *name)));
+        let wanted = || {
+            response.rows.iter().filter(|row| {
+                row.event().is_some_and(|it| name.as_ref().is_none_or(|name| it.name == *name))
+            })
+        };
         let last = wanted().next_back().and_then(|row| row.event());
         let tag = last.map_or(1, |it| (it.id.0 >> 64) as u64 ^ it.id.0 as u64);
         Reply { tag: Some(tag), ..Reply::list(wanted().filter_map(|row| event_entry(row))) }

@@ -47,7 +47,8 @@ impl Table {
             return Err(Refusal::Exists);
         }
         self.touch(Topic::Acl);
-        let rule = |resource| Rule { resource, is_prefix: true, name: String::new(), grant: Grant::Write };
+        let rule =
+            |resource| Rule { resource, is_prefix: true, name: String::new(), grant: Grant::Write };
         let management = AclPolicy {
             id: MANAGEMENT,
             name: "global-management".into(),
@@ -56,42 +57,70 @@ impl Table {
             rules: [Key, Service, Node, Session, Event, Agent, Acl, Operator].map(rule).into(),
         };
         let (accessor, secret, description) = (ANONYMOUS, Secret::of(""), "Anonymous Token".into());
-        let anonymous = Token { accessor, secret, description, created_ms: token.created_ms, ..Token::default() };
+        let anonymous = Token {
+            accessor,
+            secret,
+            description,
+            created_ms: token.created_ms,
+            ..Token::default()
+        };
         let all = Permit::default();
         self.set_policy(&all, &management, false)?;
         self.set_token(&all, &anonymous, false)?;
-        self.set_token(&all, &Token { policies: [MANAGEMENT.to_string()].into(), ..token.clone() }, false)
+        self.set_token(
+            &all,
+            &Token { policies: [MANAGEMENT.to_string()].into(), ..token.clone() },
+            false,
+        )
     }
 
     /// Returns the token's policies and then the token.
-    pub(super) fn set_token(&mut self, permit: &Permit, token: &Token, is_update: bool) -> Result<Vec<Arc<Row>>, Refusal> {
+    pub(super) fn set_token(
+        &mut self,
+        permit: &Permit,
+        token: &Token,
+        is_update: bool,
+    ) -> Result<Vec<Arc<Row>>, Refusal> {
         self.administer(permit)?;
         let key = key::of(key::TOKENS, token.accessor);
-        let policies = token.policies.iter().map(|it| self.policy_id(it)).collect::<Result<_, _>>()?;
+        let policies =
+            token.policies.iter().map(|it| self.policy_id(it)).collect::<Result<_, _>>()?;
         let mut new = Token { policies, ..token.clone() };
         match self.get(&key).and_then(|row| row.token()) {
             Some(old) if is_update => {
-                (new.secret, new.created_ms, new.ttl_ms, new.timer) = (old.secret, old.created_ms, old.ttl_ms, old.timer);
+                (new.secret, new.created_ms, new.ttl_ms, new.timer) =
+                    (old.secret, old.created_ms, old.ttl_ms, old.timer);
             }
             None if is_update => return Err(Refusal::Missing),
             None if self.count(key::secret(&token.secret.0)) == 0 => {
                 new.timer = self.start_timer(token.ttl_ms, &key);
                 self.link(&key::secret(&token.secret.0), &key);
             }
-            _ => return conflict("Invalid Token: the AccessorID or the SecretID is already in use"),
+            _ => {
+                return conflict("Invalid Token: the AccessorID or the SecretID is already in use");
+            }
         }
         self.set(key.clone(), Value::Token(new.into()));
-        Ok(self.get(&key).into_iter().flat_map(|row| self.policies_of(row).chain([row])).cloned().collect())
+        Ok(self
+            .get(&key)
+            .into_iter()
+            .flat_map(|row| self.policies_of(row).chain([row]))
+            .cloned()
+            .collect())
     }
 
     fn policy_id(&self, id_or_name: &str) -> Result<String, Refusal> {
         let by_id = self.get(&key::of(key::POLICIES, id_or_name)).and_then(|row| row.policy());
         let policy = by_id.or_else(|| self.policy_named(id_or_name));
-        policy.map(|it| it.id.to_string()).ok_or_else(|| Refusal::Conflict(format!("No such ACL policy: {id_or_name}")))
+        policy
+            .map(|it| it.id.to_string())
+            .ok_or_else(|| Refusal::Conflict(format!("No such ACL policy: {id_or_name}")))
     }
 
     fn policy_named(&self, name: &str) -> Option<&AclPolicy> {
-        self.scan(key::POLICIES).filter_map(|row| row.policy()).find(|it| it.name.eq_ignore_ascii_case(name))
+        self.scan(key::POLICIES)
+            .filter_map(|row| row.policy())
+            .find(|it| it.name.eq_ignore_ascii_case(name))
     }
 
     pub(super) fn delete_token(&mut self, permit: &Permit, accessor: Uuid) -> Result<(), Refusal> {
@@ -102,7 +131,9 @@ impl Table {
         if permit.0.first().and_then(|row| row.token()).is_some_and(|it| it.accessor == accessor) {
             return conflict("Deletion of the request's authorization token is not permitted");
         }
-        if let Some(token) = self.get(&key::of(key::TOKENS, accessor)).and_then(|row| row.token()).cloned() {
+        if let Some(token) =
+            self.get(&key::of(key::TOKENS, accessor)).and_then(|row| row.token()).cloned()
+        {
             self.remove_token(&token);
         }
         Ok(())
@@ -116,17 +147,27 @@ impl Table {
         self.touch(Topic::Acl);
     }
 
-    pub(super) fn set_policy(&mut self, permit: &Permit, policy: &AclPolicy, is_update: bool) -> Result<Vec<Arc<Row>>, Refusal> {
+    pub(super) fn set_policy(
+        &mut self,
+        permit: &Permit,
+        policy: &AclPolicy,
+        is_update: bool,
+    ) -> Result<Vec<Arc<Row>>, Refusal> {
         self.administer(permit)?;
         let key = key::of(key::POLICIES, policy.id);
         match (self.get(&key).is_some(), is_update) {
             (false, true) => return Err(Refusal::Missing),
             (true, false) => return Err(Refusal::Exists),
-            (true, true) if policy.id == MANAGEMENT => return conflict("The global-management policy cannot be changed"),
+            (true, true) if policy.id == MANAGEMENT => {
+                return conflict("The global-management policy cannot be changed");
+            }
             _ => {}
         }
         if self.policy_named(&policy.name).is_some_and(|it| it.id != policy.id) {
-            return conflict(&format!("Invalid Policy: A Policy with Name {:?} already exists", policy.name));
+            return conflict(&format!(
+                "Invalid Policy: A Policy with Name {:?} already exists",
+                policy.name
+            ));
         }
         let mut new = policy.clone();
         new.rules.sort_unstable();
@@ -137,7 +178,9 @@ impl Table {
     pub(super) fn delete_policy(&mut self, permit: &Permit, id: Uuid) -> Result<(), Refusal> {
         self.administer(permit)?;
         if id == MANAGEMENT {
-            return conflict("Delete operation not permitted on the builtin global-management policy");
+            return conflict(
+                "Delete operation not permitted on the builtin global-management policy",
+            );
         }
         self.remove(&key::of(key::POLICIES, id));
         Ok(())

@@ -19,7 +19,9 @@ const MEMBERS: &str = "consul";
 pub(super) fn guard(value: &Value) -> (Resource, &str) {
     match value {
         Value::Service(service) => (Resource::Service, &service.name),
-        Value::Check(check) if !check.service_id.is_empty() => (Resource::Service, &check.service_name),
+        Value::Check(check) if !check.service_id.is_empty() => {
+            (Resource::Service, &check.service_name)
+        }
         Value::Check(check) => (Resource::Node, &check.node),
         Value::Node(node) => (Resource::Node, &node.name),
         Value::Session(session) => (Resource::Session, &session.node),
@@ -30,7 +32,12 @@ pub(super) fn guard(value: &Value) -> (Resource, &str) {
 
 impl Table {
     /// Runs one of the operations `all`.
-    pub(super) fn on_catalog(&mut self, rights: &Rights, op: &Op, all: &[Op]) -> Result<Vec<Arc<Row>>, Refusal> {
+    pub(super) fn on_catalog(
+        &mut self,
+        rights: &Rights,
+        op: &Op,
+        all: &[Op],
+    ) -> Result<Vec<Arc<Row>>, Refusal> {
         let key = match &op.target {
             Target::Node(node) => key::node(&node.name),
             Target::Service(service) => key::on_node(key::SERVICES, &service.node, &service.id),
@@ -39,13 +46,21 @@ impl Table {
         };
         let old = self.get(&key).cloned();
         // Registering a service repeats its node, and needs no right to it for that.
-        if let (Target::Node(new), Some(known)) = (&op.target, old.as_ref().and_then(|row| row.node()))
+        if let (Target::Node(new), Some(known)) =
+            (&op.target, old.as_ref().and_then(|row| row.node()))
             && (op.verb == Verb::Register || op.verb == Verb::Set && **new == *known)
         {
-            return Ok(old.into_iter().filter(|_| rights.reads(Resource::Node, &new.name)).collect());
+            return Ok(old
+                .into_iter()
+                .filter(|_| rights.reads(Resource::Node, &new.name))
+                .collect());
         }
         if let Some((resource, name)) = old.as_ref().map(|row| guard(&row.value)) {
-            allow(if op.verb.writes() { rights.writes(resource, name) } else { rights.reads(resource, name) })?;
+            allow(if op.verb.writes() {
+                rights.writes(resource, name)
+            } else {
+                rights.reads(resource, name)
+            })?;
         }
         let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == op.index;
         match (op.verb, &old) {
@@ -55,7 +70,9 @@ impl Table {
             (Verb::Delete | Verb::DeleteCas, _) => old.iter().for_each(|row| self.delete_row(row)),
             (_, None) => return Err(Refusal::Missing),
             (Verb::Heartbeat, Some(row)) => self.heartbeat(row, &op.target)?,
-            (Verb::PruneChecks, Some(row)) => row.service().into_iter().for_each(|it| self.prune_checks(it, all)),
+            (Verb::PruneChecks, Some(row)) => {
+                row.service().into_iter().for_each(|it| self.prune_checks(it, all))
+            }
             _ => {}
         }
         Ok(self.cloned(&key))
@@ -81,13 +98,16 @@ impl Table {
     /// The name of a node as it was registered.
     pub(super) fn require_node(&self, name: &str) -> Result<String, Refusal> {
         let node = self.get(&key::node(name)).and_then(|row| row.node());
-        node.map(|it| it.name.clone()).ok_or_else(|| Refusal::Conflict(format!("Missing node registration: {name}")))
+        node.map(|it| it.name.clone())
+            .ok_or_else(|| Refusal::Conflict(format!("Missing node registration: {name}")))
     }
 
     fn set_node(&mut self, node: &Node) {
         if self.set(key::node(&node.name), Value::Node(node.clone().into())) {
             // Lists of services and checks can be selected by the metadata of their nodes.
-            [Topic::Nodes, Topic::Services, Topic::Checks].into_iter().for_each(|it| self.touch(it));
+            [Topic::Nodes, Topic::Services, Topic::Checks]
+                .into_iter()
+                .for_each(|it| self.touch(it));
             self.touch_node_and_services(&node.name);
         }
     }
@@ -95,7 +115,9 @@ impl Table {
     pub(super) fn touch_node_and_services(&mut self, node: &str) {
         self.touch(Topic::Node(node));
         let rows: Vec<_> = self.scan(key::on_node(key::SERVICES, node, "")).cloned().collect();
-        rows.iter().filter_map(|row| row.service()).for_each(|it| self.touch(Topic::Service(&it.name)));
+        rows.iter()
+            .filter_map(|row| row.service())
+            .for_each(|it| self.touch(Topic::Service(&it.name)));
     }
 
     /// Puts an agent into the catalog. Of a known one it changes only the address, so that metadata can be added.
@@ -123,15 +145,24 @@ impl Table {
         }
         old_name.iter().for_each(|name| self.unlink(&key::instances(name), &key));
         self.link(&key::instances(&service.name), &key);
-        for check in self.linked(key::checks_of(&service.node, &service.id)).iter().filter_map(|row| row.check()) {
+        for check in self
+            .linked(key::checks_of(&service.node, &service.id))
+            .iter()
+            .filter_map(|row| row.check())
+        {
             let (service_name, service_tags) = (service.name.clone(), service.tags.clone());
             self.set_check(Check { service_name, service_tags, ..check.clone() });
         }
-        old_name.iter().chain([&service.name]).for_each(|name| self.on_instances_changed(&service.node, name));
+        old_name
+            .iter()
+            .chain([&service.name])
+            .for_each(|name| self.on_instances_changed(&service.node, name));
     }
 
     fn on_instances_changed(&mut self, node: &str, name: &str) {
-        [Topic::Services, Topic::Node(node), Topic::Service(name)].into_iter().for_each(|it| self.touch(it));
+        [Topic::Services, Topic::Node(node), Topic::Service(name)]
+            .into_iter()
+            .for_each(|it| self.touch(it));
         if self.count(key::instances(name)) == 0 {
             self.bury(&Topic::Service(name).key());
         }
@@ -142,7 +173,8 @@ impl Table {
         match &row.value {
             Value::Node(node) => {
                 for table in [key::SERVICES, key::CHECKS] {
-                    let rows: Vec<_> = self.scan(key::on_node(table, &node.name, "")).cloned().collect();
+                    let rows: Vec<_> =
+                        self.scan(key::on_node(table, &node.name, "")).cloned().collect();
                     rows.iter().for_each(|row| self.delete_row(row));
                 }
                 self.end_sessions_of(&node.name, "");
@@ -162,7 +194,11 @@ impl Table {
     }
 
     fn prune_checks(&mut self, service: &Service, kept: &[Op]) {
-        for check in self.linked(key::checks_of(&service.node, &service.id)).iter().filter_map(|row| row.check()) {
+        for check in self
+            .linked(key::checks_of(&service.node, &service.id))
+            .iter()
+            .filter_map(|row| row.check())
+        {
             if !kept.iter().any(|op| matches!(&op.target, Target::Check(it) if it.id == check.id)) {
                 self.delete_check(check);
             }
@@ -184,7 +220,15 @@ impl Table {
             self.set_agent(node);
             let (node, id, name) = (node.name.clone(), MEMBERS.into(), MEMBERS.into());
             let (weight_passing, weight_warning) = (1, 1);
-            self.set_service(Service { node, id, name, port: *port, weight_passing, weight_warning, ..Service::default() });
+            self.set_service(Service {
+                node,
+                id,
+                name,
+                port: *port,
+                weight_passing,
+                weight_warning,
+                ..Service::default()
+            });
         }
     }
 }

@@ -23,14 +23,22 @@ impl Table {
     }
 
     /// Stores a check as a client defines it.
-    pub(super) fn define_check(&mut self, rights: &Rights, check: &Check, keeps_status: bool) -> Result<(), Refusal> {
-        let mut new = Check { node: self.require_node(&check.node)?, is_suspected: false, ..check.clone() };
-        (new.service_name, new.service_tags, new.ttl_timer, new.critical_timer) = Default::default();
+    pub(super) fn define_check(
+        &mut self,
+        rights: &Rights,
+        check: &Check,
+        keeps_status: bool,
+    ) -> Result<(), Refusal> {
+        let mut new =
+            Check { node: self.require_node(&check.node)?, is_suspected: false, ..check.clone() };
+        (new.service_name, new.service_tags, new.ttl_timer, new.critical_timer) =
+            Default::default();
         if check.service_id.is_empty() {
             allow(rights.writes(Resource::Node, &new.node))?;
         } else {
             let service = self.get(&key::on_node(key::SERVICES, &check.node, &check.service_id));
-            let missing = || Refusal::Conflict(format!("ServiceID {:?} does not exist", check.service_id));
+            let missing =
+                || Refusal::Conflict(format!("ServiceID {:?} does not exist", check.service_id));
             let service = service.and_then(|row| row.service()).ok_or_else(missing)?;
             allow(rights.writes(Resource::Service, &service.name))?;
             (new.service_name, new.service_tags) = (service.name.clone(), service.tags.clone());
@@ -49,7 +57,9 @@ impl Table {
         self.restart_ttl(&mut new);
         self.set_check(new);
         if self.count(key::checks_of(&check.node, &check.service_id)) > CHECKS_MAX {
-            return Err(Refusal::Conflict(format!("a node or a service can have at most {CHECKS_MAX} checks of its own")));
+            return Err(Refusal::Conflict(format!(
+                "a node or a service can have at most {CHECKS_MAX} checks of its own"
+            )));
         }
         Ok(())
     }
@@ -57,7 +67,8 @@ impl Table {
     fn restart_ttl(&mut self, check: &mut Check) {
         match check.monitor {
             Monitor::Ttl(ms) if check.ttl_timer == 0 => {
-                check.ttl_timer = self.start_timer(ms, &key::on_node(key::CHECKS, &check.node, &check.id));
+                check.ttl_timer =
+                    self.start_timer(ms, &key::on_node(key::CHECKS, &check.node, &check.id));
             }
             _ => self.timers.renew(check.ttl_timer, self.log_time),
         }
@@ -74,7 +85,10 @@ impl Table {
         let row = self.get(&key).cloned();
         if let Some((row, old)) = row.as_ref().and_then(|row| Some((row, row.check()?))) {
             let timers = [(old.ttl_timer, new.ttl_timer), (old.critical_timer, new.critical_timer)];
-            timers.into_iter().filter(|(old, new)| old != new).for_each(|(old, _)| _ = self.stop_timer(old));
+            timers
+                .into_iter()
+                .filter(|(old, new)| old != new)
+                .for_each(|(old, _)| _ = self.stop_timer(old));
             if old.is_suspected != new.is_suspected {
                 self.touch(Topic::Probes);
             }
@@ -125,9 +139,14 @@ impl Table {
 
     /// A heartbeat that changes only the output wakes no blocking query, as in Consul.
     pub(super) fn heartbeat(&mut self, row: &Row, target: &Target) -> Result<(), Refusal> {
-        let (Some(old), Target::Check(beat)) = (row.check(), target) else { return Err(Refusal::Missing) };
+        let (Some(old), Target::Check(beat)) = (row.check(), target) else {
+            return Err(Refusal::Missing);
+        };
         if !matches!(old.monitor, Monitor::Ttl(_)) {
-            return Err(Refusal::Conflict(format!("CheckID {:?} does not have associated TTL", old.id)));
+            return Err(Refusal::Conflict(format!(
+                "CheckID {:?} does not have associated TTL",
+                old.id
+            )));
         }
         let mut new = Check { status: beat.status, output: beat.output.clone(), ..old.clone() };
         self.restart_ttl(&mut new);
@@ -143,10 +162,20 @@ impl Table {
         if timer == check.ttl_timer {
             let output = match check.output.as_str() {
                 "" => "TTL expired".into(),
-                last => format!("TTL expired (last output before timeout follows): {}", last.trim_start_matches("TTL expired")),
+                last => format!(
+                    "TTL expired (last output before timeout follows): {}",
+                    last.trim_start_matches("TTL expired")
+                ),
             };
-            self.set_check(Check { status: Health::Critical, output, ttl_timer: 0, ..check.clone() });
-        } else if let Some(service) = self.get(&key::on_node(key::SERVICES, &check.node, &check.service_id)).cloned() {
+            self.set_check(Check {
+                status: Health::Critical,
+                output,
+                ttl_timer: 0,
+                ..check.clone()
+            });
+        } else if let Some(service) =
+            self.get(&key::on_node(key::SERVICES, &check.node, &check.service_id)).cloned()
+        {
             self.delete_row(&service);
         }
     }
@@ -169,11 +198,19 @@ impl Table {
     }
 
     pub(super) fn report(&mut self, member: u64, reports: &[Report]) {
-        let member_of = |row: &Arc<Row>| if let Value::Runner { member, .. } = row.value { Some(member) } else { None };
+        let member_of = |row: &Arc<Row>| {
+            if let Value::Runner { member, .. } = row.value { Some(member) } else { None }
+        };
         let runners: Vec<u64> = self.scan(key::RUNNERS).filter_map(member_of).collect();
         for Report { node, id, probe, status, output } in reports {
-            let check = self.check(node, id).filter(|it| it.probe().is_some_and(|it| it.fingerprint() == *probe));
-            let Some((check, turn)) = check.and_then(|it| Some((it, it.turn_of(member, &runners)?))) else { continue };
+            let check = self
+                .check(node, id)
+                .filter(|it| it.probe().is_some_and(|it| it.fingerprint() == *probe));
+            let Some((check, turn)) =
+                check.and_then(|it| Some((it, it.turn_of(member, &runners)?)))
+            else {
+                continue;
+            };
             let (after, is_suspected) = check.after(turn, *status);
             let output = if after == *status { output } else { &check.output }.clone();
             self.set_check(Check { status: after, is_suspected, output, ..check.clone() });

@@ -74,21 +74,26 @@ impl Data {
         let changed = self.table.commit();
         let revision = self.table.revision;
         changed.into_iter().for_each(|key| self.history.push(Change { key, revision }));
-        let (rows, failures) = result.map_or_else(|why| (Vec::new(), why), |rows| (rows, Vec::new()));
+        let (rows, failures) =
+            result.map_or_else(|why| (Vec::new(), why), |rows| (rows, Vec::new()));
         Response { revision, index: revision, rows, is_filtered: false, failures }
     }
 
     /// Skips revisions and forgets the history. Every index rises, since any result may differ from what a client has.
     pub(crate) fn skip(&mut self, by: u64) {
         let revision = self.table.revision.0;
-        self.table.revision = Revision(revision.saturating_add(by).min(i64::MAX as u64 / 2).max(revision));
+        self.table.revision =
+            Revision(revision.saturating_add(by).min(i64::MAX as u64 / 2).max(revision));
         (self.table.floor, self.table.restored) = (self.table.revision, self.table.revision);
         self.history = History::after(self.table.revision);
     }
 }
 
 impl Table {
-    fn run(&mut self, Command { token, agent, action }: &Command) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
+    fn run(
+        &mut self,
+        Command { token, agent, action }: &Command,
+    ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
         let permit = self.permit(token.filter(|_| !matches!(action, Action::Bootstrap(_))))?;
         if let Some(agent) = agent {
             self.set_agent(agent);
@@ -97,8 +102,12 @@ impl Table {
             Action::Txn { ops, wants_rows } => return self.transact(&permit, ops, *wants_rows),
             Action::CreateSession(session) => return Ok(self.create_session(&permit, session)?),
             Action::Bootstrap(token) => return Ok(self.bootstrap(token)?),
-            Action::SetToken { token, is_update } => return Ok(self.set_token(&permit, token, *is_update)?),
-            Action::SetPolicy { policy, is_update } => return Ok(self.set_policy(&permit, policy, *is_update)?),
+            Action::SetToken { token, is_update } => {
+                return Ok(self.set_token(&permit, token, *is_update)?);
+            }
+            Action::SetPolicy { policy, is_update } => {
+                return Ok(self.set_policy(&permit, policy, *is_update)?);
+            }
             Action::Join(member) => return Ok(self.join(*member)),
             Action::Fire(event) => return Ok(self.fire(&permit, event)?),
             Action::DestroySession(id) => self.destroy_session(&permit, *id)?,
@@ -140,7 +149,12 @@ impl Table {
             self.remove(&oldest);
         }
         let key = key::of(key::EVENTS, format_args!("{:016x}", self.revision.0));
-        self.set(key.clone(), Value::Event(Event { payload: Bytes::copy_from_slice(&event.payload), ..event.clone() }.into()));
+        self.set(
+            key.clone(),
+            Value::Event(
+                Event { payload: Bytes::copy_from_slice(&event.payload), ..event.clone() }.into(),
+            ),
+        );
         self.touch(Topic::Events);
         Ok(self.cloned(&key))
     }

@@ -36,11 +36,15 @@ impl Table {
         let (mut lock_index, mut holder) = held.map_or((0, None), |it| (it.lock_index, it.session));
         let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == index;
         match verb {
-            Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => return Err(Refusal::Missing),
+            Verb::Get | Verb::CheckIndex | Verb::CheckSession if old.is_none() => {
+                return Err(Refusal::Missing);
+            }
             Verb::Cas | Verb::CheckIndex if !is_expected => return Err(Refusal::Stale),
             Verb::DeleteCas if old.is_some() && !is_expected => return Err(Refusal::Stale),
             Verb::CheckSession if holder != session => return Err(Refusal::NotHolder),
-            Verb::Unlock if holder.is_none() || holder != session => return Err(Refusal::NotHolder),
+            Verb::Unlock if holder.is_none() || holder != session => {
+                return Err(Refusal::NotHolder);
+            }
             Verb::CheckNotExists if old.is_some() => return Err(Refusal::Exists),
             Verb::GetOrEmpty if old.is_none() => {
                 let (zero, value) = (Revision::ZERO, Value::Pair(Pair::default()));
@@ -59,20 +63,30 @@ impl Table {
                 self.acquire(name, &key, holder, session)?;
                 (lock_index, holder) = (lock_index + 1, session);
             }
-            Verb::Unlock => holder.take().into_iter().for_each(|id| self.unlink(&key::held_by(id), &key)),
+            Verb::Unlock => {
+                holder.take().into_iter().for_each(|id| self.unlink(&key::held_by(id), &key))
+            }
             _ => {}
         }
         if verb.stores() {
             // A copy, so that the row does not keep the log entry in memory.
-            let pair = Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session: holder };
+            let pair =
+                Pair { value: Bytes::copy_from_slice(value), flags, lock_index, session: holder };
             self.set(key.clone(), Value::Pair(pair));
         }
         Ok(self.cloned(&key))
     }
 
-    fn acquire(&mut self, name: &str, key: &Bytes, holder: Option<Uuid>, session: Option<Uuid>) -> Result<(), Refusal> {
+    fn acquire(
+        &mut self,
+        name: &str,
+        key: &Bytes,
+        holder: Option<Uuid>,
+        session: Option<Uuid>,
+    ) -> Result<(), Refusal> {
         // The entry that removes a delay comes a little after its end.
-        if let Some(Value::Delay { timer }) = self.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
+        if let Some(Value::Delay { timer }) =
+            self.get(&key::of(key::DELAYS, name)).map(|row| &row.value)
             && base::mutant!(LockDelayIgnored, !self.timers.is_over(*timer, self.log_time), false)
         {
             return Err(Refusal::LockDelay);
@@ -83,7 +97,9 @@ impl Table {
             return Err(Refusal::Locked);
         }
         if self.count(&held) >= LOCKS_PER_SESSION_MAX {
-            return Err(Refusal::Conflict(format!("a session can hold at most {LOCKS_PER_SESSION_MAX} locks")));
+            return Err(Refusal::Conflict(format!(
+                "a session can hold at most {LOCKS_PER_SESSION_MAX} locks"
+            )));
         }
         self.link(&held, key);
         Ok(())

@@ -33,7 +33,11 @@ impl Read {
             Self::Events => Topic::Events,
             Self::OwnToken | Self::Tokens(_) | Self::Policies => Topic::Acl,
             Self::Probes(_) => Topic::Probes,
-            Self::Txn(_) | Self::Permission(..) | Self::SessionToRenew(_) | Self::CheckToRenew { .. } | Self::Renew(_) => {
+            Self::Txn(_)
+            | Self::Permission(..)
+            | Self::SessionToRenew(_)
+            | Self::CheckToRenew { .. }
+            | Self::Renew(_) => {
                 return None;
             }
         };
@@ -53,12 +57,19 @@ impl Table {
         response
     }
 
-    fn fill(&self, response: &mut Response, permit: Result<Permit, Refusal>, read: &Read) -> Result<(), Vec<Failure>> {
+    fn fill(
+        &self,
+        response: &mut Response,
+        permit: Result<Permit, Refusal>,
+        read: &Read,
+    ) -> Result<(), Vec<Failure>> {
         let permit = permit?;
         let rights = permit.rights();
         match read {
             Read::Txn(ops) => response.rows = self.clone().transact(&permit, ops, true)?,
-            Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => return Err(Refusal::AclDisabled.into()),
+            Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => {
+                return Err(Refusal::AclDisabled.into());
+            }
             Read::OwnToken => response.rows.clone_from(&permit.0),
             _ => {
                 response.rows = self.select(read);
@@ -77,7 +88,9 @@ impl Table {
         match read {
             Read::Pair(name) => self.cloned(&key::pair(name)),
             Read::Pairs(prefix) => all(&key::pair(prefix)),
-            Read::Session(id) | Read::SessionToRenew(id) => self.cloned(&key::of(key::SESSIONS, id)),
+            Read::Session(id) | Read::SessionToRenew(id) => {
+                self.cloned(&key::of(key::SESSIONS, id))
+            }
             Read::Sessions(Some(node)) => self.linked(key::sessions_of(node, "")),
             Read::Sessions(None) => table(key::SESSIONS),
             Read::Nodes => table(key::NODES),
@@ -86,10 +99,13 @@ impl Table {
             Read::Instances(name) => self.instances(name),
             Read::Node(name) | Read::Agent(name) => {
                 let on_node = |table| all(&key::on_node(table, name, ""));
-                [self.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)].concat()
+                [self.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)]
+                    .concat()
             }
             Read::Events => table(key::EVENTS),
-            Read::Tokens(Some(accessor)) => [table(key::POLICIES), self.cloned(&key::of(key::TOKENS, accessor))].concat(),
+            Read::Tokens(Some(accessor)) => {
+                [table(key::POLICIES), self.cloned(&key::of(key::TOKENS, accessor))].concat()
+            }
             Read::Tokens(None) => [table(key::POLICIES), table(key::TOKENS)].concat(),
             Read::Policies => table(key::POLICIES),
             Read::CheckToRenew { node, id } => self.cloned(&key::on_node(key::CHECKS, node, id)),
@@ -102,7 +118,10 @@ impl Table {
         let rows = self.follow(key::instances(name)).filter_map(|row| Some((row, row.service()?)));
         let rows = rows.flat_map(|(row, service)| {
             let checks = ["", &service.id].map(|id| self.follow(key::checks_of(&service.node, id)));
-            self.get(&key::node(&service.node)).into_iter().chain([row]).chain(checks.into_iter().flatten())
+            self.get(&key::node(&service.node))
+                .into_iter()
+                .chain([row])
+                .chain(checks.into_iter().flatten())
         });
         rows.take(ROWS_MAX + 1).cloned().collect()
     }
@@ -137,5 +156,6 @@ fn may_read(rights: &Rights, row: &Row, needs_node: bool) -> bool {
         _ => None,
     };
     let (resource, name) = guard(&row.value);
-    rights.reads(resource, name) && node.is_none_or(|node| !needs_node || rights.reads(Resource::Node, node))
+    rights.reads(resource, name)
+        && node.is_none_or(|node| !needs_node || rights.reads(Resource::Node, node))
 }

@@ -11,7 +11,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Table {
-    pub(super) fn create_session(&mut self, permit: &Permit, session: &Session) -> Result<Vec<Arc<Row>>, Refusal> {
+    pub(super) fn create_session(
+        &mut self,
+        permit: &Permit,
+        session: &Session,
+    ) -> Result<Vec<Arc<Row>>, Refusal> {
         allow(permit.rights().writes(Resource::Session, &session.node))?;
         let key = key::of(key::SESSIONS, session.id);
         if self.get(&key).is_some() {
@@ -19,21 +23,29 @@ impl Table {
         }
         self.require_node(&session.node)?;
         for id in session.checks() {
-            let check = self.check(&session.node, id).ok_or_else(|| Refusal::Conflict(format!("Missing check '{id}' registration")))?;
+            let check = self
+                .check(&session.node, id)
+                .ok_or_else(|| Refusal::Conflict(format!("Missing check '{id}' registration")))?;
             if check.status == Health::Critical {
                 return Err(Refusal::Conflict(format!("Check '{id}' is in critical state")));
             }
         }
-        let life_ms = base::mutant!(SessionLivesOneTtl, session.ttl_ms.saturating_mul(2), session.ttl_ms);
+        let life_ms =
+            base::mutant!(SessionLivesOneTtl, session.ttl_ms.saturating_mul(2), session.ttl_ms);
         let timer = self.start_timer(life_ms, &key);
-        session.checks().chain([""]).for_each(|id| self.link(&key::sessions_of(&session.node, id), &key));
+        session
+            .checks()
+            .chain([""])
+            .for_each(|id| self.link(&key::sessions_of(&session.node, id), &key));
         self.set(key.clone(), Value::Session(Session { timer, ..session.clone() }.into()));
         self.touch(Topic::Sessions);
         Ok(self.cloned(&key))
     }
 
     pub(super) fn destroy_session(&mut self, permit: &Permit, id: Uuid) -> Result<(), Refusal> {
-        if let Some(session) = self.get(&key::of(key::SESSIONS, id)).and_then(|row| row.session()).cloned() {
+        if let Some(session) =
+            self.get(&key::of(key::SESSIONS, id)).and_then(|row| row.session()).cloned()
+        {
             allow(permit.rights().writes(Resource::Session, &session.node))?;
             self.end_session(&session);
         }
@@ -53,13 +65,19 @@ impl Table {
         for row in self.linked(&held) {
             self.unlink(&held, &row.key);
             match row.pair().filter(|_| !session.deletes_keys) {
-                Some(pair) => _ = self.set(row.key.clone(), Value::Pair(Pair { session: None, ..pair.clone() })),
+                Some(pair) => {
+                    _ = self
+                        .set(row.key.clone(), Value::Pair(Pair { session: None, ..pair.clone() }))
+                }
                 None => self.bury(&row.key),
             }
             self.delay_lock(row.pair_key(), session.lock_delay_ns.div_ceil(1_000_000), &mut delay);
         }
         self.stop_timer(session.timer);
-        session.checks().chain([""]).for_each(|id| self.unlink(&key::sessions_of(&session.node, id), &key));
+        session
+            .checks()
+            .chain([""])
+            .for_each(|id| self.unlink(&key::sessions_of(&session.node, id), &key));
         self.remove(&key);
         self.touch(Topic::Sessions);
     }

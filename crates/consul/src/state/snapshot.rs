@@ -44,19 +44,21 @@ impl Checkpoint for Data {
 
     fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
         if let Some(from) = cursor.timer {
-            let (chunk, next) = chunk::fill(TIMERS, self.table.timers.times_from(from), |out, time, _| {
-                time.put(out);
-                hash64(&time.id.to_le_bytes())
-            });
+            let (chunk, next) =
+                chunk::fill(TIMERS, self.table.timers.times_from(from), |out, time, _| {
+                    time.put(out);
+                    hash64(&time.id.to_le_bytes())
+                });
             cursor.timer = next.map(|time| time.id);
             if chunk.is_some() {
                 return chunk;
             }
         }
-        let (chunk, next) = chunk::fill(ROWS, self.table.rows.iter_from(cursor.key.as_ref()?), |out, slot, _| {
-            slot.row.put(out);
-            hash64(&slot.row.key)
-        });
+        let (chunk, next) =
+            chunk::fill(ROWS, self.table.rows.iter_from(cursor.key.as_ref()?), |out, slot, _| {
+                slot.row.put(out);
+                hash64(&slot.row.key)
+            });
         cursor.key = next.map(|slot| slot.row.key.clone());
         chunk
     }
@@ -69,13 +71,20 @@ impl Checkpoint for Data {
         Ok(Self { history: History::after(table.revision), table })
     }
 
-    fn add_chunk(Self { table, .. }: &mut Self, kind: u8, mut items: Reader) -> Result<(), SnapshotError> {
+    fn add_chunk(
+        Self { table, .. }: &mut Self,
+        kind: u8,
+        mut items: Reader,
+    ) -> Result<(), SnapshotError> {
         while items.left() > 0 {
             match kind {
                 TIMERS => {
                     let time = SessionTime::take(&mut items)?;
                     let is_valid = time.ttl_ms > 0 && (1..=table.last_timer).contains(&time.id);
-                    refuse_if(!is_valid || !table.timers.restore(time), "a timer is invalid or repeated")?;
+                    refuse_if(
+                        !is_valid || !table.timers.restore(time),
+                        "a timer is invalid or repeated",
+                    )?;
                 }
                 ROWS => {
                     let row = detach(Row::take(&mut items)?);

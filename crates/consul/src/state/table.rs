@@ -58,7 +58,9 @@ pub(super) struct Permit(pub(super) Vec<Arc<Row>>);
 impl Permit {
     pub(super) fn rights(&self) -> Rights<'_> {
         match self.0.first().and_then(|row| row.token()) {
-            Some(token) => Rights::Of(token, self.0.iter().filter_map(|row| row.policy()).collect()),
+            Some(token) => {
+                Rights::Of(token, self.0.iter().filter_map(|row| row.policy()).collect())
+            }
             None => Rights::All,
         }
     }
@@ -101,7 +103,18 @@ impl Default for Table {
         // Clients take the index 0 for "do not block".
         let (first, (rows, timers, changed)) = (Revision(1), Default::default());
         let (revision, floor, restored) = (first, first, first);
-        Self { rows, revision, floor, restored, timers, last_timer: 0, log_time: 0, changed, hash: 0, bytes: 0 }
+        Self {
+            rows,
+            revision,
+            floor,
+            restored,
+            timers,
+            last_timer: 0,
+            log_time: 0,
+            changed,
+            hash: 0,
+            bytes: 0,
+        }
     }
 }
 
@@ -118,7 +131,8 @@ impl Table {
     /// The rows whose keys have this prefix.
     pub(super) fn scan(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
         let rows = self.rows.iter_from(prefix.as_ref()).map(|slot| &slot.row);
-        rows.take_while(move |row| row.key.starts_with(prefix.as_ref())).filter(|row| row.value != Value::Deleted)
+        rows.take_while(move |row| row.key.starts_with(prefix.as_ref()))
+            .filter(|row| row.value != Value::Deleted)
     }
 
     /// How many rows [`Table::scan`] gives, in logarithmic time.
@@ -128,7 +142,8 @@ impl Table {
 
     /// The rows that the links with this prefix lead to.
     pub(super) fn follow(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
-        self.scan(prefix).filter_map(|row| if let Value::Link(key) = &row.value { self.get(key) } else { None })
+        self.scan(prefix)
+            .filter_map(|row| if let Value::Link(key) = &row.value { self.get(key) } else { None })
     }
 
     /// The same, for a caller that goes on to change the table.
@@ -141,13 +156,18 @@ impl Table {
         let rows = self.rows.iter_from(keys.start()).map(|slot| &slot.row);
         let newest = rows.take_while(|row| keys.contains(&row.key)).map(|row| row.modified).max();
         // A tombstone is dropped only when the floor is at least its revision, so this never falls.
-        newest.filter(|_| keys.is_one()).unwrap_or(self.floor).max(newest.unwrap_or_default()).max(self.restored)
+        newest
+            .filter(|_| keys.is_one())
+            .unwrap_or(self.floor)
+            .max(newest.unwrap_or_default())
+            .max(self.restored)
     }
 
     /// Stores a row as it is, and returns the one before.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
         let (encoded, key) = (encode(&row), row.key.clone());
-        let slot = Slot { row: row.into(), hash: hash64(&encoded), bytes: ROW_COST + encoded.len() };
+        let slot =
+            Slot { row: row.into(), hash: hash64(&encoded), bytes: ROW_COST + encoded.len() };
         (self.hash, self.bytes) = (self.hash.wrapping_add(slot.hash), self.bytes + slot.bytes);
         self.replace(&key, Edit::Set(slot))
     }
@@ -161,7 +181,9 @@ impl Table {
     /// Writes a row in the running command, unless it has this value. Returns whether it did.
     pub(super) fn set(&mut self, key: Bytes, value: Value) -> bool {
         let (modified, old) = (self.revision.next(), self.get(&key));
-        if old.is_some_and(|old| old.value == value && (value != Value::Topic || old.modified == modified)) {
+        if old.is_some_and(|old| {
+            old.value == value && (value != Value::Topic || old.modified == modified)
+        }) {
             return false;
         }
         let (key, created) = old.map_or((key, modified), |old| (old.key.clone(), old.created));
@@ -177,7 +199,12 @@ impl Table {
 
     /// Changes the value of a row and keeps its revisions, for what no blocking query waits for.
     pub(super) fn amend(&mut self, row: &Row, value: Value) {
-        self.store(Row { key: row.key.clone(), created: row.created, modified: row.modified, value });
+        self.store(Row {
+            key: row.key.clone(),
+            created: row.created,
+            modified: row.modified,
+            value,
+        });
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) {
@@ -223,7 +250,8 @@ impl Table {
             return Vec::new();
         }
         let rows = self.linked(key::timed_by(timer));
-        let links: Vec<Bytes> = self.scan(key::timed_by(timer)).map(|link| link.key.clone()).collect();
+        let links: Vec<Bytes> =
+            self.scan(key::timed_by(timer)).map(|link| link.key.clone()).collect();
         links.iter().for_each(|link| self.remove(link));
         rows
     }
@@ -263,7 +291,14 @@ impl Table {
 
     pub(crate) fn digest(&self) -> u64 {
         let Self { revision, floor, restored, last_timer, hash, .. } = self;
-        digest(&[revision.0, floor.0, restored.0, last_timer.cast_unsigned(), *hash, self.timers.digest()])
+        digest(&[
+            revision.0,
+            floor.0,
+            restored.0,
+            last_timer.cast_unsigned(),
+            *hash,
+            self.timers.digest(),
+        ])
     }
 
     /// Stops the process unless every link leads to a row, every lock has its session, and every timer has a row.
@@ -272,7 +307,9 @@ impl Table {
         for Slot { row, .. } in self.rows.iter() {
             let needed = match &row.value {
                 Value::Link(key) => key.clone(),
-                Value::Pair(pair) => pair.session.map_or(row.key.clone(), |id| key::of(key::SESSIONS, id)),
+                Value::Pair(pair) => {
+                    pair.session.map_or(row.key.clone(), |id| key::of(key::SESSIONS, id))
+                }
                 Value::Service(service) => key::node(&service.node),
                 Value::Check(check) => key::node(&check.node),
                 Value::Session(session) => key::node(&session.node),

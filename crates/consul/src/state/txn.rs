@@ -17,7 +17,8 @@ impl Table {
         ops: &[Op],
         wants_rows: bool,
     ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
-        let (rights, mut all, mut failures, mut bytes) = (permit.rights(), Vec::new(), Vec::new(), 0);
+        let (rights, mut all, mut failures, mut bytes) =
+            (permit.rights(), Vec::new(), Vec::new(), 0);
         for (op, position) in ops.iter().zip(0..) {
             let result = match &op.target {
                 Target::Pair { key, value, flags, session } => {
@@ -34,7 +35,9 @@ impl Table {
                 }
             };
             let shows_values = matches!(op.verb, Verb::Get | Verb::GetOrEmpty | Verb::GetTree);
-            for row in rows.into_iter().map(|row| if shows_values { row } else { without_value(row) }) {
+            for row in
+                rows.into_iter().map(|row| if shows_values { row } else { without_value(row) })
+            {
                 bytes += size_of_row(&row) as u64;
                 all.push(row);
             }
@@ -48,7 +51,10 @@ impl Table {
 
 fn without_value(row: Arc<Row>) -> Arc<Row> {
     match row.pair() {
-        Some(pair) => Row { value: Value::Pair(Pair { value: Bytes::new(), ..*pair }), ..Row::clone(&row) }.into(),
+        Some(pair) => {
+            Row { value: Value::Pair(Pair { value: Bytes::new(), ..*pair }), ..Row::clone(&row) }
+                .into()
+        }
         None => row,
     }
 }

@@ -244,7 +244,9 @@ impl Authorizer {
             return Ok(());
         };
         let keyspace = check.request.keyspace;
-        let query = check.request.service()
+        let query = check
+            .request
+            .service()
             .and_then(|it| Query::session_keys(it, session))
             .ok_or(Forbidden::Denied)?;
         host.requests.admit(

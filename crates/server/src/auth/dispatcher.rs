@@ -31,8 +31,8 @@ use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
 use model::{Unavailable, UnknownOutcome};
 use node::event::{
-    Body, Caller, Consistency, Event, NO_TERM, Served, Request, RequestError, Response, ServiceResponse, StateQuery,
-    WatchOpen,
+    Body, Caller, Consistency, Event, NO_TERM, Request, RequestError, Response, Served,
+    ServiceResponse, StateQuery, WatchOpen,
 };
 use proto::trimaranpb::OpenPorts;
 use std::net::{IpAddr, SocketAddr};
@@ -150,7 +150,9 @@ impl Dispatcher {
     pub(crate) fn share_of(&self, call: &Call, origin: &Origin, shares: &mut Shares) -> Arc<Share> {
         let from = call.address().unwrap_or(origin.from);
         match call.caller() {
-            Caller::User { name, .. } | Caller::Token { name } => shares.of_user(Some(name.clone()), from),
+            Caller::User { name, .. } | Caller::Token { name } => {
+                shares.of_user(Some(name.clone()), from)
+            }
             _ if self.requires_users() => shares.of_stranger(from),
             _ => shares.of_user(None, from),
         }
@@ -321,7 +323,11 @@ impl Dispatcher {
     }
 
     /// Like [`Self::try_request`], for a request that revokes no lease. It says how current the response is.
-    pub(super) async fn try_served(&self, request: Authenticated<Request>, bytes: usize) -> Result<(Response, Freshness), RequestError> {
+    pub(super) async fn try_served(
+        &self,
+        request: Authenticated<Request>,
+        bytes: usize,
+    ) -> Result<(Response, Freshness), RequestError> {
         let record = self.audit().and_then(|audit| audit.record(&request));
         let (response, served) = self.round_trip(request, bytes, record).await?;
         Ok((response, served.map_or(Freshness::UNKNOWN, |it| it.freshness)))

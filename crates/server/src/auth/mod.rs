@@ -7,13 +7,11 @@
 pub(crate) mod audit;
 pub(crate) mod authenticator;
 pub(crate) mod call;
-pub(crate) mod consul;
 pub(crate) mod dispatcher;
 mod keys;
 pub(crate) mod logins;
 pub(crate) mod ordered;
 pub(crate) mod probe;
-pub(crate) mod service_keyspace;
+pub(crate) mod service;
 pub(crate) mod status;
 pub(crate) mod users;
-pub(crate) mod zookeeper;

@@ -16,7 +16,9 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         Response::Service(ServiceResponse::ZooKeeper(response)) => {
             response.failure().map(zookeeper_status)
         }
-        Response::Service(ServiceResponse::Consul(response)) => response.refusal().map(consul_status),
+        Response::Service(ServiceResponse::Consul(response)) => {
+            response.refusal().map(consul_status)
+        }
         Response::Unchanged(why) => Some(member_status(*why)),
         Response::KeyspaceUnchanged(why) => Some(keyspace_status(*why)),
         Response::Users(result) => result.as_ref().err().copied().map(users_status),

@@ -270,7 +270,13 @@ impl ServerConfig {
     pub(crate) fn open_ports(&self) -> OpenPorts {
         let is_remote = |listen: &&Listen| !listen.address.is_local();
         let ZooKeeperConfig { listen, listen_linearizable, .. } = &self.zookeeper;
-        let clients = [&self.listen_client, &self.listen_http, listen, listen_linearizable, &self.consul.listen];
+        let clients = [
+            &self.listen_client,
+            &self.listen_http,
+            listen,
+            listen_linearizable,
+            &self.consul.listen,
+        ];
         let mut clients = clients.into_iter().flatten().filter(is_remote);
         let verifies = |tls: &Option<tls::Options>| {
             tls.as_ref().is_some_and(|it| it.files.authorities.is_some())

@@ -133,8 +133,16 @@ impl LiveMetrics {
         to.register("trimaran_client_budget_refused", refused, self.budget_refused.clone());
         let audit = "Lines of the audit log that could not be written";
         to.register("trimaran_audit_lines_lost", audit, self.audit_lost.clone());
-        to.register("trimaran_consul_blocking_queries", "Blocking queries that are held", self.consul_blocking.clone());
-        to.register("trimaran_consul_checks", "Health checks that this node runs", self.consul_checks.clone());
+        to.register(
+            "trimaran_consul_blocking_queries",
+            "Blocking queries that are held",
+            self.consul_blocking.clone(),
+        );
+        to.register(
+            "trimaran_consul_checks",
+            "Health checks that this node runs",
+            self.consul_checks.clone(),
+        );
         let streams = "Watch streams that are open";
         to.register("etcd_debugging_mvcc_watch_stream_total", streams, self.streams.clone());
         let connections = "Connections of clients";

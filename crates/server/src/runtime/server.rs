@@ -385,8 +385,10 @@ fn open_sockets(
             let (security, gateway) = (security.clone().filter(|_| secure), gateway.clone());
             let dashboard = dashboard.clone().filter(|_| gateway.is_some());
             let serves_consul = serves_consul && keyspace == KeyspaceId::DEFAULT;
-            endpoints
-                .push((listener, Endpoint { security, keyspace, serves_grpc, serves_consul, gateway, dashboard }));
+            endpoints.push((
+                listener,
+                Endpoint { security, keyspace, serves_grpc, serves_consul, gateway, dashboard },
+            ));
         }
     }
     let mut ports = Vec::new();

@@ -88,7 +88,13 @@ impl Listeners {
             zookeeper: bind_all(&config.zookeeper.listen)?,
             zookeeper_linearizable: bind_all(&config.zookeeper.listen_linearizable)?,
             consul: bind_all(&config.consul.listen)?,
-            dns: config.consul.listen_dns.iter().copied().map(bind_dns).collect::<Result<_, _>>()?,
+            dns: config
+                .consul
+                .listen_dns
+                .iter()
+                .copied()
+                .map(bind_dns)
+                .collect::<Result<_, _>>()?,
         })
     }
 
@@ -143,7 +149,11 @@ fn bind_one(listen: &Listen) -> Result<Bound, ServerError> {
 }
 
 fn cannot_listen(address: &Address, why: io::Error) -> ServerError {
-    ServerError::Listen { address: address.to_string(), port: address.tcp().map(|it| it.port()), why }
+    ServerError::Listen {
+        address: address.to_string(),
+        port: address.tcp().map(|it| it.port()),
+        why,
+    }
 }
 
 /// With port 0, the port that the kernel chooses for TCP may be taken for UDP. Then it tries others.

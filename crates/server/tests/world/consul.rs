@@ -27,18 +27,31 @@ pub(crate) struct Answer {
 
 impl World {
     /// A cluster that serves Consul's API on its client ports. `adjust` may change the settings of each node.
-    pub(crate) fn with_consul(name: &str, count: usize, adjust: impl Fn(&mut ServerConfig)) -> Self {
-        let world = Self::built(name, count, |address, _| address, None, |config| {
-            config.consul.listen = vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
-            config.consul.settings.session_ttl_min = Duration::from_millis(100);
-            adjust(config);
-        });
+    pub(crate) fn with_consul(
+        name: &str,
+        count: usize,
+        adjust: impl Fn(&mut ServerConfig),
+    ) -> Self {
+        let world = Self::built(
+            name,
+            count,
+            |address, _| address,
+            None,
+            |config| {
+                config.consul.listen = vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
+                config.consul.settings.session_ttl_min = Duration::from_millis(100);
+                adjust(config);
+            },
+        );
         world.ready();
         world
     }
 
     pub(crate) fn consul(&self, node: usize) -> Consul {
-        Consul { address: self.nodes[node].config.listen_client[0].address.tcp().unwrap(), headers: String::new() }
+        Consul {
+            address: self.nodes[node].config.listen_client[0].address.tcp().unwrap(),
+            headers: String::new(),
+        }
     }
 }
 
@@ -59,10 +72,19 @@ impl Consul {
 
     /// `path` follows `/v1/` unless it begins with a slash.
     pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Sent {
-        let (mut socket, prefix) = (TcpStream::connect(self.address).unwrap(), if path.starts_with('/') { "" } else { "/v1/" });
+        let (mut socket, prefix) = (
+            TcpStream::connect(self.address).unwrap(),
+            if path.starts_with('/') { "" } else { "/v1/" },
+        );
         socket.set_read_timeout(Some(LONG)).unwrap();
-        let head = format!("host: localhost\r\nconnection: close\r\ncontent-length: {}\r\n{}", body.len(), self.headers);
-        socket.write_all(format!("{method} {prefix}{path} HTTP/1.1\r\n{head}\r\n{body}").as_bytes()).unwrap();
+        let head = format!(
+            "host: localhost\r\nconnection: close\r\ncontent-length: {}\r\n{}",
+            body.len(),
+            self.headers
+        );
+        socket
+            .write_all(format!("{method} {prefix}{path} HTTP/1.1\r\n{head}\r\n{body}").as_bytes())
+            .unwrap();
         Sent(socket)
     }
 
@@ -74,7 +96,9 @@ impl Consul {
     #[track_caller]
     pub(crate) fn ok(&self, method: &str, path: &str, body: &str) -> Json {
         let mut answer = None;
-        eventually("there is a leader", || answer.insert(self.call(method, path, body)).header("x-consul-reason").is_none());
+        eventually("there is a leader", || {
+            answer.insert(self.call(method, path, body)).header("x-consul-reason").is_none()
+        });
         answer.unwrap().json()
     }
 

@@ -88,14 +88,18 @@ pub async fn dial_target(security: Option<&Security>, target: &Target) -> io::Re
 
 /// Begins TLS on a connection to `host`. `protocol` is offered in place of the usual ALPN protocols; an empty one offers
 /// none. The caller must enforce a timeout.
-pub async fn secure(security: &Security, socket: TcpStream, host: &str, protocol: Option<&str>) -> io::Result<Stream> {
+pub async fn secure(
+    security: &Security,
+    socket: TcpStream,
+    host: &str,
+    protocol: Option<&str>,
+) -> io::Result<Stream> {
     if !security.kept_fresh.load(Ordering::Relaxed) {
         security.refresh();
     }
     let mut receiver = security.loaded.subscribe();
     let loaded = Arc::clone(&receiver.borrow_and_update());
-    let name =
-        server_name(host).ok_or_else(|| fault("its host is no name and no address"))?;
+    let name = server_name(host).ok_or_else(|| fault("its host is no name and no address"))?;
     let Some(config) = &loaded.dials else {
         return Err(fault("there are no authorities to check its certificate with"));
     };

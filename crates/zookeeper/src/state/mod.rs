@@ -10,11 +10,10 @@ mod write;
 mod znodes;
 
 use crate::acl::{Acl, Acls, permission};
-use crate::encode::record;
 use crate::path::Path;
 use crate::request::{Attachment, Command};
 use crate::response::{Change, Code, Event, Outcome, Reply, Response};
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
@@ -22,8 +21,9 @@ use bytes::Bytes;
 use core::ops::Bound::{Excluded, Unbounded};
 pub use import::StoredZnode;
 use model::Summary;
-use model::contract::NotRetained;
 use model::digest::digest;
+use model::history::{HISTORY_BYTES_MAX, History};
+use model::record;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
 use sources::Sources;
@@ -39,12 +39,9 @@ const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
 /// One log entry deletes at most so many znodes that no request names. [`Command::Clean`] deletes the others.
 pub const EPHEMERALS_PER_ENTRY_MAX: usize = 10_000;
 
-/// The changes of older transactions are dropped when all take more than this.
-const HISTORY_BYTES_MAX: usize = 8 << 20;
-
 /// A transaction runs no further operation once its changes take more than this. They share a zxid, so a node that polls
 /// for them gets them in one response.
-const TRANSACTION_BYTES_MAX: usize = 6 << 20;
+const TRANSACTION_BYTES_MAX: u64 = 6 << 20;
 const _: () = assert!(TRANSACTION_BYTES_MAX < HISTORY_BYTES_MAX, "the history holds a transaction");
 
 /// The accounted memory of a change beside its path and ACL. It decides where a transaction ends, so it must not depend
@@ -79,10 +76,7 @@ pub struct Data {
     sources: Sources,
     /// The sessions that have ended and still have ephemeral znodes.
     ended: BTreeSet<i64>,
-    /// All changes after `forgotten`. They are not replicated: a checkpoint has none.
-    history: VecDeque<Change>,
-    history_bytes: usize,
-    forgotten: Revision,
+    pub(crate) history: History<Change>,
 }
 
 impl Item for Session {
@@ -126,7 +120,7 @@ impl Default for Data {
 
 impl Data {
     fn empty(zxid: Revision) -> Self {
-        let (znodes, timers, sessions, ended, history) = Default::default();
+        let (znodes, timers, sessions, ended) = Default::default();
         Self {
             zxid,
             znodes,
@@ -135,14 +129,12 @@ impl Data {
             sessions_digest: 0,
             sources: Sources::default(),
             ended,
-            history,
-            history_bytes: 0,
-            forgotten: zxid,
+            history: History::after(zxid),
         }
     }
 
     pub(crate) fn execute(&mut self, command: &Command, log_time: u64) -> Response {
-        self.trim_history();
+        self.history.trim();
         let result = match command {
             Command::Write { session, credentials, time_ms, transactions } => {
                 let context =
@@ -184,7 +176,7 @@ impl Data {
 
     /// Ends a transaction. It takes the next zxid if it has changed anything.
     fn commit(&mut self) -> Revision {
-        self.zxid = self.history.back().map_or(self.zxid, |it| it.zxid.max(self.zxid));
+        self.zxid = self.history.newest().max(self.zxid);
         self.zxid
     }
 
@@ -259,10 +251,10 @@ impl Data {
 
     /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
     fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
-        let (end, mut last) = (self.history_bytes + TRANSACTION_BYTES_MAX, i64::MIN);
+        let (end, mut last) = (self.history.bytes() + TRANSACTION_BYTES_MAX, i64::MIN);
         for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
             let next = self.ended.range((Excluded(last), Unbounded)).next().or(self.ended.first());
-            let Some(&id) = next.filter(|_| self.history_bytes <= end) else { break };
+            let Some(&id) = next.filter(|_| self.history.bytes() <= end) else { break };
             let path = self.znodes.ephemerals_of(id).next().cloned();
             path.iter().for_each(|path| self.remove(path, log_time));
             if self.znodes.ephemerals_of(id).next().is_none() {
@@ -274,10 +266,10 @@ impl Data {
     }
 
     fn delete_due(&mut self, log_time: u64) -> Outcome {
-        let end = self.history_bytes + TRANSACTION_BYTES_MAX;
+        let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
             let due = self.znodes.next_due().filter(|(due, _)| *due <= log_time);
-            let Some((_, path)) = due.filter(|_| self.history_bytes <= end) else { break };
+            let Some((_, path)) = due.filter(|_| self.history.bytes() <= end) else { break };
             self.remove(&path.clone(), log_time);
         }
         Outcome::Done
@@ -300,28 +292,8 @@ impl Data {
             let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
             let acls = if is_watched { acls.clone() } else { Acls::default() };
             let change = Change { zxid: self.zxid.next(), event, path: path.clone(), acls };
-            self.history_bytes += change.cost();
-            self.history.push_back(change);
+            self.history.push(change);
         }
-    }
-
-    fn trim_history(&mut self) {
-        while self.history_bytes > HISTORY_BYTES_MAX
-            && let Some(change) = self.history.pop_front()
-        {
-            self.history_bytes -= change.cost();
-            self.forgotten = change.zxid;
-        }
-    }
-
-    pub(crate) fn history_from(
-        &self,
-        from: Revision,
-    ) -> Result<impl Iterator<Item = &Change>, NotRetained> {
-        if from <= self.forgotten && self.forgotten > Revision::ZERO {
-            return Err(NotRetained { oldest: self.forgotten.next() });
-        }
-        Ok(self.history.range(self.history.partition_point(|it| it.zxid < from)..))
     }
 
     /// Skips zxids, forgets the history and ends all sessions. A client that kept its session would not learn that
@@ -332,7 +304,7 @@ impl Data {
         }
         self.zxid =
             Revision(self.zxid.0.saturating_add(by).min(i64::MAX as u64 / 2).max(self.zxid.0));
-        (self.history, self.history_bytes, self.forgotten) = (VecDeque::new(), 0, self.zxid);
+        self.history = History::after(self.zxid);
     }
 
     /// The log time from which [`Command::Clean`] has work.

@@ -28,18 +28,17 @@ impl Data {
             return Vec::from([code.into()]);
         }
         // An operation that fails has changed nothing.
-        let before =
-            (ops.len() > 1).then(|| (self.znodes.clone(), self.history.len(), self.history_bytes));
+        let before = (ops.len() > 1).then(|| self.znodes.clone());
         let mut outcomes = Vec::with_capacity(ops.len());
-        let end = self.history_bytes + TRANSACTION_BYTES_MAX;
+        let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for op in ops {
-            let has_room = refuse_if(self.history_bytes > end, Code::MarshallingError);
+            let has_room = refuse_if(self.history.bytes() > end, Code::MarshallingError);
             match has_room.and_then(|()| self.run(context, op)) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(code) => {
-                    if let Some((znodes, changes, bytes)) = before {
-                        (self.znodes, self.history_bytes) = (znodes, bytes);
-                        self.history.truncate(changes);
+                    if let Some(znodes) = before {
+                        self.znodes = znodes;
+                        self.history.undo(self.zxid);
                     }
                     outcomes.fill(Outcome::Done);
                     outcomes.push(code.into());

@@ -1,7 +1,6 @@
 //! The tree of znodes, and its indexes of those that are deleted without a request.
 
 use crate::acl::{self, Acl, Acls};
-use crate::encode::record;
 use crate::path::Path;
 use crate::request::Mode;
 use crate::response::Stat;
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use core::ops::Bound::Excluded;
 use model::codec::Codec;
 use model::digest::digest;
+use model::record;
 use model::tree::{Item, Tree};
 
 /// The accounted memory of a znode beside its path, data and ACL.

@@ -23,13 +23,15 @@ const HIDDEN: &str = "<hidden>";
 
 /// RFC 3339.
 fn timestamp(unix_ms: u64) -> String {
-    let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed()).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed())
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
     format!("{}T{:02}:{:02}:{:02}Z", at.date(), at.hour(), at.minute(), at.second())
 }
 
 /// The tokens among these rows, which also have their policies.
 fn token_entries<'a>(rows: &'a [Arc<Row>], secret: &'a str) -> impl Iterator<Item = Json> + 'a {
-    let policies: Vec<(String, &AclPolicy)> = rows.iter().filter_map(|row| row.policy()).map(|it| (it.id.to_string(), it)).collect();
+    let policies: Vec<(String, &AclPolicy)> =
+        rows.iter().filter_map(|row| row.policy()).map(|it| (it.id.to_string(), it)).collect();
     rows.iter().filter_map(move |row| {
         let token = row.token()?;
         let link = |id: &String| policies.iter().find(|it| it.0 == *id).map(|(id, it)| json!({ "ID": id, "Name": it.name }));
@@ -47,12 +49,17 @@ fn token_entries<'a>(rows: &'a [Arc<Row>], secret: &'a str) -> impl Iterator<Ite
 }
 
 fn one_token(response: &Response, secret: &str) -> Reply {
-    token_entries(&response.rows, secret).next().map_or_else(|| Refusal::UnknownToken.into(), |it| Reply::json(&it))
+    token_entries(&response.rows, secret)
+        .next()
+        .map_or_else(|| Refusal::UnknownToken.into(), |it| Reply::json(&it))
 }
 
 fn policy_entry(row: &Row) -> Option<Json> {
     let AclPolicy { id, name, description, text, .. } = row.policy()?;
-    Some(shape::indexed(row, json!({ "ID": id.to_string(), "Name": name, "Description": description, "Rules": text })))
+    Some(shape::indexed(
+        row,
+        json!({ "ID": id.to_string(), "Name": name, "Description": description, "Rules": text }),
+    ))
 }
 
 fn id_in(text: &str) -> Checked<Uuid> {
@@ -70,7 +77,11 @@ fn id_or_new(request: &Request, fields: &Fields, name: &str) -> Checked<Uuid> {
 /// The secret in this field, or else a new one. It must be a UUID, so that nobody chooses a word.
 fn secret_or_new(request: &Request, fields: &Fields, name: &str) -> Checked<String> {
     let given = fields.text(name)?;
-    if given.is_empty() { Ok(Uuid((request.context.random)()).to_string()) } else { Uuid::parse(&given).map(|_| given).ok_or_else(|| bad(format!("{name} must be a UUID"))) }
+    if given.is_empty() {
+        Ok(Uuid((request.context.random)()).to_string())
+    } else {
+        Uuid::parse(&given).map(|_| given).ok_or_else(|| bad(format!("{name} must be a UUID")))
+    }
 }
 
 /// A repeated write gets the response of the first one, whose secret may be another.
@@ -90,23 +101,34 @@ pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
     };
     let render = move |response: &Response| match response.refusal() {
         None => new_token(response, &secret),
-        Some(Refusal::Exists) => Reply::error(403, "Permission denied: ACL bootstrap no longer allowed"),
+        Some(Refusal::Exists) => {
+            Reply::error(403, "Permission denied: ACL bootstrap no longer allowed")
+        }
         Some(why) => why.clone().into(),
     };
-    Ok(Call::Write { command: request.command(Action::Bootstrap(token.into())), render: Box::new(render) })
+    Ok(Call::Write {
+        command: request.command(Action::Bootstrap(token.into())),
+        render: Box::new(render),
+    })
 }
 
 pub(super) fn set_token(request: &Request) -> Checked<Call> {
     let (fields, is_update) = (request.fields()?, !request.name.is_empty());
-    fields.refuse(&["Roles", "TemplatedPolicies", "Rules"], "ACL roles, templates and legacy rules")?;
+    fields.refuse(
+        &["Roles", "TemplatedPolicies", "Rules"],
+        "ACL roles, templates and legacy rules",
+    )?;
     if !is_update {
         fields.refuse(&["ExpirationTime"], "a time of expiry; give ExpirationTTL")?;
     }
     let names = |list: &str, names: &[&str]| match fields.objects(list)? {
-        all if all.len() > LINKS_MAX => Err(bad(format!("A token can have at most {LINKS_MAX} {list}"))),
+        all if all.len() > LINKS_MAX => {
+            Err(bad(format!("A token can have at most {LINKS_MAX} {list}")))
+        }
         all => all.iter().map(|it| it.name(names)).collect::<Checked<Vec<_>>>(),
     };
-    let secret = if is_update { HIDDEN.into() } else { secret_or_new(request, &fields, "SecretID")? };
+    let secret =
+        if is_update { HIDDEN.into() } else { secret_or_new(request, &fields, "SecretID")? };
     let token = Token {
         accessor: id_or_new(request, &fields, "AccessorID")?,
         secret: Secret::of(&secret),
@@ -118,7 +140,10 @@ pub(super) fn set_token(request: &Request) -> Checked<Call> {
         ttl_ms: millis(fields.duration("ExpirationTTL")?),
         timer: 0,
     };
-    Request::write(request.command(Action::SetToken { token: token.into(), is_update }), move |it| new_token(it, &secret))
+    Request::write(
+        request.command(Action::SetToken { token: token.into(), is_update }),
+        move |it| new_token(it, &secret),
+    )
 }
 
 pub(super) fn own_token(request: &Request) -> Checked<Call> {
@@ -133,42 +158,75 @@ pub(super) fn token(request: &Request) -> Checked<Call> {
 pub(super) fn tokens(request: &Request) -> Checked<Call> {
     let policy = request.params.get("policy").map(String::from);
     request.read(Read::Tokens(None), move |response| {
-        let is_wanted = |row: &&Arc<Row>| row.token().zip(policy.as_ref()).is_none_or(|(it, id)| it.policies.contains(id));
-        Reply::list(token_entries(&response.rows.iter().filter(is_wanted).cloned().collect::<Vec<_>>(), HIDDEN))
+        let is_wanted = |row: &&Arc<Row>| {
+            row.token().zip(policy.as_ref()).is_none_or(|(it, id)| it.policies.contains(id))
+        };
+        Reply::list(token_entries(
+            &response.rows.iter().filter(is_wanted).cloned().collect::<Vec<_>>(),
+            HIDDEN,
+        ))
     })
 }
 
 pub(super) fn delete_token(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DeleteToken(id_in(request.name)?)), |_| Reply::json(&true.into()))
+    Request::write(request.command(Action::DeleteToken(id_in(request.name)?)), |_| {
+        Reply::json(&true.into())
+    })
 }
 
 pub(super) fn set_policy(request: &Request) -> Checked<Call> {
     let fields = request.fields()?;
     let (name, text) = (fields.text("Name")?, fields.text("Rules")?);
-    if !(1..=128).contains(&name.len()) || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it)) {
-        return Err(bad("Invalid Policy: its Name must have 1 to 128 letters, digits, dashes and underscores"));
+    if !(1..=128).contains(&name.len())
+        || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    {
+        return Err(bad(
+            "Invalid Policy: its Name must have 1 to 128 letters, digits, dashes and underscores",
+        ));
     }
     fields.texts("Datacenters")?.iter().try_for_each(|it| request.require_datacenter(it))?;
-    let rules = rules::parse(&text).map_err(|why| bad(format!("Failed to parse ACL rules: {why}")))?;
-    let policy = AclPolicy { id: id_or_new(request, &fields, "ID")?, name, description: fields.name(&["Description"])?, text, rules };
+    let rules =
+        rules::parse(&text).map_err(|why| bad(format!("Failed to parse ACL rules: {why}")))?;
+    let policy = AclPolicy {
+        id: id_or_new(request, &fields, "ID")?,
+        name,
+        description: fields.name(&["Description"])?,
+        text,
+        rules,
+    };
     let action = Action::SetPolicy { policy: policy.into(), is_update: !request.name.is_empty() };
-    Request::write(request.command(action), |response| Reply::json(&response.rows.first().and_then(|row| policy_entry(row)).into()))
+    Request::write(request.command(action), |response| {
+        Reply::json(&response.rows.first().and_then(|row| policy_entry(row)).into())
+    })
 }
 
 /// By its id or its name.
 pub(super) fn policy(request: &Request) -> Checked<Call> {
     let name = request.required_name("policy")?;
     request.read(Read::Policies, move |response| {
-        let is_named = |it: &AclPolicy| it.name.eq_ignore_ascii_case(&name) || Some(it.id) == Uuid::parse(&name);
-        let found = response.rows.iter().find(|row| row.policy().is_some_and(is_named)).and_then(|row| policy_entry(row));
-        found.map_or_else(|| Reply::error(404, "Requested policy does not exist: ACL not found"), |it| Reply::json(&it))
+        let is_named = |it: &AclPolicy| {
+            it.name.eq_ignore_ascii_case(&name) || Some(it.id) == Uuid::parse(&name)
+        };
+        let found = response
+            .rows
+            .iter()
+            .find(|row| row.policy().is_some_and(is_named))
+            .and_then(|row| policy_entry(row));
+        found.map_or_else(
+            || Reply::error(404, "Requested policy does not exist: ACL not found"),
+            |it| Reply::json(&it),
+        )
     })
 }
 
 pub(super) fn policies(request: &Request) -> Checked<Call> {
-    request.read(Read::Policies, |response| Reply::list(response.rows.iter().filter_map(|row| policy_entry(row))))
+    request.read(Read::Policies, |response| {
+        Reply::list(response.rows.iter().filter_map(|row| policy_entry(row)))
+    })
 }
 
 pub(super) fn delete_policy(request: &Request) -> Checked<Call> {
-    Request::write(request.command(Action::DeletePolicy(id_in(request.name)?)), |_| Reply::json(&true.into()))
+    Request::write(request.command(Action::DeletePolicy(id_in(request.name)?)), |_| {
+        Reply::json(&true.into())
+    })
 }

@@ -30,7 +30,11 @@ pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
     let mut rules = Vec::new();
     let mut add = |path: &[String], value: &str| rule(path, value).map(|it| rules.extend(it));
     if text.trim_start().starts_with('{') {
-        walk(&serde_json::from_str(text).map_err(|why| format!("{why}"))?, &mut Vec::new(), &mut add)?;
+        walk(
+            &serde_json::from_str(text).map_err(|why| format!("{why}"))?,
+            &mut Vec::new(),
+            &mut add,
+        )?;
     } else {
         read_hcl(text, &mut add)?;
     }
@@ -45,7 +49,9 @@ fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
     let resource = RESOURCES.iter().find(|(name, _)| *name == word).map(|(_, resource)| *resource);
     let (resource, name) = match (resource, path) {
         (Some(resource @ (Resource::Acl | Resource::Operator)), [_]) => (resource, String::new()),
-        (Some(resource), [_, name, field]) if field == "policy" && resource < Resource::Acl => (resource, name.clone()),
+        (Some(resource), [_, name, field]) if field == "policy" && resource < Resource::Acl => {
+            (resource, name.clone())
+        }
         (Some(Resource::Service), [_, _, field]) if field == "intentions" => return Ok(None),
         _ if ABSENT.contains(&word) => return Ok(None),
         _ => return Err(format!("unknown rule `{}`", path.join(" "))),
@@ -87,11 +93,17 @@ fn read_hcl(mut text: &str, add: &mut Add) -> Result<(), String> {
                 blocks.push(path.len());
                 expects_value = false;
             }
-            Some('}') if !has_name && blocks.pop().is_some() => path.truncate(blocks.last().copied().unwrap_or(0)),
+            Some('}') if !has_name && blocks.pop().is_some() => {
+                path.truncate(blocks.last().copied().unwrap_or(0))
+            }
             Some(',') if !has_name => {}
             _ => {
-                let near = || format!("unexpected text at {:?}", text.chars().take(24).collect::<String>());
-                let (word, rest) = word(text).filter(|_| expects_value || path.len() < DEPTH_MAX).ok_or_else(near)?;
+                let near = || {
+                    format!("unexpected text at {:?}", text.chars().take(24).collect::<String>())
+                };
+                let (word, rest) = word(text)
+                    .filter(|_| expects_value || path.len() < DEPTH_MAX)
+                    .ok_or_else(near)?;
                 if core::mem::take(&mut expects_value) {
                     add(&path, &word)?;
                     path.truncate(own);
@@ -110,7 +122,9 @@ fn skip_blanks(mut text: &str) -> &str {
     loop {
         text = text.trim_start();
         let comments = [("#", "\n"), ("//", "\n"), ("/*", "*/")];
-        let Some((_, end)) = comments.iter().find(|(start, _)| text.starts_with(start)) else { return text };
+        let Some((_, end)) = comments.iter().find(|(start, _)| text.starts_with(start)) else {
+            return text;
+        };
         text = text.split_once(end).map_or("", |(_, rest)| rest);
     }
 }
@@ -121,6 +135,8 @@ fn word(text: &str) -> Option<(String, &str)> {
         let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
         return Some((strings.next()?.ok()?, text.get(strings.byte_offset()..)?));
     }
-    let end = text.find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it)).unwrap_or(text.len());
+    let end = text
+        .find(|it: char| !it.is_ascii_alphanumeric() && !"_-".contains(it))
+        .unwrap_or(text.len());
     Some(text.split_at(end)).filter(|_| end > 0).map(|(word, rest)| (word.into(), rest))
 }

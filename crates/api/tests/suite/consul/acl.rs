@@ -6,13 +6,22 @@ use serde_json::json;
 /// An agent with ACLs and some data, whose caller has a token with these policies. Also the management token.
 fn with_policies(policies: &[&str]) -> (Agent, String) {
     let mut agent = Agent::new();
-    ["app/a", "app/secret/b", "app/shared", "other"].iter().for_each(|key| _ = agent.put(&format!("kv/{key}"), ""));
-    ["web", "db"].iter().for_each(|name| _ = agent.put("agent/service/register", &json!({ "Name": name }).to_string()));
+    ["app/a", "app/secret/b", "app/shared", "other"]
+        .iter()
+        .for_each(|key| _ = agent.put(&format!("kv/{key}"), ""));
+    ["web", "db"].iter().for_each(|name| {
+        _ = agent.put("agent/service/register", &json!({ "Name": name }).to_string())
+    });
     let root = agent.put("acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
     agent.context.secret = Some(root.clone());
-    let mut create = |(rules, number)| agent.put("acl/policy", &json!({ "Name": format!("p{number}"), "Rules": rules }).to_string());
-    let links: Vec<_> = policies.iter().zip(0..).map(|it| json!({ "Name": create(it)["Name"] })).collect();
-    let token = agent.put("acl/token", &json!({ "Policies": links, "ExpirationTTL": "1h" }).to_string());
+    let mut create = |(rules, number)| {
+        agent
+            .put("acl/policy", &json!({ "Name": format!("p{number}"), "Rules": rules }).to_string())
+    };
+    let links: Vec<_> =
+        policies.iter().zip(0..).map(|it| json!({ "Name": create(it)["Name"] })).collect();
+    let token =
+        agent.put("acl/token", &json!({ "Policies": links, "ExpirationTTL": "1h" }).to_string());
     agent.context.secret = token["SecretID"].as_str().map(Into::into);
     agent.restart();
     (agent, root)
@@ -24,7 +33,10 @@ fn the_most_specific_rule_of_all_policies_decides_and_lists_are_filtered() {
     let json = r#"{"key_prefix":{"app/secret":{"policy":"deny"}},"key":[{"app/shared":{"policy":"deny"}}],"node_prefix":{"":{"policy":"read"}}}"#;
     let (mut agent, _) = with_policies(&[hcl, json]);
     assert_eq!(agent.get("kv/?keys"), json!(["app/a"]));
-    assert_eq!((agent.get("catalog/services"), agent.get("health/service/db")), (json!({ "web": [] }), json!([])));
+    assert_eq!(
+        (agent.get("catalog/services"), agent.get("health/service/db")),
+        (json!({ "web": [] }), json!([]))
+    );
     for (method, path, body, status) in [
         ("PUT", "kv/app/t", "", 200),
         ("DELETE", "kv/app/t?recurse", "", 200),
@@ -36,7 +48,12 @@ fn the_most_specific_rule_of_all_policies_decides_and_lists_are_filtered() {
         ("PUT", "event/fire/e", "", 403),
         ("PUT", "agent/service/register", r#"{"Name":"web","ID":"w","Check":{"TTL":"1s"}}"#, 200),
         ("PUT", "agent/service/register", r#"{"Name":"web","ID":"db"}"#, 403),
-        ("PUT", "agent/service/register", r#"{"Name":"web","Check":{"CheckID":"serfHealth","TTL":"1s"}}"#, 403),
+        (
+            "PUT",
+            "agent/service/register",
+            r#"{"Name":"web","Check":{"CheckID":"serfHealth","TTL":"1s"}}"#,
+            403,
+        ),
         ("PUT", "agent/service/deregister/db", "", 403),
         ("PUT", "agent/maintenance?enable=true", "", 403),
         ("PUT", "catalog/deregister", r#"{"Node":"host-10-0-0-1"}"#, 403),
@@ -65,8 +82,19 @@ fn a_token_ends_with_its_time_and_without_one_nothing_is_allowed() {
 #[test]
 fn rules_that_are_not_understood_are_refused() {
     let deep = "a { ".repeat(100_000);
-    for rules in [r#"key "a" { policy = "all" }"#, r#"keys "a" { policy = "read" }"#, r#"key "a" { policy = "read""#, "key = ", "}", &deep] {
-        let reply = Agent::new().call("PUT", "acl/policy", &json!({ "Name": "p", "Rules": rules }).to_string());
+    for rules in [
+        r#"key "a" { policy = "all" }"#,
+        r#"keys "a" { policy = "read" }"#,
+        r#"key "a" { policy = "read""#,
+        "key = ",
+        "}",
+        &deep,
+    ] {
+        let reply = Agent::new().call(
+            "PUT",
+            "acl/policy",
+            &json!({ "Name": "p", "Rules": rules }).to_string(),
+        );
         assert!(text_of(&reply).starts_with("Failed to parse ACL rules"), "{}", text_of(&reply));
     }
 }

@@ -15,7 +15,10 @@ fn keys_are_listed_cut_and_compared() {
     assert_eq!(agent.get("kv/a/?keys&separator=/"), json!(["a/b/", "a/e"]));
     let entry = json!({ "Key": "f g", "Value": "dg==", "Flags": u64::MAX, "LockIndex": 0, "CreateIndex": 5, "ModifyIndex": 5 });
     assert_eq!(agent.get("kv/f%20g"), json!([entry]));
-    assert_eq!((agent.put("kv/a/e?cas=0", "w"), agent.put("kv/a/e?cas=4", "w")), (false.into(), true.into()));
+    assert_eq!(
+        (agent.put("kv/a/e?cas=0", "w"), agent.put("kv/a/e?cas=4", "w")),
+        (false.into(), true.into())
+    );
     assert_eq!(text_of(&agent.call("GET", "kv/a/e?raw", "")), "w");
     agent.call("DELETE", "kv/a/b?recurse", "");
     assert_eq!(agent.get("kv/?keys"), json!(["a/e", "f g"]));
@@ -59,7 +62,10 @@ fn a_check_without_heartbeats_ends_its_sessions_and_then_its_service() {
     agent.put(&format!("kv/leader?acquire={session}"), "");
     assert_eq!(agent.get("health/service/DB?passing")[0]["Service"]["ID"], "db/1");
     agent.wait(5_000);
-    assert_eq!((agent.get("health/service/db?passing"), agent.call("GET", "kv/leader", "").status), (json!([]), 404));
+    assert_eq!(
+        (agent.get("health/service/db?passing"), agent.call("GET", "kv/leader", "").status),
+        (json!([]), 404)
+    );
     agent.wait(59_999);
     assert_eq!(agent.get("catalog/services"), json!({ "db": [] }));
     agent.wait(1);
@@ -75,19 +81,49 @@ fn two_hosts_register_the_same_id_and_each_removes_its_own() {
     agent.put("agent/service/register", r#"{"Name":"web","Port":2}"#);
     assert_eq!(agent.get("catalog/service/web")[1]["Address"], "10.0.0.2");
     agent.put("agent/service/deregister/web", "");
-    assert_eq!(agent.get("catalog/service/web").as_array().unwrap().iter().map(|it| &it["ServicePort"]).collect::<Vec<_>>(), [1]);
+    assert_eq!(
+        agent
+            .get("catalog/service/web")
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| &it["ServicePort"])
+            .collect::<Vec<_>>(),
+        [1]
+    );
 }
 
 #[test]
 fn only_a_second_runner_makes_a_check_critical_and_a_former_one_is_ignored() {
     let mut agent = Agent::new();
-    agent.put("agent/check/register", r#"{"Name":"c","TCP":"localhost:1","Interval":"1s","Status":"passing"}"#);
+    agent.put(
+        "agent/check/register",
+        r#"{"Name":"c","TCP":"localhost:1","Interval":"1s","Status":"passing"}"#,
+    );
     (1..=3).for_each(|member| _ = agent.apply(&Action::Join(member).into()));
-    let check = |agent: &Agent| agent.machine.query(&Read::Probes(Default::default()).into()).rows.last().unwrap().check().unwrap().clone();
-    let having = |agent: &Agent, turn| (1..=3).find(|it| check(agent).turn_of(*it, &[1, 2, 3]) == turn).unwrap();
+    let check = |agent: &Agent| {
+        agent
+            .machine
+            .query(&Read::Probes(Default::default()).into())
+            .rows
+            .last()
+            .unwrap()
+            .check()
+            .unwrap()
+            .clone()
+    };
+    let having = |agent: &Agent, turn| {
+        (1..=3).find(|it| check(agent).turn_of(*it, &[1, 2, 3]) == turn).unwrap()
+    };
     let fails_at = |agent: &mut Agent, member| {
         let (probe, node) = (check(agent).probe().unwrap().fingerprint(), check(agent).node);
-        let reports = vec![Report { node, id: "c".into(), probe, status: Health::Critical, output: String::new() }];
+        let reports = vec![Report {
+            node,
+            id: "c".into(),
+            probe,
+            status: Health::Critical,
+            output: String::new(),
+        }];
         agent.apply(&Action::Reports { member, reports }.into());
         check(agent).status
     };
@@ -102,7 +138,9 @@ fn only_a_second_runner_makes_a_check_critical_and_a_former_one_is_ignored() {
 fn a_blocking_query_ends_only_when_its_own_result_changes() {
     let mut agent = Agent::new();
     agent.put("kv/dir/a", "1");
-    let Ok(Call::Read { query, blocking: Some(mut blocking), render, .. }) = agent.route("GET", "kv/dir/?keys&index=2", "") else {
+    let Ok(Call::Read { query, blocking: Some(mut blocking), render, .. }) =
+        agent.route("GET", "kv/dir/?keys&index=2", "")
+    else {
         panic!("it does not block");
     };
     let mut is_over = |agent: &Agent| {
@@ -123,7 +161,9 @@ fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
     agent.put("kv/first", "");
     agent.call("DELETE", "kv/first", "");
     for batch in 0..130 {
-        let ops: Vec<_> = (0..128).map(|key| json!({ "KV": { "Verb": "set", "Key": format!("many/{batch}/{key}") } })).collect();
+        let ops: Vec<_> = (0..128)
+            .map(|key| json!({ "KV": { "Verb": "set", "Key": format!("many/{batch}/{key}") } }))
+            .collect();
         agent.put("txn", &json!(ops).to_string());
     }
     let full = agent.machine.summary().bytes;
@@ -148,7 +188,13 @@ fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
         ("PUT", "kv/k?acquire=x", "", 500, "invalid session"),
         ("GET", "kv/k?index=-1", "", 400, "Invalid index"),
         ("GET", "kv/k?index=1&wait=1", "", 400, "Invalid wait time"),
-        ("GET", "kv/k?index=1&wait=9999999999999999999999999999999999999h", "", 400, "Invalid wait time"),
+        (
+            "GET",
+            "kv/k?index=1&wait=9999999999999999999999999999999999999h",
+            "",
+            400,
+            "Invalid wait time",
+        ),
         ("GET", "kv/k?stale&consistent", "", 400, "conflicting"),
         ("GET", "kv/k?dc=other", "", 500, "No path to datacenter"),
         ("POST", "kv/k", "", 405, "not allowed"),
@@ -157,14 +203,37 @@ fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
         ("PUT", "session/create", "{", 400, "decode failed"),
         ("PUT", "agent/service/register", r#"{"Name":"a\u0000b"}"#, 400, "zero byte"),
         ("PUT", "agent/service/register", r#"{"Name":"a","Port":65536}"#, 400, "Invalid port"),
-        ("PUT", "agent/service/register", r#"{"Name":"a","Check":{"Args":["sh"],"Interval":"1s"}}"#, 403, "Script"),
-        ("PUT", "agent/service/register", r#"{"Name":"a","Connect":{"Native":true}}"#, 501, "service mesh"),
-        ("PUT", "agent/check/register", r#"{"Name":"a","TTL":"1s","ServiceID":"none"}"#, 500, "does not exist"),
+        (
+            "PUT",
+            "agent/service/register",
+            r#"{"Name":"a","Check":{"Args":["sh"],"Interval":"1s"}}"#,
+            403,
+            "Script",
+        ),
+        (
+            "PUT",
+            "agent/service/register",
+            r#"{"Name":"a","Connect":{"Native":true}}"#,
+            501,
+            "service mesh",
+        ),
+        (
+            "PUT",
+            "agent/check/register",
+            r#"{"Name":"a","TTL":"1s","ServiceID":"none"}"#,
+            500,
+            "does not exist",
+        ),
         ("GET", "health/service/a?filter=Port==1", "", 501, "filter"),
         ("GET", "query", "", 501, "prepared queries"),
     ] {
         let reply = agent.call(method, path, body);
-        assert!(reply.status == status && text_of(&reply).contains(text), "{path}: {} {}", reply.status, text_of(&reply));
+        assert!(
+            reply.status == status && text_of(&reply).contains(text),
+            "{path}: {} {}",
+            reply.status,
+            text_of(&reply)
+        );
     }
     assert_eq!(agent.machine.summary(), Agent::new().machine.summary());
 }

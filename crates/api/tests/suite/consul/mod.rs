@@ -34,7 +34,13 @@ fn text_of(reply: &Reply) -> String {
 impl Agent {
     fn new() -> Self {
         let (host, random) = (Host::at([10, 0, 0, 1].into(), false), || IDS.replace(IDS.get() + 1));
-        let context = Context { settings: Default::default(), host, secret: Some(String::new()), random, wall_ms: 0 };
+        let context = Context {
+            settings: Default::default(),
+            host,
+            secret: Some(String::new()),
+            random,
+            wall_ms: 0,
+        };
         Self { machine: Machine::new(KeyspaceId(2)), context, now_ms: 0 }
     }
 
@@ -51,7 +57,10 @@ impl Agent {
         match self.route(method, path, body) {
             Err(reply) => reply,
             Ok(Call::Read { query, render, .. }) => render(&self.machine.query(&query)),
-            Ok(Call::Write { command, render } | Call::Renew { otherwise: Some(command), render, .. }) => render(&self.apply(&command)),
+            Ok(
+                Call::Write { command, render }
+                | Call::Renew { otherwise: Some(command), render, .. },
+            ) => render(&self.apply(&command)),
             Ok(Call::Renew { lookup, render, .. }) => render(&self.machine.query(&lookup)),
             Ok(Call::Cluster { render, .. }) => render(&Default::default()),
         }
@@ -86,7 +95,10 @@ impl Agent {
             restore.add(&chunk).unwrap();
         }
         let restored: Machine = restore.finish().unwrap();
-        assert_eq!((restored.hash(), restored.summary()), (self.machine.hash(), self.machine.summary()));
+        assert_eq!(
+            (restored.hash(), restored.summary()),
+            (self.machine.hash(), self.machine.summary())
+        );
         self.machine = restored;
     }
 }

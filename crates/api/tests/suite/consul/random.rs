@@ -13,30 +13,74 @@ const WRITES: &[(&str, &str, &str)] = &[
     ("PUT", "kv/d#/k#?release=@&flags=#", ""),
     ("DELETE", "kv/d#/k#", ""),
     ("DELETE", "kv/d#?recurse", ""),
-    ("PUT", "txn", r##"[{"KV":{"Verb":"delete","Key":"d#/k#"}},{"KV":{"Verb":"lock","Key":"d#/k#","Session":"@","Value":"AA=="}}]"##),
+    (
+        "PUT",
+        "txn",
+        r##"[{"KV":{"Verb":"delete","Key":"d#/k#"}},{"KV":{"Verb":"lock","Key":"d#/k#","Session":"@","Value":"AA=="}}]"##,
+    ),
     ("PUT", "session/create", r##"{"TTL":"1#s","LockDelay":#}"##),
-    ("PUT", "session/create", r##"{"Behavior":"delete","Checks":["service:i#"],"LockDelay":"0.00#s"}"##),
+    (
+        "PUT",
+        "session/create",
+        r##"{"Behavior":"delete","Checks":["service:i#"],"LockDelay":"0.00#s"}"##,
+    ),
     ("PUT", "session/create", r##"{"Node":"n#","NodeChecks":["c#"]}"##),
     ("PUT", "session/destroy/@", ""),
-    ("PUT", "agent/service/register?replace-existing-checks", r##"{"ID":"i#","Name":"s#","Tags":["t#"]}"##),
-    ("PUT", "agent/service/register", r##"{"ID":"i#","Name":"s#","Check":{"TTL":"#5s","DeregisterCriticalServiceAfter":"#m"}}"##),
-    ("PUT", "agent/check/register", r##"{"Name":"c#","ServiceID":"i#","HTTP":"http://h/#","Interval":"1s","Header":{"a":["b"]}}"##),
+    (
+        "PUT",
+        "agent/service/register?replace-existing-checks",
+        r##"{"ID":"i#","Name":"s#","Tags":["t#"]}"##,
+    ),
+    (
+        "PUT",
+        "agent/service/register",
+        r##"{"ID":"i#","Name":"s#","Check":{"TTL":"#5s","DeregisterCriticalServiceAfter":"#m"}}"##,
+    ),
+    (
+        "PUT",
+        "agent/check/register",
+        r##"{"Name":"c#","ServiceID":"i#","HTTP":"http://h/#","Interval":"1s","Header":{"a":["b"]}}"##,
+    ),
     ("PUT", "agent/check/pass/service:i#", ""),
     ("PUT", "agent/service/maintenance/i#?enable=#", ""),
     ("PUT", "agent/maintenance?enable=#", ""),
     ("PUT", "agent/service/deregister/i#", ""),
-    ("PUT", "catalog/register", r##"{"Node":"n#","Address":"a#","NodeMeta":{"m":"#"},"Service":{"Service":"s#"},"Check":{"Name":"c#","Status":"passing"}}"##),
-    ("PUT", "catalog/register", r##"{"Node":"N#","SkipNodeUpdate":true,"Checks":[{"Name":"c#","ServiceID":"s#"}]}"##),
+    (
+        "PUT",
+        "catalog/register",
+        r##"{"Node":"n#","Address":"a#","NodeMeta":{"m":"#"},"Service":{"Service":"s#"},"Check":{"Name":"c#","Status":"passing"}}"##,
+    ),
+    (
+        "PUT",
+        "catalog/register",
+        r##"{"Node":"N#","SkipNodeUpdate":true,"Checks":[{"Name":"c#","ServiceID":"s#"}]}"##,
+    ),
     ("PUT", "catalog/deregister", r##"{"Node":"n#"}"##),
     ("PUT", "catalog/deregister", r##"{"Node":"n#","CheckID":"c#"}"##),
     ("PUT", "event/fire/e#", "#"),
-    ("PUT", "acl/policy", r##"{"Name":"p#","Rules":"key \"#\" { policy = \"read\" } /* # */ acl = \"read\""}"##),
+    (
+        "PUT",
+        "acl/policy",
+        r##"{"Name":"p#","Rules":"key \"#\" { policy = \"read\" } /* # */ acl = \"read\""}"##,
+    ),
 ];
 
 const READS: &[&str] = &[
-    "kv/d0/k0", "kv/d1?recurse", "kv/?keys&separator=/", "session/list", "session/node/n0", "catalog/nodes",
-    "catalog/services?node-meta=m:0", "catalog/service/s0", "catalog/node/n1", "health/service/s1?passing",
-    "health/service/s2?tag=t0", "health/checks/s0", "health/node/host-10-0-0-1", "health/state/any?node-meta=m:1", "event/list",
+    "kv/d0/k0",
+    "kv/d1?recurse",
+    "kv/?keys&separator=/",
+    "session/list",
+    "session/node/n0",
+    "catalog/nodes",
+    "catalog/services?node-meta=m:0",
+    "catalog/service/s0",
+    "catalog/node/n1",
+    "health/service/s1?passing",
+    "health/service/s2?tag=t0",
+    "health/checks/s0",
+    "health/node/host-10-0-0-1",
+    "health/state/any?node-meta=m:1",
+    "event/list",
 ];
 
 /// Fills in a write. Ids are counted, so a recent one is often a session's.
@@ -71,8 +115,13 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
         let after = look(&agent);
         for (at, (old, new)) in before.iter().zip(&after).enumerate() {
             let filter = WatchFilter::of(&reads[at].0.read).unwrap();
-            let fires = !agent.machine.changes(&filter, from, usize::MAX).unwrap().events.is_empty();
-            assert!(new.0 >= old.0 && (old.1 == new.1 || new.0 > old.0 && fires), "{} after {path} {body}", READS[at]);
+            let fires =
+                !agent.machine.changes(&filter, from, usize::MAX).unwrap().events.is_empty();
+            assert!(
+                new.0 >= old.0 && (old.1 == new.1 || new.0 > old.0 && fires),
+                "{} after {path} {body}",
+                READS[at]
+            );
             changes[at] += usize::from(old.1 != new.1);
         }
         before = after;
@@ -86,15 +135,39 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
 #[test]
 fn damaged_requests_get_a_reply_and_leave_the_state_consistent() {
     let (mut prng, mut agent) = (Prng::new(2), Agent::new());
-    let pieces = ["", "null", "[]", "{}", "-1", "1e99", "\"", "\\u0000", "é", "%", "%00", "/", ".", "&", "=", "99999999999999999999"];
+    let pieces = [
+        "",
+        "null",
+        "[]",
+        "{}",
+        "-1",
+        "1e99",
+        "\"",
+        "\\u0000",
+        "é",
+        "%",
+        "%00",
+        "/",
+        ".",
+        "&",
+        "=",
+        "99999999999999999999",
+    ];
     for _ in 0..20_000 {
         let (mut method, mut path, mut body) = draw(&mut prng);
         if prng.chance(1, 8) {
-            (method, path) = ("GET", format!("{}&index=1&wait=1.5s&max-stale=1m", prng.pick(READS).unwrap()).replacen('&', "?", 1));
+            (method, path) = (
+                "GET",
+                format!("{}&index=1&wait=1.5s&max-stale=1m", prng.pick(READS).unwrap())
+                    .replacen('&', "?", 1),
+            );
         }
         let text = if body.len() > 2 && prng.chance(3, 4) { &mut body } else { &mut path };
         let start = prng.below(text.len() as u64) as usize;
-        text.replace_range(start..text.len().min(start + prng.below(5) as usize), prng.pick(&pieces).unwrap());
+        text.replace_range(
+            start..text.len().min(start + prng.below(5) as usize),
+            prng.pick(&pieces).unwrap(),
+        );
         assert!((200..=507).contains(&agent.call(method, &path, &body).status));
     }
     agent.machine.validate();

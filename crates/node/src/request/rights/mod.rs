@@ -209,7 +209,8 @@ impl Rights {
 
 /// A token is good only for a data model that checks it.
 fn refuse_foreign_token(caller: &Caller, service: Option<ServiceKind>) -> Result<(), Forbidden> {
-    let is_foreign = matches!(caller, Caller::Token { .. }) && !service.is_some_and(ServiceKind::has_tokens);
+    let is_foreign =
+        matches!(caller, Caller::Token { .. }) && !service.is_some_and(ServiceKind::has_tokens);
     if is_foreign { Err(Forbidden::Denied) } else { Ok(()) }
 }
 

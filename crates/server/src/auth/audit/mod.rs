@@ -196,7 +196,9 @@ impl Audit {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
-            Caller::User { name, .. } | Caller::Token { name } => Some(shorten(&String::from_utf8_lossy(name))),
+            Caller::User { name, .. } | Caller::Token { name } => {
+                Some(shorten(&String::from_utf8_lossy(name)))
+            }
         };
         let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
         each(&mut |need| match need {

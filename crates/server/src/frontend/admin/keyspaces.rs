@@ -2,12 +2,12 @@
 
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::service::service_named;
 use crate::auth::status::keyspace_status;
 use crate::auth::status::{mismatch, refusal};
-use crate::config::ZOOKEEPER_KEYSPACE;
 use crate::frontend::grpc::call_of;
 use base::{GroupId, KeyspaceId, NodeId};
-use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition};
 use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
 use proto::server::keyspaces_server::Keyspaces;
@@ -29,8 +29,7 @@ impl Keyspaces for KeyspacesService {
         let protocol = parse_protocol(&protocol)?;
         let replicas = Some(replicas as usize).filter(|replicas| *replicas > 0);
         let partition = from_wire(partition.unwrap_or_default())?;
-        let service =
-            if name == ZOOKEEPER_KEYSPACE { ServiceKind::ZooKeeper } else { ServiceKind::Etcd };
+        let service = service_named(&name);
         let shards = shards as usize;
         let new = NewKeyspace { name, service, shards, replicas, partition, protocol };
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await

@@ -1,8 +1,8 @@
 //! Holds a blocking query: it reads, waits with a watch for the next change that may concern it, and reads again.
 
 use crate::auth::call::Call;
-use crate::auth::consul::ConsulKeyspace;
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::service::consul::ConsulKeyspace;
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use api::consul::{Blocking, Render, Reply};
 use base::consistency::Freshness;
@@ -31,11 +31,18 @@ pub(super) struct Reading<'a> {
 type Outcome<T> = Result<(T, Freshness), RequestError>;
 
 /// Reads, also across a change of leader. A read has no effect, so its outcome is never unknown.
-pub(super) async fn read(keyspace: &ConsulKeyspace, call: &Call, query: &Query, level: Consistency) -> Outcome<Response> {
+pub(super) async fn read(
+    keyspace: &ConsulKeyspace,
+    call: &Call,
+    query: &Query,
+    level: Consistency,
+) -> Outcome<Response> {
     for _ in 0..ATTEMPTS {
         match keyspace.read(call, query.clone(), level).await {
             Err(RequestError::Unknown(UnknownOutcome::TimedOut | UnknownOutcome::Stopped)) => break,
-            Err(RequestError::Unknown(_) | RequestError::Unavailable(Unavailable::RightsChanged)) => {}
+            Err(
+                RequestError::Unknown(_) | RequestError::Unavailable(Unavailable::RightsChanged),
+            ) => {}
             other => return other,
         }
     }
@@ -55,8 +62,12 @@ impl Reading<'_> {
     /// current as that one was.
     async fn after(&self, change: Revision, first: Freshness) -> Outcome<Response> {
         match self.at(Consistency::EVENTUAL).await {
-            Ok((response, _)) if response.revision >= change && first.linearizable => Ok((response, first)),
-            Ok(read) if read.0.revision >= change && self.level == Consistency::EVENTUAL => Ok(read),
+            Ok((response, _)) if response.revision >= change && first.linearizable => {
+                Ok((response, first))
+            }
+            Ok(read) if read.0.revision >= change && self.level == Consistency::EVENTUAL => {
+                Ok(read)
+            }
             _ => self.at(self.level).await,
         }
     }
@@ -114,14 +125,22 @@ impl Drop for OpenWatch<'_> {
 }
 
 /// A revision that has a matching change from `from` on. `None` if the watch cannot tell.
-async fn next_change(dispatcher: &Dispatcher, call: &Call, filter: WatchFilter, from: Revision) -> Option<Revision> {
-    let (watch, (queue, mut updates)) = (OpenWatch(dispatcher, dispatcher.watch_key()), WatchQueue::new(None));
+async fn next_change(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    filter: WatchFilter,
+    from: Revision,
+) -> Option<Revision> {
+    let (watch, (queue, mut updates)) =
+        (OpenWatch(dispatcher, dispatcher.watch_key()), WatchQueue::new(None));
     dispatcher.metrics().counted.consul_blocking.inc();
     dispatcher.open(watch.1, call.watch(filter.into(), Some(from), 1), queue);
     loop {
         match updates.recv().await?.payload {
             WatchPayload::Event(WatchEvent::Opened { .. } | WatchEvent::Progress { .. }) => {}
-            WatchPayload::Event(WatchEvent::Changes { revision, .. }) => return Some(revision.max(from)),
+            WatchPayload::Event(WatchEvent::Changes { revision, .. }) => {
+                return Some(revision.max(from));
+            }
             _ => return None,
         }
     }

@@ -3,8 +3,8 @@
 use super::blocking::{self, Reading};
 use super::service::ConsulService;
 use crate::auth::call::Call;
-use crate::auth::consul::ConsulCaller;
-use crate::auth::service_keyspace::NoKeyspace;
+use crate::auth::service::NoKeyspace;
+use crate::auth::service::consul::ConsulCaller;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;
 use crate::transport::budget::share::{Share, Shares};
@@ -76,13 +76,24 @@ impl ConsulService {
         let caller = match self.keyspace.recognize(origin, &parts.headers, &parts.uri) {
             Ok(caller) => caller,
             Err(why) => {
-                self.dispatcher().audit_stranger(consul_api::PREFIX, origin.caller_address(&parts.headers), &why);
+                self.dispatcher().audit_stranger(
+                    consul_api::PREFIX,
+                    origin.caller_address(&parts.headers),
+                    &why,
+                );
                 let is_token = why == api::etcd::error::Status::INVALID_TOKEN;
-                let reply = if is_token { Refusal::UnknownToken.into() } else { Reply::error(400, why.text) };
+                let reply = if is_token {
+                    Refusal::UnknownToken.into()
+                } else {
+                    Reply::error(400, why.text)
+                };
                 return (None, ready(respond(reply, None)).boxed());
             }
         };
-        let (share, host) = (self.dispatcher().share_of(&caller.call, origin, shares), self.host_of(origin, &parts.headers));
+        let (share, host) = (
+            self.dispatcher().share_of(&caller.call, origin, shares),
+            self.host_of(origin, &parts.headers),
+        );
         let (service, origin, own_share) = (Arc::clone(self), origin.clone(), Arc::clone(&share));
         let response = async move {
             let (mut caller, mut share) = (caller, own_share);
@@ -91,11 +102,15 @@ impl ConsulService {
                 return respond(why.into(), None);
             }
             if *caller.call.caller() != known {
-                let mut shares = Shares::new(Arc::clone(&service.budgets), Arc::clone(&share.traffic));
+                let mut shares =
+                    Shares::new(Arc::clone(&service.budgets), Arc::clone(&share.traffic));
                 share = service.dispatcher().share_of(&caller.call, &origin, &mut shares);
             }
             let is_applied = AtomicBool::new(false);
-            let reply = service.serve((&caller, host, &share), parts, body, &is_applied).await.unwrap_or_else(|reply| reply);
+            let reply = service
+                .serve((&caller, host, &share), parts, body, &is_applied)
+                .await
+                .unwrap_or_else(|reply| reply);
             let mut response = respond(reply, Some(&share));
             // A heartbeat may need no entry in the log. The proxy then uses its number again.
             if is_applied.into_inner() {
@@ -115,23 +130,35 @@ impl ConsulService {
     ) -> Result<Reply, Reply> {
         let mut charge = share.calls.nothing();
         let body = timeout(BODY_TIMEOUT, self.read_body(body, &mut charge)).await;
-        let body = body.map_err(|_| Reply::error(408, "The request's body did not arrive in time"))??;
-        let host = self.resolve(host, caller).await.ok_or(RequestError::from(Unavailable::NoLeader))?;
+        let body =
+            body.map_err(|_| Reply::error(408, "The request's body did not arrive in time"))??;
+        let host =
+            self.resolve(host, caller).await.ok_or(RequestError::from(Unavailable::NoLeader))?;
         let (settings, secret) = (Arc::clone(&self.settings), caller.secret.clone());
-        let context = Context { settings, host, secret, random: unpredictable, wall_ms: clock::wall_ms() };
-        let exchange = Exchange { service: self, call: &caller.call, share, bytes: body.len(), is_applied };
-        let call = consul_api::route(method.as_str(), uri.path_and_query().map_or("", |it| it.as_str()), body, &context)?;
+        let context =
+            Context { settings, host, secret, random: unpredictable, wall_ms: clock::wall_ms() };
+        let exchange =
+            Exchange { service: self, call: &caller.call, share, bytes: body.len(), is_applied };
+        let call = consul_api::route(
+            method.as_str(),
+            uri.path_and_query().map_or("", |it| it.as_str()),
+            body,
+            &context,
+        )?;
         self.prepare(&caller.call).await.map_err(|why| match why {
             NoKeyspace::Unavailable(_) => RequestError::from(Unavailable::NoLeader).into(),
             NoKeyspace::NoRight(_) => Reply::error(403, format!("Permission denied: {why}")),
             NoKeyspace::OtherModel(_) => Reply::error(500, why.to_string()),
         })?;
-        exchange.perform(call, uri.path_and_query().map_or(0, |it| it.as_str().len())).await.map_err(|why| {
-            if why == BadRequest::NoSuchKeyspace.into() {
-                self.is_prepared.store(false, Relaxed);
-            }
-            why.into()
-        })
+        exchange
+            .perform(call, uri.path_and_query().map_or(0, |it| it.as_str().len()))
+            .await
+            .map_err(|why| {
+                if why == BadRequest::NoSuchKeyspace.into() {
+                    self.is_prepared.store(false, Relaxed);
+                }
+                why.into()
+            })
     }
 
     async fn read_body(&self, mut body: RequestBody, charge: &mut Charge) -> Result<Bytes, Reply> {
@@ -139,7 +166,8 @@ impl ConsulService {
         while bytes < DISCARDED_BYTES_MAX
             && let Some(piece) = body.next_piece().await
         {
-            let piece = piece.ok_or_else(|| Reply::error(400, "The request's body is incomplete"))?;
+            let piece =
+                piece.ok_or_else(|| Reply::error(400, "The request's body is incomplete"))?;
             bytes += piece.len();
             if bytes <= self.settings.value_bytes_max {
                 // The command and its log entry are copies of it.
@@ -147,21 +175,32 @@ impl ConsulService {
                 all.extend_from_slice(&piece);
             }
         }
-        if bytes > all.len() { Err(Reply::too_large(bytes, &self.settings)) } else { Ok(all.freeze()) }
+        if bytes > all.len() {
+            Err(Reply::too_large(bytes, &self.settings))
+        } else {
+            Ok(all.freeze())
+        }
     }
 }
 
 impl Exchange<'_> {
-    async fn perform(&self, call: consul_api::Call, target_bytes: usize) -> Result<Reply, RequestError> {
+    async fn perform(
+        &self,
+        call: consul_api::Call,
+        target_bytes: usize,
+    ) -> Result<Reply, RequestError> {
         let keyspace = &self.service.keyspace;
         match call {
             consul_api::Call::Write { command, render } => Ok(render(&self.write(command).await?)),
-            consul_api::Call::Renew { lookup, otherwise, render } => Ok(render(&self.renew(lookup, otherwise).await?)),
+            consul_api::Call::Renew { lookup, otherwise, render } => {
+                Ok(render(&self.renew(lookup, otherwise).await?))
+            }
             consul_api::Call::Read { query, level, blocking, render } => {
                 let reading = Reading { keyspace, call: self.call, query, level, render };
                 let (reply, freshness) = match blocking {
                     Some(blocking) => {
-                        let charge = self.share.watches.try_charge(BLOCKING_BYTES + 4 * target_bytes);
+                        let charge =
+                            self.share.watches.try_charge(BLOCKING_BYTES + 4 * target_bytes);
                         let _charge = charge.map_err(|_| Unavailable::TooManyRequests)?;
                         // It is large, and most requests do not need it.
                         Box::pin(blocking::hold(&reading, blocking)).await?
@@ -169,12 +208,16 @@ impl Exchange<'_> {
                     None => reading.once().await?,
                 };
                 // A write cannot be taken back, so only a read is refused for the size of its response.
-                self.share.output.try_charge_item(reply.body.len()).map_err(|_| Unavailable::TooManyRequests)?;
+                self.share
+                    .output
+                    .try_charge_item(reply.body.len())
+                    .map_err(|_| Unavailable::TooManyRequests)?;
                 Ok(self.with_freshness(reply, freshness))
             }
             consul_api::Call::Cluster { permission, render } => {
                 if let Some(query) = permission
-                    && let Some(why) = keyspace.read(self.call, query, Consistency::EVENTUAL).await?.0.refusal()
+                    && let Some(why) =
+                        keyspace.read(self.call, query, Consistency::EVENTUAL).await?.0.refusal()
                 {
                     return Ok(why.clone().into());
                 }
@@ -189,15 +232,21 @@ impl Exchange<'_> {
         Ok(response)
     }
 
-    async fn renew(&self, lookup: Query, otherwise: Option<Command>) -> Result<consul::Response, RequestError> {
+    async fn renew(
+        &self,
+        lookup: Query,
+        otherwise: Option<Command>,
+    ) -> Result<consul::Response, RequestError> {
         let keyspace = &self.service.keyspace;
-        let mut last = blocking::read(keyspace, self.call, &lookup, Consistency::LINEARIZABLE).await?.0;
+        let mut last =
+            blocking::read(keyspace, self.call, &lookup, Consistency::LINEARIZABLE).await?.0;
         if last.refusal().is_some() {
             return Ok(last);
         }
         if let Some(timer) = consul_api::Call::timer(&last, otherwise.as_ref()) {
             let renewal = Query { token: lookup.token, read: Read::Renew(timer) };
-            let renewed = blocking::read(keyspace, self.call, &renewal, Consistency::LINEARIZABLE).await?.0;
+            let renewed =
+                blocking::read(keyspace, self.call, &renewal, Consistency::LINEARIZABLE).await?.0;
             if renewed.refusal().is_none() {
                 return Ok(last);
             }
@@ -215,13 +264,19 @@ impl Exchange<'_> {
         reply.headers.extend([
             ("x-consul-knownleader", has_leader.to_string()),
             ("x-consul-lastcontact", freshness.age_ms.unwrap_or(u32::MAX).to_string()),
-            ("x-consul-effective-consistency", if freshness.linearizable { "consistent" } else { "stale" }.into()),
+            (
+                "x-consul-effective-consistency",
+                if freshness.linearizable { "consistent" } else { "stale" }.into(),
+            ),
         ]);
         reply
     }
 }
 
-fn respond(Reply { status, content_type, headers, body, .. }: Reply, share: Option<&Share>) -> Response<Body> {
+fn respond(
+    Reply { status, content_type, headers, body, .. }: Reply,
+    share: Option<&Share>,
+) -> Response<Body> {
     let body = match share.map(|it| it.output.nothing()) {
         Some(mut charge) => {
             charge.resize(body.len());
@@ -230,7 +285,8 @@ fn respond(Reply { status, content_type, headers, body, .. }: Reply, share: Opti
         None => body.into(),
     };
     let mut response = Response::new(Body::from(body));
-    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    *response.status_mut() =
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let all = response.headers_mut();
     all.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     all.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

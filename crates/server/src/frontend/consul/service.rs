@@ -1,9 +1,9 @@
 //! What a node's listeners for Consul's clients share.
 
 use crate::auth::call::Call;
-use crate::auth::consul::{ConsulCaller, ConsulKeyspace};
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service_keyspace::{CONSUL, NoKeyspace};
+use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
+use crate::auth::service::{CONSUL, NoKeyspace};
 use crate::config::{ConsulConfig, ConsulSettings};
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;
@@ -50,9 +50,18 @@ impl ConsulService {
         (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
     ) -> Option<Arc<Self>> {
         let (is_prepared, preparing, own_address) = Default::default();
-        let (keyspace, settings) = (ConsulKeyspace::new(dispatcher.clone()), Arc::new(config.settings.clone()));
+        let (keyspace, settings) =
+            (ConsulKeyspace::new(dispatcher.clone()), Arc::new(config.settings.clone()));
         let budgets = Arc::clone(budgets);
-        let service = Arc::new(Self { keyspace, config, settings, budgets, is_prepared, preparing, own_address });
+        let service = Arc::new(Self {
+            keyspace,
+            config,
+            settings,
+            budgets,
+            is_prepared,
+            preparing,
+            own_address,
+        });
         super::dns::serve(tasks, (dns, &service.config), dispatcher, slots);
         if service.config.listen.is_empty() {
             return None;
@@ -83,7 +92,9 @@ impl ConsulService {
 
     /// Creates the keyspace for its first client.
     pub(super) async fn prepare(&self, call: &Call) -> Result<(), NoKeyspace> {
-        if self.is_prepared.load(Relaxed) || self.exists().await && self.preparing.try_lock().is_ok() {
+        if self.is_prepared.load(Relaxed)
+            || self.exists().await && self.preparing.try_lock().is_ok()
+        {
             self.is_prepared.store(true, Relaxed);
             return Ok(());
         }
@@ -91,7 +102,8 @@ impl ConsulService {
         if !self.exists().await {
             CONSUL.ensure(self.dispatcher(), Some(call)).await?;
             // This also waits for the first leader.
-            let _ = self.keyspace.read_as_node(consul::Read::Nodes, Consistency::LINEARIZABLE).await;
+            let _ =
+                self.keyspace.read_as_node(consul::Read::Nodes, Consistency::LINEARIZABLE).await;
             let _ = self.keyspace.publish_members().await;
         }
         Ok(())
@@ -101,7 +113,8 @@ impl ConsulService {
     /// its connection comes from, which is this node's unless it is a trusted proxy's.
     pub(super) fn host_of(&self, origin: &Origin, headers: &HeaderMap) -> (Host, Option<String>) {
         let named = origin.caller_address(headers).to_canonical();
-        let address = if named.is_loopback() && !origin.from.is_loopback() { origin.from } else { named };
+        let address =
+            if named.is_loopback() && !origin.from.is_loopback() { origin.from } else { named };
         // Only a name of this form counts: many hosts may share a certificate with another name.
         let node = origin.caller_name(headers).and_then(|name| {
             Some(name.strip_suffix(&self.settings.domain)?.strip_suffix(".node.")?.to_owned())
@@ -111,22 +124,42 @@ impl ConsulService {
 
     /// Completes [`Self::host_of`] with this node's own address and with what the caller's token names. `None` if the
     /// former is not known.
-    pub(super) async fn resolve(&self, (mut host, node): (Host, Option<String>), caller: &ConsulCaller) -> Option<Host> {
+    pub(super) async fn resolve(
+        &self,
+        (mut host, node): (Host, Option<String>),
+        caller: &ConsulCaller,
+    ) -> Option<Host> {
         if host.address.is_loopback() {
-            let own = *self.own_address.get_or_try_init(|| async { self.find_own_address().await.ok_or(()) }).await.ok()?;
+            let own = *self
+                .own_address
+                .get_or_try_init(|| async { self.find_own_address().await.ok_or(()) })
+                .await
+                .ok()?;
             if !own.is_loopback() || host.address.is_ipv6() {
                 host = Host::at(own, host.is_local);
             }
         }
-        let name = caller.node.as_deref().map(String::from).or(node).filter(|it| !it.is_empty() && !it.contains('\0'));
+        let name = caller
+            .node
+            .as_deref()
+            .map(String::from)
+            .or(node)
+            .filter(|it| !it.is_empty() && !it.contains('\0'));
         Some(Host { name: name.unwrap_or(host.name), ..host })
     }
 
     async fn find_own_address(&self) -> Option<IpAddr> {
-        let (me, cluster) = (self.dispatcher().header().member_id.0, self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?);
+        let (me, cluster) = (
+            self.dispatcher().header().member_id.0,
+            self.keyspace.cluster(Consistency::EVENTUAL).await.ok()?,
+        );
         let host = cluster.members.into_iter().find(|it| it.id == me)?.host;
         let found = timeout(RESOLVE_TIMEOUT, lookup_host((host, 0))).await.ok()?.ok()?;
         let address = found.map(|it| it.ip()).min()?;
-        Some(if address.is_loopback() || address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address })
+        Some(if address.is_loopback() || address.is_unspecified() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            address
+        })
     }
 }

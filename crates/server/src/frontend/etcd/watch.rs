@@ -287,7 +287,8 @@ fn to_api(event: event::WatchEvent) -> Result<WatchEvent, Status> {
         }
         // This API opens no watch on another service.
         event::WatchEvent::Changes {
-            changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_), ..
+            changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_),
+            ..
         } => {
             return Err(Status::WRONG_RESPONSE);
         }

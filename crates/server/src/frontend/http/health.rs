@@ -1,7 +1,7 @@
 //! Health checks for load balancers and kubelets.
 
 use crate::auth::probe::Probe;
-use crate::auth::zookeeper;
+use crate::auth::service::zookeeper;
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
 use base::KeyspaceId;

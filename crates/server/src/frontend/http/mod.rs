@@ -88,7 +88,9 @@ impl HttpRoutes {
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
     pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
-        if let Some(consul) = self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX)) {
+        if let Some(consul) =
+            self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX))
+        {
             return consul.route((client.0, client.1), parts, body);
         }
         if !site::has_path(parts.uri.path()) {

@@ -2,7 +2,7 @@
 
 use super::health::{self, LIVE, READY};
 use crate::auth::probe::Probe;
-use crate::auth::zookeeper;
+use crate::auth::service::zookeeper;
 use api::etcd::{STORAGE_VERSION, VERSION};
 use axum::Router;
 use axum::extract::{RawQuery, State};

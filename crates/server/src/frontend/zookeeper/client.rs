@@ -3,7 +3,7 @@
 use super::service::Service;
 use crate::auth::call::Call;
 use crate::auth::ordered::OrderedConnection;
-use crate::auth::zookeeper::log_in;
+use crate::auth::service::zookeeper::log_in;
 use crate::metrics::zookeeper::ClientMeter;
 use crate::os::clock;
 use crate::transport::budget::pool::Charge;

@@ -5,7 +5,7 @@ mod service;
 mod words;
 
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::zookeeper::{keyspace, publish_members};
+use crate::auth::service::zookeeper::{keyspace, publish_members};
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;

@@ -2,7 +2,8 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::zookeeper::{NO_RIGHT_TO_CREATE, ensure_keyspace, publish_members};
+use crate::auth::service::zookeeper::publish_members;
+use crate::auth::service::{NoKeyspace, ZOOKEEPER};
 use crate::transport::budget::share::Budgets;
 use api::zookeeper::Settings;
 use std::sync::Arc;
@@ -38,14 +39,15 @@ impl Service {
         if let Some((_, exists)) = prepared.filter(|(at, _)| at.elapsed() < PREPARED_FOR) {
             return exists;
         }
-        let result = ensure_keyspace(&self.dispatcher, call).await;
+        let result = ZOOKEEPER.ensure(&self.dispatcher, call).await;
         match result {
             Ok(()) if prepared.is_some_and(|(_, existed)| existed) => {}
             Ok(()) => _ = timeout(PREPARED_FOR, publish_members(&self.dispatcher)).await,
-            Err(why) => warn!(why, "cannot serve ZooKeeper's clients"),
+            Err(why) => warn!(%why, "cannot serve ZooKeeper's clients"),
         }
         // The next caller may have the right.
-        *prepared = (result != Err(NO_RIGHT_TO_CREATE)).then(|| (Instant::now(), result.is_ok()));
+        *prepared = (!matches!(result, Err(NoKeyspace::NoRight(_))))
+            .then(|| (Instant::now(), result.is_ok()));
         result.is_ok()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::service::Service;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::zookeeper::{report, sessions, watches};
+use crate::auth::service::zookeeper::{report, sessions, watches};
 use crate::transport::identity::Origin;
 use api::zookeeper::{Report, answer_word, is_restricted_word};
 use metadata::users::Need;

@@ -14,7 +14,8 @@ fn leader(world: &World) -> usize {
     eventually("there is a leader", || {
         let address = world.consul(0).ok("GET", "status/leader", "");
         let url = format!("http://{}", address.as_str().unwrap());
-        found = world.nodes.iter().position(|node| node.config.initial_advertise_peer_urls[0] == url);
+        found =
+            world.nodes.iter().position(|node| node.config.initial_advertise_peer_urls[0] == url);
         found.is_some()
     });
     found.unwrap()
@@ -25,24 +26,38 @@ fn blocking_queries_sessions_and_services_outlive_the_leader() {
     let mut world = World::with_consul("consul-failover", 3, |_| {});
     let old = leader(&world);
     let (first, other) = (world.consul(old), world.consul((old + 1) % 3));
-    first.ok("PUT", "agent/service/register", r#"{"Name":"web","Check":{"TTL":"1h","Status":"passing"}}"#);
-    let session = first.ok("PUT", "session/create", r#"{"TTL":"1h","Checks":["serfHealth","service:web"]}"#);
+    first.ok(
+        "PUT",
+        "agent/service/register",
+        r#"{"Name":"web","Check":{"TTL":"1h","Status":"passing"}}"#,
+    );
+    let session =
+        first.ok("PUT", "session/create", r#"{"TTL":"1h","Checks":["serfHealth","service:web"]}"#);
     let session = session["ID"].as_str().unwrap();
     assert_eq!(first.ok("PUT", &format!("kv/lock?acquire={session}"), ""), true);
     let index = first.call("GET", "kv/lock", "").header("x-consul-index").unwrap().to_owned();
-    let held: Vec<_> = (0..20).map(|key| other.send("GET", &format!("kv/k{key}?index={index}"), "")).collect();
+    let held: Vec<_> =
+        (0..20).map(|key| other.send("GET", &format!("kv/k{key}?index={index}"), "")).collect();
     eventually("all are held", || other.metric("trimaran_consul_blocking_queries") == 20);
 
     world.nodes[old].kill();
     other.ok("PUT", "agent/check/pass/service:web", "");
     assert_eq!(other.ok("PUT", &format!("session/renew/{session}"), "")[0]["ID"], session);
-    assert_eq!(other.ok("GET", "health/service/web?passing", "")[0]["Node"]["Node"], "host-127-0-0-1");
+    assert_eq!(
+        other.ok("GET", "health/service/web?passing", "")[0]["Node"]["Node"],
+        "host-127-0-0-1"
+    );
     for (key, query) in held.into_iter().enumerate() {
         other.ok("PUT", &format!("kv/k{key}"), "v");
         assert_eq!(query.answer().json()[0]["Key"], format!("k{key}"));
     }
-    assert_eq!(other.call("GET", "kv/lock?index=999999&wait=10ms", "").json()[0]["Session"], session);
-    eventually("the members are listed", || other.ok("GET", "catalog/service/consul", "").as_array().unwrap().len() == 3);
+    assert_eq!(
+        other.call("GET", "kv/lock?index=999999&wait=10ms", "").json()[0]["Session"],
+        session
+    );
+    eventually("the members are listed", || {
+        other.ok("GET", "catalog/service/consul", "").as_array().unwrap().len() == 3
+    });
 }
 
 #[test]
@@ -73,9 +88,14 @@ fn a_session_that_is_not_renewed_releases_its_lock_and_a_large_body_gets_its_err
 
 #[test]
 fn only_a_trusted_proxy_names_the_host_of_its_caller() {
-    for (proxies, node) in [(vec![], "host-127-0-0-1"), (vec!["127.0.0.1".to_owned()], "host-10-1-2-3")] {
-        let world = World::with_consul("consul-hosts", 1, |config| config.trusted_proxies.clone_from(&proxies));
-        let own = world.consul(0).with("trimaran-caller-address", "10.1.2.3").ok("GET", "agent/self", "");
+    for (proxies, node) in
+        [(vec![], "host-127-0-0-1"), (vec!["127.0.0.1".to_owned()], "host-10-1-2-3")]
+    {
+        let world = World::with_consul("consul-hosts", 1, |config| {
+            config.trusted_proxies.clone_from(&proxies)
+        });
+        let own =
+            world.consul(0).with("trimaran-caller-address", "10.1.2.3").ok("GET", "agent/self", "");
         assert_eq!(own["Config"]["NodeName"], node);
     }
 }
@@ -92,11 +112,21 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
         (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
     });
     let stranger = world.consul(0);
-    let login = stranger.ok("POST", "/v3/auth/authenticate", r#"{"name":"root","password":"secret"}"#);
+    let login =
+        stranger.ok("POST", "/v3/auth/authenticate", r#"{"name":"root","password":"secret"}"#);
     let root = stranger.with("x-consul-token", login["token"].as_str().unwrap());
     let is_closed = || {
-        for caller in [stranger.clone(), stranger.with("x-consul-token", "guess"), stranger.with("authorization", "a.b.c")] {
-            for (method, path) in [("PUT", "acl/bootstrap"), ("PUT", "kv/k"), ("GET", "kv/k?stale"), ("PUT", "session/create")] {
+        for caller in [
+            stranger.clone(),
+            stranger.with("x-consul-token", "guess"),
+            stranger.with("authorization", "a.b.c"),
+        ] {
+            for (method, path) in [
+                ("PUT", "acl/bootstrap"),
+                ("PUT", "kv/k"),
+                ("GET", "kv/k?stale"),
+                ("PUT", "session/create"),
+            ] {
                 assert_eq!(caller.call(method, path, "").status, 403, "{path} {caller:?}");
             }
         }
@@ -112,9 +142,17 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
     let held = stranger.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
     root.ok("PUT", "kv/later", "");
     assert_eq!(held.answer().status, 200);
-    assert_ne!(stranger.with("authorization", secret).call("POST", "/v3/kv/range", r#"{"key":"aw=="}"#).status, 200);
+    assert_ne!(
+        stranger
+            .with("authorization", secret)
+            .call("POST", "/v3/kv/range", r#"{"key":"aw=="}"#)
+            .status,
+        200
+    );
     let lines = || fs::read_to_string(home.join("audit")).unwrap();
-    let is_its_write = |line: &str| line.contains("key/by-token") && line.contains(token["AccessorID"].as_str().unwrap());
+    let is_its_write = |line: &str| {
+        line.contains("key/by-token") && line.contains(token["AccessorID"].as_str().unwrap())
+    };
     eventually("the write is audited", || lines().lines().any(is_its_write));
     assert!(lines().contains("ACLBootstrap") && !lines().contains(secret));
 }

@@ -50,11 +50,14 @@ struct Runner {
 }
 
 pub(super) async fn run(service: Arc<ConsulService>) {
-    let ((verdicts, mut results), (has_checks, is_needed)) = (mpsc::channel(8 * REPORTS_MAX), watch::channel(false));
-    let (member, limits) = (service.dispatcher().header().member_id.0, Limits::new(&service.config));
+    let ((verdicts, mut results), (has_checks, is_needed)) =
+        (mpsc::channel(8 * REPORTS_MAX), watch::channel(false));
+    let (member, limits) =
+        (service.dispatcher().header().member_id.0, Limits::new(&service.config));
     let (index, assigned, mut tasks) = (Revision::ZERO, HashMap::new(), JoinSet::new());
     tasks.spawn(stay_listed(Arc::clone(&service), member, is_needed));
-    let mut runner = Runner { service, member, index, assigned, tasks, limits, verdicts, has_checks };
+    let mut runner =
+        Runner { service, member, index, assigned, tasks, limits, verdicts, has_checks };
     loop {
         sleep(ROUND).await;
         while runner.tasks.try_join_next().is_some() {}
@@ -63,28 +66,47 @@ pub(super) async fn run(service: Arc<ConsulService>) {
             sleep(4 * ROUND).await;
             continue;
         }
-        match runner.service.keyspace.read_as_node(Read::Probes(runner.index), Consistency::EVENTUAL).await {
+        match runner
+            .service
+            .keyspace
+            .read_as_node(Read::Probes(runner.index), Consistency::EVENTUAL)
+            .await
+        {
             Ok(response) if response.index > runner.index => runner.assign(&response),
             // The keyspace was made anew, or another replica has answered.
             Ok(response) if response.revision < runner.index => runner.index = Revision::ZERO,
             _ => {}
         }
-        let verdicts: Vec<_> = std::iter::from_fn(|| results.try_recv().ok()).take(8 * REPORTS_MAX).collect();
+        let verdicts: Vec<_> =
+            std::iter::from_fn(|| results.try_recv().ok()).take(8 * REPORTS_MAX).collect();
         let reports: Vec<_> = verdicts.into_iter().filter_map(|it| runner.report(it)).collect();
         for reports in reports.chunks(REPORTS_MAX) {
             // A report that is lost is made again after the next probe.
-            let _ = runner.service.keyspace.write_as_node(Action::Reports { member, reports: reports.to_vec() }).await;
+            let _ = runner
+                .service
+                .keyspace
+                .write_as_node(Action::Reports { member, reports: reports.to_vec() })
+                .await;
         }
     }
 }
 
 /// Keeps this member among the runners while there are checks.
-async fn stay_listed(service: Arc<ConsulService>, member: u64, mut is_needed: watch::Receiver<bool>) {
+async fn stay_listed(
+    service: Arc<ConsulService>,
+    member: u64,
+    mut is_needed: watch::Receiver<bool>,
+) {
     let (keyspace, mut timer) = (&service.keyspace, None);
     while is_needed.wait_for(|it| *it).await.is_ok() {
         let attempt = async {
             let renewed = match timer {
-                Some(timer) => keyspace.read_as_node(Read::Renew(timer), Consistency::LINEARIZABLE).await.ok()?.refusal().is_none(),
+                Some(timer) => keyspace
+                    .read_as_node(Read::Renew(timer), Consistency::LINEARIZABLE)
+                    .await
+                    .ok()?
+                    .refusal()
+                    .is_none(),
                 None => false,
             };
             if !renewed {
@@ -105,18 +127,38 @@ fn runner_in(row: &Row) -> Option<(u64, i64)> {
 impl Runner {
     /// Starts and stops tasks. A check whose probe and turn are the same keeps its task, and so its rhythm and counts.
     fn assign(&mut self, response: &Response) {
-        let runners: Vec<u64> = response.rows.iter().filter_map(|row| runner_in(row)).map(|(member, _)| member).collect();
+        let runners: Vec<u64> = response
+            .rows
+            .iter()
+            .filter_map(|row| runner_in(row))
+            .map(|(member, _)| member)
+            .collect();
         let mut before = std::mem::take(&mut self.assigned);
         for row in &response.rows {
             let own = |check: &Check| check.turn_of(self.member, &runners);
-            let Some((probe, turn)) = row.check().and_then(|it| it.probe().zip(own(it))) else { continue };
+            let Some((probe, turn)) = row.check().and_then(|it| it.probe().zip(own(it))) else {
+                continue;
+            };
             let (fingerprint, confirms) = (probe.fingerprint(), turn == Turn::Second);
-            let is_same = before.get(&row.key).is_some_and(|it| (it.fingerprint, it.turn == Turn::Second) == (fingerprint, confirms));
-            let task = is_same.then(|| before.remove(&row.key)).flatten().map(|it| it.task).unwrap_or_else(|| {
-                let (key, probe, slots) = (row.key.clone(), probe.clone(), self.limits.of(probe.author));
-                self.tasks.spawn(Monitor { key, probe, confirms, slots, verdicts: self.verdicts.clone() }.run())
+            let is_same = before.get(&row.key).is_some_and(|it| {
+                (it.fingerprint, it.turn == Turn::Second) == (fingerprint, confirms)
             });
-            self.assigned.insert(row.key.clone(), Assignment { row: Arc::clone(row), turn, fingerprint, task });
+            let task = is_same
+                .then(|| before.remove(&row.key))
+                .flatten()
+                .map(|it| it.task)
+                .unwrap_or_else(|| {
+                    let (key, probe, slots) =
+                        (row.key.clone(), probe.clone(), self.limits.of(probe.author));
+                    self.tasks.spawn(
+                        Monitor { key, probe, confirms, slots, verdicts: self.verdicts.clone() }
+                            .run(),
+                    )
+                });
+            self.assigned.insert(
+                row.key.clone(),
+                Assignment { row: Arc::clone(row), turn, fingerprint, task },
+            );
         }
         before.values().for_each(|it| it.task.abort());
         self.limits.forget_unused();
@@ -127,10 +169,12 @@ impl Runner {
 
     /// The report of a verdict, if it changes its check or gives it its first output.
     fn report(&self, Verdict { key, probe, status, output }: Verdict) -> Option<Report> {
-        let Assignment { row, turn, .. } = self.assigned.get(&key).filter(|it| it.fingerprint == probe)?;
+        let Assignment { row, turn, .. } =
+            self.assigned.get(&key).filter(|it| it.fingerprint == probe)?;
         let check = row.check()?;
         let is_first = check.output.is_empty() && check.status == status;
-        (is_first || check.after(*turn, status) != (check.status, check.is_suspected))
-            .then(|| Report { node: check.node.clone(), id: check.id.clone(), probe, status, output })
+        (is_first || check.after(*turn, status) != (check.status, check.is_suspected)).then(|| {
+            Report { node: check.node.clone(), id: check.id.clone(), probe, status, output }
+        })
     }
 }

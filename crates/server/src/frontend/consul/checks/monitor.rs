@@ -59,13 +59,21 @@ struct Streak {
 
 impl Limits {
     pub(super) fn new(config: &ConsulConfig) -> Self {
-        let (prober, all) = (Prober::new(config.check_networks.clone()).into(), Semaphore::new(PROBES_MAX).into());
+        let (prober, all) =
+            (Prober::new(config.check_networks.clone()).into(), Semaphore::new(PROBES_MAX).into());
         Self { prober, all, by_author: HashMap::new() }
     }
 
     pub(super) fn of(&mut self, author: IpAddr) -> Slots {
-        let of_author = self.by_author.entry(author).or_insert_with(|| Semaphore::new(PROBES_PER_AUTHOR_MAX).into());
-        Slots { prober: Arc::clone(&self.prober), all: Arc::clone(&self.all), of_author: Arc::clone(of_author) }
+        let of_author = self
+            .by_author
+            .entry(author)
+            .or_insert_with(|| Semaphore::new(PROBES_PER_AUTHOR_MAX).into());
+        Slots {
+            prober: Arc::clone(&self.prober),
+            all: Arc::clone(&self.all),
+            of_author: Arc::clone(of_author),
+        }
     }
 
     pub(super) fn forget_unused(&mut self) {
@@ -87,7 +95,9 @@ impl Monitor {
         {
             let (seen, output) = slots.prober.attempt(&probe, Arc::new([of_author, of_node])).await;
             if let Some(status) = streak.add(seen, &probe) {
-                let _ = verdicts.send(Verdict { key: key.clone(), probe: fingerprint, status, output }).await;
+                let _ = verdicts
+                    .send(Verdict { key: key.clone(), probe: fingerprint, status, output })
+                    .await;
             }
             sleep(Duration::from_millis(probe.interval_ms)).await;
         }
@@ -98,11 +108,16 @@ impl Streak {
     /// The status after this result, unless too few were like it.
     fn add(&mut self, seen: Health, probe: &Probe) -> Option<Health> {
         let fails = seen == Health::Critical;
-        *self = Self { fails, length: if fails == self.fails { self.length.saturating_add(1) } else { 1 } };
+        *self = Self {
+            fails,
+            length: if fails == self.fails { self.length.saturating_add(1) } else { 1 },
+        };
         match fails {
             false => (self.length >= probe.successes_before_passing).then_some(seen),
             true if self.length >= probe.failures_before_critical => Some(Health::Critical),
-            true => (1..=self.length).contains(&probe.failures_before_warning).then_some(Health::Warning),
+            true => (1..=self.length)
+                .contains(&probe.failures_before_warning)
+                .then_some(Health::Warning),
         }
     }
 }

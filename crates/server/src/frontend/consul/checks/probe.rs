@@ -53,21 +53,37 @@ impl Prober {
 
     /// The status and the output, which is never empty.
     pub(super) async fn attempt(&self, probe: &Probe, permits: Permits) -> (Health, String) {
-        let (attempt, limit) = (Attempt { prober: self, probe, permits }, Duration::from_millis(probe.timeout_ms).min(TIMEOUT_MAX));
+        let (attempt, limit) = (
+            Attempt { prober: self, probe, permits },
+            Duration::from_millis(probe.timeout_ms).min(TIMEOUT_MAX),
+        );
         let (title, result) = match &probe.target {
             ProbeTarget::Http { url, method, headers, body } => {
                 let method = if method.is_empty() { "GET" } else { method };
                 // A query may hold credentials, and many can read the output.
-                let shown = url.parse::<Uri>().map(|it| format!("{}{}", host_of(&it), it.path())).unwrap_or_default();
-                (format!("HTTP {method} {shown}"), timeout(limit, attempt.http(url, method, headers, body)).await)
+                let shown = url
+                    .parse::<Uri>()
+                    .map(|it| format!("{}{}", host_of(&it), it.path()))
+                    .unwrap_or_default();
+                (
+                    format!("HTTP {method} {shown}"),
+                    timeout(limit, attempt.http(url, method, headers, body)).await,
+                )
             }
-            ProbeTarget::Tcp { address, uses_tls } => (format!("TCP connect {address}"), timeout(limit, attempt.tcp(address, *uses_tls)).await),
-            ProbeTarget::Grpc { address, uses_tls } => (format!("gRPC check {address}"), timeout(limit, attempt.grpc(address, *uses_tls)).await),
+            ProbeTarget::Tcp { address, uses_tls } => (
+                format!("TCP connect {address}"),
+                timeout(limit, attempt.tcp(address, *uses_tls)).await,
+            ),
+            ProbeTarget::Grpc { address, uses_tls } => (
+                format!("gRPC check {address}"),
+                timeout(limit, attempt.grpc(address, *uses_tls)).await,
+            ),
         };
         let result = result.unwrap_or_else(|_| Err(format!("no answer within {limit:?}").into()));
         let (status, text) = result.unwrap_or_else(|why| (Health::Critical, why.to_string()));
         let mut output = format!("{title}: {text}");
-        let end = (1..=probe.output_bytes_max as usize).rev().find(|end| output.is_char_boundary(*end));
+        let end =
+            (1..=probe.output_bytes_max as usize).rev().find(|end| output.is_char_boundary(*end));
         output.truncate(end.unwrap_or(1));
         (status, output)
     }
@@ -81,22 +97,38 @@ impl Prober {
             address => address,
         };
         let is_special = match address {
-            IpAddr::V4(it) => it.is_link_local() || it.is_broadcast() || it.is_multicast() || it.octets()[0] == 0,
-            IpAddr::V6(it) => it.is_unicast_link_local() || it.is_multicast() || it == CLOUD_METADATA,
+            IpAddr::V4(it) => {
+                it.is_link_local() || it.is_broadcast() || it.is_multicast() || it.octets()[0] == 0
+            }
+            IpAddr::V6(it) => {
+                it.is_unicast_link_local() || it.is_multicast() || it == CLOUD_METADATA
+            }
         };
         if is_special {
             Err(format!("no check may reach {address}"))
-        } else if address == probe.author || probe.is_author_local || self.networks.iter().any(|it| it.contains(&address)) {
+        } else if address == probe.author
+            || probe.is_author_local
+            || self.networks.iter().any(|it| it.contains(&address))
+        {
             Ok(address)
         } else {
-            Err(format!("a check that {} has registered may not reach {address}; see --consul-check-networks", probe.author))
+            Err(format!(
+                "a check that {} has registered may not reach {address}; see --consul-check-networks",
+                probe.author
+            ))
         }
     }
 
     fn security(&self, verify: bool) -> Fallible<&Security> {
         let [verified, unverified] = &self.tls;
-        let load = || Security::new(Options { role: Role::Client { verify }, ..Options::default() }).map_err(|why| why.to_string());
-        Ok(if verify { verified } else { unverified }.get_or_init(load).as_ref().map_err(String::clone)?)
+        let load = || {
+            Security::new(Options { role: Role::Client { verify }, ..Options::default() })
+                .map_err(|why| why.to_string())
+        };
+        Ok(if verify { verified } else { unverified }
+            .get_or_init(load)
+            .as_ref()
+            .map_err(String::clone)?)
     }
 }
 
@@ -108,7 +140,12 @@ fn host_of(uri: &Uri) -> &str {
 impl Attempt<'_> {
     /// Connects to an address that was checked after it was resolved, so no name can lead elsewhere. `protocol` is
     /// what to offer with TLS.
-    async fn connect(&self, uri: &Uri, default_port: Option<u16>, protocol: Option<&str>) -> Fallible<Stream> {
+    async fn connect(
+        &self,
+        uri: &Uri,
+        default_port: Option<u16>,
+        protocol: Option<&str>,
+    ) -> Fallible<Stream> {
         let host = uri.host().ok_or("the address has no host")?.trim_matches(['[', ']']).to_owned();
         let port = uri.port_u16().or(default_port).ok_or("the address has no port")?;
         let (name, permits) = (host.clone(), Arc::clone(&self.permits));
@@ -121,7 +158,10 @@ impl Attempt<'_> {
         };
         let mut connected: Fallible<TcpStream> = Err("the name has no address".into());
         for address in addresses {
-            connected = async { Ok(TcpStream::connect((self.prober.reach(self.probe, address)?, port)).await?) }.await;
+            connected = async {
+                Ok(TcpStream::connect((self.prober.reach(self.probe, address)?, port)).await?)
+            }
+            .await;
             if connected.is_ok() {
                 break;
             }
@@ -129,7 +169,13 @@ impl Attempt<'_> {
         let Some(protocol) = protocol else { return Ok(Stream::Plain(connected?)) };
         let name = if self.probe.server_name.is_empty() { &host } else { &self.probe.server_name };
         let socket = connected?;
-        Ok(tls::secure(self.prober.security(!self.probe.skips_verification)?, socket, name, Some(protocol)).await?)
+        Ok(tls::secure(
+            self.prober.security(!self.probe.skips_verification)?,
+            socket,
+            name,
+            Some(protocol),
+        )
+        .await?)
     }
 
     async fn tcp(&self, address: &str, uses_tls: bool) -> Fallible<(Health, String)> {
@@ -138,25 +184,40 @@ impl Attempt<'_> {
     }
 
     /// A redirect is not followed, and fails.
-    async fn http(&self, url: &str, method: &str, headers: &BTreeMap<String, Vec<String>>, body: &str) -> Fallible<(Health, String)> {
+    async fn http(
+        &self,
+        url: &str,
+        method: &str,
+        headers: &BTreeMap<String, Vec<String>>,
+        body: &str,
+    ) -> Fallible<(Health, String)> {
         let uri: Uri = url.parse()?;
         let (port, protocol) = match uri.scheme_str() {
             Some("http") => (80, None),
             Some("https") => (443, Some("http/1.1")),
             _ => return Err("the URL must begin with http:// or https://".into()),
         };
-        let mut request = Request::builder().method(method).uri(uri.path_and_query().map_or("/", |it| it.as_str()));
-        for (name, value) in headers.iter().flat_map(|(name, values)| values.iter().map(move |it| (name, it))) {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(uri.path_and_query().map_or("/", |it| it.as_str()));
+        for (name, value) in
+            headers.iter().flat_map(|(name, values)| values.iter().map(move |it| (name, it)))
+        {
             request = request.header(name, value);
         }
         let mut request = request.body(Full::new(Bytes::from(body.to_owned())))?;
-        let usual = [(header::HOST, host_of(&uri)), (header::USER_AGENT, "Consul Health Check"), (header::CONNECTION, "close")];
+        let usual = [
+            (header::HOST, host_of(&uri)),
+            (header::USER_AGENT, "Consul Health Check"),
+            (header::CONNECTION, "close"),
+        ];
         for (name, value) in usual {
             request.headers_mut().entry(name).or_insert(value.parse()?);
         }
         let stream = TokioIo::new(self.connect(&uri, Some(port), protocol).await?);
         let mut builder = hyper::client::conn::http1::Builder::new();
-        let (mut sender, connection) = builder.max_buf_size(HEADER_BYTES_MAX).handshake(stream).await?;
+        let (mut sender, connection) =
+            builder.max_buf_size(HEADER_BYTES_MAX).handshake(stream).await?;
         let exchange = async move {
             let (head, mut body) = sender.send_request(request).await?.into_parts();
             let mut text = Vec::new();
@@ -178,15 +239,28 @@ impl Attempt<'_> {
     /// gRPC's health protocol, version 1: one call of `Check`.
     async fn grpc(&self, target: &str, uses_tls: bool) -> Fallible<(Health, String)> {
         let (address, service) = target.split_once('/').unwrap_or((target, ""));
-        let uri: Uri = format!("{}://{address}/grpc.health.v1.Health/Check", if uses_tls { "https" } else { "http" }).parse()?;
+        let uri: Uri = format!(
+            "{}://{address}/grpc.health.v1.Health/Check",
+            if uses_tls { "https" } else { "http" }
+        )
+        .parse()?;
         let stream = self.connect(&uri, None, uses_tls.then_some("h2")).await?;
-        let handshake = h2::client::Builder::new().enable_push(false).max_header_list_size(HEADER_BYTES_MAX as u32).handshake(stream);
+        let handshake = h2::client::Builder::new()
+            .enable_push(false)
+            .max_header_list_size(HEADER_BYTES_MAX as u32)
+            .handshake(stream);
         let (sender, connection) = handshake.await?;
         let exchange = async move {
-            let request = Request::post(uri).header(header::CONTENT_TYPE, "application/grpc").header(header::TE, "trailers").body(())?;
+            let request = Request::post(uri)
+                .header(header::CONTENT_TYPE, "application/grpc")
+                .header(header::TE, "trailers")
+                .body(())?;
             let (response, mut output) = sender.ready().await?.send_request(request, false)?;
             let message = HealthCheckRequest { service: service.into() }.encode_to_vec();
-            output.send_data(Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat()), true)?;
+            output.send_data(
+                Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat()),
+                true,
+            )?;
             let (head, mut body) = response.await?.into_parts();
             // No credit is given back, so flow control bounds what the target can send.
             let mut frame = Vec::new();
@@ -194,10 +268,16 @@ impl Attempt<'_> {
                 frame.extend(piece?.chunk());
             }
             require_ok(&body.trailers().await?.unwrap_or(head.headers))?;
-            Ok(match HealthCheckResponse::decode(frame.get(5..).ok_or("the response has no message")?)?.status() {
-                ServingStatus::Serving => (Health::Passing, "success".into()),
-                other => (Health::Critical, other.as_str_name().into()),
-            })
+            Ok(
+                match HealthCheckResponse::decode(
+                    frame.get(5..).ok_or("the response has no message")?,
+                )?
+                .status()
+                {
+                    ServingStatus::Serving => (Health::Passing, "success".into()),
+                    other => (Health::Critical, other.as_str_name().into()),
+                },
+            )
         };
         beside(connection, exchange).await
     }
@@ -205,7 +285,11 @@ impl Attempt<'_> {
 
 fn require_ok(trailers: &HeaderMap) -> Fallible<()> {
     let text = |name| trailers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("unknown");
-    if text("grpc-status") == "0" { Ok(()) } else { Err(format!("status {}: {}", text("grpc-status"), text("grpc-message")).into()) }
+    if text("grpc-status") == "0" {
+        Ok(())
+    } else {
+        Err(format!("status {}: {}", text("grpc-status"), text("grpc-message")).into())
+    }
 }
 
 /// Drives a connection for as long as its exchange lasts. The exchange learns of its errors.
@@ -240,16 +324,36 @@ pub(super) mod tests {
 
     #[test]
     fn a_check_reaches_only_what_its_author_may() {
-        let prober = Prober::new(vec!["10.9.0.0/16".parse().unwrap(), "127.0.0.0/8".parse().unwrap()]);
-        let (remote, local) = (tcp_probe("10.0.0.1"), Probe { is_author_local: true, ..tcp_probe("10.0.0.2") });
-        let reach = |probe, target: &str| prober.reach(probe, target.parse().unwrap()).ok().map(|it| it.to_string());
-        for own in ["10.0.0.1", "::ffff:10.0.0.1", "127.0.0.1", "::1", "0.0.0.0", "::", "::ffff:127.0.0.1"] {
+        let prober =
+            Prober::new(vec!["10.9.0.0/16".parse().unwrap(), "127.0.0.0/8".parse().unwrap()]);
+        let (remote, local) =
+            (tcp_probe("10.0.0.1"), Probe { is_author_local: true, ..tcp_probe("10.0.0.2") });
+        let reach = |probe, target: &str| {
+            prober.reach(probe, target.parse().unwrap()).ok().map(|it| it.to_string())
+        };
+        for own in
+            ["10.0.0.1", "::ffff:10.0.0.1", "127.0.0.1", "::1", "0.0.0.0", "::", "::ffff:127.0.0.1"]
+        {
             assert_eq!(reach(&remote, own).as_deref(), Some("10.0.0.1"), "{own}");
         }
         assert_eq!(reach(&remote, "10.9.1.1").as_deref(), Some("10.9.1.1"));
-        assert_eq!((reach(&remote, "10.0.0.3"), reach(&local, "10.0.0.3").as_deref()), (None, Some("10.0.0.3")));
-        for special in ["169.254.169.254", "::ffff:169.254.169.254", "fe80::1", "fd00:ec2::254", "224.0.0.1", "0.0.0.1"] {
-            assert_eq!((reach(&remote, special), reach(&local, special)), (None, None), "{special}");
+        assert_eq!(
+            (reach(&remote, "10.0.0.3"), reach(&local, "10.0.0.3").as_deref()),
+            (None, Some("10.0.0.3"))
+        );
+        for special in [
+            "169.254.169.254",
+            "::ffff:169.254.169.254",
+            "fe80::1",
+            "fd00:ec2::254",
+            "224.0.0.1",
+            "0.0.0.1",
+        ] {
+            assert_eq!(
+                (reach(&remote, special), reach(&local, special)),
+                (None, None),
+                "{special}"
+            );
         }
     }
 }

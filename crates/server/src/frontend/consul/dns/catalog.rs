@@ -1,8 +1,8 @@
 //! Reads the catalog with the rights of the DNS token, and bounds what a flood of queries costs the lane.
 
-use crate::auth::consul::{ConsulCaller, ConsulKeyspace};
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::service_keyspace::CONSUL;
+use crate::auth::service::CONSUL;
+use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
 use consul::{Read, Refusal, Response};
 use model::BadRequest;
 use node::event::RequestError;

@@ -1,7 +1,7 @@
 //! The data of the ZooKeeper view. Root passes every ACL, and all other callers see what `world:anyone` may read.
 
 use super::request::{Refusal, ViewRequest};
-use crate::auth::zookeeper::keyspace;
+use crate::auth::service::zookeeper::keyspace;
 use api::zookeeper::scheme_name;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;

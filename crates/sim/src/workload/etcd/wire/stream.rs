@@ -120,7 +120,10 @@ impl WatchClient {
                 whole = batches;
                 watch::WatchEvent::Changes { revision, encoded }
             }
-            WatchEvent::Changes { changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_), .. } => {
+            WatchEvent::Changes {
+                changes: Events::Counter(_) | Events::ZooKeeper(_) | Events::Consul(_),
+                ..
+            } => {
                 return Err("events of another service".into());
             }
             WatchEvent::Progress { revision, all } => watch::WatchEvent::Progress { revision, all },

@@ -1,19 +1,15 @@
-//! What the node does with its own rights for ZooKeeper's clients: it looks for their keyspace, lists the members in it,
+//! What the node does with its own rights for ZooKeeper's clients: it lists the members in their keyspace,
 //! reports on it, and finds out whether a client is a user.
 
-use super::call::Call;
-use super::dispatcher::Dispatcher;
-use super::users;
-use crate::config::ZOOKEEPER_KEYSPACE;
+use super::{ZOOKEEPER, ask, members};
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::users;
 use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;
 use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
 use base::KeyspaceId;
-use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
-use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
-use node::event::{
-    Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,
-};
+use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse, StateQuery};
 use std::time::Duration;
 use tokio::time::timeout;
 use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
@@ -22,18 +18,7 @@ use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary,
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn keyspace() -> KeyspaceId {
-    KeyspaceId::named(ZOOKEEPER_KEYSPACE)
-}
-
-async fn ask(dispatcher: &Dispatcher, keyspace: KeyspaceId, body: Body) -> Option<Response> {
-    let level = if matches!(body, Body::Read(_)) {
-        Consistency::EVENTUAL
-    } else {
-        Consistency::LINEARIZABLE
-    };
-    let response =
-        dispatcher.try_request(Call::of_node(keyspace).request(body).with(level), 0).await;
-    response.ok().map(|(response, _)| response)
+    ZOOKEEPER.id()
 }
 
 async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
@@ -42,47 +27,6 @@ async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
             response.replies.pop().and_then(|mut it| Some((it.zxid.0, it.outcomes.pop()?)))
         }
         _ => None,
-    }
-}
-
-async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
-    match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members)).await? {
-        Response::Members(members) => Some(members),
-        _ => None,
-    }
-}
-
-pub(crate) const NO_RIGHT_TO_CREATE: &str =
-    "the keyspace `zookeeper` does not exist; as root, run `trimaran keyspace create zookeeper`";
-
-/// Creates the keyspace unless it exists, with the rights of the caller, who is anonymous if there is no `call`. Like an
-/// ensemble, it has a replica on each of up to seven members.
-pub(crate) async fn ensure_keyspace(
-    dispatcher: &Dispatcher,
-    call: Option<&Call>,
-) -> Result<(), &'static str> {
-    if find_keyspace(dispatcher).await?.is_some() {
-        return Ok(());
-    }
-    let count = members(dispatcher).await.map_or(0, |all| all.len().min(VOTERS_MAX));
-    let new = NewKeyspace {
-        name: ZOOKEEPER_KEYSPACE.into(),
-        service: ServiceKind::ZooKeeper,
-        shards: 1,
-        replicas: (count > REPLICAS_USUAL).then_some(count),
-        partition: Partition::default(),
-        protocol: None,
-    };
-    let anonymous = Call::of_node(KeyspaceId::DEFAULT).by(Caller::Anonymous);
-    let call = call.map_or(anonymous, |it| it.about(KeyspaceId::DEFAULT));
-    let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-    match dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
-        Ok(
-            Response::Keyspaces(_)
-            | Response::KeyspaceUnchanged(metadata::keyspace::KeyspaceError::Exists),
-        ) => Ok(()),
-        Err(RequestError::Forbidden(_)) => Err(NO_RIGHT_TO_CREATE),
-        _ => Err("the keyspace `zookeeper` cannot be created now"),
     }
 }
 
@@ -111,21 +55,9 @@ pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
     ask(dispatcher, keyspace(), Body::Write(configure.into())).await.map(drop)
 }
 
-/// The keyspace, as this node knows it; `None` until the first client has created it.
-async fn find_keyspace(dispatcher: &Dispatcher) -> Result<Option<Keyspace>, &'static str> {
-    let all = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Keyspaces)).await;
-    let Some(Response::Keyspaces(all)) = all else { return Err("the node does not answer") };
-    match all.into_iter().find(|it| it.id == keyspace()) {
-        Some(it) if it.service != ServiceKind::ZooKeeper => {
-            Err("the keyspace `zookeeper` exists and has another data model; remove it")
-        }
-        found => Ok(found),
-    }
-}
-
 /// Checks that the keyspace serves linearizable reads, if it exists. A probe does not create it.
 pub(crate) async fn check_ready(dispatcher: &Dispatcher) -> Result<(), String> {
-    if find_keyspace(dispatcher).await?.is_none() {
+    if ZOOKEEPER.find(dispatcher).await.map_err(|why| why.to_string())?.is_none() {
         return Ok(());
     }
     let read = Call::of_node(keyspace()).read(Query::Statistics);
@@ -140,7 +72,7 @@ pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Repor
 }
 
 async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
-    let shard = find_keyspace(dispatcher).await.ok()??.shards.into_iter().next()?;
+    let shard = ZOOKEEPER.find(dispatcher).await.ok()??.shards.into_iter().next()?;
     let (zxid, Outcome::Statistics { znodes, ephemerals, sessions, bytes: data_bytes }) =
         read(dispatcher, Query::Statistics).await?
     else {

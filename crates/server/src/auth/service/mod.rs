@@ -1,11 +1,17 @@
-//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use.
+//! Finds and creates the keyspaces that ZooKeeper's and Consul's clients use. `zookeeper` and `consul` have what else the node
+//! does for those clients with its own rights.
 
-use super::call::Call;
-use super::dispatcher::Dispatcher;
-use crate::config::CONSUL_KEYSPACE;
+pub(crate) mod consul;
+pub(crate) mod zookeeper;
+
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::config::{CONSUL_KEYSPACE, ZOOKEEPER_KEYSPACE};
 use base::KeyspaceId;
 use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
-use metadata::keyspace::{Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind};
+use metadata::keyspace::{
+    Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
+};
 use node::event::{Body, Caller, Consistency, Member, RequestError, Response, StateQuery};
 
 /// The keyspace of one API. The first client creates it, so a cluster without such clients has none.
@@ -15,7 +21,10 @@ pub(crate) struct ServiceKeyspace {
     service: ServiceKind,
 }
 
-pub(crate) const CONSUL: ServiceKeyspace = ServiceKeyspace { name: CONSUL_KEYSPACE, service: ServiceKind::Consul };
+pub(crate) const ZOOKEEPER: ServiceKeyspace =
+    ServiceKeyspace { name: ZOOKEEPER_KEYSPACE, service: ServiceKind::ZooKeeper };
+pub(crate) const CONSUL: ServiceKeyspace =
+    ServiceKeyspace { name: CONSUL_KEYSPACE, service: ServiceKind::Consul };
 
 /// Why the clients of an API have no keyspace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -28,14 +37,24 @@ pub(crate) enum NoKeyspace {
     Unavailable(&'static str),
 }
 
+/// The data model that a new keyspace of this name gets.
+pub(crate) fn service_named(name: &str) -> ServiceKind {
+    [ZOOKEEPER, CONSUL].iter().find(|it| it.name == name).map_or(ServiceKind::Etcd, |it| it.service)
+}
+
 /// A request of the node itself. A read is local.
-pub(super) async fn ask(dispatcher: &Dispatcher, keyspace: KeyspaceId, body: Body) -> Option<Response> {
-    let level = if matches!(body, Body::Read(_)) { Consistency::EVENTUAL } else { Consistency::LINEARIZABLE };
-    let response = dispatcher.try_request(Call::of_node(keyspace).request(body).with(level), 0).await;
+async fn ask(dispatcher: &Dispatcher, keyspace: KeyspaceId, body: Body) -> Option<Response> {
+    let level = if matches!(body, Body::Read(_)) {
+        Consistency::EVENTUAL
+    } else {
+        Consistency::LINEARIZABLE
+    };
+    let response =
+        dispatcher.try_request(Call::of_node(keyspace).request(body).with(level), 0).await;
     response.ok().map(|(response, _)| response)
 }
 
-pub(super) async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
+async fn members(dispatcher: &Dispatcher) -> Option<Vec<Member>> {
     match ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Members)).await? {
         Response::Members(members) => Some(members),
         _ => None,
@@ -48,9 +67,14 @@ impl ServiceKeyspace {
     }
 
     /// The keyspace, as this node knows it; `None` until it is created.
-    pub(crate) async fn find(self, dispatcher: &Dispatcher) -> Result<Option<Keyspace>, NoKeyspace> {
+    pub(crate) async fn find(
+        self,
+        dispatcher: &Dispatcher,
+    ) -> Result<Option<Keyspace>, NoKeyspace> {
         let all = ask(dispatcher, KeyspaceId::DEFAULT, Body::Read(StateQuery::Keyspaces)).await;
-        let Some(Response::Keyspaces(all)) = all else { return Err(NoKeyspace::Unavailable(self.name)) };
+        let Some(Response::Keyspaces(all)) = all else {
+            return Err(NoKeyspace::Unavailable(self.name));
+        };
         match all.into_iter().find(|it| it.id == self.id()) {
             Some(it) if it.service != self.service => Err(NoKeyspace::OtherModel(self.name)),
             found => Ok(found),
@@ -59,7 +83,11 @@ impl ServiceKeyspace {
 
     /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`. It has a
     /// replica on each of up to seven members.
-    pub(crate) async fn ensure(self, dispatcher: &Dispatcher, call: Option<&Call>) -> Result<(), NoKeyspace> {
+    pub(crate) async fn ensure(
+        self,
+        dispatcher: &Dispatcher,
+        call: Option<&Call>,
+    ) -> Result<(), NoKeyspace> {
         if self.find(dispatcher).await?.is_some() {
             return Ok(());
         }
@@ -76,7 +104,9 @@ impl ServiceKeyspace {
         let call = call.map_or(anonymous, |it| it.about(KeyspaceId::DEFAULT));
         let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
         match dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
-            Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => Ok(()),
+            Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {
+                Ok(())
+            }
             Err(RequestError::Forbidden(_)) => Err(NoKeyspace::NoRight(self.name)),
             _ => Err(NoKeyspace::Unavailable(self.name)),
         }

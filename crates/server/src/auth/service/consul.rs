@@ -1,8 +1,8 @@
 //! The way to Consul's keyspace: it finds out whose token a request has, and does what the node does with its own rights.
 
-use super::call::Call;
-use super::dispatcher::Dispatcher;
-use super::service_keyspace::{CONSUL, ask};
+use super::{CONSUL, ask};
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
 use crate::transport::identity::Origin;
 use api::consul::{Cluster, ClusterMember};
 use api::etcd::error::Status;
@@ -12,7 +12,9 @@ use consul::{Action, Command, Query, Read, Refusal, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
 use metadata::member::{Presence, Role};
 use model::{BadRequest, Forbidden};
-use node::event::{Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery};
+use node::event::{
+    Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,
+};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -55,30 +57,48 @@ impl ConsulKeyspace {
     }
 
     /// The caller of a request, as far as this node remembers. Pass it to [`Self::confirm`] before using it.
-    pub(crate) fn recognize(&self, origin: &Origin, headers: &HeaderMap, uri: &Uri) -> Result<ConsulCaller, Status> {
-        let header = |name| headers.get(name).and_then(|it| it.to_str().ok()).filter(|it| !it.is_empty());
-        let given = header("x-consul-token").or_else(|| header("authorization")).or_else(|| header("token"));
+    pub(crate) fn recognize(
+        &self,
+        origin: &Origin,
+        headers: &HeaderMap,
+        uri: &Uri,
+    ) -> Result<ConsulCaller, Status> {
+        let header =
+            |name| headers.get(name).and_then(|it| it.to_str().ok()).filter(|it| !it.is_empty());
+        let given = header("x-consul-token")
+            .or_else(|| header("authorization"))
+            .or_else(|| header("token"));
         let given = given.map(|it| it.trim_start_matches("Bearer ").to_owned());
         let secret = given.or_else(|| api::consul::token_in(uri.query()?)).unwrap_or_default();
         // The token of a user is a JSON Web Token. Without any token, a certificate may name one.
-        let call = if self.dispatcher.requires_users() && (secret.is_empty() || secret.contains('.')) {
-            let mut headers = headers.clone();
-            headers.remove("authorization");
-            match HeaderValue::from_str(&secret).ok().filter(|it| !it.is_empty()) {
-                Some(token) => headers.insert("token", token),
-                None => headers.remove("token"),
+        let call =
+            if self.dispatcher.requires_users() && (secret.is_empty() || secret.contains('.')) {
+                let mut headers = headers.clone();
+                headers.remove("authorization");
+                match HeaderValue::from_str(&secret).ok().filter(|it| !it.is_empty()) {
+                    Some(token) => headers.insert("token", token),
+                    None => headers.remove("token"),
+                };
+                self.dispatcher.authenticate(origin, &headers)?
+            } else {
+                Call::new(Caller::Anonymous, origin, headers)?
             };
-            self.dispatcher.authenticate(origin, &headers)?
-        } else {
-            Call::new(Caller::Anonymous, origin, headers)?
-        };
         let call = call.about(CONSUL.id()).numbered(headers)?;
-        Ok(if *call.caller() == Caller::Anonymous { self.holder_of(call, secret) } else { ConsulCaller { call, secret: None, node: None } })
+        Ok(if *call.caller() == Caller::Anonymous {
+            self.holder_of(call, secret)
+        } else {
+            ConsulCaller { call, secret: None, node: None }
+        })
     }
 
     /// The same for a caller at this address that cannot show more than a secret, such as a DNS client.
-    pub(crate) fn recognize_secret(&self, from: IpAddr, secret: &str) -> Result<ConsulCaller, Status> {
-        let call = Call::new(Caller::Anonymous, &Origin::plain(from, CONSUL.id()), &HeaderMap::new())?;
+    pub(crate) fn recognize_secret(
+        &self,
+        from: IpAddr,
+        secret: &str,
+    ) -> Result<ConsulCaller, Status> {
+        let call =
+            Call::new(Caller::Anonymous, &Origin::plain(from, CONSUL.id()), &HeaderMap::new())?;
         Ok(self.holder_of(call, secret.into()))
     }
 
@@ -89,10 +109,20 @@ impl ConsulKeyspace {
     }
 
     /// Looks up a caller's token, unless that was done a moment ago. A refusal is audited under the name `operation`.
-    pub(crate) async fn confirm(&self, caller: &mut ConsulCaller, operation: &str) -> Result<(), RequestError> {
+    pub(crate) async fn confirm(
+        &self,
+        caller: &mut ConsulCaller,
+        operation: &str,
+    ) -> Result<(), RequestError> {
         let Some(secret) = caller.secret.as_deref().map(Secret::of) else { return Ok(()) };
-        let known = self.holders().get(&secret.0).filter(|(at, _)| at.elapsed() < HOLDER_AGE_MAX).map(|it| it.1.clone());
-        let holder = match known.filter(|it| it.0 != Caller::Anonymous || !self.dispatcher.requires_users()) {
+        let known = self
+            .holders()
+            .get(&secret.0)
+            .filter(|(at, _)| at.elapsed() < HOLDER_AGE_MAX)
+            .map(|it| it.1.clone());
+        let holder = match known
+            .filter(|it| it.0 != Caller::Anonymous || !self.dispatcher.requires_users())
+        {
             Some(holder) => holder,
             None => self.refresh(secret, caller.call.address(), operation).await?,
         };
@@ -100,7 +130,12 @@ impl ConsulKeyspace {
         Ok(())
     }
 
-    async fn refresh(&self, secret: Secret, from: Option<IpAddr>, operation: &str) -> Result<Holder, RequestError> {
+    async fn refresh(
+        &self,
+        secret: Secret,
+        from: Option<IpAddr>,
+        operation: &str,
+    ) -> Result<Holder, RequestError> {
         // This node may not have applied a token that was made a moment ago.
         let mut found = self.look_up(secret, Consistency::EVENTUAL).await;
         if matches!(found, Err(RequestError::Forbidden(_))) {
@@ -109,7 +144,11 @@ impl ConsulKeyspace {
         let mut holders = self.holders();
         if let (Err(RequestError::Forbidden(why)), Some(from)) = (&found, from) {
             holders.remove(&secret.0);
-            let why = if *why == Forbidden::TokenInvalid { Status::INVALID_TOKEN } else { Status::USER_EMPTY };
+            let why = if *why == Forbidden::TokenInvalid {
+                Status::INVALID_TOKEN
+            } else {
+                Status::USER_EMPTY
+            };
             self.dispatcher.audit_stranger(operation, from, &why);
         }
         let holder = found?;
@@ -131,7 +170,9 @@ impl ConsulKeyspace {
                 let caller = Caller::Token { name: format!("token:{}", token.accessor).into() };
                 Ok(Holder(caller, token.node_identities.first().map(|it| it.as_str().into())))
             }
-            None if response.refusal() == Some(&Refusal::UnknownToken) => Err(Forbidden::TokenInvalid.into()),
+            None if response.refusal() == Some(&Refusal::UnknownToken) => {
+                Err(Forbidden::TokenInvalid.into())
+            }
             // Without ACLs, the rule for all other clients holds.
             None if self.dispatcher.requires_users() => Err(Forbidden::Unauthenticated.into()),
             None => Ok(Holder(Caller::Anonymous, None)),
@@ -139,17 +180,32 @@ impl ConsulKeyspace {
     }
 
     /// Reads, and says how current the response is.
-    pub(crate) async fn read(&self, call: &Call, query: Query, level: Consistency) -> Result<(consul::Response, Freshness), RequestError> {
+    pub(crate) async fn read(
+        &self,
+        call: &Call,
+        query: Query,
+        level: Consistency,
+    ) -> Result<(consul::Response, Freshness), RequestError> {
         own(self.dispatcher.try_served(call.read(query).with(level), 0).await?)
     }
 
     /// Writes a command of about so many bytes.
-    pub(crate) async fn write(&self, call: &Call, command: Command, bytes: usize) -> Result<consul::Response, RequestError> {
-        own(self.dispatcher.try_served(call.request(Body::Write(command.into())), bytes).await?).map(|it| it.0)
+    pub(crate) async fn write(
+        &self,
+        call: &Call,
+        command: Command,
+        bytes: usize,
+    ) -> Result<consul::Response, RequestError> {
+        own(self.dispatcher.try_served(call.request(Body::Write(command.into())), bytes).await?)
+            .map(|it| it.0)
     }
 
     /// Reads with the node's own rights. No client may get the response.
-    pub(crate) async fn read_as_node(&self, read: Read, level: Consistency) -> Result<consul::Response, RequestError> {
+    pub(crate) async fn read_as_node(
+        &self,
+        read: Read,
+        level: Consistency,
+    ) -> Result<consul::Response, RequestError> {
         self.read(&Call::of_node(CONSUL.id()), read.into(), level).await.map(|it| it.0)
     }
 
@@ -171,7 +227,10 @@ impl ConsulKeyspace {
     }
 
     /// Writes what a node does by itself.
-    pub(crate) async fn write_as_node(&self, action: Action) -> Result<consul::Response, RequestError> {
+    pub(crate) async fn write_as_node(
+        &self,
+        action: Action,
+    ) -> Result<consul::Response, RequestError> {
         self.write(&Call::of_node(CONSUL.id()), action.into(), 0).await
     }
 
@@ -191,21 +250,31 @@ impl ConsulKeyspace {
 
     /// Makes the members the instances of the service `consul`, unless they are.
     pub(crate) async fn publish_members(&self) -> Result<(), RequestError> {
-        let listed = self.read_as_node(Read::Instances("consul".into()), Consistency::EVENTUAL).await?;
-        let Action::Members(known) = self.cluster(Consistency::EVENTUAL).await?.registration() else { return Ok(()) };
+        let listed =
+            self.read_as_node(Read::Instances("consul".into()), Consistency::EVENTUAL).await?;
+        let Action::Members(known) = self.cluster(Consistency::EVENTUAL).await?.registration()
+        else {
+            return Ok(());
+        };
         let listed: Vec<_> = listed.instances().filter(|it| it.service.id == "consul").collect();
         let is_listed = |(node, port): &(consul::Node, u64)| {
-            listed.iter().any(|it| it.node.name.eq_ignore_ascii_case(&node.name) && (&it.node.address, it.service.port) == (&node.address, *port))
+            listed.iter().any(|it| {
+                it.node.name.eq_ignore_ascii_case(&node.name)
+                    && (&it.node.address, it.service.port) == (&node.address, *port)
+            })
         };
         if listed.len() != known.len() || !known.iter().all(is_listed) {
             // This node's list may be the one that is old.
-            self.write_as_node(self.cluster(Consistency::LINEARIZABLE).await?.registration()).await?;
+            self.write_as_node(self.cluster(Consistency::LINEARIZABLE).await?.registration())
+                .await?;
         }
         Ok(())
     }
 }
 
-fn own((response, freshness): (Response, Freshness)) -> Result<(consul::Response, Freshness), RequestError> {
+fn own(
+    (response, freshness): (Response, Freshness),
+) -> Result<(consul::Response, Freshness), RequestError> {
     match response {
         Response::Service(ServiceResponse::Consul(response)) => Ok((response, freshness)),
         _ => Err(BadRequest::NoSuchKeyspace.into()),

@@ -4,8 +4,11 @@
 //! therefore limited, and repeated failures delay the next attempt.
 
 use crate::config::bounds::PASSWORD_BYTES_MAX;
+use crate::os::clock;
 use crate::transport::network::Network;
 use api::etcd::error::{Code, Status};
+use base::ChunkId;
+use base::checksum::content_id;
 use base::limits::USER_NAME_BYTES_MAX;
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -29,6 +32,19 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How many pairs of user and address have their failures tracked.
 const FAILURES_MAX: usize = 16_384;
 
+/// For how long, and for how many passwords, the result of a check is used again.
+const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+const REMEMBERED_MAX: usize = 16_384;
+
+/// Whether the result of a check may be used again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Memory {
+    /// The client gets a token, and seldom logs in.
+    Forget,
+    /// The client sends its password on every connection. When a node restarts, all such clients do so at once.
+    Remember,
+}
+
 /// Hashes and checks passwords.
 #[derive(Debug)]
 pub(crate) struct Logins {
@@ -40,6 +56,9 @@ pub(crate) struct Logins {
     /// Each address runs one check at a time, so that it cannot starve the others.
     queues: Mutex<HashMap<Network, AddressQueue>>,
     failures: Mutex<HashMap<(String, Network), Failures>>,
+    /// Whether a password was right, and when, by a hash of the name, the user's hash and the password.
+    remembered: Mutex<HashMap<ChunkId, (bool, Instant)>>,
+    salt: u64,
 }
 
 /// The pending logins from one address.
@@ -68,8 +87,17 @@ impl Logins {
     pub(crate) fn new(cost: u32, threads: Handle) -> Self {
         let running = Arc::new(Semaphore::new(HASHES_AT_ONCE));
         let waiting = Semaphore::new(WAITING_MAX);
-        let (queues, failures) = Default::default();
-        Self { cost, threads, running, waiting, queues, failures }
+        let (queues, failures, remembered) = Default::default();
+        Self {
+            cost,
+            threads,
+            running,
+            waiting,
+            queues,
+            failures,
+            remembered,
+            salt: clock::random(),
+        }
     }
 
     /// Hashes a new password. The caller must already be authorized.
@@ -87,7 +115,7 @@ impl Logins {
         &self,
         (name, from): (&str, IpAddr),
         password: String,
-        hash: Option<Bytes>,
+        (hash, memory): (Option<Bytes>, Memory),
     ) -> Result<(), Status> {
         if name.len() > USER_NAME_BYTES_MAX || password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::AUTH_FAILED);
@@ -96,31 +124,61 @@ impl Logins {
         let who = (name.to_owned(), from);
         let slot = self.enqueue(from)?;
         let end = Instant::now() + WAIT_MAX;
-        let (_turn, runs) = loop {
+        let _turn = loop {
             let until = self.pause(&who);
             if until > end {
                 return Err(Status::TOO_MANY_LOGINS);
             }
             sleep_until(until).await;
             let turn = slot.turn.acquire().await.map_err(|_| Status::STOPPED)?;
-            let runs = self.run().await?;
             // Others may have failed since.
             if self.pause(&who) <= Instant::now() {
-                break (turn, runs);
+                break turn;
             }
         };
-        let cost = self.cost;
+        let parts = [name.as_bytes(), hash.as_deref().unwrap_or_default(), password.as_bytes()];
+        let key = content_id(format!("{} {parts:?}", self.salt).as_bytes());
+        let known = self.remembered().get(&key).copied();
+        let is_right = match known
+            .filter(|(_, at)| memory == Memory::Remember && at.elapsed() < REMEMBERED_FOR)
+        {
+            Some((is_right, _)) => is_right,
+            None => {
+                // It counts at once: a client that does not wait has still learnt that its guess was not remembered.
+                self.fail(who.clone());
+                let is_right = self.verify(password, hash).await?;
+                if memory == Memory::Remember {
+                    self.remember(key, is_right);
+                }
+                is_right
+            }
+        };
+        is_right.then(|| _ = self.failures().remove(&who)).ok_or(Status::AUTH_FAILED)
+    }
+
+    async fn verify(&self, password: String, hash: Option<Bytes>) -> Result<bool, Status> {
+        let (cost, runs) = (self.cost, self.run().await?);
         let same = move || match hash {
             Some(hash) => bcrypt::verify(password, &String::from_utf8_lossy(&hash)),
             // Spend the same time, so that timing does not reveal which users exist.
             None => bcrypt::hash(password, cost).map(|_| false),
         };
-        if self.run_blocking(runs, same).await?.map_err(|why| broken(&why))? {
-            self.failures().remove(&who);
-            return Ok(());
+        self.run_blocking(runs, same).await?.map_err(|why| broken(&why))
+    }
+
+    fn remembered(&self) -> MutexGuard<'_, HashMap<ChunkId, (bool, Instant)>> {
+        self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wrong passwords make room for right ones, and never the other way round.
+    fn remember(&self, key: ChunkId, is_right: bool) {
+        let mut remembered = self.remembered();
+        if remembered.len() >= REMEMBERED_MAX {
+            remembered.retain(|_, (is_right, at)| *is_right && at.elapsed() < REMEMBERED_FOR);
         }
-        self.fail(who);
-        Err(Status::AUTH_FAILED)
+        if remembered.len() < REMEMBERED_MAX {
+            remembered.insert(key, (is_right, Instant::now()));
+        }
     }
 
     /// The earliest time of the next attempt for this user and address.
@@ -212,7 +270,7 @@ mod tests {
             // Each attempt comes from another address of one IPv6 network.
             let (logins, from) =
                 (&logins, [0x2001, 0xdb8, 0, 0, 0, 0, 0, attempts.replace(attempts.get() + 1)]);
-            async move { logins.check((name, from.into()), password, hash).await }
+            async move { logins.check((name, from.into()), password, (hash, Memory::Forget)).await }
         };
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert!(logins.hash("x".repeat(PASSWORD_BYTES_MAX)).await.is_ok());
@@ -229,5 +287,31 @@ mod tests {
         assert_eq!(check("ann", "s3cret \u{1f511}", Some(&hash)).await, Ok(()));
         assert_eq!(check("bob", "s3cret \u{1f511}", None).await, Err(Status::AUTH_FAILED));
         assert_eq!(check("eve", "s3cret \u{1f511}", Some(&hash)).await, Ok(()), "others go on");
+    }
+
+    /// Clients that reconnected together waited for each other's hashes until their sessions had expired.
+    #[tokio::test]
+    async fn a_remembered_password_needs_no_hash_and_an_abandoned_guess_still_counts() {
+        let logins = Logins::new(4, Handle::current());
+        let (old, new) =
+            (logins.hash("right".into()).await.ok(), logins.hash("new".into()).await.ok());
+        let from = IpAddr::from([10, 0, 0, 1]);
+        let check = |password: &str, hash: &Option<Bytes>| {
+            logins.check(("ann", from), password.into(), (hash.clone(), Memory::Remember))
+        };
+        assert_eq!(
+            (check("wrong", &old).await, check("right", &old).await),
+            (Err(Status::AUTH_FAILED), Ok(()))
+        );
+        let _no_more_hashes = logins.run().await;
+        for _ in 0..2 * FREE_FAILURES {
+            assert_eq!(check("wrong", &old).await, Err(Status::AUTH_FAILED));
+        }
+        assert_eq!(check("right", &old).await, Ok(()));
+        // The user has another password now.
+        assert!(
+            tokio::time::timeout(Duration::from_millis(20), check("right", &new)).await.is_err()
+        );
+        assert_eq!(logins.failures().len(), 1);
     }
 }

@@ -2,6 +2,7 @@
 
 use super::call::Call;
 use super::dispatcher::Dispatcher;
+use super::logins::Memory;
 use super::status::{mismatch, refusal};
 use api::etcd::error;
 use api::etcd::header::Header;
@@ -89,14 +90,14 @@ pub(crate) async fn login(
         ensure_secret(dispatcher).await?;
         dispatcher.authenticator.token(name, revision).map_err(refusal)
     };
-    with_password(dispatcher, call, (name, password), token).await
+    with_password(dispatcher, call, (name, password, Memory::Forget), token).await
 }
 
 /// Checks a user's password and passes the auth revision to `grant`. The audit log gets the result.
 pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
     dispatcher: &Dispatcher,
     call: &Call,
-    (name, password): (&str, String),
+    (name, password, memory): (&str, String, Memory),
     grant: impl FnOnce(u64) -> F,
 ) -> Result<T, Status> {
     let from = call.address().ok_or_else(mismatch)?;
@@ -114,7 +115,7 @@ pub(super) async fn with_password<T, F: Future<Output = Result<T, Status>>>(
         let (hash, revision) = user.map_err(refusal)?;
         // An empty password is never valid. bcrypt cannot tell it from one of zero bytes.
         let hash = hash.filter(|_| password.bytes().any(|byte| byte != 0));
-        dispatcher.logins().check((name, from), password, hash).await.map_err(refusal)?;
+        dispatcher.logins().check((name, from), password, (hash, memory)).await.map_err(refusal)?;
         grant(revision).await
     };
     let granted = granted.await;

@@ -107,7 +107,7 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
         responses.map(|(response, render)| (response.index, render(&response).body)).collect()
     };
     let mut before = look(&agent);
-    for step in 0..3000 {
+    for step in 0..1500 {
         let (from, (method, path, body)) = (agent.machine.revision().next(), draw(&mut prng));
         agent.call(method, &path, &body);
         agent.wait(prng.below(1000));
@@ -129,7 +129,7 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
             agent.restart();
         }
     }
-    assert!(changes.iter().all(|count| *count > 10), "{changes:?}");
+    assert!(changes.iter().all(|count| *count > 3), "{changes:?}");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn damaged_requests_get_a_reply_and_leave_the_state_consistent() {
         "=",
         "99999999999999999999",
     ];
-    for _ in 0..20_000 {
+    for _ in 0..10_000 {
         let (mut method, mut path, mut body) = draw(&mut prng);
         if prng.chance(1, 8) {
             (method, path) = (

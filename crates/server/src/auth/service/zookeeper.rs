@@ -4,6 +4,7 @@
 use super::{ZOOKEEPER, ask, members};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
+use crate::auth::logins::Memory;
 use crate::auth::users;
 use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;
@@ -132,7 +133,10 @@ pub(crate) async fn log_in(
 ) -> Result<Option<Call>, tonic::Status> {
     let granted = |revision| std::future::ready(Ok(revision));
     let since = match password {
-        Some(password) => users::with_password(dispatcher, call, (&name, password), granted).await,
+        Some(password) => {
+            users::with_password(dispatcher, call, (&name, password, Memory::Remember), granted)
+                .await
+        }
         None => Ok(u64::MAX),
     };
     let is_refusal = |why: &tonic::Status| {

@@ -22,7 +22,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::Stream;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -143,7 +143,7 @@ impl<'a> Client<'a> {
         let (mut connect_timeout, mut is_flushed) = (pin!(sleep(CONNECT_TIMEOUT)), true);
         loop {
             while let Some(login) = self.take_frames()? {
-                self.log_in(login).await?;
+                self.log_in(login, &mut reader).await?;
             }
             if self.exchange()? && self.output.is_empty() {
                 // The parts of a `setWatches` have no reply whose writing would wake this task.
@@ -262,13 +262,29 @@ impl<'a> Client<'a> {
     }
 
     /// A client that is no user of the cluster still has its identity in ACLs. A user stays that user.
-    async fn log_in(&mut self, login: Login) -> Result<(), Disconnect> {
+    async fn log_in(
+        &mut self,
+        login: Login,
+        reader: &mut (impl AsyncRead + Unpin),
+    ) -> Result<(), Disconnect> {
         let dispatcher = &self.service.dispatcher;
         if !dispatcher.is_stranger(&self.call) {
             return Ok(());
         }
         // A client logs in once on each connection, so only a new one lets it try again.
-        let user = log_in(dispatcher, &self.call, login).await;
+        let gone = async {
+            while self.input.len() < 8 * BUFFER_BYTES {
+                if !matches!(reader.read_buf(&mut self.input).await, Ok(1..)) {
+                    return;
+                }
+            }
+            sleep(CONNECT_TIMEOUT).await;
+        };
+        let user = tokio::select! {
+            user = log_in(dispatcher, &self.call, login) => user,
+            // The password of a client that has given up must not keep others waiting.
+            () = gone => return Err(BROKEN),
+        };
         if let Some(call) = user.map_err(|_| Disconnect("its login cannot be checked now"))? {
             self.charges = charges_of(&dispatcher.share_of(&call, self.origin, &mut self.shares));
             self.call = call;

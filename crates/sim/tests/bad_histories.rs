@@ -3,7 +3,7 @@
 //!
 //! What is judged while a run goes on (two leaders of a term, unequal states,
 //! two entries at one index, no progress) has its bad histories beside it, in
-//! `check/agree.rs`, `applied_log.rs` and `check/live.rs`.
+//! `check/online/agree.rs`, `applied_log.rs` and `check/live.rs`.
 #![allow(
     clippy::indexing_slicing,
     clippy::expect_used,

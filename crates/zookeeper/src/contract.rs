@@ -9,7 +9,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::Reader;
-use base::limits::WATCH_BATCH_BYTES_MAX;
 use bytes::Bytes;
 use core::ops::ControlFlow;
 use model::codec::{self, Codec};
@@ -46,7 +45,7 @@ impl DataModel for Data {
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
-        Ok(self.history_from(from)?.cloned())
+        Ok(self.history.since(from)?.cloned())
     }
 
     fn changes(
@@ -55,18 +54,7 @@ impl DataModel for Data {
         from: Revision,
         most: usize,
     ) -> Result<Page<Arc<[Change]>>, NotRetained> {
-        let (mut events, mut bytes, mut next) =
-            (Vec::<Change>::new(), 0, self.zxid.next().max(from));
-        for change in self.history_from(from)? {
-            let is_full = events.len() >= most || bytes >= WATCH_BATCH_BYTES_MAX;
-            if is_full && events.last().is_some_and(|last| last.zxid < change.zxid) {
-                next = change.zxid;
-                break;
-            }
-            bytes += change.cost() as u64;
-            events.push(change.clone());
-        }
-        Ok(Page { visited: events.len(), events: events.into(), next })
+        self.history.page(from..self.zxid.next(), most, |_| true)
     }
 
     fn revision(&self) -> Revision {
@@ -162,27 +150,55 @@ impl contract::Command for Command {
     }
 }
 
+impl Read {
+    fn each_need(&self, need: &mut dyn FnMut(Need)) {
+        match self {
+                Self::Descendants { path }
+                | Self::ChildPage { path, .. }
+                | Self::Watch { path, kind: WatchKind::Recursive, .. } => {
+                    need_path(need, path, Access::READ);
+                    let stem = path.bytes().strip_suffix(b"/").unwrap_or(path.bytes());
+                    need_span(need, stem, [b"/", b"0"], Access::READ);
+                }
+                Self::Exists { path, .. }
+                | Self::Data { path, .. }
+                | Self::Children { path, .. }
+                | Self::Acl { path }
+                | Self::Watch { path, .. }
+// It shows whether a watch has fired.
+| Self::FindWatch { path, .. } => need_path(need, path, Access::READ),
+                Self::Ephemerals { .. } | Self::Denied => {}
+            }
+    }
+}
+
+impl Query {
+    /// Of several reads, replaces by [`Read::Denied`] those that need something which `allows` refuses. Returns whether
+    /// there was one.
+    pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
+        let Self::Read { reads, .. } = self else { return false };
+        let [_, _, ..] = reads[..] else { return false };
+        let mut has_denied = false;
+        for read in reads {
+            let mut is_allowed = true;
+            read.each_need(&mut |need| is_allowed &= allows(need));
+            if !is_allowed {
+                (*read, has_denied) = (Read::Denied, true);
+            }
+        }
+        has_denied
+    }
+}
+
 impl Operation for Query {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         if matches!(self, Self::Renew { .. }) {
             need(Need::Node);
         }
-        for read in self.reads() {
-            match read {
-                Read::Descendants { path }
-                | Read::Watch { path, kind: WatchKind::Recursive, .. } => {
-                    need_path(need, path, Access::READ);
-                    let stem = path.bytes().strip_suffix(b"/").unwrap_or(path.bytes());
-                    need_span(need, stem, [b"/", b"0"], Access::READ);
-                }
-                Read::Exists { path, .. }
-                | Read::Data { path, .. }
-                | Read::Children { path, .. }
-                | Read::Acl { path }
-                | Read::Watch { path, .. } => need_path(need, path, Access::READ),
-                Read::Ephemerals { .. } | Read::FindWatch { .. } => {}
-            }
+        if matches!(self, Self::Sessions { .. }) {
+            need_span(need, b"", [b"/", b"0"], Access::READ);
         }
+        self.reads().iter().for_each(|read| read.each_need(need));
     }
 
     fn has_large_response(&self, _: bool) -> bool {
@@ -213,7 +229,7 @@ impl contract::Response for Response {
     }
 
     fn bytes(&self) -> u64 {
-        (size_of::<Self>() + self.outcomes().map(Outcome::bytes).sum::<usize>()) as u64
+        self.outcomes().map(Outcome::bytes).sum::<usize>() as u64
     }
 }
 

@@ -244,7 +244,9 @@ impl Authorizer {
             return Ok(());
         };
         let keyspace = check.request.keyspace;
-        let query = check.request.service()
+        let query = check
+            .request
+            .service()
             .and_then(|it| Query::session_keys(it, session))
             .ok_or(Forbidden::Denied)?;
         host.requests.admit(
@@ -281,6 +283,16 @@ impl Authorizer {
         open: &WatchOpen,
     ) -> Result<(), RequestError> {
         self.rights.of_watch(users, open).map(drop)
+    }
+
+    /// Checks that a caller has one permission in a keyspace.
+    pub(crate) fn authorize_need(
+        &mut self,
+        users: &Users,
+        who: (&Caller, KeyspaceId),
+        need: Need,
+    ) -> Result<(), RequestError> {
+        self.rights.of_need(users, who, need)
     }
 
     /// Passes changed authentication settings to the driver.
@@ -344,6 +356,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         Body::Status
         | Body::Shards
         | Body::Load
+        | Body::Watches { .. }
         | Body::Read(Members | Keyspaces | Drained | Users(UsersQuery::Right(Need::User))) => None,
         // It takes effect without a log entry, so nothing checks it again.
         Body::MoveLeader(_)

@@ -1,13 +1,15 @@
 //! Generates random commands and queries. They use few keys, so that they conflict.
 
+use crate::world::World;
 use base::prng::Prng;
-use base::{KeyspaceId, Revision};
+use base::{GroupId, KeyspaceId, Revision};
 use bytes::Bytes;
 use etcd::{
     Command, Compare, CompareHow, CompareWith, DeleteRange, KeyRange, Put, Query, RangeQuery,
     RangeResult, Sort, SortTarget, Txn, TxnOp,
 };
-use node::event::{Body, Caller, Request};
+use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use node::event::{Body, Caller, Request, StateQuery};
 
 /// Every key that there can be.
 pub(crate) fn everything() -> KeyRange {
@@ -22,6 +24,28 @@ pub(crate) const fn request(keyspace: KeyspaceId, body: Body) -> Request {
 /// An anonymous cluster-level request.
 pub(crate) const fn of_cluster(body: Body) -> Request {
     request(KeyspaceId::DEFAULT, body)
+}
+
+/// Creates a keyspace of one shard, or lists the keyspaces: it may exist already, if a response was lost.
+pub(crate) fn find_or_create(name: &str, service: ServiceKind, prng: &mut Prng, world: &World) -> Request {
+    if prng.chance(1, 3) {
+        return of_cluster(Body::Read(StateQuery::Keyspaces));
+    }
+    // If members can leave, the remaining nodes must be able to hold all replicas.
+    let replicas = (world.size() - usize::from(world.params.changes_members())).clamp(1, 3);
+    of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
+        name: name.into(),
+        service,
+        shards: 1,
+        replicas: Some(replicas),
+        partition: Partition::default(),
+        protocol: Some(world.params.protocol),
+    })))
+}
+
+/// The first shard of the keyspace with this name.
+pub(crate) fn first_group(all: &[Keyspace], name: &str) -> Option<GroupId> {
+    Some(all.iter().find(|it| it.name == name)?.shards.first()?.group)
 }
 
 /// A read of all numeric keys, across all shards.

@@ -1,8 +1,8 @@
 //! Runs the checkers that need no client: they compare what the nodes apply and report, turn by turn.
 
-use crate::check::agree::AgreementChecker;
-use crate::check::replicas::{ReplicaCountChecker, VoterCountChecker};
-use crate::check::retransmission::RetransmissionChecker;
+use crate::check::online::agree::AgreementChecker;
+use crate::check::online::replicas::{ReplicaCountChecker, VoterCountChecker};
+use crate::check::online::retransmission::RetransmissionChecker;
 use crate::hardware::host::Host;
 use crate::params::Params;
 use crate::record::applied_log::AppliedLogs;

@@ -1,26 +1,32 @@
 //! The replicated state, and the commands that begin and end sessions.
 
+mod import;
+mod inspect;
 mod quota;
 mod read;
 mod snapshot;
+mod sources;
 mod write;
 mod znodes;
 
-use crate::acl::{Acl, permission};
-use crate::encode::record;
+use crate::acl::{Acl, Acls, permission};
 use crate::path::Path;
 use crate::request::{Attachment, Command};
 use crate::response::{Change, Code, Event, Outcome, Reply, Response};
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
 use bytes::Bytes;
+use core::ops::Bound::{Excluded, Unbounded};
+pub use import::StoredZnode;
 use model::Summary;
-use model::contract::NotRetained;
 use model::digest::digest;
+use model::history::{HISTORY_BYTES_MAX, History};
+use model::record;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
+use sources::Sources;
 pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 
@@ -33,8 +39,14 @@ const FIXED: [&str; 4] = ["/", "/zookeeper", CONFIG, QUOTAS];
 /// One log entry deletes at most so many znodes that no request names. [`Command::Clean`] deletes the others.
 pub const EPHEMERALS_PER_ENTRY_MAX: usize = 10_000;
 
-/// The changes of older transactions are dropped when all take more than this.
-const HISTORY_BYTES_MAX: usize = 8 << 20;
+/// A transaction runs no further operation once its changes take more than this. They share a zxid, so a node that polls
+/// for them gets them in one response.
+const TRANSACTION_BYTES_MAX: u64 = 6 << 20;
+const _: () = assert!(TRANSACTION_BYTES_MAX < HISTORY_BYTES_MAX, "the history holds a transaction");
+
+/// The accounted memory of a change beside its path and ACL. It decides where a transaction ends, so it must not depend
+/// on the build.
+const CHANGE_COST: usize = 80;
 
 /// The most that a session outlives its timeout, to allow for the time that a response needs to reach its client.
 const GRACE_MS_MAX: u64 = 1000;
@@ -46,9 +58,11 @@ struct Session {
     owner: Revision,
     timeout_ms: u64,
     secret: Bytes,
+    /// That of the connection that began it.
+    source: u64,
 }
 
-record!(Session { id, owner, timeout_ms, secret });
+record!(Session { id, owner, timeout_ms, secret, source });
 
 /// The state of a keyspace.
 #[derive(Clone, Debug)]
@@ -59,12 +73,10 @@ pub struct Data {
     pub(crate) timers: Sessions,
     sessions: Tree<Session>,
     sessions_digest: u64,
+    sources: Sources,
     /// The sessions that have ended and still have ephemeral znodes.
     ended: BTreeSet<i64>,
-    /// All changes after `forgotten`. They are not replicated: a checkpoint has none.
-    history: VecDeque<Change>,
-    history_bytes: usize,
-    forgotten: Revision,
+    pub(crate) history: History<Change>,
 }
 
 impl Item for Session {
@@ -86,7 +98,8 @@ impl Item for Session {
 
 impl Session {
     fn digest(&self) -> u64 {
-        digest(&[self.id.cast_unsigned(), self.owner.0, self.timeout_ms, hash64(&self.secret)])
+        let Self { id, owner, timeout_ms, secret, source } = self;
+        digest(&[id.cast_unsigned(), owner.0, *timeout_ms, hash64(secret), *source])
     }
 }
 
@@ -107,22 +120,21 @@ impl Default for Data {
 
 impl Data {
     fn empty(zxid: Revision) -> Self {
-        let (znodes, timers, sessions, ended, history) = Default::default();
+        let (znodes, timers, sessions, ended) = Default::default();
         Self {
             zxid,
             znodes,
             timers,
             sessions,
             sessions_digest: 0,
+            sources: Sources::default(),
             ended,
-            history,
-            history_bytes: 0,
-            forgotten: zxid,
+            history: History::after(zxid),
         }
     }
 
     pub(crate) fn execute(&mut self, command: &Command, log_time: u64) -> Response {
-        self.trim_history();
+        self.history.trim();
         let result = match command {
             Command::Write { session, credentials, time_ms, transactions } => {
                 let context =
@@ -133,8 +145,8 @@ impl Data {
                 };
                 return Response { replies: transactions.iter().map(reply).collect() };
             }
-            Command::Connect { id, secret, timeout_ms, seen } => {
-                self.connect((*id, secret), *timeout_ms, *seen, log_time)
+            Command::Connect { id, secret, timeout_ms, seen, source } => {
+                self.connect((*id, secret, *source), *timeout_ms, *seen, log_time)
             }
             Command::Close { session } => self.check_session(*session).map(|()| {
                 self.end_session(session.id, Event::Other);
@@ -164,7 +176,7 @@ impl Data {
 
     /// Ends a transaction. It takes the next zxid if it has changed anything.
     fn commit(&mut self) -> Revision {
-        self.zxid = self.history.back().map_or(self.zxid, |it| it.zxid.max(self.zxid));
+        self.zxid = self.history.newest().max(self.zxid);
         self.zxid
     }
 
@@ -175,7 +187,7 @@ impl Data {
 
     fn connect(
         &mut self,
-        (id, secret): (i64, &Bytes),
+        (id, secret, source): (i64, &Bytes, u64),
         timeout_ms: u64,
         seen: i64,
         log_time: u64,
@@ -192,6 +204,8 @@ impl Data {
         let session = if let Some(known) = known {
             self.timers.renew(id, log_time);
             Session { owner, ..known }
+        } else if !self.sources.admits(source) {
+            return Err(Code::Throttled);
         } else {
             let ttl_ms = timeout_ms.max(1).saturating_add((timeout_ms / 8).min(GRACE_MS_MAX));
             self.timers.grant(self.next_zxid(), ttl_ms, log_time);
@@ -200,6 +214,7 @@ impl Data {
                 owner,
                 timeout_ms,
                 secret: Bytes::copy_from_slice(secret),
+                source,
             }
         };
         let (id, timeout_ms) = (session.id, session.timeout_ms);
@@ -212,6 +227,8 @@ impl Data {
         let [old, added] =
             [self.sessions.get(&id), new.as_ref()].map(|it| it.map_or(0, Session::digest));
         self.sessions_digest = self.sessions_digest.wrapping_sub(old).wrapping_add(added);
+        self.sessions.get(&id).into_iter().for_each(|old| self.sources.remove(old.source));
+        new.iter().for_each(|new| self.sources.add(new.source));
         match new {
             Some(session) => self.sessions.insert(session),
             None => _ = self.sessions.remove(&id),
@@ -234,27 +251,25 @@ impl Data {
 
     /// Deletes the ephemeral znodes of ended sessions. They take turns, so a large one delays no other.
     fn delete_ephemerals(&mut self, log_time: u64) -> Outcome {
-        let mut left = EPHEMERALS_PER_ENTRY_MAX;
-        while left > 0 && !self.ended.is_empty() {
-            let share = left.div_ceil(self.ended.len());
-            for id in self.ended.iter().copied().take(left).collect::<Vec<_>>() {
-                let paths: Vec<Path> =
-                    self.znodes.ephemerals_of(id).take(share.min(left)).cloned().collect();
-                left -= paths.len();
-                paths.iter().for_each(|path| self.remove(path, log_time));
-                if self.znodes.ephemerals_of(id).next().is_none() {
-                    self.ended.remove(&id);
-                }
+        let (end, mut last) = (self.history.bytes() + TRANSACTION_BYTES_MAX, i64::MIN);
+        for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
+            let next = self.ended.range((Excluded(last), Unbounded)).next().or(self.ended.first());
+            let Some(&id) = next.filter(|_| self.history.bytes() <= end) else { break };
+            let path = self.znodes.ephemerals_of(id).next().cloned();
+            path.iter().for_each(|path| self.remove(path, log_time));
+            if self.znodes.ephemerals_of(id).next().is_none() {
+                self.ended.remove(&id);
             }
+            last = id;
         }
         Outcome::Done
     }
 
     fn delete_due(&mut self, log_time: u64) -> Outcome {
+        let end = self.history.bytes() + TRANSACTION_BYTES_MAX;
         for _ in 0..EPHEMERALS_PER_ENTRY_MAX {
-            let Some((_, path)) = self.znodes.next_due().filter(|(due, _)| *due <= log_time) else {
-                break;
-            };
+            let due = self.znodes.next_due().filter(|(due, _)| *due <= log_time);
+            let Some((_, path)) = due.filter(|_| self.history.bytes() <= end) else { break };
             self.remove(&path.clone(), log_time);
         }
         Outcome::Done
@@ -274,37 +289,22 @@ impl Data {
     /// Adds a change of an existing znode to the running transaction.
     fn record(&mut self, event: Event, path: &Path) {
         if let Some(Znode { path, acls, .. }) = self.znodes.get(path) {
-            let change =
-                Change { zxid: self.zxid.next(), event, path: path.clone(), acls: acls.clone() };
-            self.history_bytes += change.cost();
-            self.history.push_back(change);
+            let is_watched = !matches!(event, Event::Other | Event::Detached { .. });
+            let acls = if is_watched { acls.clone() } else { Acls::default() };
+            let change = Change { zxid: self.zxid.next(), event, path: path.clone(), acls };
+            self.history.push(change);
         }
     }
 
-    fn trim_history(&mut self) {
-        while self.history_bytes > HISTORY_BYTES_MAX
-            && let Some(change) = self.history.pop_front()
-        {
-            self.history_bytes -= change.cost();
-            self.forgotten = change.zxid;
-        }
-    }
-
-    pub(crate) fn history_from(
-        &self,
-        from: Revision,
-    ) -> Result<impl Iterator<Item = &Change>, NotRetained> {
-        if from <= self.forgotten && self.forgotten > Revision::ZERO {
-            return Err(NotRetained { oldest: self.forgotten.next() });
-        }
-        Ok(self.history.range(self.history.partition_point(|it| it.zxid < from)..))
-    }
-
-    /// Skips zxids and forgets the history.
+    /// Skips zxids, forgets the history and ends all sessions. A client that kept its session would not learn that
+    /// writes were lost, and would trust its watches and its locks.
     pub(crate) fn skip(&mut self, by: u64) {
+        for id in self.sessions.iter().map(|it| it.id).collect::<Vec<_>>() {
+            self.end_session(id, Event::Other);
+        }
         self.zxid =
             Revision(self.zxid.0.saturating_add(by).min(i64::MAX as u64 / 2).max(self.zxid.0));
-        (self.history, self.history_bytes, self.forgotten) = (VecDeque::new(), 0, self.zxid);
+        self.history = History::after(self.zxid);
     }
 
     /// The log time from which [`Command::Clean`] has work.
@@ -325,6 +325,6 @@ impl Data {
 impl Change {
     /// Its accounted memory.
     pub(crate) fn cost(&self) -> usize {
-        size_of::<Self>() + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
+        CHANGE_COST + self.path.bytes().len() + crate::acl::bytes_of(&self.acls)
     }
 }

@@ -196,7 +196,9 @@ impl Audit {
         let user = match caller {
             Caller::Node => return None,
             Caller::Anonymous => None,
-            Caller::User { name, .. } | Caller::Token { name } => Some(shorten(&String::from_utf8_lossy(name))),
+            Caller::User { name, .. } | Caller::Token { name } => {
+                Some(shorten(&String::from_utf8_lossy(name)))
+            }
         };
         let (mut ranges, mut leases, mut is_for_root) = (BTreeMap::new(), BTreeSet::new(), false);
         each(&mut |need| match need {
@@ -376,7 +378,7 @@ fn operation(body: &Body) -> (String, OperationKind) {
             (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
         }
         Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
-        Body::Read(_) | Body::Status | Body::Shards | Body::Load => {
+        Body::Read(_) | Body::Status | Body::Shards | Body::Load | Body::Watches { .. } => {
             ("Status".to_owned(), OperationKind::Read)
         }
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),

@@ -15,7 +15,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
 use crate::frontend::consul::ConsulService;
-use crate::frontend::dashboard::Dashboard;
+use crate::frontend::dashboard::{Dashboard, views};
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -88,7 +88,9 @@ impl HttpRoutes {
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
     pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
-        if let Some(consul) = self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX)) {
+        if let Some(consul) =
+            self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX))
+        {
             return consul.route((client.0, client.1), parts, body);
         }
         if !site::has_path(parts.uri.path()) {
@@ -110,14 +112,15 @@ impl HttpRoutes {
                 "this port has no dashboard; see --ui",
             ));
         };
-        let is_session = match dashboard.site.route(&parts, is_secure) {
+        let (is_session, is_view) = match dashboard.site.route(&parts, is_secure) {
             Route::Done(response) => return done(*response),
             Route::Gateway(path) => {
                 site::address_to_gateway(&mut parts, path);
                 return self.route_api(client, parts, body);
             }
-            Route::Session => true,
-            Route::Cluster | Route::Dev => false,
+            Route::Session => (true, false),
+            Route::View => (false, true),
+            Route::Cluster | Route::Dev => (false, false),
         };
         let ((origin, shares, _), dispatcher) = (client, self.dispatcher.clone());
         let call = self.identify(origin, &parts);
@@ -132,6 +135,7 @@ impl HttpRoutes {
         let response = async move {
             match call {
                 call if is_session => dashboard.session(&dispatcher, keyspace, call.ok()).await,
+                Ok(call) if is_view => views::serve(&dispatcher, call, &parts.uri).await,
                 Ok(call) => dashboard.cluster(&dispatcher, call).await,
                 Err(why) => site::error(StatusCode::UNAUTHORIZED, &why.text),
             }

@@ -1,0 +1,150 @@
+//! What the node does with its own rights for ZooKeeper's clients: it lists the members in their keyspace,
+//! reports on it, and finds out whether a client is a user.
+
+use super::{ZOOKEEPER, ask, members};
+use crate::auth::call::Call;
+use crate::auth::dispatcher::Dispatcher;
+use crate::auth::logins::Memory;
+use crate::auth::users;
+use crate::os::process::{files_max, files_open};
+use api::etcd::error::Status;
+use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
+use base::KeyspaceId;
+use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse, StateQuery};
+use std::time::Duration;
+use tokio::time::timeout;
+use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
+
+/// A scrape or a monitor waits no longer for the keyspace. After a restart, even a local read may need a leader.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) fn keyspace() -> KeyspaceId {
+    ZOOKEEPER.id()
+}
+
+async fn read(dispatcher: &Dispatcher, query: Query) -> Option<(u64, Outcome)> {
+    match ask(dispatcher, keyspace(), Body::Read(query.into())).await? {
+        Response::Service(ServiceResponse::ZooKeeper(mut response)) => {
+            response.replies.pop().and_then(|mut it| Some((it.zxid.0, it.outcomes.pop()?)))
+        }
+        _ => None,
+    }
+}
+
+/// Makes `/zookeeper/config` list the members. It has no client addresses: Curator would use them in place of those that
+/// it was given.
+pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
+    let text = |members: Vec<Member>| {
+        let line = |(member, number): (&Member, usize)| {
+            let address = member.peer_urls.first()?.split_once("://")?.1;
+            Some(format!("server.{number}={address}:0:participant\n"))
+        };
+        members.iter().zip(1..).filter_map(line).chain(["version=0".into()]).collect::<String>()
+    };
+    let reads = vec![Read::Data { path: zookeeper::CONFIG.into(), watch: false }];
+    let stored =
+        read(dispatcher, Query::Read { session: None, credentials: [].into(), reads }).await?.1;
+    let known = text(members(dispatcher).await?);
+    if matches!(stored, Outcome::Data { data: Some(data), .. } if data == known) {
+        return Some(());
+    }
+    // This node's list may be the one that is old.
+    let current =
+        dispatcher.try_request(Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Members), 0);
+    let Response::Members(current) = current.await.ok()?.0 else { return None };
+    let configure = Command::Configure { text: text(current).into() };
+    ask(dispatcher, keyspace(), Body::Write(configure.into())).await.map(drop)
+}
+
+/// Checks that the keyspace serves linearizable reads, if it exists. A probe does not create it.
+pub(crate) async fn check_ready(dispatcher: &Dispatcher) -> Result<(), String> {
+    if ZOOKEEPER.find(dispatcher).await.map_err(|why| why.to_string())?.is_none() {
+        return Ok(());
+    }
+    let read = Call::of_node(keyspace()).read(Query::Statistics);
+    dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
+}
+
+/// The figures of this node, and its first `clients_max` connections.
+pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Report {
+    let keyspace = timeout(REPORT_TIMEOUT, keyspace_report(dispatcher)).await.ok().flatten();
+    let (watches, files) = (watches(dispatcher, 0).await, (files_open(), files_max()));
+    Report { keyspace, watches, files, ..dispatcher.metrics().zookeeper.report(clients_max) }
+}
+
+async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
+    let shard = ZOOKEEPER.find(dispatcher).await.ok()??.shards.into_iter().next()?;
+    let (zxid, Outcome::Statistics { znodes, ephemerals, sessions, bytes: data_bytes }) =
+        read(dispatcher, Query::Statistics).await?
+    else {
+        return None;
+    };
+    let Response::Shards(held) = ask(dispatcher, KeyspaceId::DEFAULT, Body::Shards).await? else {
+        return None;
+    };
+    let (me, replica) =
+        (dispatcher.header().member_id, held.iter().find(|it| it.group == shard.group));
+    // A node without a replica has just been answered by one.
+    let leads = replica.map_or(Some(false), |it| it.leader.map(|leader| leader == me));
+    let followers = replica.filter(|_| leads == Some(true)).map(|it| {
+        let reached = it.reached.iter().filter(|id| **id != me);
+        let synced =
+            reached.clone().filter(|id| !it.behind.contains(id) && !it.stalled.contains(id));
+        Followers { reached: reached.count() as u64, synced: synced.count() as u64 }
+    });
+    let quorum_size = replica.map_or(shard.nodes.len(), |it| it.voters.len()) as u64;
+    Some(KeyspaceReport {
+        leads,
+        zxid,
+        znodes,
+        ephemerals,
+        sessions,
+        data_bytes,
+        quorum_size,
+        followers,
+    })
+}
+
+/// Counts the watches of this node's clients, and lists those that take the first `bytes_max` of memory.
+pub(crate) async fn watches(dispatcher: &Dispatcher, bytes_max: usize) -> WatchReport {
+    match ask(dispatcher, keyspace(), Body::Watches { bytes_max }).await {
+        Some(Response::Watches(report)) => report,
+        _ => WatchReport::default(),
+    }
+}
+
+/// The first sessions and their first ephemeral znodes, whatever their ACLs say. Only root may see them.
+pub(crate) async fn sessions(dispatcher: &Dispatcher, most: usize) -> Option<Vec<SessionSummary>> {
+    let credentials = [Identity { scheme: Scheme::Super, id: Default::default() }].into();
+    let (sessions_max, paths_max) = (most as u64, most as u64);
+    match read(dispatcher, Query::Sessions { from: 0, sessions_max, paths_max, credentials })
+        .await?
+    {
+        (_, Outcome::SessionPage { sessions, .. }) => Some(sessions),
+        _ => None,
+    }
+}
+
+/// The call of the user that a client has proven to be; `None` if it has not. Fails if that cannot be decided now.
+pub(crate) async fn log_in(
+    dispatcher: &Dispatcher,
+    call: &Call,
+    Login { name, password }: Login,
+) -> Result<Option<Call>, tonic::Status> {
+    let granted = |revision| std::future::ready(Ok(revision));
+    let since = match password {
+        Some(password) => {
+            users::with_password(dispatcher, call, (&name, password, Memory::Remember), granted)
+                .await
+        }
+        None => Ok(u64::MAX),
+    };
+    let is_refusal = |why: &tonic::Status| {
+        [Status::AUTH_FAILED, Status::NO_PASSWORD_USER].iter().any(|it| it.text == why.message())
+    };
+    match since {
+        Ok(since) => Ok(Some(call.by(Caller::User { name: name.into(), since }))),
+        Err(why) if is_refusal(&why) => Ok(None),
+        Err(why) => Err(why),
+    }
+}

@@ -1,0 +1,146 @@
+//! Replays the log of a keyspace, to find out when sessions and checks expired and when results changed.
+//!
+//! The replay uses the production state machine. It compares rows, and relies on no index, topic or timer.
+
+use crate::record::applied_log::AppliedEntry;
+use api::consul::{Render, Reply};
+use base::checksum::hash64;
+use base::{Revision, Time};
+use consensus::entry::EntryKind;
+use consul::{Action, Check, Data, Health, Machine, Query, Read, Row};
+use model::contract::DataModel;
+use model::machine::entry::{Payload, decode};
+use std::sync::Arc;
+
+type Rows = Vec<Arc<Row>>;
+
+/// What a keyspace's log has done.
+#[derive(Clone, Default, Debug)]
+pub struct Log {
+    /// For each resource, its results in order, beginning with that of the empty keyspace.
+    pub versions: Vec<Vec<Version>>,
+    /// The checks that turned critical, and the sessions that ended although nobody destroyed them and no check failed.
+    pub expiries: Vec<Expiry>,
+    /// The last revision.
+    pub revision: Revision,
+}
+
+/// A result that differs from the one before.
+#[derive(Clone, Copy, Debug)]
+pub struct Version {
+    /// The first revision that has it.
+    pub revision: Revision,
+    /// When the first node applied that.
+    pub at: Time,
+    /// See [`content_of`].
+    pub content: u64,
+}
+
+/// The expiry of a session or a check.
+#[derive(Clone, Debug)]
+pub struct Expiry {
+    /// The id of the session or the check.
+    pub id: String,
+    /// When the first node applied it.
+    pub at: Time,
+}
+
+/// A hash of the status and the body of a reply.
+#[must_use]
+pub fn content_of(reply: &Reply) -> u64 {
+    hash64(&reply.body).wrapping_add(reply.status.into())
+}
+
+/// The sessions and checks of one state.
+#[derive(Default)]
+struct Living {
+    sessions: Rows,
+    checks: Rows,
+}
+
+impl Living {
+    fn of(data: &Data) -> Self {
+        let rows = |read: Read| data.query(&read.into()).rows;
+        Self { sessions: rows(Read::Sessions(None)), checks: rows(Read::Checks) }
+    }
+
+    fn checks(&self) -> impl Iterator<Item = &Check> {
+        self.checks.iter().filter_map(|row| row.check())
+    }
+
+    /// The ids of what has expired since `before`, which `action` has turned into this state.
+    fn expired_since(&self, before: &Self, action: &Action) -> Vec<String> {
+        let passes = |state: &Self, id: &str| {
+            state.checks().any(|it| it.id == id && it.status != Health::Critical)
+        };
+        let checks =
+            self.checks().filter(|it| it.status == Health::Critical && passes(before, &it.id));
+        let ended = before.sessions.iter().filter(|row| !self.sessions.contains(row));
+        let sessions = ended.filter_map(|row| row.session()).filter(|it| {
+            *action != Action::DestroySession(it.id) && it.checks().all(|id| passes(self, id))
+        });
+        checks.map(|it| it.id.clone()).chain(sessions.map(|it| it.id.to_string())).collect()
+    }
+}
+
+impl Log {
+    /// Replays a log, and follows the results of these resources. Fails if an entry cannot be decoded.
+    pub fn replay(entries: &[AppliedEntry], resources: &[(Query, Render)]) -> Result<Self, String> {
+        let mut log = Self { versions: vec![Vec::new(); resources.len()], ..Self::default() };
+        let (mut machine, mut living) = (None, Living::default());
+        let mut rows = vec![None; resources.len()];
+        log.add_versions(&Data::default(), resources, &mut rows, Time::ZERO);
+        for AppliedEntry { entry, at } in entries {
+            if entry.kind != EntryKind::Command {
+                continue;
+            }
+            let unreadable = |why| format!("{} is no command: {why}", entry.index);
+            let (envelope, payload) = decode::<Data>(entry.body.clone()).map_err(unreadable)?;
+            let machine = machine.get_or_insert_with(|| Machine::new(envelope.keyspace));
+            machine
+                .apply(entry.index, entry.log_time, &entry.body, &|| true)
+                .map_err(unreadable)?;
+            let Payload::Command(command) = payload else { continue };
+            let before = core::mem::replace(&mut living, Living::of(machine));
+            let ids = living.expired_since(&before, &command.action);
+            log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at: at.time }));
+            log.add_versions(machine, resources, &mut rows, at.time);
+        }
+        Ok(log)
+    }
+
+    /// Records the results that have changed. `last`: the rows of each resource, which spare rendering them again.
+    fn add_versions(
+        &mut self,
+        data: &Data,
+        resources: &[(Query, Render)],
+        last: &mut [Option<Rows>],
+        at: Time,
+    ) {
+        self.revision = data.revision();
+        for (((query, render), last), versions) in
+            resources.iter().zip(last).zip(&mut self.versions)
+        {
+            let response = data.query(query);
+            if last.as_ref() == Some(&response.rows) {
+                continue;
+            }
+            let content = content_of(&render(&response));
+            if versions.last().is_none_or(|it| it.content != content) {
+                versions.push(Version { revision: response.revision, at, content });
+            }
+            *last = Some(response.rows);
+        }
+    }
+
+    /// The results of a resource.
+    pub(super) fn of(&self, resource: usize) -> &[Version] {
+        self.versions.get(resource).map_or(&[], Vec::as_slice)
+    }
+
+    /// The result of a resource at a revision; `None` if there never was that revision.
+    pub(super) fn content_at(&self, resource: usize, revision: Revision) -> Option<u64> {
+        let version = self.of(resource).iter().rfind(|it| it.revision <= revision);
+        version.filter(|_| revision <= self.revision).map(|it| it.content)
+    }
+}

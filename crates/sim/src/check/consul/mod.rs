@@ -1,0 +1,31 @@
+//! The checkers of Consul's API. They compare what callers saw and believed (`history`) with the keyspace's `log`.
+
+mod history;
+mod locks;
+mod log;
+mod queries;
+
+use crate::record::Violation;
+pub use history::{History, LockHold, Poll, Renewal, Wait};
+pub use log::{Expiry, Log, Version, content_of};
+pub(crate) use queries::check_missed;
+
+/// A checker describes the first violation that it finds.
+type Checker = fn(&History, &Log) -> Result<(), String>;
+
+const CHECKERS: [(&str, Checker); 7] = [
+    ("consul/expiry", locks::check_expiries),
+    ("consul/lock", locks::check_exclusion),
+    ("consul/delay", locks::check_delays),
+    ("consul/reads", queries::check_reads),
+    ("consul/index", queries::check_indexes),
+    ("consul/missed", queries::check_missed),
+    ("consul/woken", queries::check_woken),
+];
+
+/// Runs all checkers.
+#[must_use]
+pub fn check(history: &History, log: &Log) -> Vec<Violation> {
+    let run = |(name, check): (_, Checker)| Some(Violation::new(name, check(history, log).err()?));
+    CHECKERS.into_iter().filter_map(run).collect()
+}

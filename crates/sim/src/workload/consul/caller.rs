@@ -1,0 +1,299 @@
+//! An application: it registers a service, keeps a session, contends for a lock, writes keys, and falls silent.
+//!
+//! It trusts its session for twice the TTL from the start of the last acknowledged renewal. If the session depends on a
+//! check, that trust also ends with the first gap between heartbeats: a later one revives the check, but not the session.
+
+use super::requests::{Asked, Terms, check_of};
+use crate::check::consul::{History, LockHold, Renewal};
+use crate::params::Params;
+use crate::world::World;
+use api::consul::Reply;
+use base::Time;
+use base::prng::Prng;
+use core::time::Duration;
+
+const LOCKS: usize = 2;
+const KEYS: u64 = 3;
+
+/// The log counts whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(2);
+
+const NEVER: Time = Time(u64::MAX);
+
+/// What a caller is doing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Phase {
+    Random,
+    /// It only keeps its service and its session.
+    Calm,
+    /// It must take its lock once more.
+    LastLock,
+    /// It has left its session and its check to expire.
+    Done,
+}
+
+/// One caller.
+#[derive(Debug)]
+pub(super) struct Caller {
+    prng: Prng,
+    pub(super) phase: Phase,
+    lock: usize,
+    /// That of its sessions. Its checks have twice this, and so last as long.
+    ttl: Duration,
+    /// See [`Params::clocks`].
+    drift: u32,
+    service: Option<Service>,
+    /// The services that get no more heartbeats, and are to be deregistered.
+    retired: Vec<u64>,
+    session: Option<Session>,
+    next_renewal: Time,
+    silent_until: Time,
+    /// The requests to send.
+    pub(super) outbox: Vec<Asked>,
+}
+
+#[derive(Debug)]
+struct Service {
+    id: u64,
+    is_registered: bool,
+    /// Its check is not critical before this.
+    passes_until: Time,
+}
+
+#[derive(Debug)]
+struct Session {
+    terms: Terms,
+    /// `None` while it is being created.
+    id: Option<String>,
+    lives_until: Time,
+    lock: Lock,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lock {
+    Free,
+    /// A request to acquire or release it is in flight.
+    Changing,
+    HeldSince(Time),
+}
+
+impl Caller {
+    pub(super) fn new(index: usize, mut prng: Prng, params: &Params) -> Self {
+        // A heartbeat needs up to three requests of two round trips each.
+        let least = params.tcp.as_ref().map_or(Duration::ZERO, |it| it.trip * 6);
+        let ttl = prng.span(params.election / 2, params.election * 2).max(least);
+        Self {
+            prng,
+            phase: Phase::Random,
+            lock: index % LOCKS,
+            ttl: Duration::from_millis(ttl.as_millis() as u64),
+            drift: params.clocks as u32,
+            service: None,
+            retired: Vec::new(),
+            session: None,
+            next_renewal: Time::ZERO,
+            silent_until: Time::ZERO,
+            outbox: Vec::new(),
+        }
+    }
+
+    /// The least true time in which a node counts so much.
+    fn at_least(&self, time: Duration) -> Duration {
+        (time * 1_000 / (1_000 + self.drift)).saturating_sub(ROUNDING)
+    }
+
+    pub(super) fn on_timer(&mut self, history: &mut History, world: &mut World) {
+        let now = world.now();
+        self.maybe_give_up(history, world);
+        match self.phase {
+            Phase::Done => return,
+            Phase::Random if now < self.silent_until => return,
+            Phase::Random => self.act_randomly(history, world),
+            Phase::Calm => self.release(now, history),
+            Phase::LastLock => {
+                self.release(now, history);
+                self.acquire();
+            }
+        }
+        self.maybe_create_session(world);
+        if self.next_renewal <= now {
+            self.next_renewal = now + self.prng.span(self.ttl / 4, self.ttl);
+            self.renew(world);
+        }
+    }
+
+    fn act_randomly(&mut self, history: &mut History, world: &mut World) {
+        let (now, key) = (world.now(), self.prng.below(KEYS));
+        match self.prng.below(200) {
+            0 | 1 => self.silent_until = now + self.prng.span(self.ttl, self.ttl * 3),
+            2..=5 => self.abandon_session(now, history),
+            6..=25 => {
+                self.outbox.extend(self.retired.pop().map(|service| Asked::Deregister { service }));
+            }
+            26..=45 => self.release(now, history),
+            46..=119 => self.acquire(),
+            120..=122 => self.outbox.push(Asked::Delete { key: None }),
+            123..=134 => self.outbox.push(Asked::Delete { key: Some(key) }),
+            // Some writes change nothing.
+            135..=164 => self.outbox.push(Asked::Put { key, value: self.prng.below(4) }),
+            _ => {}
+        }
+    }
+
+    fn maybe_create_session(&mut self, world: &mut World) {
+        if self.session.is_some() {
+            return;
+        }
+        let service = self.service.as_ref().filter(|it| world.now() < it.passes_until);
+        let service = service.map(|it| it.id).filter(|_| self.prng.chance(1, 2));
+        let has_ttl = service.is_none() || self.prng.chance(1, 2);
+        let has_delay = self.prng.chance(3, 4);
+        let terms = Terms {
+            name: world.number(),
+            ttl: self.ttl * u32::from(has_ttl),
+            service,
+            lock_delay: self.prng.span(self.ttl / 4, self.ttl) * u32::from(has_delay),
+            deletes_keys: self.prng.chance(1, 2),
+        };
+        self.session = Some(Session { terms, id: None, lives_until: NEVER, lock: Lock::Free });
+        self.outbox.push(Asked::Create(terms));
+    }
+
+    /// Renews the session and the check, without waiting for earlier renewals.
+    fn renew(&mut self, world: &mut World) {
+        if let Some(Session { id: Some(id), terms, .. }) = &self.session {
+            self.outbox.push(Asked::Renew { session: id.clone(), ttl: terms.ttl });
+        }
+        let new = || Service { id: world.number(), is_registered: false, passes_until: Time::ZERO };
+        let Service { id: service, is_registered, .. } = *self.service.get_or_insert_with(new);
+        let (ttl, warns) = (self.ttl * 2, self.prng.chance(1, 8));
+        self.outbox.push(if is_registered {
+            Asked::Heartbeat { service, ttl, warns }
+        } else {
+            Asked::Register { service, ttl }
+        });
+    }
+
+    fn acquire(&mut self) {
+        if let Some(Session { id: Some(id), lock: state @ Lock::Free, .. }) = &mut self.session {
+            *state = Lock::Changing;
+            self.outbox.push(Asked::Acquire { session: id.clone(), lock: self.lock });
+        }
+    }
+
+    fn release(&mut self, until: Time, history: &mut History) {
+        let Some(Session { id: Some(id), lock: state, .. }) = &mut self.session else { return };
+        if let Lock::HeldSince(from) = *state {
+            *state = Lock::Changing;
+            history.holds.push(LockHold { lock: self.lock, from, until, delay: Duration::ZERO });
+            self.outbox.push(Asked::Release { session: id.clone(), lock: self.lock });
+        }
+    }
+
+    /// Gives up a session that may have ended. One without a lock and without a gap is kept: a late renewal may save it.
+    fn maybe_give_up(&mut self, history: &mut History, world: &mut World) {
+        let Some(session) = &self.session else { return };
+        let service = self.service.as_ref().filter(|_| session.terms.service.is_some());
+        let holds = matches!(session.lock, Lock::HeldSince(_));
+        let lives_until = if holds { session.lives_until } else { NEVER };
+        let until = service.map_or(NEVER, |it| it.passes_until).min(lives_until);
+        if until <= world.now() {
+            world.counts.expired_holders += u64::from(holds);
+            self.abandon_session(until, history);
+        }
+    }
+
+    /// Destroys the session or leaves it to end. A service that it depends on is given up with it.
+    fn abandon_session(&mut self, until: Time, history: &mut History) {
+        let Some(Session { terms, id, lock, .. }) = self.session.take() else { return };
+        if let Lock::HeldSince(from) = lock {
+            let delay = self.at_least(terms.lock_delay);
+            history.holds.push(LockHold { lock: self.lock, from, until, delay });
+        }
+        if terms.service.is_some() {
+            self.retired.extend(self.service.take().map(|it| it.id));
+        }
+        if self.phase != Phase::Done && self.prng.chance(1, 2) {
+            self.outbox.extend(id.map(|session| Asked::Destroy { session }));
+        }
+    }
+
+    /// Takes the reply to a request that was sent at `sent`.
+    pub(super) fn on_reply(
+        &mut self,
+        (asked, sent): (&Asked, Time),
+        reply: &Reply,
+        history: &mut History,
+        world: &mut World,
+    ) {
+        self.maybe_give_up(history, world);
+        let (now, is_ok) = (world.now(), reply.status == 200);
+        match asked {
+            Asked::Create(terms) => {
+                let id = String::from_utf8_lossy(&reply.body).split('"').nth(3).map(String::from);
+                let id = id.filter(|_| is_ok);
+                match self.session.as_mut().filter(|it| it.terms == *terms) {
+                    Some(session) if is_ok => session.id.clone_from(&id),
+                    Some(_) => self.session = None,
+                    None => {}
+                }
+                id.iter().for_each(|id| self.on_renewed(id, sent, terms.ttl, history));
+            }
+            Asked::Renew { session, ttl } if is_ok => self.on_renewed(session, sent, *ttl, history),
+            Asked::Renew { session, .. } if reply.status == 404 && self.has(session) => {
+                world.counts.sessions_expired += 1;
+                self.abandon_session(now, history);
+            }
+            Asked::Acquire { session, .. } if self.has(session) => {
+                self.on_acquire(is_ok && reply.body == b"true", now, history);
+            }
+            Asked::Release { session, .. } if self.has(session) && is_ok => {
+                self.set_lock(Lock::Free)
+            }
+            // The release may still take effect, at any time.
+            Asked::Release { session, .. } if self.has(session) => {
+                self.abandon_session(now, history)
+            }
+            Asked::Register { service, ttl } | Asked::Heartbeat { service, ttl, .. } if is_ok => {
+                let until = sent + self.at_least(*ttl);
+                history.renewals.push(Renewal { id: check_of(*service), from: now, until });
+                if let Some(own) = self.service.as_mut().filter(|it| it.id == *service) {
+                    own.is_registered = true;
+                    // A repeated registration keeps the status, which may be critical.
+                    if matches!(asked, Asked::Heartbeat { .. }) {
+                        own.passes_until = own.passes_until.max(until);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn has(&self, id: &str) -> bool {
+        self.session.as_ref().is_some_and(|it| it.id.as_deref() == Some(id))
+    }
+
+    fn set_lock(&mut self, lock: Lock) {
+        self.session.iter_mut().for_each(|it| it.lock = lock);
+    }
+
+    fn on_renewed(&mut self, id: &str, sent: Time, ttl: Duration, history: &mut History) {
+        let until = if ttl.is_zero() { NEVER } else { sent + self.at_least(ttl * 2) };
+        history.renewals.push(Renewal { id: id.into(), from: Time::ZERO, until });
+        if let Some(own) = self.session.as_mut().filter(|it| it.id.as_deref() == Some(id)) {
+            own.lives_until =
+                if own.lives_until == NEVER { until } else { own.lives_until.max(until) };
+        }
+    }
+
+    fn on_acquire(&mut self, is_granted: bool, now: Time, history: &mut History) {
+        if !is_granted || self.session.as_ref().is_none_or(|it| it.lives_until <= now) {
+            return self.set_lock(Lock::Free);
+        }
+        self.set_lock(Lock::HeldSince(now));
+        if self.phase == Phase::LastLock {
+            self.phase = Phase::Done;
+            self.abandon_session(now, history);
+        }
+    }
+}

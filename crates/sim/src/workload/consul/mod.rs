@@ -1,0 +1,213 @@
+//! The workload of the theme `consul`: callers with sessions, locks, TTL checks and blocking queries. After the healing
+//! each must take its lock once more. Then all leave, and their sessions and checks must expire.
+
+mod caller;
+mod exchange;
+mod frontend;
+mod poller;
+mod requests;
+
+use super::pending::Pending;
+use super::{Driver, Workload, generate};
+use crate::check::consul::{History, Log, check, check_missed};
+use crate::record::Violation;
+use crate::world::{Message, Observed, World};
+use api::consul::{Call, Reply};
+use base::prng::Prng;
+use base::{GroupId, KeyspaceId, Revision};
+use caller::{Caller, Phase};
+use consul::{Health, NODE_CHECK, Read};
+use core::time::Duration;
+use frontend::{Frontend, KEYSPACE, WaitOver};
+use metadata::keyspace::ServiceKind;
+use node::event::{Body, Response, ServiceResponse};
+use poller::Poller;
+use requests::{Asked, RESOURCES};
+
+const CALLERS: usize = 6;
+
+/// The deadline of each final phase, in election timeouts. A session lasts a few of them.
+const ELECTIONS_MAX: u32 = 100;
+
+/// The timer of a caller's next action.
+struct CallerDue(usize);
+
+/// The timer of the next request that belongs to no caller.
+struct AdminDue;
+
+/// The workload of the theme `consul`.
+pub(crate) struct ConsulWorkload {
+    prng: Prng,
+    callers: Vec<(Caller, Poller)>,
+    frontend: Frontend,
+    history: History,
+    /// The keyspace's only shard, once it exists. The callers begin then.
+    group: Option<GroupId>,
+    pending: Pending<()>,
+    /// The reads that have yet to show that nothing is alive, after all callers have left.
+    remains: Vec<Read>,
+}
+
+impl Workload for ConsulWorkload {
+    fn on_message(&mut self, message: &Message, world: &mut World) {
+        if let Some(CallerDue(index)) = message.get() {
+            self.on_caller_timer(*index, world);
+        } else if let Some(WaitOver(number)) = message.get() {
+            self.frontend.on_wait_over(*number, world);
+        } else if let Some(AdminDue) = message.get() {
+            self.on_admin_timer(world);
+        }
+        self.deliver_replies(world);
+    }
+
+    fn on_observed(&mut self, observed: &Observed, world: &mut World) {
+        match observed {
+            Observed::Response { id, response, .. } if self.pending.take(*id).is_some() => {
+                self.on_admin_response(response, world);
+            }
+            Observed::Down { node } => drop(self.pending.take_lost(*node)),
+            _ => {}
+        }
+        self.frontend.on_observed(observed, world);
+        self.deliver_replies(world);
+    }
+
+    fn stop(&mut self, _world: &mut World) {
+        self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::Calm);
+    }
+
+    fn verify(&mut self, driver: &mut Driver) {
+        self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::LastLock);
+        let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
+        if !driver.run_until(self, end, |it, _| it.remains.is_empty()) {
+            let phases: Vec<Phase> = self.callers.iter().map(|(it, _)| it.phase).collect();
+            let what = format!(
+                "{:?} remain in the healed cluster; the callers are at {phases:?}",
+                self.remains
+            );
+            driver.world.violations.push(Violation::new("consul/progress", what));
+        }
+    }
+
+    fn check_history(&mut self, driver: &mut Driver) {
+        let mut log = self.replay(&driver.world);
+        // The last changes may still be on their way to the queries that wait.
+        for _ in 0..ELECTIONS_MAX {
+            if !log.as_ref().is_ok_and(|log| check_missed(&self.history, log).is_err()) {
+                break;
+            }
+            let end = driver.world.now() + driver.world.params.election_budget();
+            while driver.step(self, end) {}
+            log = self.replay(&driver.world);
+        }
+        let World { counts, violations, .. } = &mut driver.world;
+        match log {
+            Ok(log) => {
+                violations.extend(check(&self.history, &log));
+                let checks = log.expiries.iter().filter(|it| it.id.starts_with("service:"));
+                counts.checks_expired += checks.count() as u64;
+                counts.lock_handovers += self.history.holds.len() as u64;
+            }
+            Err(why) => violations.push(Violation::new("consul/log", why)),
+        }
+    }
+}
+
+impl ConsulWorkload {
+    pub(crate) fn new(mut prng: Prng, world: &mut World) -> Self {
+        world.set_timer(world.params.election, AdminDue);
+        let new = |index| (Caller::new(index, prng.fork(), &world.params), Poller::default());
+        let callers = (0..CALLERS).map(new).collect();
+        let (frontend, history, pending) = Default::default();
+        let remains = vec![Read::Sessions(None), Read::Checks];
+        Self { prng, callers, frontend, history, group: None, pending, remains }
+    }
+
+    fn on_caller_timer(&mut self, index: usize, world: &mut World) {
+        let Some((caller, poller)) = self.callers.get_mut(index) else { return };
+        let election = world.params.election;
+        caller.on_timer(&mut self.history, world);
+        for asked in caller.outbox.drain(..).chain(poller.next(&mut self.prng, election)) {
+            self.frontend.send(index, asked, &mut self.prng, world);
+        }
+        world.set_timer(self.prng.span(Duration::ZERO, election / 5), CallerDue(index));
+    }
+
+    fn deliver_replies(&mut self, world: &mut World) {
+        for (open, reply) in core::mem::take(&mut self.frontend.replies) {
+            let Some((caller, poller)) = self.callers.get_mut(open.caller) else { continue };
+            count(&open.asked, &reply, world);
+            self.history.polls.extend(poller.on_reply(&open, &reply, world));
+            caller.on_reply((&open.asked, open.sent), &reply, &mut self.history, world);
+        }
+    }
+
+    /// Creates the keyspace at the beginning, and looks for sessions and checks at the end.
+    fn on_admin_timer(&mut self, world: &mut World) {
+        let have_left = self.frontend.has_only_queries()
+            && self.callers.iter().all(|(it, _)| it.phase == Phase::Done);
+        world.set_timer(world.params.election / 4, AdminDue);
+        let request = if !self.pending.is_empty() {
+            return;
+        } else if self.group.is_none() {
+            generate::find_or_create(KEYSPACE, ServiceKind::Consul, &mut self.prng, world)
+        } else if let Some(read) = self.remains.last().filter(|_| have_left) {
+            let query = consul::Query::from(read.clone());
+            generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()))
+        } else {
+            return;
+        };
+        if let Some(node) = self.prng.pick(&world.up()).copied() {
+            self.pending.send(0, node, ((), request), world);
+        }
+    }
+
+    fn on_admin_response(&mut self, response: &Response, world: &mut World) {
+        match response {
+            Response::Keyspaces(all) => {
+                self.group = generate::first_group(all, KEYSPACE);
+                if self.group.is_some() {
+                    (0..CALLERS).for_each(|index| world.signal(CallerDue(index)));
+                }
+            }
+            Response::Service(ServiceResponse::Consul(it)) => {
+                let mut checks = it.rows.iter().filter_map(|row| row.check());
+                if checks.all(|it| it.id == NODE_CHECK || it.status == Health::Critical)
+                    && it.rows.iter().all(|row| row.session().is_none())
+                {
+                    self.remains.pop();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Brings the history up to date, and replays the log for it.
+    fn replay(&mut self, world: &World) -> Result<Log, String> {
+        self.history.waits = self.frontend.waits();
+        let (known, wait) = (Revision::ZERO, Duration::ZERO);
+        let read =
+            |resource| match (Asked::Get { resource, known, is_stale: false, wait }).route(0, 0) {
+                Ok(Call::Read { query, render, .. }) => Ok((query, render)),
+                _ => Err(format!("resource {resource} cannot be read")),
+            };
+        let resources = (0..RESOURCES.len()).map(read).collect::<Result<Vec<_>, _>>()?;
+        let entries = self.group.map(|group| world.invariants.logs.of(group));
+        Log::replay(entries.unwrap_or_default(), &resources)
+    }
+}
+
+/// Counts a reply, and refuses one that no correct request gets.
+fn count(asked: &Asked, reply: &Reply, world: &mut World) {
+    match reply.status {
+        200 | 404 => world.counts.ok += 1,
+        500 if reply.headers.iter().any(|(_, it)| it == "unknown-outcome") => {
+            world.counts.unknown += 1
+        }
+        429 | 500 | 507 => world.counts.failed += 1,
+        status => {
+            let what = format!("{asked:?} got {status}: {}", String::from_utf8_lossy(&reply.body));
+            world.violations.push(Violation::new("consul/api", what));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! A loop of blocking queries, as Consul's watches run it: each carries the index of the last result.
+
+use super::frontend::Open;
+use super::requests::{Asked, RESOURCES};
+use crate::check::consul::{Poll, content_of};
+use crate::world::World;
+use api::consul::Reply;
+use base::Revision;
+use base::prng::Prng;
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+/// Consul's longest wait. It outlasts a run, so only a change ends such a query.
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// The queries of one caller, one at a time.
+#[derive(Default, Debug)]
+pub(super) struct Poller {
+    resource: usize,
+    /// The last index of each resource.
+    known: BTreeMap<usize, Revision>,
+    is_busy: bool,
+}
+
+impl Poller {
+    /// The next query, unless one is open.
+    pub(super) fn next(&mut self, prng: &mut Prng, election: Duration) -> Option<Asked> {
+        if core::mem::replace(&mut self.is_busy, true) {
+            return None;
+        }
+        if self.known.is_empty() || prng.chance(1, 10) {
+            self.resource = prng.below(RESOURCES.len() as u64) as usize;
+        }
+        let wait = match prng.below(4) {
+            0 => WAIT_MAX,
+            1 => prng.span(election, election * 3),
+            _ => prng.span(election / 100, election / 4),
+        };
+        let known = self.known.get(&self.resource).copied().unwrap_or(Revision::ZERO);
+        Some(Asked::Get { resource: self.resource, known, is_stale: prng.chance(1, 2), wait })
+    }
+
+    /// Takes the reply to a query. Returns what to record, if the reply has a result.
+    pub(super) fn on_reply(
+        &mut self,
+        open: &Open,
+        reply: &Reply,
+        world: &mut World,
+    ) -> Option<Poll> {
+        let Asked::Get { resource, known, is_stale, wait } = open.asked else { return None };
+        self.is_busy = false;
+        let (_, index) = reply.headers.iter().find(|(name, _)| *name == "x-consul-index")?;
+        let index = Revision(index.parse().ok()?);
+        self.known.insert(resource, index);
+        let (sent, answered, exchange) = (open.sent, world.now(), &open.exchange);
+        world.counts.queries_timed_out += u64::from(exchange.is_due);
+        world.counts.queries_woken += u64::from(exchange.could_compare && !exchange.is_due);
+        Some(Poll {
+            resource,
+            known,
+            is_stale,
+            sent,
+            wait,
+            answered,
+            index,
+            content: content_of(reply),
+            could_compare: exchange.could_compare,
+            was_cut_off: exchange.was_cut_off,
+        })
+    }
+}

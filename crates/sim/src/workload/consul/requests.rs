@@ -1,0 +1,163 @@
+//! The requests of callers, and their HTTP form, which the production code parses.
+
+use api::consul::{Call, Context, Host, Reply, Settings, route};
+use base::Revision;
+use core::cell::Cell;
+use core::net::Ipv4Addr;
+use core::time::Duration;
+
+/// The paths that callers query. The indexes of the last two also rise while their results stay the same.
+pub(super) const RESOURCES: [&str; 7] = [
+    "kv/data/0?",
+    "kv/data/?recurse&",
+    "kv/lock/0?",
+    "health/service/web?",
+    "session/list?",
+    "kv/data/?keys&",
+    "session/node/host-10-0-0-1?",
+];
+
+/// Callers share so many hosts.
+const HOSTS: usize = 3;
+
+thread_local! {
+    /// What [`Context::random`] returns. That is a plain function, which cannot hold a generator.
+    static RANDOM: Cell<u128> = const { Cell::new(0) };
+}
+
+/// The definition of a session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Terms {
+    /// Unique in a run.
+    pub(super) name: u64,
+    /// Zero is none.
+    pub(super) ttl: Duration,
+    /// The service whose check it depends on.
+    pub(super) service: Option<u64>,
+    pub(super) lock_delay: Duration,
+    pub(super) deletes_keys: bool,
+}
+
+/// A request. Services, locks and keys are named by numbers.
+#[derive(Clone, Debug)]
+pub(super) enum Asked {
+    Create(Terms),
+    Renew {
+        session: String,
+        ttl: Duration,
+    },
+    Destroy {
+        session: String,
+    },
+    Acquire {
+        session: String,
+        lock: usize,
+    },
+    Release {
+        session: String,
+        lock: usize,
+    },
+    Put {
+        key: u64,
+        value: u64,
+    },
+    /// Without a key: all of them.
+    Delete {
+        key: Option<u64>,
+    },
+    Register {
+        service: u64,
+        ttl: Duration,
+    },
+    Heartbeat {
+        service: u64,
+        ttl: Duration,
+        warns: bool,
+    },
+    Deregister {
+        service: u64,
+    },
+    Get {
+        resource: usize,
+        known: Revision,
+        is_stale: bool,
+        wait: Duration,
+    },
+}
+
+/// The id of a service's check.
+pub(super) fn check_of(service: u64) -> String {
+    format!("service:web-{service}")
+}
+
+impl Asked {
+    /// Parses it as a server does. `random` becomes the id of a session, or the jitter of a wait.
+    pub(super) fn route(&self, caller: usize, random: u128) -> Result<Call, Reply> {
+        RANDOM.set(random);
+        let context = Context {
+            settings: Settings { session_ttl_min: Duration::ZERO, ..Settings::default() }.into(),
+            host: Host::at(Ipv4Addr::new(10, 0, 0, 1 + (caller % HOSTS) as u8).into(), false),
+            secret: Some(String::new()),
+            random: || RANDOM.get(),
+            wall_ms: 0,
+        };
+        let method = match self {
+            Self::Get { .. } => "GET",
+            Self::Delete { .. } => "DELETE",
+            _ => "PUT",
+        };
+        route(method, &format!("/v1/{}", self.target()), self.body().into(), &context)
+    }
+
+    fn target(&self) -> String {
+        match self {
+            Self::Create(_) => "session/create".into(),
+            Self::Renew { session, .. } => format!("session/renew/{session}"),
+            Self::Destroy { session } => format!("session/destroy/{session}"),
+            Self::Acquire { session, lock } => format!("kv/lock/{lock}?acquire={session}"),
+            Self::Release { session, lock } => format!("kv/lock/{lock}?release={session}"),
+            Self::Put { key, .. } | Self::Delete { key: Some(key) } => format!("kv/data/{key}"),
+            Self::Delete { key: None } => "kv/data/?recurse".into(),
+            Self::Register { .. } => "agent/service/register".into(),
+            Self::Heartbeat { service, warns, .. } => {
+                format!(
+                    "agent/check/{}/{}",
+                    if *warns { "warn" } else { "pass" },
+                    check_of(*service)
+                )
+            }
+            Self::Deregister { service } => format!("agent/service/deregister/web-{service}"),
+            Self::Get { resource, known, is_stale, wait } => {
+                let path = RESOURCES.get(*resource).unwrap_or(&"");
+                let mode = if *is_stale { "stale" } else { "consistent" };
+                format!("{path}{mode}&index={}&wait={}ns", known.0, wait.as_nanos())
+            }
+        }
+    }
+
+    fn body(&self) -> String {
+        match self {
+            Self::Create(Terms { name, ttl, service, lock_delay, deletes_keys }) => {
+                let (ttl, delay) = (ttl.as_nanos(), lock_delay.as_nanos());
+                // TEMPORARY {
+                let mutant = std::env::var("CSIM").unwrap_or_default();
+                let ttl = if mutant == "ttl" { ttl / 2 } else { ttl };
+                let delay = if mutant == "delay" { 0 } else { delay };
+                // }
+                let checks = service.map(|it| format!(r#"{{"ID":"{}"}}"#, check_of(it)));
+                let (checks, behavior) =
+                    (checks.unwrap_or_default(), if *deletes_keys { "delete" } else { "release" });
+                let times = format!(r#""TTL":"{ttl}ns","LockDelay":"{delay}ns""#);
+                format!(
+                    r#"{{"Name":"{name}",{times},"Behavior":"{behavior}","ServiceChecks":[{checks}]}}"#
+                )
+            }
+            Self::Register { service, ttl } => {
+                let check = format!(r#"{{"TTL":"{}ns","Status":"passing"}}"#, ttl.as_nanos());
+                format!(r#"{{"ID":"web-{service}","Name":"web","Check":{check}}}"#)
+            }
+            Self::Put { value, .. } => value.to_string(),
+            _ => String::new(),
+        }
+    }
+}

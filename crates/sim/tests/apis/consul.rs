@@ -1,0 +1,118 @@
+//! Consul's API in the simulator: each checker is shown wrong histories, and then some seeds run.
+
+use base::{Revision, Time};
+use sim::check::consul::{Expiry, History, LockHold, Log, Poll, Renewal, Version, Wait, check};
+use sim::params::{ProtocolKind, Theme};
+use sim::record::counts::Counts;
+use sim::{Options, run};
+use std::time::Duration;
+
+fn at(ms: u64) -> Time {
+    Time::ZERO + Duration::from_millis(ms)
+}
+
+fn hold(lock: usize, from: u64, until: u64, delay: u64) -> LockHold {
+    LockHold { lock, from: at(from), until: at(until), delay: Duration::from_millis(delay) }
+}
+
+fn poll(known: u64, (sent, answered): (u64, u64), index: u64, content: u64) -> Poll {
+    Poll {
+        resource: 0,
+        known: Revision(known),
+        is_stale: false,
+        sent: at(sent),
+        wait: Duration::from_millis(20),
+        answered: at(answered),
+        index: Revision(index),
+        content,
+        could_compare: known > 0,
+        was_cut_off: false,
+    }
+}
+
+fn wait(known: u64, after: u64, woken_by: Option<u64>) -> Wait {
+    let (known, after) = (Revision(known), Revision(after));
+    Wait { resource: 0, known, after, woken_by: woken_by.map(Revision) }
+}
+
+/// A session expires, a check expires and is revived, and a lock changes hands twice. A result changes at the
+/// revisions 3 and 5, and its index also rises at 6. The revision `n` is applied after `10 n` ms.
+fn good() -> (History, Log) {
+    let renewal = |id: &str, from, until| Renewal { id: id.into(), from: at(from), until: at(until) };
+    let history = History {
+        renewals: vec![renewal("session", 0, 40), renewal("check", 5, 20), renewal("check", 35, 60)],
+        holds: vec![hold(0, 10, 40, 10), hold(0, 50, 55, 0), hold(0, 55, 60, 0), hold(1, 20, 30, 0)],
+        polls: vec![
+            poll(0, (11, 12), 1, 100),
+            poll(1, (20, 31), 3, 300),
+            poll(3, (40, 51), 5, 500),
+            poll(5, (52, 72), 6, 500),
+            poll(0, (80, 81), 6, 500),
+            Poll { is_stale: true, was_cut_off: true, ..poll(6, (82, 102), 3, 300) },
+        ],
+        waits: vec![wait(1, 2, Some(3)), wait(3, 3, Some(5)), wait(5, 5, Some(6)), wait(5, 6, None)],
+    };
+    let version = |n| Version { revision: Revision(n), at: at(10 * n), content: 100 * n };
+    let expiries = [("check", 30), ("session", 40)].map(|(id, ms)| Expiry { id: id.into(), at: at(ms) });
+    let versions = vec![[1, 3, 5].map(version).into()];
+    (history, Log { versions, expiries: expiries.into(), revision: Revision(6) })
+}
+
+#[track_caller]
+fn assert_found(checker: &str, spoil: impl FnOnce(&mut History, &mut Log)) {
+    let (mut history, mut log) = good();
+    assert_eq!(check(&history, &log), []);
+    spoil(&mut history, &mut log);
+    let found = check(&history, &log);
+    assert!(found.iter().any(|it| it.checker == format!("consul/{checker}")), "{found:?}");
+}
+
+#[test]
+fn a_session_or_a_check_that_expires_early_is_found() {
+    assert_found("expiry", |_, log| log.expiries[1].at = at(39));
+    assert_found("expiry", |_, log| log.expiries[0].at = at(19));
+    assert_found("expiry", |_, log| log.expiries[0].at = at(36));
+}
+
+#[test]
+fn two_holders_and_a_lock_delay_that_is_cut_short_are_found() {
+    assert_found("lock", |history, _| history.holds[2].from = at(54));
+    assert_found("lock", |history, _| history.holds[3].lock = 0);
+    assert_found("delay", |history, _| history.holds[1].from = at(49));
+}
+
+#[test]
+fn a_wrong_or_old_result_and_an_index_that_falls_are_found() {
+    assert_found("reads", |history, _| history.polls[2].index = Revision(4));
+    assert_found("reads", |history, _| history.polls[4].index = Revision(7));
+    assert_found("reads", |history, _| history.polls[4] = poll(0, (80, 81), 3, 300));
+    assert_found("index", |history, _| history.polls[4].index = Revision(5));
+    assert_found("index", |history, _| history.polls[5].was_cut_off = false);
+}
+
+#[test]
+fn a_query_that_misses_a_change_or_ends_without_one_is_found() {
+    assert_found("missed", |history, _| history.waits[0].woken_by = Some(Revision(5)));
+    assert_found("missed", |history, _| history.waits[1].woken_by = None);
+    assert_found("missed", |history, _| history.waits[1] = wait(1, 3, Some(5)));
+    assert_found("woken", |history, _| history.polls[3].answered = at(61));
+    assert_found("woken", |history, _| {
+        history.polls[3] = Poll { could_compare: false, ..poll(5, (52, 53), 5, 500) };
+    });
+}
+
+#[test]
+fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
+    let mut sum = Counts::default();
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        for seed in 0..4 {
+            let report = run(Options { seed, theme: Some(Theme::Consul), protocol, ..Options::default() });
+            assert!(report.passed(), "{report}");
+            sum += report.counts;
+        }
+    }
+    let Counts { sessions_expired, expired_holders, checks_expired, .. } = sum;
+    let Counts { queries_woken, queries_timed_out, .. } = sum;
+    let reached = [sessions_expired, expired_holders, checks_expired, queries_woken, queries_timed_out];
+    assert!(!reached.contains(&0), "the seeds have not reached everything:\n{sum}");
+}

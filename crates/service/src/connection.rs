@@ -50,7 +50,7 @@ impl Query {
     pub fn deny_reads(&mut self, allows: &mut dyn FnMut(Need) -> bool) -> bool {
         match self {
             Self::ZooKeeper(query) => query.deny_reads(allows),
-            Self::Etcd(_) | Self::Counter(_) => false,
+            Self::Etcd(_) | Self::Consul(_) | Self::Counter(_) => false,
         }
     }
 }

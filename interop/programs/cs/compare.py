@@ -52,11 +52,11 @@ def incomparable(row: Json, path: str) -> set[str]:
         # In Consul a plain write resets the count of acquisitions, which then is no fencing token.
         hidden.add("LockIndex")
     if row.get("Type") == "ttl" and path.startswith("health/"):
-        # Consul's agent delays a new output by minutes if the status stays the same.
-        hidden.add("Output")
+        # If the status stays the same, Consul's agent writes a new output to the catalog only later.
+        hidden |= {"Output", "ModifyIndex"}
     if path.startswith("agent/"):
-        # Newer versions name the datacenter of a service.
-        hidden.add("Datacenter")
+        # Newer versions name the datacenter of a service. Our agents are replicated, so they tell how fresh a read is.
+        hidden |= {"Datacenter", "X-Consul-KnownLeader", "X-Consul-LastContact"}
     if path.startswith("agent/health/"):
         # Consul leaves these blank here. Ours are those of `agent/checks`.
         hidden |= {"Type", "Definition"}
@@ -111,7 +111,8 @@ class Side:
         return self.modify_index(index.get) + index.offset
 
     def mark(self) -> None:
-        self.marks.append(self.modify_index({"KV": {"Verb": "set", "Key": "compare-mark", "Flags": len(self.marks) + 1}}))
+        op = {"Verb": "set", "Key": "compare-mark", "Flags": len(self.marks) + 1}
+        self.marks.append(self.modify_index({"KV": op}))
 
     def write_at(self, index: int) -> str:
         """Names the write that has made this index."""
@@ -133,7 +134,10 @@ class Side:
         index, headers = int(response.getheader("X-Consul-Index", 0)), self.headers(request, response, body)
         if isinstance(body, str) and response.status != 200:
             body = " ".join(READ_BY_CLIENTS.findall(body))
-        return {"status": response.status, **headers, "body": self.normalized(body, request.path)}, index
+        elif "passing" in request.params:
+            # Consul's filter changes the order.
+            body.sort(key=lambda it: (it["Node"]["Node"], name_of(it)))
+        return self.normalized({"status": response.status, **headers, "body": body}, request.path), index
 
     def headers(self, request: Request, response: http.client.HTTPResponse, body: Any) -> Json:
         """Which headers are there, and what the index stands for where Consul defines that."""

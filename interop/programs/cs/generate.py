@@ -7,7 +7,9 @@ No timer ends during a sequence. The requests avoid these accepted differences:
   of services.
 - Consul's transactions report success when they drop a service or a check whose node or service is missing, drop the
   tagged addresses of a service, and report an index that a key does not have if its value stays the same.
+  One that fails also leaves the lock delay of a session that it would have ended; no seed in use meets that.
 - Consul raises the index of a service whose empty `Meta` is left out, and keeps that of a check whose TTL changes.
+- Consul adds `serfHealth` to a session's `Checks` unless they are empty. Here the list means what `NodeChecks` means.
 """
 
 from __future__ import annotations
@@ -24,7 +26,8 @@ SERVICES, SERVICE_IDS, TAGS = ["web", "db"], ["web", "web-2", "db/1"], ["v1", "v
 CHECK_IDS, STATUSES = ["disk", "load"], ["passing", "passing", "warning", "critical"]
 # Only `MIXED` gets both locks and plain writes.
 MIXED = "a/mixed"
-KEYS, LOCKS, PREFIXES = ["a", "a/b", "a/b/c", "a/", "é :?", MIXED], ["lock", "a/lock", MIXED], ["", "a", "a/", "a/b", "z"]
+KEYS, LOCKS = ["a", "a/b", "a/b/c", "a/", "é :?", MIXED], ["lock", "a/lock", MIXED]
+PREFIXES = ["", "a", "a/", "a/b", "z"]
 NO_SESSION = "00000000-1111-2222-3333-444444444444"
 
 
@@ -227,7 +230,7 @@ class Generator(random.Random):
         fields = self.some(Name=["", "job"], Behavior=["release", "delete"], TTL=["", "0s", "1h", "3600.5s"])
         fields["LockDelay"] = self.choice(["0s", "0s", 0, "1m", 60, 60 * 10**9])
         checks = self.choice([[], ["serfHealth"], [self.choice(CHECK_IDS)], [self.agent_check_id()]])
-        lists = [{}, {}, {"Checks": checks}, {"NodeChecks": checks}, {"ServiceChecks": [{"ID": it} for it in checks]}]
+        lists = [{}, {}, {"Checks": []}, {"NodeChecks": checks}, {"ServiceChecks": [{"ID": it} for it in checks]}]
         return Request("PUT", "session/create", body={**fields, **self.some(0.2, Node=NODES), **self.choice(lists)})
 
     def use_session(self) -> Request:
@@ -301,7 +304,7 @@ class Generator(random.Random):
         return Request("PUT", "agent/service/register", self.some(0.3, **{"replace-existing-checks": ["true"]}), body)
 
     def register_check(self) -> Request:
-        body = {"Name": self.choice(CHECK_IDS), **self.ttl_check(), **self.some(ID=CHECK_IDS), **self.owner(SERVICE_IDS)}
+        body = {"Name": self.choice(CHECK_IDS)} | self.ttl_check() | self.some(ID=CHECK_IDS) | self.owner(SERVICE_IDS)
         return Request("PUT", "agent/check/register", body=body)
 
     def agent_check_id(self) -> str:
@@ -311,12 +314,13 @@ class Generator(random.Random):
     def change_agent(self) -> Request:
         check, service = self.agent_check_id(), self.choice(SERVICE_IDS)
         maintenance = {"enable": self.choice(["true", "false", "false"]), "reason": self.choice(["repair", "move"])}
+        maintained = "unknown" if self.changes_services else service
         choices = [
             *(Request("PUT", f"agent/check/{it}/{check}", self.some(note=["note"])) for it in ("pass", "warn", "fail")),
             Request("PUT", f"agent/check/update/{check}", body={"Status": self.choice(STATUSES), "Output": "output"}),
             Request("PUT", f"agent/check/deregister/{check}"),
             Request("PUT", f"agent/service/deregister/{service}"),
-            Request("PUT", f"agent/service/maintenance/{'none' if self.changes_services else service}", maintenance),
+            Request("PUT", f"agent/service/maintenance/{maintained}", maintenance),
             Request("PUT", "agent/maintenance", maintenance),
         ]
         return self.choice(choices)

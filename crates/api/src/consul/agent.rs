@@ -1,6 +1,6 @@
 //! The services and checks below `/v1/agent`. They are those of the caller's host in the catalog, on every member alike.
 
-use super::call::Call;
+use super::call::{Call, tags_of};
 use super::input::{Request, all_or_nothing, unless_refused};
 use super::reply::{Checked, Reply, bad};
 use super::{definition, format as shape};
@@ -12,9 +12,14 @@ use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::limits::TXN_OPS;
 use consul::{
-    Check, Health, Monitor, NODE_CHECK, Op, Read, Refusal, Response, Row, Service, Target, Verb,
+    Check, Endpoint, Health, Monitor, NODE_CHECK, Op, Read, Refusal, Response, Row, Service,
+    Target, Verb,
 };
 use serde_json::{Value as Json, json};
+
+/// The id of the check that puts a node into maintenance, and the prefix of those for services.
+const NODE_MAINTENANCE: &str = "_node_maintenance";
+const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// A read of the agent's rows. It has no index.
 fn read(
@@ -33,7 +38,8 @@ fn read(
 /// The empty reply to a write, or 404 with this text if what it is about does not exist.
 fn done_or(missing: String) -> super::Render {
     Box::new(move |response: &Response| match response.refusal() {
-        None => Reply::text(""),
+        // Only maintenance has a condition: it fails if maintenance is already on.
+        None | Some(Refusal::Stale) => Reply::text(""),
         Some(Refusal::Missing) => Reply::error(404, missing.clone()),
         Some(why) => why.clone().into(),
     })
@@ -67,6 +73,11 @@ fn service_entry(service: &Service, datacenter: &str) -> Json {
     shape::with(shape::service(service), [("Datacenter", datacenter.into())])
 }
 
+/// An agent's checks have no indexes.
+fn check_entry(check: &Check) -> Json {
+    shape::with(shape::check(check), [("CreateIndex", 0.into()), ("ModifyIndex", 0.into())])
+}
+
 pub(super) fn services(request: &Request) -> Checked<Call> {
     let datacenter = request.context.settings.datacenter.clone();
     read(request, None, move |rows| {
@@ -78,7 +89,7 @@ pub(super) fn services(request: &Request) -> Checked<Call> {
 pub(super) fn checks(request: &Request) -> Checked<Call> {
     read(request, None, |rows| {
         let all = rows.iter().filter_map(|row| row.check()).filter(|it| it.id != NODE_CHECK);
-        Reply::json(&all.map(|it| (it.id.clone(), shape::check(it))).collect())
+        Reply::json(&all.map(|it| (it.id.clone(), check_entry(it))).collect())
     })
 }
 
@@ -101,7 +112,11 @@ pub(super) fn service(request: &Request) -> Checked<Call> {
 
 pub(super) fn register_service(request: &Request) -> Checked<Call> {
     let (fields, host) = (request.fields()?, &request.context.host);
-    let service = definition::service(&fields, &host.name, true)?;
+    let mut service = definition::service(&fields, &host.name, true)?;
+    for tag in tags_of(&service.address) {
+        let endpoint = Endpoint { address: service.address.clone(), port: service.port };
+        service.tagged_addresses.entry(tag.into()).or_insert(endpoint);
+    }
     let mut checks = [Vec::from([fields.object("Check")?]), fields.objects("Checks")?].concat();
     checks.retain(|it| !it.is_empty());
     if checks.len() > TXN_OPS {
@@ -158,7 +173,7 @@ pub(super) fn deregister_check(request: &Request) -> Checked<Call> {
     )
 }
 
-/// Maintenance is a critical check.
+/// Maintenance is a critical check. It keeps its first reason.
 fn maintenance(request: &Request, id: String, name: &str, service_id: &str) -> Checked<Op> {
     if request.params.get("enable").is_none() {
         return Err(bad("Missing value for enable"));
@@ -178,7 +193,7 @@ fn maintenance(request: &Request, id: String, name: &str, service_id: &str) -> C
         ..Check::default()
     };
     Ok(Op::new(
-        if request.params.flag("enable")? { Verb::Set } else { Verb::Delete },
+        if request.params.flag("enable")? { Verb::Cas } else { Verb::Delete },
         Target::Check(check.into()),
     ))
 }
@@ -186,14 +201,14 @@ fn maintenance(request: &Request, id: String, name: &str, service_id: &str) -> C
 pub(super) fn service_maintenance(request: &Request) -> Checked<Call> {
     let (id, get) = (request.name, Op::new(Verb::Get, named_service(request)?));
     let change =
-        maintenance(request, format!("_service_maintenance:{id}"), "Service Maintenance Mode", id)?;
+        maintenance(request, format!("{SERVICE_MAINTENANCE}{id}"), "Service Maintenance Mode", id)?;
     write(request, [get, change], unknown("service", id))
 }
 
 pub(super) fn node_maintenance(request: &Request) -> Checked<Call> {
     write(
         request,
-        [maintenance(request, "_node_maintenance".into(), "Node Maintenance Mode", "")?],
+        [maintenance(request, NODE_MAINTENANCE.into(), "Node Maintenance Mode", "")?],
         String::new(),
     )
 }
@@ -256,26 +271,29 @@ fn health(request: &Request, is_id: bool) -> Checked<Call> {
             let checks =
                 || all().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
             let status = checks().map(|it| it.status).max().unwrap_or(Health::Passing);
+            let is_in_maintenance = checks()
+                .any(|it| it.id == NODE_MAINTENANCE || it.id.starts_with(SERVICE_MAINTENANCE));
+            let text = if is_in_maintenance { "maintenance" } else { status.name() };
             let (service, checks) =
-                (service_entry(service, &datacenter), checks().map(shape::check).collect::<Json>());
+                (service_entry(service, &datacenter), checks().map(check_entry).collect::<Json>());
             (
-                status,
-                json!({ "AggregatedStatus": status.name(), "Service": service, "Checks": checks }),
+                (status, text),
+                json!({ "AggregatedStatus": text, "Service": service, "Checks": checks }),
             )
         };
         let (statuses, entries): (Vec<_>, Vec<_>) = services.map(entry).unzip();
-        let (Some(worst), Some(first)) = (statuses.into_iter().max(), entries.first()) else {
-            return Reply::error(404, unknown("service", &name));
-        };
+        let (worst, text) = statuses.into_iter().max().unzip();
+        let missing = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
         let reply = match (wants_text, is_id) {
-            (true, _) => Reply::text(worst.name()),
-            (_, true) => Reply::json(first),
+            (true, _) => Reply::text(text.map_or_else(|| unknown("service", &name), Into::into)),
+            (_, true) => Reply::json(entries.first().unwrap_or(&missing)),
             _ => Reply::list(entries),
         };
         reply.with_status(match worst {
-            Health::Passing => 200,
-            Health::Warning => 429,
-            Health::Critical => 503,
+            Some(Health::Passing) => 200,
+            Some(Health::Warning) => 429,
+            Some(Health::Critical) => 503,
+            None => 404,
         })
     })
 }

@@ -123,7 +123,11 @@ impl Host {
 /// A node whose id follows from its name, so that every member makes the same.
 pub(super) fn node_at(name: &str, address: &str) -> Node {
     let id = Secret::of(name).0.first_chunk().map_or(0, |half| u128::from_be_bytes(*half));
-    let tagged_addresses = ["lan", "wan"].map(|tag| (tag.into(), address.into())).into();
+    let tagged_addresses = ["lan", "wan"]
+        .into_iter()
+        .chain(tags_of(address))
+        .map(|tag| (tag.into(), address.into()))
+        .collect();
     Node {
         name: name.into(),
         id: Uuid(id).to_string(),
@@ -131,6 +135,13 @@ pub(super) fn node_at(name: &str, address: &str) -> Node {
         tagged_addresses,
         ..Node::default()
     }
+}
+
+/// The tags under which an agent also lists an address. A host name has none.
+pub(super) fn tags_of(address: &str) -> impl Iterator<Item = &'static str> {
+    let tags =
+        |it: IpAddr| if it.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] };
+    address.parse().into_iter().flat_map(tags)
 }
 
 impl Call {

@@ -94,9 +94,10 @@ pub(super) fn register(request: &Request) -> Checked<Call> {
             Target::Service(definition::service(&fields.object("Service")?, &name, true)?.into()),
         ));
     }
-    for check in [fields.object("Check")?]
+    for check in fields
+        .objects("Checks")?
         .iter()
-        .chain(&fields.objects("Checks")?)
+        .chain([&fields.object("Check")?])
         .filter(|it| !it.is_empty())
     {
         ops.push(Op::new(
@@ -194,36 +195,35 @@ pub(super) fn checks_of_service(request: &Request) -> Checked<Call> {
             .iter()
             .flat_map(|it| it.checks)
             .filter(|row| row.check().is_some_and(|it| !it.service_id.is_empty()));
-        Reply::list(own.filter_map(|row| shape::check_in(row)))
+        let mut own: Vec<_> = own.collect();
+        own.sort_by_key(|row| &row.key);
+        Reply::list(own.into_iter().filter_map(|row| shape::check_in(row)))
     })
 }
 
-/// A read of the node that the path names; `null` if there is none.
-fn node_with(request: &Request, services: fn(&[Arc<Row>]) -> Json) -> Checked<Call> {
+/// A read of the node that the path names; `missing` if there is none.
+fn node_with(request: &Request, missing: Json, services: fn(&[Arc<Row>]) -> Json) -> Checked<Call> {
     let selection = Selection::of(request)?;
     request.read(
         Read::Node(request.required_name("node name")?),
         move |Response { rows, .. }| {
             let node = rows.first().and_then(|row| selection.node(row));
-            Reply::json(
-                &node
-                    .map(|node| {
-                        shape::with(json!({}), [("Node", node), ("Services", services(rows))])
-                    })
-                    .into(),
-            )
+            let found = node
+                .map(|node| shape::with(json!({}), [("Node", node), ("Services", services(rows))]));
+            Reply::json(found.as_ref().unwrap_or(&missing))
         },
     )
 }
 
 pub(super) fn node(request: &Request) -> Checked<Call> {
-    node_with(request, |rows| {
+    node_with(request, Json::Null, |rows| {
         rows.iter().filter_map(|row| Some((row.service()?.id.clone(), service_in(row)?))).collect()
     })
 }
 
 pub(super) fn node_services(request: &Request) -> Checked<Call> {
-    node_with(request, |rows| rows.iter().filter_map(|row| service_in(row)).collect())
+    let missing = json!({ "Node": null, "Services": null });
+    node_with(request, missing, |rows| rows.iter().filter_map(|row| service_in(row)).collect())
 }
 
 pub(super) fn checks_of_node(request: &Request) -> Checked<Call> {

@@ -5,7 +5,7 @@ use super::input::{Fields, millis, texts_of};
 use super::reply::{Checked, Reply, bad};
 use alloc::format;
 use alloc::string::{String, ToString};
-use consul::{Check, Endpoint, Health, Monitor, Node, Probe, ProbeTarget, Service};
+use consul::{Check, Endpoint, Health, Monitor, Node, Probe, ProbeTarget, Service, Uuid};
 use core::time::Duration;
 
 /// Every check has a copy of the tags of its service.
@@ -37,9 +37,13 @@ fn port(fields: &Fields) -> Checked<u64> {
 }
 
 pub(super) fn node(fields: &Fields, meta: &str) -> Checked<Node> {
+    let id = fields.name(&["ID"])?;
+    if !id.is_empty() && Uuid::parse(&id).is_none() {
+        return Err(bad("Bad node ID: it must be a UUID"));
+    }
     Ok(Node {
         name: require(fields.name(&["Node"])?, "node name")?,
-        id: fields.name(&["ID"])?,
+        id,
         address: fields.name(&["Address"])?,
         tagged_addresses: fields.meta("TaggedAddresses")?,
         meta: fields.meta(meta)?,

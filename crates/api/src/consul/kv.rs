@@ -96,6 +96,9 @@ pub(super) fn put(request: &Request) -> Checked<Call> {
     let verb =
         verbs.into_iter().find(|(name, _)| params.has(name)).map_or(Verb::Set, |(_, verb)| verb);
     let session = params.get("acquire").or(params.get("release")).and_then(session_named);
+    if matches!(verb, Verb::Lock | Verb::Unlock) && session.is_none() {
+        return Err(bad("Missing session"));
+    }
     let target = Target::Pair {
         key,
         value: request.body.clone(),
@@ -139,6 +142,9 @@ fn write(request: &Request, op: Op) -> Checked<Call> {
 }
 
 pub(super) fn txn(request: &Request) -> Checked<Call> {
+    if request.body.is_empty() {
+        return Err(bad("Missing operations"));
+    }
     let body = request.json()?;
     let items = items_of(&body, "the body")?;
     if items.len() > TXN_OPS {

@@ -2,6 +2,7 @@
 
 mod acl;
 mod calls;
+mod peer;
 mod random;
 
 use api::consul::{Call, Context, Host, Reply, route};

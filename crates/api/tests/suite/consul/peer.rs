@@ -1,0 +1,73 @@
+//! Responses that were found to differ from those of Consul 1.7.3 by `interop/programs/cs/compare.py`.
+
+use super::{Agent, text_of};
+use serde_json::{Value as Json, json};
+
+#[test]
+fn an_agent_tags_ip_addresses_by_their_family() {
+    let mut agent = Agent::new();
+    agent.put("agent/service/register", r#"{"Name":"a","Address":"::1","Port":1}"#);
+    let (found, endpoint) =
+        (agent.get("catalog/service/a"), json!({ "Address": "::1", "Port": 1 }));
+    assert_eq!(
+        found[0]["ServiceTaggedAddresses"],
+        json!({ "lan_ipv6": endpoint, "wan_ipv6": endpoint })
+    );
+    assert_eq!(found[0]["TaggedAddresses"]["lan_ipv4"], "10.0.0.1");
+}
+
+#[test]
+fn maintenance_keeps_its_first_reason_and_is_the_aggregated_status() {
+    let mut agent = Agent::new();
+    agent.put("agent/service/register", r#"{"Name":"a"}"#);
+    agent.put("agent/service/maintenance/a?enable=true&reason=first", "");
+    agent.put("agent/service/maintenance/a?enable=true&reason=second", "");
+    let check = &agent.get("agent/checks")["_service_maintenance:a"];
+    assert_eq!((&check["Notes"], &check["ModifyIndex"]), (&json!("first"), &json!(0)));
+    let reply = agent.call("GET", "agent/health/service/id/a?format=text", "");
+    assert_eq!((reply.status, text_of(&reply).as_str()), (503, "maintenance"));
+}
+
+#[test]
+fn checks_are_listed_by_id_and_the_single_one_of_a_registration_is_written_last() {
+    let mut agent = Agent::new();
+    for (service, check) in [("1", "y"), ("2", "x")] {
+        let [last, first] = ["last", "first"]
+            .map(|name| json!({ "CheckID": check, "ServiceID": service, "Name": name }));
+        let service = json!({ "ID": service, "Service": "a" });
+        let body = json!({ "Node": "n", "Address": "n", "Service": service, "Check": last, "Checks": [first] });
+        agent.put("catalog/register", &body.to_string());
+    }
+    let first = &agent.get("health/checks/a")[0];
+    assert_eq!((&first["CheckID"], &first["Name"]), (&json!("x"), &json!("last")));
+}
+
+#[test]
+fn what_is_missing_is_described_in_json() {
+    for (path, status, body) in [
+        ("catalog/node-services/n", 200, json!({ "Node": null, "Services": null })),
+        ("agent/health/service/name/a", 404, json!([])),
+        (
+            "agent/health/service/id/a",
+            404,
+            json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null }),
+        ),
+    ] {
+        let reply = Agent::new().call("GET", path, "");
+        assert_eq!(
+            (reply.status, serde_json::from_slice::<Json>(&reply.body).unwrap()),
+            (status, body)
+        );
+    }
+}
+
+#[test]
+fn an_empty_session_an_empty_transaction_body_and_a_malformed_node_id_are_refused() {
+    for (path, body) in [
+        ("kv/k?release=", ""),
+        ("txn", ""),
+        ("catalog/register", r#"{"Node":"n","Address":"n","ID":"x"}"#),
+    ] {
+        assert_eq!(Agent::new().call("PUT", path, body).status, 400, "{path}");
+    }
+}

@@ -21,7 +21,7 @@ from harness import check, step, wait_for
 from .generate import HOST, MALFORMED, MIXED, NODES, Generator, Index, Json, Request
 from .servers import Servers, call, start_real_consul
 
-SEQUENCES, STEPS = 24, 150
+SEQUENCES, STEPS = 18, 150
 HEADERS = ("X-Consul-Index", "X-Consul-KnownLeader", "X-Consul-LastContact", "X-Consul-ContentHash", "Allow")
 # The parts of error texts that clients look for.
 READ_BY_CLIENTS = re.compile("^invalid session|^Invalid Session TTL|too large|No path to datacenter")

@@ -25,6 +25,7 @@ const WRITES: &[(&str, &str, &str)] = &[
         r##"{"Behavior":"delete","Checks":["service:i#"],"LockDelay":"0.00#s"}"##,
     ),
     ("PUT", "session/create", r##"{"Node":"n#","NodeChecks":["c#"]}"##),
+    ("PUT", "session/create", r##"{"Node":"n#","Checks":[],"TTL":"1#s"}"##),
     ("PUT", "session/destroy/@", ""),
     (
         "PUT",

@@ -27,7 +27,12 @@ pub(crate) const fn of_cluster(body: Body) -> Request {
 }
 
 /// Creates a keyspace of one shard, or lists the keyspaces: it may exist already, if a response was lost.
-pub(crate) fn find_or_create(name: &str, service: ServiceKind, prng: &mut Prng, world: &World) -> Request {
+pub(crate) fn find_or_create(
+    name: &str,
+    service: ServiceKind,
+    prng: &mut Prng,
+    world: &World,
+) -> Request {
     if prng.chance(1, 3) {
         return of_cluster(Body::Read(StateQuery::Keyspaces));
     }

@@ -83,7 +83,7 @@ pub(super) async fn hold(reading: &Reading<'_>, mut blocking: Blocking) -> Outco
         if blocking.is_over(&response, &reply) {
             return Ok((reply, freshness));
         }
-        let (from, is_behind) = (response.revision.next(), blocking.is_ahead_of(&response));
+        let from = response.revision.next();
         drop((reply, response));
         let changed = async {
             if !std::mem::replace(&mut pause, PAUSE).is_zero() {
@@ -93,7 +93,7 @@ pub(super) async fn hold(reading: &Reading<'_>, mut blocking: Blocking) -> Outco
         };
         let change = tokio::select! {
             biased;
-            () = sleep_until(deadline) => return at_the_end(reading, is_behind).await,
+            () = sleep_until(deadline) => return at_the_end(reading, blocking).await,
             change = changed => change,
             // The holder of a lock must learn that its node is cut off.
             () = dispatcher.leader_lost(Some(Instant::now())) => None,
@@ -106,12 +106,14 @@ pub(super) async fn hold(reading: &Reading<'_>, mut blocking: Blocking) -> Outco
     }
 }
 
-/// A replica that is behind its client would give a lower index, so it asks the leader if it can.
-async fn at_the_end(reading: &Reading<'_>, is_behind: bool) -> Outcome<Reply> {
-    if is_behind && let Ok((response, freshness)) = reading.at(Consistency::LINEARIZABLE).await {
-        return Ok(((reading.render)(&response), freshness));
+/// A replica that is behind its client would give a lower index, so the leader is asked if it can be. A node without a
+/// replica may get each read from another one, so only this last read tells.
+async fn at_the_end(reading: &Reading<'_>, blocking: Blocking) -> Outcome<Reply> {
+    let mut last = reading.at(reading.level).await?;
+    if !last.1.linearizable && blocking.is_ahead_of(&last.0) {
+        last = reading.at(Consistency::LINEARIZABLE).await.unwrap_or(last);
     }
-    reading.once().await
+    Ok(((reading.render)(&last.0), last.1))
 }
 
 /// A watch that is closed on drop.

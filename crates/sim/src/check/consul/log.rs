@@ -97,10 +97,10 @@ impl Log {
             let unreadable = |why| format!("{} is no command: {why}", entry.index);
             let (envelope, payload) = decode::<Data>(entry.body.clone()).map_err(unreadable)?;
             let machine = machine.get_or_insert_with(|| Machine::new(envelope.keyspace));
-            machine
-                .apply(entry.index, entry.log_time, &entry.body, &|| true)
-                .map_err(unreadable)?;
-            let Payload::Command(command) = payload else { continue };
+            let applied = machine.apply(entry.index, entry.log_time, &entry.body, &|| true);
+            let (Payload::Command(command), Ok(_)) = (payload, applied.map_err(unreadable)?) else {
+                continue;
+            };
             let before = core::mem::replace(&mut living, Living::of(machine));
             let ids = living.expired_since(&before, &command.action);
             log.expiries.extend(ids.into_iter().map(|id| Expiry { id, at: at.time }));

@@ -55,32 +55,29 @@ struct Hold {
     filter: WatchFilter,
     blocking: Blocking,
     known: Revision,
-    is_behind: bool, // TEMPORARY
 }
 
 impl Exchange {
     /// `known` is the index that the request carries. `None` for a call about the cluster.
     pub(super) fn begin(call: Call, known: Revision) -> Option<(Self, Step)> {
         let mut hold = None;
-        let (render, stage, step) = match call {
-            Call::Write { command, render } => (render, Stage::Last, Step::Write(command)),
-            Call::Renew { lookup, otherwise, render } => {
-                (render, Stage::Lookup { otherwise }, Step::Read(lookup, Consistency::LINEARIZABLE))
-            }
-            Call::Read { query, level, blocking, render } => {
-                hold = blocking.zip(WatchFilter::of(&query.read)).map(|(blocking, filter)| Hold {
-                    query: query.clone(),
-                    level,
-                    filter,
-                    blocking,
-                    known,
-                    is_behind: false, // TEMPORARY
-                });
-                let stage = if hold.is_some() { Stage::Holding } else { Stage::Last };
-                (render, stage, Step::Read(query, level))
-            }
-            Call::Cluster { .. } => return None,
-        };
+        let (render, stage, step) =
+            match call {
+                Call::Write { command, render } => (render, Stage::Last, Step::Write(command)),
+                Call::Renew { lookup, otherwise, render } => (
+                    render,
+                    Stage::Lookup { otherwise },
+                    Step::Read(lookup, Consistency::LINEARIZABLE),
+                ),
+                Call::Read { query, level, blocking, render } => {
+                    hold = blocking.zip(WatchFilter::of(&query.read)).map(|(blocking, filter)| {
+                        Hold { query: query.clone(), level, filter, blocking, known }
+                    });
+                    let stage = if hold.is_some() { Stage::Holding } else { Stage::Last };
+                    (render, stage, Step::Read(query, level))
+                }
+                Call::Cluster { .. } => return None,
+            };
         let (is_due, could_compare, was_cut_off) = (false, false, false);
         Some((Self { render, stage, hold, is_due, could_compare, was_cut_off }, step))
     }
@@ -105,14 +102,6 @@ impl Exchange {
             }
             (Stage::Renewal { found, .. }, Ok(it)) if it.refusal().is_none() => self.reply(&found),
             (Stage::Renewal { otherwise: Some(command), .. }, Ok(_)) => Step::Write(command),
-            // TEMPORARY {
-            (Stage::Ending, Ok(it))
-                if std::env::var("CSIM").is_ok_and(|it| it == "old")
-                    && self.hold.as_ref().is_some_and(|it| !it.is_behind) =>
-            {
-                self.reply(&it)
-            }
-            // }
             (Stage::Ending, Ok(it)) if self.is_behind(&it) => {
                 self.read(Stage::CatchingUp(it), Some(Consistency::LINEARIZABLE))
             }
@@ -136,7 +125,6 @@ impl Exchange {
             return Step::Reply(reply);
         }
         self.could_compare = response.revision >= hold.known;
-        hold.is_behind = !self.could_compare; // TEMPORARY
         if self.is_due {
             return self.read(Stage::Ending, None);
         }

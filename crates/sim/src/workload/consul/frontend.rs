@@ -204,8 +204,10 @@ impl Frontend {
     /// The callers of this node lose their connections.
     fn on_down(&mut self, node: usize) {
         self.pending.take_lost(node);
-        let lost = self.open.extract_if(.., |_, it| it.node == node);
+        let (lost, rest): (BTreeMap<_, _>, _) =
+            core::mem::take(&mut self.open).into_iter().partition(|(_, it)| it.node == node);
+        self.open = rest;
         let reply = Reply::from(RequestError::Unknown(UnknownOutcome::Stopped));
-        self.replies.extend(lost.map(|(_, open)| (open, reply.clone())));
+        self.replies.extend(lost.into_values().map(|open| (open, reply.clone())));
     }
 }

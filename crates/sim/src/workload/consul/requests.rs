@@ -139,11 +139,6 @@ impl Asked {
         match self {
             Self::Create(Terms { name, ttl, service, lock_delay, deletes_keys }) => {
                 let (ttl, delay) = (ttl.as_nanos(), lock_delay.as_nanos());
-                // TEMPORARY {
-                let mutant = std::env::var("CSIM").unwrap_or_default();
-                let ttl = if mutant == "ttl" { ttl / 2 } else { ttl };
-                let delay = if mutant == "delay" { 0 } else { delay };
-                // }
                 let checks = service.map(|it| format!(r#"{{"ID":"{}"}}"#, check_of(it)));
                 let (checks, behavior) =
                     (checks.unwrap_or_default(), if *deletes_keys { "delete" } else { "release" });

@@ -100,6 +100,11 @@ impl ClusterStatus {
         self.keyspaces.iter().find(|keyspace| keyspace.name == name)
     }
 
+    /// Whether the keyspace of Consul's clients exists.
+    pub fn has_consul(&self) -> bool {
+        self.keyspace("consul").is_some()
+    }
+
     /// How many keys a keyspace has.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
         keyspace.shards.iter().filter_map(|shard| self.of(shard.group)).map(|held| held.keys).sum()

@@ -241,3 +241,42 @@ fn a_backup_keeps_the_keys_and_services_of_consul() {
     assert_eq!(entry(&restored), entry(&at));
     assert!(ours(&restored, &["service", "show", "web"]).ok().contains("127.0.0.1:80"));
 }
+
+#[test]
+fn doctor_lists_the_services_and_sessions_that_would_outlive_their_host() {
+    let (_node, at) = node(&directory("consul-doctor"), &[CONSUL]);
+    let doctor = |token: &str| {
+        let mut program = command();
+        program.env("CONSUL_HTTP_TOKEN", token);
+        let words = ["--endpoints", &at, "--dial-timeout=60s", "--command-timeout=60s", "doctor"];
+        output(program, &words).out
+    };
+    assert!(!doctor("").contains("services"));
+    assert!(!ours(&at, &["status"]).out.contains("consul"), "doctor has created the keyspace");
+
+    let session = |body| served(&at, "PUT /v1/session/create", body).json()["ID"].clone();
+    session(r#"{"TTL":"1h"}"#);
+    assert!(ours(&at, &["status"]).out.contains("consul"));
+    for service in [
+        r#"{"Name":"db","Check":{"TTL":"1h","Status":"passing"}}"#,
+        r#"{"Name":"web\u001b","Check":{"TTL":"1h"}}"#,
+        r#"{"Name":"web\u001b","ID":"second"}"#,
+    ] {
+        assert_eq!(http(&at, "PUT /v1/agent/service/register", service).status, 200);
+    }
+    session(r#"{"Checks":["service:db"]}"#);
+    let endless = session("{}");
+    let endless = endless.as_str().expect("an id");
+    let has_both = |report: String| {
+        let service = r"notice   1 service has instances without a check (web\u{1b})";
+        let session = format!("notice   1 session has no TTL and no check ({endless} on host-");
+        assert!(report.contains(service) && report.contains(&session), "{report}");
+    };
+    has_both(doctor(""));
+
+    let secret = http(&at, "PUT /v1/acl/bootstrap", "").json()["SecretID"].clone();
+    let report = doctor("");
+    let unknown = report.split_once("not enough data for:").expect(&report).1;
+    assert!(unknown.contains("services, sessions"), "{report}");
+    has_both(doctor(secret.as_str().expect("a secret")));
+}

@@ -20,6 +20,26 @@ pub struct ClusterFacts {
     pub authority: Option<i64>,
     /// Why members that do not respond cannot be dialled from here, where the cause is known.
     pub obstacles: BTreeMap<u64, Obstacle>,
+    /// What Consul's clients have registered without a way to detect its failure.
+    pub unmonitored: Unmonitored,
+}
+
+/// Services and sessions whose failure nothing would detect. The default says that they were not read.
+#[derive(Default)]
+pub struct Unmonitored {
+    /// The services with an instance that has no check.
+    pub services: Listing,
+    /// The sessions with neither a TTL nor a check.
+    pub sessions: Listing,
+}
+
+/// What a search has found.
+#[derive(Default)]
+pub struct Listing {
+    /// Text that clients have chosen.
+    pub names: Vec<String>,
+    /// Whether everything could be read.
+    pub is_complete: bool,
 }
 
 /// What prevents a connection to a member that may well be running.
@@ -163,8 +183,8 @@ pub(super) mod tests {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
         let health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
-        let (hashes, without_roles, authority, obstacles) = Default::default();
-        ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles }
+        let (hashes, without_roles, authority, obstacles, unmonitored) = Default::default();
+        ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, unmonitored }
     }
 
     #[test]

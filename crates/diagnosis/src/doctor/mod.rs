@@ -1,6 +1,7 @@
 //! Derives the findings of `trimaran doctor` from collected facts. May use the rest of this crate.
 
 pub mod checks;
+mod discovery;
 pub mod facts;
 pub mod finding;
 pub mod metrics;

@@ -52,6 +52,8 @@ pub(crate) struct Metrics {
     /// Metrics that queues and connections update directly.
     pub(crate) counted: LiveMetrics,
     pub(crate) zookeeper: ZooKeeperMeters,
+    /// Whether the node has a listener for Consul's HTTP API.
+    pub(crate) serves_consul: bool,
 }
 
 impl Metrics {
@@ -80,6 +82,7 @@ impl Metrics {
             health: Default::default(),
             counted: LiveMetrics::default(),
             zookeeper: ZooKeeperMeters::new(config),
+            serves_consul: !config.consul.listen.is_empty(),
         };
         metrics.register_counted();
         metrics.counted.register(&mut metrics.registry);

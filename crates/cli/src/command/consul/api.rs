@@ -36,6 +36,8 @@ pub(super) struct Api<'a> {
     /// The position of the current endpoint.
     current: usize,
     connection: Option<Connection>,
+    /// Whether some response has lacked what the token may not read.
+    pub(super) is_filtered: bool,
 }
 
 struct Connection {
@@ -71,7 +73,7 @@ impl<'a> Api<'a> {
         }
         let variable = ProcessEnv.get("CONSUL_HTTP_TOKEN").filter(|_| !context.has_user());
         let token = args.token.clone().or(variable).filter(|it| !it.is_empty());
-        Ok(Self { context, token, current: 0, connection: None })
+        Ok(Self { context, token, current: 0, connection: None, is_filtered: false })
     }
 
     /// A GET, with its JSON response.
@@ -162,7 +164,10 @@ impl<'a> Api<'a> {
             Ok::<_, Box<dyn Error + Send + Sync>>((head, body))
         };
         match timeout(self.context.timeouts.command, exchange).await {
-            Ok(Ok((head, body))) if head.status.is_success() => Ok(body),
+            Ok(Ok((head, body))) if head.status.is_success() => {
+                self.is_filtered |= head.headers.contains_key("x-consul-results-filtered-by-acls");
+                Ok(body)
+            }
             Ok(Ok((head, body))) => Err(refusal(head.status, &head.headers, &body)),
             Ok(Err(why)) => Err(broken(&*why)),
             Err(_) => Err(Fault::Unknown("no response in time".into())),

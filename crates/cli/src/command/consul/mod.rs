@@ -5,3 +5,4 @@ mod api;
 mod export;
 pub(super) mod import;
 pub(super) mod service;
+pub(super) mod unmonitored;

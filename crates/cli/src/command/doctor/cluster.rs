@@ -4,11 +4,13 @@
 use super::page::{obstacle, page};
 use crate::command::cluster::fan_out::{Reached, join_all, query_members};
 use crate::command::cluster::status;
+use crate::command::consul;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use client::Client;
 use client::wire::{AuthUserGetRequest, AuthUserListRequest, HashKvResponse, Member};
-use diagnosis::doctor::facts::{ClusterFacts, Obstacle};
+use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::doctor::facts::{ClusterFacts, Obstacle, Unmonitored};
 use diagnosis::doctor::metrics::MemberMetrics;
 use diagnosis::health::ClusterHealth;
 use std::collections::BTreeMap;
@@ -23,16 +25,17 @@ pub(super) async fn collect_facts(context: &ClientContext) -> Result<ClusterFact
     let health = status::collect_facts(context).await?;
     let responding = health.nodes.iter().filter(|node| node.status.is_some());
     let members: Vec<Member> = responding.map(|node| node.member.clone()).collect();
-    let (metrics, hashes, obstacles, without_roles) = tokio::join!(
+    let (metrics, hashes, obstacles, without_roles, unmonitored) = tokio::join!(
         metrics(context, &members),
         hashes(context, &members, &health),
         obstacles(context, &health),
-        without_roles(&context.client)
+        without_roles(&context.client),
+        unmonitored(context, &members, &health)
     );
     let authorities = context.security().map(|it| it.authorities()).unwrap_or_default();
     // While a CA is being replaced, both are trusted.
     let authority = authorities.iter().map(Certificate::days_left).max();
-    Ok(ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles })
+    Ok(ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, unmonitored })
 }
 
 /// Dials the members that did not respond, to learn whether DNS or TLS is the cause.
@@ -45,6 +48,21 @@ async fn obstacles(context: &ClientContext, health: &ClusterHealth) -> BTreeMap<
         async move { obstacle(security.as_deref(), &url?, time_limit).await }
     });
     by_member(&members, join_all(probes).await.into_iter().map(Option::flatten).collect())
+}
+
+/// Asks only the members that respond, and none of them unless the keyspace exists.
+async fn unmonitored(
+    context: &ClientContext,
+    members: &[Member],
+    health: &ClusterHealth,
+) -> Unmonitored {
+    if !health.cluster_status.as_ref().is_some_and(ClusterStatus::has_consul) {
+        return Unmonitored::default();
+    }
+    let urls = query_members(context, members, |it: Reached| async { Some(it.url) }).await;
+    let mut context = context.clone();
+    context.endpoints = urls.into_iter().flatten().collect();
+    consul::unmonitored::find(&context).await
 }
 
 async fn without_roles(client: &Client) -> Option<Vec<String>> {

@@ -12,6 +12,7 @@ mod skew;
 mod votes;
 mod zones;
 
+use super::discovery;
 use super::facts::ClusterFacts;
 use super::finding::{Check, DoctorReport};
 use machine::MachineFacts;
@@ -48,6 +49,8 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("certificates", access::certificates),
     ("access", access::open),
     ("roles", access::without_roles),
+    ("services", discovery::services),
+    ("sessions", discovery::sessions),
 ];
 
 const MACHINE: &[Check<MachineFacts>] = &[

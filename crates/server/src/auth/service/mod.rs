@@ -81,6 +81,19 @@ impl ServiceKeyspace {
         }
     }
 
+    /// Checks that it serves this read linearizably, if it exists. A probe does not create it.
+    pub(crate) async fn check_ready(
+        self,
+        dispatcher: &Dispatcher,
+        query: StateQuery,
+    ) -> Result<(), String> {
+        if self.find(dispatcher).await.map_err(|why| why.to_string())?.is_none() {
+            return Ok(());
+        }
+        let read = Call::of_node(self.id()).read(query);
+        dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
+    }
+
     /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`. It has a
     /// replica on each of up to seven members.
     pub(crate) async fn ensure(

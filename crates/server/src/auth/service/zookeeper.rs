@@ -10,7 +10,7 @@ use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;
 use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
 use base::KeyspaceId;
-use node::event::{Body, Caller, Consistency, Member, Response, ServiceResponse, StateQuery};
+use node::event::{Body, Caller, Member, Response, ServiceResponse, StateQuery};
 use std::time::Duration;
 use tokio::time::timeout;
 use zookeeper::{Command, Identity, Outcome, Query, Read, Scheme, SessionSummary, WatchReport};
@@ -54,15 +54,6 @@ pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
     let Response::Members(current) = current.await.ok()?.0 else { return None };
     let configure = Command::Configure { text: text(current).into() };
     ask(dispatcher, keyspace(), Body::Write(configure.into())).await.map(drop)
-}
-
-/// Checks that the keyspace serves linearizable reads, if it exists. A probe does not create it.
-pub(crate) async fn check_ready(dispatcher: &Dispatcher) -> Result<(), String> {
-    if ZOOKEEPER.find(dispatcher).await.map_err(|why| why.to_string())?.is_none() {
-        return Ok(());
-    }
-    let read = Call::of_node(keyspace()).read(Query::Statistics);
-    dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
 }
 
 /// The figures of this node, and its first `clients_max` connections.

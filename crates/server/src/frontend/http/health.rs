@@ -1,7 +1,7 @@
 //! Health checks for load balancers and kubelets.
 
 use crate::auth::probe::Probe;
-use crate::auth::service::zookeeper;
+use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
 use base::KeyspaceId;
@@ -34,6 +34,8 @@ pub(super) enum HealthCheck {
     DiskStall,
     /// ZooKeeper's clients can be served. Only a node that listens for them has this check.
     ZooKeeper,
+    /// The same for the clients of Consul's HTTP API.
+    Consul,
 }
 
 pub(super) const LIVE: &[HealthCheck] = &[HealthCheck::SerializableRead];
@@ -45,6 +47,7 @@ pub(super) const READY: &[HealthCheck] = &[
     HealthCheck::DiskSpace,
     HealthCheck::DiskStall,
     HealthCheck::ZooKeeper,
+    HealthCheck::Consul,
 ];
 
 impl HealthCheck {
@@ -57,13 +60,18 @@ impl HealthCheck {
             Self::DiskSpace => "disk_space",
             Self::DiskStall => "disk_stall",
             Self::ZooKeeper => "zookeeper",
+            Self::Consul => "consul",
         }
     }
 
     /// The listener of a keyspace describes only that keyspace.
     fn applies(self, probe: &Probe) -> bool {
-        let is_served = probe.dispatcher.metrics().zookeeper.is_served;
-        self != Self::ZooKeeper || (is_served && probe.keyspace == KeyspaceId::DEFAULT)
+        let is_served = match self {
+            Self::ZooKeeper => probe.dispatcher.metrics().zookeeper.is_served,
+            Self::Consul => probe.dispatcher.metrics().serves_consul,
+            _ => return true,
+        };
+        is_served && probe.keyspace == KeyspaceId::DEFAULT
     }
 
     async fn run(self, probe: &Probe) -> Result<(), String> {
@@ -82,7 +90,13 @@ impl HealthCheck {
             // which may need a leader. A kubelet would kill the process meanwhile.
             Self::SerializableRead => probe.node_status().await.map(drop),
             Self::LinearizableRead => check_read(probe).await,
-            Self::ZooKeeper => zookeeper::check_ready(&probe.dispatcher).await,
+            Self::ZooKeeper => {
+                ZOOKEEPER.check_ready(&probe.dispatcher, zookeeper::Query::Statistics.into()).await
+            }
+            Self::Consul => {
+                let no_rows = consul::Read::Permission(consul::Resource::Node, String::new());
+                CONSUL.check_ready(&probe.dispatcher, consul::Query::from(no_rows).into()).await
+            }
         }
     }
 }
@@ -141,11 +155,13 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         return Err("RAFT NO LEADER".into());
     }
     in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
-    let check = HealthCheck::ZooKeeper;
-    if !check.applies(probe) || excluded(check.name()) {
-        return Ok(());
+    for check in [HealthCheck::ZooKeeper, HealthCheck::Consul] {
+        if check.applies(probe) && !excluded(check.name()) {
+            let outcome = in_time(probe, until, check.run(probe)).await;
+            outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;
+        }
     }
-    in_time(probe, until, check.run(probe)).await.map_err(|why| format!("ZOOKEEPER ERROR:{why}"))
+    Ok(())
 }
 
 /// Runs a check with a deadline.

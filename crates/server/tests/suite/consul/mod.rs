@@ -3,7 +3,7 @@
 mod checks;
 
 use crate::world::World;
-use crate::world::consul::eventually;
+use crate::world::consul::{Consul, eventually};
 use serde_json::json;
 use server::config::AuditConfig;
 use std::fs;
@@ -110,6 +110,7 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
     let audit = AuditConfig { file, reads: false, writes: true, prefix: Vec::new(), users };
     let world = World::with_consul("consul-users", 1, |config| {
         (config.root_password, config.audit) = (Some(home.join("password")), Some(audit.clone()));
+        config.dashboard = Some(Default::default());
     });
     let stranger = world.consul(0);
     let login =
@@ -137,6 +138,13 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
     let token = root.ok("PUT", "acl/bootstrap", "");
     is_closed();
 
+    let view = |token: &str| {
+        let page = stranger.with("trimaran-dashboard", "1").with("authorization", token);
+        page.call("GET", "/ui/api/view/consul/services", "")
+    };
+    assert_eq!(view("").status, 401);
+    assert_eq!(view(login["token"].as_str().unwrap()).json()["is_filtered"], false);
+
     let secret = token["SecretID"].as_str().unwrap();
     assert_eq!(stranger.ok("PUT", &format!("kv/by-token?token={secret}"), ""), true);
     let held = stranger.with("x-consul-token", secret).send("GET", "kv/later?index=1", "");
@@ -149,10 +157,58 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
             .status,
         200
     );
+    stranger.with("authorization", &format!("bearer {secret}")).ok("GET", "kv/later", "");
+    root.with("authorization", "Basic eDp5").ok("GET", "kv/later", "");
+    let number = |caller: &Consul| caller.with("trimaran-number", "7.1").call("PUT", "kv/k", "").header("trimaran-number").is_some();
+    assert!(number(&root) && !number(&stranger), "only a caller who may write reaches the log");
     let lines = || fs::read_to_string(home.join("audit")).unwrap();
     let is_its_write = |line: &str| {
         line.contains("key/by-token") && line.contains(token["AccessorID"].as_str().unwrap())
     };
     eventually("the write is audited", || lines().lines().any(is_its_write));
     assert!(lines().contains("ACLBootstrap") && !lines().contains(secret));
+}
+
+#[test]
+fn readiness_needs_a_quorum_of_the_keyspace_once_it_exists() {
+    let mut world = World::with_consul("consul-ready", 3, |_| {});
+    let consul = world.consul(0);
+    let probe = |path| consul.call("GET", path, "").body;
+    eventually("it is ready", || probe("/readyz?verbose").ends_with("[+]consul ok\nok\n"));
+    consul.ok("PUT", "kv/k", "v");
+    eventually("it is healthy", || probe("/health").contains("true"));
+    world.nodes[1..].iter_mut().for_each(|node| node.kill());
+    eventually("it is not ready", || probe("/readyz/consul").starts_with("[-]consul failed"));
+}
+
+#[test]
+fn the_dashboard_counts_instances_by_health_and_obeys_the_acls() {
+    let world = World::with_consul("consul-dashboard", 1, |config| {
+        config.dashboard = Some(Default::default())
+    });
+    let consul = world.consul(0);
+    let page = consul.with("trimaran-dashboard", "1");
+    let view = |target: &str| page.call("GET", &format!("/ui/api/view/consul/{target}"), "").json();
+    let register = |node: &str, service_id: &str, status: &str| {
+        let check = json!({ "Name": "c", "ServiceID": service_id, "Status": status, "Output": "é".repeat(1001) });
+        let body = json!({ "Node": node, "Address": "10.0.0.1", "Service": { "Service": "web" }, "Check": check });
+        consul.ok("PUT", "catalog/register", &body.to_string());
+    };
+    (0..49).for_each(|number| register(&format!("n{number}"), "web", "passing"));
+    register("Slow", "web", "warning");
+    register("sick", "", "critical");
+
+    let (list, web) = ("services?search=RUI=", "service?name=d2Vi"); // `EB` and `web`
+    let counts = json!({ "passing": 49, "warning": 1, "critical": 1 });
+    assert_eq!(view(list)["services"], json!([{ "name": "web", "counts": counts }]));
+    let first = view(web);
+    assert_eq!((&first["counts"], first["instances"].as_array().unwrap().len()), (&counts, 50));
+    assert_eq!([&first["instances"][0]["node"], &first["instances"][1]["node"]], ["sick", "Slow"]);
+    assert_eq!(first["instances"][0]["checks"][0]["output"], "é".repeat(1000) + "…");
+    assert_eq!(view(&format!("{web}&first=999"))["instances"].as_array().unwrap().len(), 1);
+
+    consul.ok("PUT", "acl/bootstrap", "");
+    for hidden in [list, web].map(view) {
+        assert_eq!((&hidden["total"], &hidden["is_filtered"]), (&json!(0), &json!(true)));
+    }
 }

@@ -3,6 +3,7 @@
 //! To add a view, write a function here that reads with its [`ViewRequest`], name it in [`serve`], and list the view's module
 //! in `main.js` of the page. The lane then checks and audits the caller, as for any other request.
 
+mod consul;
 mod request;
 mod zookeeper;
 
@@ -21,6 +22,8 @@ pub(in crate::frontend) async fn serve(
 ) -> Response<Bytes> {
     let request = ViewRequest { dispatcher, call, query: uri.query().unwrap_or_default() };
     let result = match uri.path().strip_prefix(site::VIEW_PREFIX).unwrap_or_default() {
+        "consul/services" => consul::services(&request).await,
+        "consul/service" => consul::service(&request).await,
         "zookeeper/children" => zookeeper::children(&request).await,
         "zookeeper/znode" => zookeeper::znode(&request).await,
         "zookeeper/sessions" => zookeeper::sessions(&request).await,

@@ -56,12 +56,15 @@ impl ViewRequest<'_> {
         }
     }
 
-    /// Whether the caller has logged in and has the role root. Without users, nobody has.
+    /// The name of the caller, if it has logged in. Without users nobody has: no permissions would be checked.
+    pub(super) fn user(&self) -> Option<&Bytes> {
+        let Caller::User { name, .. } = self.call.caller() else { return None };
+        self.dispatcher.requires_users().then_some(name)
+    }
+
+    /// Whether the caller is a user with the role root.
     pub(super) async fn is_root(&self) -> Result<bool, Refusal> {
-        let Caller::User { name, .. } = self.call.caller() else { return Ok(false) };
-        if !self.dispatcher.requires_users() {
-            return Ok(false);
-        }
+        let Some(name) = self.user() else { return Ok(false) };
         let roles = StateQuery::Users(UsersQuery::User(name.clone()));
         let request = self.call_about(KeyspaceId::DEFAULT).read(roles);
         let response = self.dispatcher.users(request).await;

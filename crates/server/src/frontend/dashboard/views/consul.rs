@@ -1,0 +1,155 @@
+//! The data of the Services view. A user has its own permissions, and all other callers those of the anonymous token.
+
+use super::request::{Refusal, ViewRequest};
+use crate::auth::service::CONSUL;
+use consul::{Check, Health, Instance, Query, Read, Response, Secret};
+use http::StatusCode;
+use node::event::ServiceResponse;
+use serde_json::{Value, json};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+const SERVICES_IN_PAGE: usize = 100;
+const INSTANCES_IN_PAGE: usize = 50;
+
+/// The bounds on what is shown of one instance.
+const CHECKS_MAX: usize = 16;
+const TAGS_MAX: usize = 32;
+const LABEL_CHARS_MAX: usize = 200;
+const OUTPUT_CHARS_MAX: usize = 1000;
+
+/// How many instances have each status.
+#[derive(Default)]
+struct Counts(BTreeMap<Health, usize>);
+
+impl Counts {
+    fn add(&mut self, status: Health) {
+        *self.0.entry(status).or_default() += 1;
+    }
+
+    fn json(&self) -> Value {
+        let count = |status: Health| (status.name(), self.0.get(&status).copied().unwrap_or(0));
+        Value::from_iter([Health::Passing, Health::Warning, Health::Critical].map(count))
+    }
+}
+
+/// A page of the services whose names contain `search`, with their instances counted by status.
+pub(super) async fn services(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+    let search = text_in(request, "search")?.to_ascii_lowercase();
+    // In this order, an instance that is registered in between is not shown without its checks.
+    let catalog = read(request, Read::Services).await?;
+    let checks = read(request, Read::Checks).await?;
+    let mut all = count_by_name(&catalog, &checks);
+    all.retain(|name, _| name.contains(&search));
+    let first = first_in(request, all.len(), SERVICES_IN_PAGE);
+    let page = all.values().skip(first).take(SERVICES_IN_PAGE);
+    let page = page.map(|(name, counts)| json!({ "name": name, "counts": counts.json() }));
+    Ok(json!({
+        "total": all.len(),
+        "first": first,
+        "page_length": SERVICES_IN_PAGE,
+        "services": Value::from_iter(page),
+        "is_filtered": catalog.is_filtered,
+    }))
+}
+
+/// A page of the instances of the service `name`, the worst first.
+pub(super) async fn service(request: &ViewRequest<'_>) -> Result<Value, Refusal> {
+    let response = read(request, Read::Instances(text_in(request, "name")?)).await?;
+    let mut all: Vec<_> = response.instances().collect();
+    all.sort_by_cached_key(|it| Reverse(it.status()));
+    let mut counts = Counts::default();
+    all.iter().for_each(|it| counts.add(it.status()));
+    let first = first_in(request, all.len(), INSTANCES_IN_PAGE);
+    let page = all.iter().skip(first).take(INSTANCES_IN_PAGE);
+    Ok(json!({
+        "total": all.len(),
+        "first": first,
+        "page_length": INSTANCES_IN_PAGE,
+        "counts": counts.json(),
+        "instances": Value::from_iter(page.map(instance_json)),
+        "is_filtered": response.is_filtered,
+    }))
+}
+
+/// Each service by its name in lower case. The catalog ignores the case of the names of services and nodes.
+fn count_by_name<'a>(
+    catalog: &'a Response,
+    checks: &Response,
+) -> BTreeMap<String, (&'a str, Counts)> {
+    let place = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
+    let mut worst = HashMap::new();
+    let failing = checks.rows.iter().filter_map(|row| row.check());
+    for check in failing.filter(|it| it.status != Health::Passing) {
+        let known = worst.entry(place(&check.node, &check.service_id)).or_insert(check.status);
+        *known = check.status.max(*known);
+    }
+    let mut all = BTreeMap::new();
+    for service in catalog.rows.iter().filter_map(|row| row.service()) {
+        let of = |id| worst.get(&place(&service.node, id)).copied().unwrap_or(Health::Passing);
+        let entry = all.entry(service.name.to_ascii_lowercase());
+        let (_, counts) = entry.or_insert_with(|| (service.name.as_str(), Counts::default()));
+        counts.add(of("").max(of(&service.id)));
+    }
+    all
+}
+
+async fn read(request: &ViewRequest<'_>, read: Read) -> Result<Response, Refusal> {
+    let token = request.user().is_none().then(|| Secret::of(""));
+    let response = request.read(CONSUL.id(), Query { token, read }).await?;
+    let ServiceResponse::Consul(response) = response else {
+        return Err((StatusCode::NOT_FOUND, "the keyspace has another data model".into()));
+    };
+    match response.refusal() {
+        None => Ok(response),
+        Some(why) => Err((StatusCode::BAD_REQUEST, format!("the read failed: {why:?}"))),
+    }
+}
+
+fn text_in(request: &ViewRequest<'_>, name: &str) -> Result<String, Refusal> {
+    Ok(String::from_utf8_lossy(&request.bytes(name)?).into_owned())
+}
+
+/// The position at which the page begins. If the list has become too short for it, that of the last page.
+fn first_in(request: &ViewRequest<'_>, total: usize, page_length: usize) -> usize {
+    let last = total.saturating_sub(1) / page_length * page_length;
+    request.text("first").parse().map_or(0, |first: usize| first.min(last))
+}
+
+fn instance_json(instance: &Instance<'_>) -> Value {
+    let Instance { node, service, .. } = instance;
+    let mut checks: Vec<_> = instance.checks.iter().filter_map(|row| row.check()).collect();
+    checks.sort_by_key(|it| Reverse(it.status));
+    let address = if service.address.is_empty() { &node.address } else { &service.address };
+    json!({
+        "id": label(&service.id),
+        "node": label(&node.name),
+        "address": label(address),
+        "port": service.port,
+        "status": instance.status().name(),
+        "tag_count": service.tags.len(),
+        "tags": Value::from_iter(service.tags.iter().take(TAGS_MAX).map(|it| label(it))),
+        "check_count": checks.len(),
+        "checks": Value::from_iter(checks.into_iter().take(CHECKS_MAX).map(check_json)),
+    })
+}
+
+/// Leaves out the target of a probe, whose headers may hold credentials.
+fn check_json(check: &Check) -> Value {
+    json!({
+        "id": label(&check.id),
+        "name": label(&check.name),
+        "status": check.status.name(),
+        "output": shortened(&check.output, OUTPUT_CHARS_MAX),
+    })
+}
+
+fn label(text: &str) -> String {
+    shortened(text, LABEL_CHARS_MAX)
+}
+
+fn shortened(text: &str, chars_max: usize) -> String {
+    let mut chars = text.chars();
+    let start: String = chars.by_ref().take(chars_max).collect();
+    if chars.next().is_some() { start + "…" } else { start }
+}

@@ -142,7 +142,21 @@ impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
         let write = |table, id| one(key::of(table, id), Access::WRITE);
         match &self.action {
-            Action::Txn { ops, .. } => ops.iter().for_each(|op| need(op.need())),
+            Action::Txn { ops, .. } => ops.iter().for_each(|op| {
+                need(op.need());
+                // A check decides the health of its service, or without one that of all services of its node.
+                if let (Target::Check(check), Verb::Set | Verb::Cas | Verb::Register) =
+                    (&op.target, op.verb)
+                {
+                    let name =
+                        key::of(CATALOG, format_args!("{}/{}", check.node, check.service_id));
+                    need(if check.service_id.is_empty() {
+                        below(name, Access::WRITE)
+                    } else {
+                        one(name, Access::WRITE)
+                    });
+                }
+            }),
             // A session's id is as good as its locks, so the audit log does not show it.
             Action::CreateSession(_) | Action::DestroySession(_) => {
                 need(below(key::SESSIONS, Access::WRITE))

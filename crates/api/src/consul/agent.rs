@@ -5,6 +5,7 @@ use super::input::{Request, all_or_nothing, unless_refused};
 use super::reply::{Checked, Reply, bad};
 use super::{definition, format as shape};
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -266,29 +267,45 @@ fn health(request: &Request, is_id: bool) -> Checked<Call> {
             .iter()
             .filter_map(|row| row.service())
             .filter(|it| name == *if is_id { &it.id } else { &it.name });
-        let all = || rows.iter().filter_map(|row| row.check()).filter(|it| it.id != NODE_CHECK);
-        let entry = |service: &Service| {
-            let checks =
-                || all().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
-            let status = checks().map(|it| it.status).max().unwrap_or(Health::Passing);
-            let is_in_maintenance = checks()
-                .any(|it| it.id == NODE_MAINTENANCE || it.id.starts_with(SERVICE_MAINTENANCE));
-            let text = if is_in_maintenance { "maintenance" } else { status.name() };
-            let (service, checks) =
-                (service_entry(service, &datacenter), checks().map(check_entry).collect::<Json>());
-            (
-                (status, text),
-                json!({ "AggregatedStatus": text, "Service": service, "Checks": checks }),
-            )
+        let mut by_service = BTreeMap::<&str, Vec<&Check>>::new();
+        for check in rows.iter().filter_map(|row| row.check()).filter(|it| it.id != NODE_CHECK) {
+            by_service.entry(&check.service_id).or_default().push(check);
+        }
+        let checks = |service: &Service| {
+            let mut all: Vec<&Check> = ["", &service.id]
+                .iter()
+                .filter_map(|id| by_service.get(*id))
+                .flatten()
+                .copied()
+                .collect();
+            all.sort_by_key(|it| &it.id);
+            all
         };
-        let (statuses, entries): (Vec<_>, Vec<_>) = services.map(entry).unzip();
-        let (worst, text) = statuses.into_iter().max().unzip();
+        let status = |service: &Service| {
+            let checks = checks(service);
+            let status = checks.iter().map(|it| it.status).max().unwrap_or(Health::Passing);
+            let is_in_maintenance = checks
+                .iter()
+                .any(|it| it.id == NODE_MAINTENANCE || it.id.starts_with(SERVICE_MAINTENANCE));
+            (status, if is_in_maintenance { "maintenance" } else { status.name() })
+        };
+        let (worst, text) = services.clone().map(status).max().unzip();
+        let mut entries = services.map(|it| {
+            let (service, checks) = (
+                service_entry(it, &datacenter),
+                checks(it).into_iter().map(check_entry).collect::<Json>(),
+            );
+            json!({ "AggregatedStatus": status(it).1, "Service": service, "Checks": checks })
+        });
         let missing = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
         let reply = match (wants_text, is_id) {
             (true, _) => Reply::text(text.map_or_else(|| unknown("service", &name), Into::into)),
-            (_, true) => Reply::json(entries.first().unwrap_or(&missing)),
+            (_, true) => Reply::json(&entries.next().unwrap_or(missing)),
             _ => Reply::list(entries),
         };
+        if reply.status != 200 {
+            return reply;
+        }
         reply.with_status(match worst {
             Some(Health::Passing) => 200,
             Some(Health::Warning) => 429,

@@ -125,9 +125,10 @@ pub(super) fn catalog_check(fields: &Fields, node: &str) -> Checked<Check> {
     if !node.is_empty() && !named.eq_ignore_ascii_case(node) {
         return Err(bad(format!("check node {named:?} does not match node {node:?}")));
     }
-    if definition.len() > TARGET_BYTES_MAX {
+    // Indenting deeply nested JSON would multiply its size.
+    if definition.len() > TARGET_BYTES_MAX || definition.matches(['[', '{']).count() > 32 {
         return Err(bad(format!(
-            "The definition of a check can have at most {TARGET_BYTES_MAX} bytes"
+            "The definition of a check can have at most {TARGET_BYTES_MAX} bytes and 32 brackets"
         )));
     }
     let id = require(fields.name(&["CheckID", "Name"])?, "check ID")?;

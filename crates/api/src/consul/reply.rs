@@ -90,7 +90,7 @@ impl Reply {
 
     /// Indents JSON, unless it is large.
     pub(super) fn pretty(mut self) -> Self {
-        let is_wanted = self.content_type == JSON && self.body.len() < 4 << 20;
+        let is_wanted = self.content_type == JSON && self.body.len() < 1 << 20;
         if let Some(Ok(value)) = is_wanted.then(|| serde_json::from_slice::<Json>(&self.body)) {
             self.body = format!("{value:#}\n").into();
         }

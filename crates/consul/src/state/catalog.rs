@@ -62,6 +62,9 @@ impl Table {
                 rights.reads(resource, name)
             })?;
         }
+        if old.is_none() && op.verb == Verb::Delete {
+            allow(self.may_delete_missing(rights, &op.target))?;
+        }
         let is_expected = old.as_ref().map_or(0, |row| row.modified.0) == op.index;
         match (op.verb, &old) {
             (Verb::Cas | Verb::DeleteCas, _) if !is_expected => return Err(Refusal::Stale),
@@ -78,6 +81,21 @@ impl Table {
         Ok(self.cloned(&key))
     }
 
+    /// Deleting nothing needs a right too, because its command may put an agent into the catalog.
+    fn may_delete_missing(&self, rights: &Rights, target: &Target) -> bool {
+        let (node, service_id) = match target {
+            Target::Node(node) => (&node.name, ""),
+            Target::Service(service) => (&service.node, ""),
+            Target::Check(check) => (&check.node, check.service_id.as_str()),
+            Target::Pair { .. } => return false,
+        };
+        match self.get(&key::on_node(key::SERVICES, node, service_id)).and_then(|row| row.service())
+        {
+            Some(service) => rights.writes(Resource::Service, &service.name),
+            None => rights.writes(Resource::Node, node),
+        }
+    }
+
     fn set_target(&mut self, rights: &Rights, op: &Op) -> Result<(), Refusal> {
         match &op.target {
             Target::Node(node) => {
@@ -87,6 +105,7 @@ impl Table {
             Target::Service(service) => {
                 allow(rights.writes(Resource::Service, &service.name))?;
                 let node = self.require_node(&service.node)?;
+                self.require_room((&node, &service.id), &service.tags, 0)?;
                 self.set_service(Service { node, ..Service::clone(service) });
             }
             Target::Check(check) => self.define_check(rights, check, op.verb == Verb::Register)?,
@@ -120,10 +139,11 @@ impl Table {
             .for_each(|it| self.touch(Topic::Service(&it.name)));
     }
 
-    /// Puts an agent into the catalog. Of a known one it changes only the address, so that metadata can be added.
-    pub(super) fn set_agent(&mut self, agent: &Node) {
+    /// Puts an agent into the catalog. Of a known one it changes at most the address, so that metadata can be added.
+    pub(super) fn set_agent(&mut self, agent: &Node, may_move: bool) {
         let known = self.get(&key::node(&agent.name)).and_then(|row| row.node());
-        let node = Node { address: agent.address.clone(), ..known.unwrap_or(agent).clone() };
+        let address = known.filter(|_| !may_move).unwrap_or(agent).address.clone();
+        let node = Node { address, ..known.unwrap_or(agent).clone() };
         self.set_node(&node);
         if self.check(&node.name, NODE_CHECK).is_none() {
             self.set_check(Check {
@@ -217,7 +237,7 @@ impl Table {
             }
         }
         for (node, port) in members {
-            self.set_agent(node);
+            self.set_agent(node, true);
             let (node, id, name) = (node.name.clone(), MEMBERS.into(), MEMBERS.into());
             let (weight_passing, weight_warning) = (1, 1);
             self.set_service(Service {

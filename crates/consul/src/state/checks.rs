@@ -8,6 +8,7 @@ use crate::request::{Report, Target};
 use crate::response::Refusal;
 use crate::row::{Row, Value};
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -15,7 +16,10 @@ use alloc::vec::Vec;
 pub const RUNNER_TTL_MS: u64 = 3000;
 
 /// The limit on the checks of a service, and on those of a node itself: each instance is listed with them.
-const CHECKS_MAX: u64 = 256;
+const CHECKS_MAX: u64 = 128;
+
+/// Each check has a copy of the tags of its service. This is the limit on all copies of one service.
+const TAG_BYTES_MAX: u64 = 256 << 10;
 
 impl Table {
     pub(super) fn check(&self, node: &str, id: &str) -> Option<&Check> {
@@ -54,11 +58,28 @@ impl Table {
                 new.critical_timer = old.critical_timer;
             }
         }
+        let is_new =
+            self.check(&check.node, &check.id).is_none_or(|old| old.service_id != new.service_id);
+        self.require_room((&new.node, &new.service_id), &new.service_tags, is_new.into())?;
         self.restart_ttl(&mut new);
         self.set_check(new);
-        if self.count(key::checks_of(&check.node, &check.service_id)) > CHECKS_MAX {
+        Ok(())
+    }
+
+    /// Checks that a service with these tags, or with an empty id a node, can have its checks and `more`.
+    pub(super) fn require_room(
+        &self,
+        (node, service_id): (&str, &str),
+        tags: &[String],
+        more: u64,
+    ) -> Result<(), Refusal> {
+        let count = self.count(key::checks_of(node, service_id)) + more;
+        let bytes: usize = tags.iter().map(|tag| size_of::<[u64; 3]>() + tag.len()).sum();
+        if count > CHECKS_MAX || count * bytes as u64 > TAG_BYTES_MAX {
+            let limits =
+                format!("{CHECKS_MAX} checks, and {TAG_BYTES_MAX} bytes of tags in all its checks");
             return Err(Refusal::Conflict(format!(
-                "a node or a service can have at most {CHECKS_MAX} checks of its own"
+                "a node or a service can have at most {limits}"
             )));
         }
         Ok(())
@@ -162,10 +183,8 @@ impl Table {
         if timer == check.ttl_timer {
             let output = match check.output.as_str() {
                 "" => "TTL expired".into(),
-                last => format!(
-                    "TTL expired (last output before timeout follows): {}",
-                    last.trim_start_matches("TTL expired")
-                ),
+                last if last.starts_with("TTL expired") => last.into(),
+                last => format!("TTL expired (last output before timeout follows): {last}"),
             };
             self.set_check(Check {
                 status: Health::Critical,

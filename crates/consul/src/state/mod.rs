@@ -96,7 +96,7 @@ impl Table {
     ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
         let permit = self.permit(token.filter(|_| !matches!(action, Action::Bootstrap(_))))?;
         if let Some(agent) = agent {
-            self.set_agent(agent);
+            self.set_agent(agent, permit.rights().writes(Resource::Node, &agent.name));
         }
         match action {
             Action::Txn { ops, wants_rows } => return self.transact(&permit, ops, *wants_rows),

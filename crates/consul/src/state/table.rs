@@ -130,7 +130,7 @@ impl Table {
 
     /// The rows whose keys have this prefix.
     pub(super) fn scan(&self, prefix: impl AsRef<[u8]>) -> impl Iterator<Item = &Arc<Row>> {
-        let rows = self.rows.iter_from(prefix.as_ref()).map(|slot| &slot.row);
+        let rows = self.rows.iter_from(prefix.as_ref()).skip_weightless(true).map(|slot| &slot.row);
         rows.take_while(move |row| row.key.starts_with(prefix.as_ref()))
             .filter(|row| row.value != Value::Deleted)
     }

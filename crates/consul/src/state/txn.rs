@@ -1,6 +1,7 @@
 //! Runs the operations of a transaction. Its caller undoes it if one fails.
 
 use super::table::{Permit, Table, size_of_row};
+use crate::key;
 use crate::request::{Op, Target, Verb};
 use crate::response::{Failure, Refusal};
 use crate::row::{Pair, Row, Value};
@@ -8,6 +9,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
 use bytes::Bytes;
+
+/// The pairs that the `get-tree` operations of one transaction may visit, also those that its caller may not read.
+const VISITS_MAX: u64 = 1 << 18;
 
 impl Table {
     /// As in Consul, the operations after a failed one are tried too, so that all failures are reported.
@@ -19,8 +23,15 @@ impl Table {
     ) -> Result<Vec<Arc<Row>>, Vec<Failure>> {
         let (rights, mut all, mut failures, mut bytes) =
             (permit.rights(), Vec::new(), Vec::new(), 0);
+        let mut visits = 0;
         for (op, position) in ops.iter().zip(0..) {
+            if let (Verb::GetTree, Target::Pair { key, .. }) = (op.verb, &op.target) {
+                visits += self.count(key::pair(key));
+            }
             let result = match &op.target {
+                _ if visits > VISITS_MAX => {
+                    return Err(Vec::from([Failure { op: position, why: Refusal::TooLarge }]));
+                }
                 Target::Pair { key, value, flags, session } => {
                     self.on_pair(&rights, op, key, (value, *flags, *session))
                 }

@@ -45,6 +45,9 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 /// The pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// The connections that wait to be accepted. After a restart, the clients of all blocking queries come at once.
+const BACKLOG: i32 = 4096;
+
 /// After this time without traffic, TCP checks that the client is still there.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
@@ -71,6 +74,7 @@ impl Proxy {
         {
             return Err(ConfigError::Loop(url.clone()));
         }
+        let _ = SockRef::from(&listener).listen(BACKLOG);
         let (shared, connections) = (Shared::new(config)?, Budget::new(config.connections_max, 0));
         let pages = Pages::new(Arc::clone(&shared), Arc::clone(&connections));
         let security = config.client_tls.clone();

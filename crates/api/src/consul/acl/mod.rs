@@ -127,6 +127,13 @@ pub(super) fn set_token(request: &Request) -> Checked<Call> {
         }
         all => all.iter().map(|it| it.name(names)).collect::<Checked<Vec<_>>>(),
     };
+    for identity in
+        [fields.objects("ServiceIdentities")?, fields.objects("NodeIdentities")?].concat()
+    {
+        let mut datacenters =
+            identity.texts("Datacenters")?.into_iter().chain([identity.text("Datacenter")?]);
+        datacenters.try_for_each(|it| request.require_datacenter(&it))?;
+    }
     let secret =
         if is_update { HIDDEN.into() } else { secret_or_new(request, &fields, "SecretID")? };
     let token = Token {

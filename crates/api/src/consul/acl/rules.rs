@@ -6,7 +6,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use consul::{Grant, Resource, Rule};
-use serde_json::Value as Json;
 
 const RESOURCES: [(&str, Resource); 8] = [
     ("key", Resource::Key),
@@ -27,17 +26,15 @@ const DEPTH_MAX: usize = 3;
 
 /// The rules, or what is wrong with them.
 pub(super) fn parse(text: &str) -> Result<Vec<Rule>, String> {
-    let mut rules = Vec::new();
-    let mut add = |path: &[String], value: &str| rule(path, value).map(|it| rules.extend(it));
-    if text.trim_start().starts_with('{') {
-        walk(
-            &serde_json::from_str(text).map_err(|why| format!("{why}"))?,
-            &mut Vec::new(),
-            &mut add,
-        )?;
-    } else {
-        read_hcl(text, &mut add)?;
-    }
+    let (mut rules, mut bytes) = (Vec::new(), 0);
+    read(text, &mut |path, value| {
+        // Each value of a block gets a copy of the block's name.
+        bytes += path.get(1).map_or(0, String::len);
+        if bytes > 2 * text.len() {
+            return Err("a block repeats its fields".into());
+        }
+        rule(path, value).map(|it| rules.extend(it))
+    })?;
     Ok(rules)
 }
 
@@ -66,20 +63,9 @@ fn rule(path: &[String], value: &str) -> Result<Option<Rule>, String> {
     Ok(Some(Rule { resource, is_prefix, name, grant }))
 }
 
-/// The JSON reader has bounded the depth.
-fn walk(value: &Json, path: &mut Vec<String>, add: &mut Add) -> Result<(), String> {
-    match value {
-        Json::String(text) => add(path, text),
-        Json::Array(items) => items.iter().try_for_each(|it| walk(it, path, add)),
-        Json::Object(fields) => fields.iter().try_for_each(|(name, value)| {
-            path.push(name.clone());
-            walk(value, path, add).map(|()| _ = path.pop())
-        }),
-        _ => Err(format!("`{}` must be a string", path.join(" "))),
-    }
-}
-
-fn read_hcl(mut text: &str, add: &mut Add) -> Result<(), String> {
+/// Calls `add` for each value, with the names that lead to it. JSON has the same structure as HCL, and a name may be
+/// repeated in both.
+fn read(mut text: &str, add: &mut Add) -> Result<(), String> {
     // The words so far, and for each open block how many of them lead to it.
     let (mut path, mut blocks, mut expects_value) = (Vec::new(), Vec::new(), false);
     loop {
@@ -88,12 +74,12 @@ fn read_hcl(mut text: &str, add: &mut Add) -> Result<(), String> {
         let has_name = path.len() > own;
         match text.chars().next() {
             None if blocks.is_empty() && !has_name => return Ok(()),
-            Some('=') if has_name && !expects_value => expects_value = true,
-            Some('{') if has_name => {
+            Some('=' | ':') if has_name && !expects_value => expects_value = true,
+            Some('{' | '[') => {
                 blocks.push(path.len());
                 expects_value = false;
             }
-            Some('}') if !has_name && blocks.pop().is_some() => {
+            Some('}' | ']') if !has_name && blocks.pop().is_some() => {
                 path.truncate(blocks.last().copied().unwrap_or(0))
             }
             Some(',') if !has_name => {}

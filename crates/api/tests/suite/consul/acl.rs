@@ -30,7 +30,7 @@ fn with_policies(policies: &[&str]) -> (Agent, String) {
 #[test]
 fn the_most_specific_rule_of_all_policies_decides_and_lists_are_filtered() {
     let hcl = "# keys\nkey_prefix \"app/\" { policy = \"write\" }\nkey \"app/shared\" { policy = \"write\" } service \"web\" { policy = \"write\" }";
-    let json = r#"{"key_prefix":{"app/secret":{"policy":"deny"}},"key":[{"app/shared":{"policy":"deny"}}],"node_prefix":{"":{"policy":"read"}}}"#;
+    let json = r#"{"key_prefix":{"app/secret":{"policy":"deny"}},"key":[{"app/shared":{"policy":"deny"}}],"node_prefix":{"":{"policy":"read"}},"key_prefix":{}}"#;
     let (mut agent, _) = with_policies(&[hcl, json]);
     assert_eq!(agent.get("kv/?keys"), json!(["app/a"]));
     assert_eq!(
@@ -57,6 +57,9 @@ fn the_most_specific_rule_of_all_policies_decides_and_lists_are_filtered() {
         ("PUT", "agent/service/deregister/db", "", 403),
         ("PUT", "agent/maintenance?enable=true", "", 403),
         ("PUT", "catalog/deregister", r#"{"Node":"host-10-0-0-1"}"#, 403),
+        ("PUT", "agent/maintenance?enable=false", "", 403),
+        ("PUT", "agent/service/maintenance/web?enable=false", "", 200),
+        ("PUT", "acl/token", r#"{"ServiceIdentities":[{"Datacenters":["dc2"]}]}"#, 500),
         ("GET", "acl/tokens", "", 403),
         ("PUT", "acl/token", "", 403),
         ("PUT", "acl/bootstrap", "", 403),
@@ -81,6 +84,7 @@ fn a_token_ends_with_its_time_and_without_one_nothing_is_allowed() {
 
 #[test]
 fn rules_that_are_not_understood_are_refused() {
+    let repeated = format!("key {:?} {{ {} }}", "k".repeat(10_000), "policy = read ".repeat(1000));
     let deep = "a { ".repeat(100_000);
     for rules in [
         r#"key "a" { policy = "all" }"#,
@@ -88,7 +92,7 @@ fn rules_that_are_not_understood_are_refused() {
         r#"key "a" { policy = "read""#,
         "key = ",
         "}",
-        &deep,
+        &deep, &repeated,
     ] {
         let reply = Agent::new().call(
             "PUT",

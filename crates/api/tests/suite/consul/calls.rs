@@ -166,6 +166,8 @@ fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
             .collect();
         agent.put("txn", &json!(ops).to_string());
     }
+    let scans = json!(vec![json!({ "KV": { "Verb": "get-tree", "Key": "" } }); 16]);
+    assert_eq!(agent.call("PUT", "txn", &scans.to_string()).status, 413, "too many rows are visited");
     let full = agent.machine.summary().bytes;
     agent.call("DELETE", "kv/many/?recurse", "");
     assert!(agent.machine.summary().bytes < full * 3 / 2, "all tombstones are kept");
@@ -179,9 +181,12 @@ fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
 #[test]
 fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
     let mut agent = Agent::new();
+    let checks = vec![json!({ "TTL": "1s" }); 100];
+    let copied_tags = json!({ "Name": "a", "Tags": vec!["t"; 1000], "Checks": checks }).to_string();
     let large = "x".repeat(524_289);
     for (method, path, body, status, text) in [
         ("PUT", "kv/k", large.as_str(), 413, "too large"),
+        ("PUT", "agent/service/register", &copied_tags, 500, "bytes of tags"),
         ("PUT", "kv/", "", 400, "Missing key name"),
         ("PUT", "kv/%ff", "", 400, "UTF-8"),
         ("PUT", "kv/k?cas=1&acquire=x", "", 400, "Conflicting flags"),

@@ -3,12 +3,13 @@
 use super::{CONSUL, ask};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
+use crate::os::clock;
 use crate::transport::identity::Origin;
 use api::consul::{Cluster, ClusterMember};
 use api::etcd::error::Status;
 use base::KeyspaceId;
 use base::consistency::Freshness;
-use consul::{Action, Command, Query, Read, Refusal, Secret};
+use consul::{Action, Command, Grant, Query, Read, Refusal, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
 use metadata::member::{Presence, Role};
 use model::{BadRequest, Forbidden};
@@ -33,9 +34,18 @@ pub(crate) struct ConsulKeyspace {
     holders: Mutex<HashMap<[u8; 32], (Instant, Holder)>>,
 }
 
-/// The caller that has a token, and the node that the token names.
+/// What a token says about its caller.
 #[derive(Clone, Debug)]
-struct Holder(Caller, Option<Arc<str>>);
+struct Holder {
+    caller: Caller,
+    /// The node that it names.
+    node: Option<Arc<str>>,
+    /// Whether it may write anything at all.
+    writes: bool,
+}
+
+/// The caller while ACLs are not enabled.
+const ANYBODY: Holder = Holder { caller: Caller::Anonymous, node: None, writes: true };
 
 /// A caller of Consul's API.
 #[derive(Clone, Debug)]
@@ -65,11 +75,15 @@ impl ConsulKeyspace {
     ) -> Result<ConsulCaller, Status> {
         let header =
             |name| headers.get(name).and_then(|it| it.to_str().ok()).filter(|it| !it.is_empty());
-        let given = header("x-consul-token")
-            .or_else(|| header("authorization"))
-            .or_else(|| header("token"));
-        let given = given.map(|it| it.trim_start_matches("Bearer ").to_owned());
-        let secret = given.or_else(|| api::consul::token_in(uri.query()?)).unwrap_or_default();
+        // Trimaran's own clients send a token without a scheme. Basic credentials are meant for something in between.
+        let authorization = header("authorization").and_then(|it| match it.split_once(' ') {
+            Some((scheme, token)) => scheme.eq_ignore_ascii_case("bearer").then_some(token),
+            None => Some(it),
+        });
+        let given = || {
+            header("x-consul-token").or(authorization).or_else(|| header("token")).map(String::from)
+        };
+        let secret = uri.query().and_then(api::consul::token_in).or_else(given).unwrap_or_default();
         // The token of a user is a JSON Web Token. Without any token, a certificate may name one.
         let call =
             if self.dispatcher.requires_users() && (secret.is_empty() || secret.contains('.')) {
@@ -104,7 +118,7 @@ impl ConsulKeyspace {
 
     fn holder_of(&self, call: Call, secret: String) -> ConsulCaller {
         let known = self.holders().get(&Secret::of(&secret).0).map(|(_, holder)| holder.clone());
-        let Holder(caller, node) = known.unwrap_or(Holder(Caller::Anonymous, None));
+        let Holder { caller, node, .. } = known.unwrap_or(ANYBODY);
         ConsulCaller { call: call.by(caller), secret: Some(secret), node }
     }
 
@@ -121,12 +135,12 @@ impl ConsulKeyspace {
             .filter(|(at, _)| at.elapsed() < HOLDER_AGE_MAX)
             .map(|it| it.1.clone());
         let holder = match known
-            .filter(|it| it.0 != Caller::Anonymous || !self.dispatcher.requires_users())
+            .filter(|it| it.caller != Caller::Anonymous || !self.dispatcher.requires_users())
         {
             Some(holder) => holder,
             None => self.refresh(secret, caller.call.address(), operation).await?,
         };
-        (caller.call, caller.node) = (caller.call.by(holder.0), holder.1);
+        (caller.call, caller.node) = (caller.call.by(holder.caller), holder.node);
         Ok(())
     }
 
@@ -166,16 +180,29 @@ impl ConsulKeyspace {
             other => other?.0,
         };
         match response.rows.first().and_then(|row| row.token()) {
+            // Its timer may begin again after a restart, and then deletes it late.
+            Some(token)
+                if token.ttl_ms > 0
+                    && token.created_ms.saturating_add(token.ttl_ms) <= clock::wall_ms() =>
+            {
+                Err(Forbidden::TokenInvalid.into())
+            }
             Some(token) => {
                 let caller = Caller::Token { name: format!("token:{}", token.accessor).into() };
-                Ok(Holder(caller, token.node_identities.first().map(|it| it.as_str().into())))
+                let mut rules =
+                    response.rows.iter().filter_map(|row| row.policy()).flat_map(|it| &it.rules);
+                let node = token.node_identities.first().map(|it| it.as_str().into());
+                let writes = node.is_some()
+                    || !token.service_identities.is_empty()
+                    || rules.any(|it| it.grant == Grant::Write);
+                Ok(Holder { caller, node, writes })
             }
             None if response.refusal() == Some(&Refusal::UnknownToken) => {
                 Err(Forbidden::TokenInvalid.into())
             }
             // Without ACLs, the rule for all other clients holds.
             None if self.dispatcher.requires_users() => Err(Forbidden::Unauthenticated.into()),
-            None => Ok(Holder(Caller::Anonymous, None)),
+            None => Ok(ANYBODY),
         }
     }
 
@@ -189,15 +216,28 @@ impl ConsulKeyspace {
         own(self.dispatcher.try_served(call.read(query).with(level), 0).await?)
     }
 
-    /// Writes a command of about so many bytes.
+    /// Writes a command of about so many bytes. That of a token which may write nothing does not reach the log.
     pub(crate) async fn write(
         &self,
         call: &Call,
         command: Command,
         bytes: usize,
     ) -> Result<consul::Response, RequestError> {
-        own(self.dispatcher.try_served(call.request(Body::Write(command.into())), bytes).await?)
-            .map(|it| it.0)
+        let cannot_write = |secret: &Secret| {
+            self.holders().get(&secret.0).is_some_and(|(_, holder)| !holder.writes)
+        };
+        let (doubtful, request) =
+            (command.token.filter(cannot_write), call.request(Body::Write(command.into())));
+        if let Some(secret) = doubtful
+            && !self.look_up(secret, Consistency::LINEARIZABLE).await?.writes
+        {
+            let record = self.dispatcher.audit().and_then(|audit| audit.record(&request));
+            record.into_iter().for_each(|mut it| {
+                it.end(Err(&Status::from(RequestError::from(Forbidden::Denied)).text))
+            });
+            return Err(Forbidden::Denied.into());
+        }
+        own(self.dispatcher.try_served(request, bytes).await?).map(|it| it.0)
     }
 
     /// Reads with the node's own rights. No client may get the response.

@@ -32,8 +32,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// So much of a body that is too large is read and dropped, so that its client gets to read the error.
 const DISCARDED_BYTES_MAX: usize = 64 << 20;
 
-/// The memory of a blocking query: its task, its watch and its connection's buffers.
-const BLOCKING_BYTES: usize = 4 << 10;
+/// The memory of a blocking query: its task and its watch.
+const BLOCKING_BYTES: usize = 16 << 10;
 
 /// The body of a response, which is charged until it is sent.
 struct ChargedBody(Vec<u8>, #[allow(dead_code, reason = "it is released on drop")] Charge);

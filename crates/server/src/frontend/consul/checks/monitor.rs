@@ -1,19 +1,19 @@
 //! Repeats one check, within the node's limits, and applies its thresholds.
 
-use super::probe::Prober;
+use super::probe::{Prober, TIMEOUT_MAX};
 use crate::config::ConsulConfig;
+use crate::os::process::files_max;
 use bytes::Bytes;
 use consul::{Health, Probe};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::time::sleep;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, sleep};
 
-/// The probes that run at one time, and those of them that one host has registered. Its checks may all hang.
-const PROBES_MAX: usize = 256;
-const PROBES_PER_AUTHOR_MAX: usize = 64;
+/// One host's checks get this part of the slots.
+const AUTHOR_SHARE: usize = 8;
 
 /// A check begins up to so many milliseconds late, so that those which were registered together do not run together.
 const STAGGER_MS: u64 = 1000;
@@ -21,7 +21,10 @@ const STAGGER_MS: u64 = 1000;
 /// What all of a node's checks share.
 pub(super) struct Limits {
     prober: Arc<Prober>,
+    count: usize,
     all: Arc<Semaphore>,
+    /// For the checks whose last attempt timed out, so that they delay no other.
+    hanging: Arc<Semaphore>,
     by_author: HashMap<IpAddr, Arc<Semaphore>>,
 }
 
@@ -29,6 +32,7 @@ pub(super) struct Limits {
 pub(super) struct Slots {
     prober: Arc<Prober>,
     all: Arc<Semaphore>,
+    hanging: Arc<Semaphore>,
     of_author: Arc<Semaphore>,
 }
 
@@ -59,25 +63,39 @@ struct Streak {
 
 impl Limits {
     pub(super) fn new(config: &ConsulConfig) -> Self {
-        let (prober, all) =
-            (Prober::new(config.check_networks.clone()).into(), Semaphore::new(PROBES_MAX).into());
-        Self { prober, all, by_author: HashMap::new() }
+        // Each attempt needs a socket.
+        let count = (files_max() / 32).clamp(32, 4096) as usize;
+        let [all, hanging] = [count; 2].map(|count| Arc::new(Semaphore::new(count)));
+        Self {
+            prober: Prober::new(config.check_networks.clone()).into(),
+            count,
+            all,
+            hanging,
+            by_author: HashMap::new(),
+        }
     }
 
     pub(super) fn of(&mut self, author: IpAddr) -> Slots {
         let of_author = self
             .by_author
             .entry(author)
-            .or_insert_with(|| Semaphore::new(PROBES_PER_AUTHOR_MAX).into());
-        Slots {
-            prober: Arc::clone(&self.prober),
-            all: Arc::clone(&self.all),
-            of_author: Arc::clone(of_author),
-        }
+            .or_insert_with(|| Semaphore::new(self.count / AUTHOR_SHARE).into());
+        let [all, hanging, of_author] = [&self.all, &self.hanging, of_author].map(Arc::clone);
+        Slots { prober: Arc::clone(&self.prober), all, hanging, of_author }
     }
 
     pub(super) fn forget_unused(&mut self) {
         self.by_author.retain(|_, slots| Arc::strong_count(slots) > 1);
+    }
+}
+
+impl Slots {
+    async fn acquire(&self, hangs: bool) -> Option<Vec<OwnedSemaphorePermit>> {
+        let mut permits = Vec::new();
+        for slots in if hangs { vec![&self.hanging] } else { vec![&self.of_author, &self.all] } {
+            permits.push(Arc::clone(slots).acquire_owned().await.ok()?);
+        }
+        Some(permits)
     }
 }
 
@@ -90,10 +108,11 @@ impl Monitor {
         } else {
             sleep(Duration::from_millis(base::checksum::hash64(&key) % STAGGER_MS)).await;
         }
-        while let Ok(of_author) = Arc::clone(&slots.of_author).acquire_owned().await
-            && let Ok(of_node) = Arc::clone(&slots.all).acquire_owned().await
-        {
-            let (seen, output) = slots.prober.attempt(&probe, Arc::new([of_author, of_node])).await;
+        let mut hangs = false;
+        while let Some(permits) = slots.acquire(hangs).await {
+            let begun = Instant::now();
+            let (seen, output) = slots.prober.attempt(&probe, permits.into()).await;
+            hangs = begun.elapsed() >= Duration::from_millis(probe.timeout_ms).min(TIMEOUT_MAX);
             if let Some(status) = streak.add(seen, &probe) {
                 let _ = verdicts
                     .send(Verdict { key: key.clone(), probe: fingerprint, status, output })

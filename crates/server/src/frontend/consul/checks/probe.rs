@@ -20,7 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 /// No attempt takes longer, whatever its check says.
-const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// The limit on the headers of a response.
 const HEADER_BYTES_MAX: usize = 64 << 10;

@@ -1,6 +1,6 @@
 //! Tokens, policies, and what their rules allow.
 
-use crate::row::Uuid;
+use crate::uuid::Uuid;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::{Digest, Sha256};

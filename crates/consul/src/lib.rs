@@ -16,6 +16,7 @@ mod request;
 mod response;
 mod row;
 mod state;
+mod uuid;
 
 pub use acl::{ANONYMOUS, AclPolicy, Grant, MANAGEMENT, Resource, Rule, Secret, Token};
 pub use catalog::{
@@ -25,8 +26,9 @@ pub use contract::{Change, WatchFilter};
 pub use policy::Policy;
 pub use request::{Action, Command, Op, Query, Read, Report, Target, Verb};
 pub use response::{Failure, Instance, Refusal, Response};
-pub use row::{Event, Pair, Row, Session, Uuid, Value};
+pub use row::{Event, Pair, Row, Session, Value};
 pub use state::{Data, EVENTS_MAX, LOCKS_PER_SESSION_MAX, RUNNER_TTL_MS};
+pub use uuid::Uuid;
 
 /// The state machine of a keyspace.
 pub type Machine = model::machine::Machine<Data>;

@@ -2,7 +2,8 @@
 
 use crate::acl::{AclPolicy, Resource, Secret, Token};
 use crate::catalog::{Check, Health, Node, Service};
-use crate::row::{Event, Session, Uuid};
+use crate::row::{Event, Session};
+use crate::uuid::Uuid;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,6 +1,7 @@
 //! The services and checks below `/v1/agent`. They are those of the caller's host in the catalog, on every member alike.
 
 use super::call::{Call, tags_of};
+use super::definition::{NODE_MAINTENANCE, SERVICE_MAINTENANCE};
 use super::input::{Request, all_or_nothing, unless_refused};
 use super::reply::{Checked, Reply, bad};
 use super::{definition, format as shape};
@@ -17,10 +18,6 @@ use consul::{
     Target, Verb,
 };
 use serde_json::{Value as Json, json};
-
-/// The id of the check that puts a node into maintenance, and the prefix of those for services.
-const NODE_MAINTENANCE: &str = "_node_maintenance";
-const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 
 /// A read of the agent's rows. It has no index.
 fn read(

@@ -1,13 +1,13 @@
 //! What a request asks the node to do, and the rule by which a blocking query ends.
 
-use super::cluster::Cluster;
 use super::reply::Reply;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use base::checksum::hash64;
-use consul::{Command, Health, Node, Query, Response, Secret, Uuid};
+use consul::{Action, Command, Health, Node, Query, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
@@ -93,6 +93,41 @@ pub struct Blocking {
     content: Option<u64>,
 }
 
+/// What a node knows of its cluster.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Cluster {
+    /// All members that have started once.
+    pub members: Vec<ClusterMember>,
+    /// The id of the keyspace's leader, if one is known.
+    pub leader: Option<u64>,
+}
+
+/// A member, which Consul calls a server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClusterMember {
+    /// Its id.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// The host of its peer URL, without brackets.
+    pub host: String,
+    /// The port of its peer URL.
+    pub port: u16,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// Whether the cluster expects it to answer.
+    pub is_present: bool,
+}
+
+impl Cluster {
+    /// The command that makes the members the instances of the service `consul`.
+    #[must_use]
+    pub fn registration(&self) -> Action {
+        let present = self.members.iter().filter(|it| it.is_present);
+        Action::Members(present.map(|it| (node_at(&it.name, &it.host), it.port.into())).collect())
+    }
+}
+
 impl Default for Settings {
     /// Consul's defaults.
     fn default() -> Self {
@@ -121,7 +156,7 @@ impl Host {
 }
 
 /// A node whose id follows from its name, so that every member makes the same.
-pub(super) fn node_at(name: &str, address: &str) -> Node {
+fn node_at(name: &str, address: &str) -> Node {
     let id = Secret::of(name).0.first_chunk().map_or(0, |half| u128::from_be_bytes(*half));
     let tagged_addresses = ["lan", "wan"]
         .into_iter()
@@ -172,7 +207,7 @@ impl Call {
 }
 
 fn heartbeat_in(command: &Command) -> Option<(Health, &String)> {
-    let consul::Action::Txn { ops, .. } = &command.action else { return None };
+    let Action::Txn { ops, .. } = &command.action else { return None };
     if let consul::Target::Check(check) = &ops.first()?.target {
         Some((check.status, &check.output))
     } else {

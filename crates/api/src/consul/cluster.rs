@@ -1,52 +1,18 @@
 //! The endpoints that describe the cluster: `/v1/status`, the agent itself and its members.
 
-use super::call::{Call, node_at};
+use super::call::{Call, Cluster, ClusterMember};
 use super::input::Request;
 use super::reply::{Checked, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
-use alloc::vec::Vec;
-use consul::{Action, Read, Resource, Uuid};
+use consul::{Read, Resource, Uuid};
 use serde_json::{Value as Json, json};
 
 /// The version of Consul whose API this is.
 const VERSION: &str = "1.16.0";
 
-/// What a node knows of its cluster.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Cluster {
-    /// All members that have started once.
-    pub members: Vec<ClusterMember>,
-    /// The id of the keyspace's leader, if one is known.
-    pub leader: Option<u64>,
-}
-
-/// A member, which Consul calls a server.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClusterMember {
-    /// Its id.
-    pub id: u64,
-    /// Its name.
-    pub name: String,
-    /// The host of its peer URL, without brackets.
-    pub host: String,
-    /// The port of its peer URL.
-    pub port: u16,
-    /// Whether it votes.
-    pub is_voter: bool,
-    /// Whether the cluster expects it to answer.
-    pub is_present: bool,
-}
-
 impl Cluster {
-    /// The command that makes the members the instances of the service `consul`.
-    #[must_use]
-    pub fn registration(&self) -> Action {
-        let present = self.members.iter().filter(|it| it.is_present);
-        Action::Members(present.map(|it| (node_at(&it.name, &it.host), it.port.into())).collect())
-    }
-
     fn leader_address(&self) -> String {
         self.members
             .iter()

@@ -8,6 +8,10 @@ use alloc::string::{String, ToString};
 use consul::{Check, Endpoint, Health, Monitor, Node, Probe, ProbeTarget, Service, Uuid};
 use core::time::Duration;
 
+/// The id of the check that puts a node into maintenance, and the prefix of those for services.
+pub(super) const NODE_MAINTENANCE: &str = "_node_maintenance";
+pub(super) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
 /// Every check has a copy of the tags of its service.
 const TAG_BYTES_MAX: usize = 32 << 10;
 /// The limit on the output and on the notes of a check.
@@ -98,6 +102,12 @@ pub(super) fn status(text: &str) -> Checked<Health> {
 
 /// What all checks have. A check starts as critical unless it says otherwise.
 fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
+    let service_id = fields.name(&["ServiceID"])?;
+    let is_reserved = id == NODE_MAINTENANCE
+        || id.strip_prefix(SERVICE_MAINTENANCE).is_some_and(|of| of != service_id);
+    if is_reserved && !service_id.is_empty() {
+        return Err(bad(format!("The check ID {id:?} is reserved for maintenance")));
+    }
     Ok(Check {
         node,
         id,
@@ -108,7 +118,7 @@ fn check(fields: &Fields, node: String, id: String) -> Checked<Check> {
         } else {
             Health::Critical
         },
-        service_id: fields.name(&["ServiceID"])?,
+        service_id,
         ..Check::default()
     })
 }

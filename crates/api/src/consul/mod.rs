@@ -17,8 +17,7 @@ mod session;
 
 use alloc::format;
 use alloc::vec::Vec;
-pub use call::{Blocking, Call, Context, Host, Render, Settings};
-pub use cluster::{Cluster, ClusterMember};
+pub use call::{Blocking, Call, Cluster, ClusterMember, Context, Host, Render, Settings};
 use input::{Params, Request};
 pub use reply::Reply;
 use reply::{Checked, left_out};
@@ -148,7 +147,7 @@ pub fn route(
         );
     };
     if body.len() > context.settings.value_bytes_max {
-        return Err(Reply::too_large(body.len(), &context.settings));
+        return Err(Reply::too_large(body.len(), context.settings.value_bytes_max));
     }
     let request = Request { name, params: Params::parse(query), body, context };
     request.refuse_unsupported()?;

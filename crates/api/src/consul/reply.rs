@@ -1,6 +1,5 @@
 //! HTTP responses, and the status and text of each error. Clients read some of the texts.
 
-use super::call::Settings;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -51,13 +50,10 @@ impl Reply {
 
     /// The error for a body of at least so many bytes. OpenTofu splits its state when it reads "too large".
     #[must_use]
-    pub fn too_large(bytes: usize, settings: &Settings) -> Self {
+    pub fn too_large(bytes: usize, bytes_max: usize) -> Self {
         Self::error(
             413,
-            format!(
-                "Request body({bytes} bytes) too large, max size: {} bytes",
-                settings.value_bytes_max
-            ),
+            format!("Request body({bytes} bytes) too large, max size: {bytes_max} bytes"),
         )
     }
 

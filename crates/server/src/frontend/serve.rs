@@ -1,7 +1,7 @@
 //! Serves clients: one port for HTTP/1 and HTTP/2, with every limit set here, and a task for each
 //! connection.
 
-use super::consul::ConsulService;
+use super::consul;
 use super::dashboard::Dashboard;
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
@@ -122,7 +122,7 @@ pub(crate) async fn serve(
     let budgets =
         Arc::new(Budgets::new(&dispatcher.metrics().counted, dispatcher.request_limits.bytes));
     let (routes, mut tasks) = (routes(&dispatcher), JoinSet::new());
-    let consul = ConsulService::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
+    let consul = consul::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
         let dashboard = endpoint.dashboard.clone().map(|it| (it, endpoint.security.is_some()));

@@ -26,7 +26,6 @@ fn poll(known: u64, (sent, answered): (u64, u64), index: u64, content: u64) -> P
         index: Revision(index),
         content,
         could_compare: known > 0,
-        was_cut_off: false,
     }
 }
 
@@ -58,7 +57,7 @@ fn good() -> (History, Log) {
             poll(3, (40, 51), 5, 500),
             poll(5, (52, 72), 6, 500),
             poll(0, (80, 81), 6, 500),
-            Poll { is_stale: true, was_cut_off: true, ..poll(6, (82, 102), 3, 300) },
+            Poll { is_stale: true, ..poll(6, (82, 102), 6, 500) },
         ],
         waits: vec![
             wait(1, 2, Some(3)),
@@ -103,7 +102,9 @@ fn a_wrong_or_old_result_and_an_index_that_falls_are_found() {
     assert_found("reads", |history, _| history.polls[4].index = Revision(7));
     assert_found("reads", |history, _| history.polls[4] = poll(0, (80, 81), 3, 300));
     assert_found("index", |history, _| history.polls[4].index = Revision(5));
-    assert_found("index", |history, _| history.polls[5].was_cut_off = false);
+    assert_found("index", |history, _| {
+        history.polls[5] = Poll { is_stale: true, ..poll(6, (82, 102), 3, 300) }
+    });
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Builds a state from the znodes of a ZooKeeper.
 
 use super::write::CONTAINER_GRACE_MS;
-use super::znodes::Znode;
+use super::znodes::{StoredZnode, Znode};
 use super::{CONFIG, Data, FIXED, QUOTAS};
-use crate::acl::{self, Acls};
+use crate::acl;
 use crate::path::Path;
 use crate::request::Mode;
 use crate::response::Stat;
@@ -11,20 +11,6 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::limits::{ENTRY_BYTES_MAX, STATE_BYTES_MAX};
 use bytes::Bytes;
-
-/// A znode as ZooKeeper stores it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StoredZnode {
-    /// `None` is null.
-    pub data: Option<Bytes>,
-    /// Its access control list.
-    pub acls: Acls,
-    /// What deletes it.
-    pub mode: Mode,
-    /// Here `cversion` counts only the children that were created. `data_length`, `num_children` and `ephemeral_owner`
-    /// are ignored.
-    pub stat: Stat,
-}
 
 impl Data {
     /// The state at `zxid` with these znodes, parents first, and without sessions.

@@ -19,7 +19,6 @@ use base::Revision;
 use base::checksum::hash64;
 use bytes::Bytes;
 use core::ops::Bound::{Excluded, Unbounded};
-pub use import::StoredZnode;
 use model::Summary;
 use model::digest::digest;
 use model::history::{HISTORY_BYTES_MAX, History};
@@ -27,6 +26,7 @@ use model::record;
 use model::session::Sessions;
 use model::tree::{Item, Tree};
 use sources::Sources;
+pub use znodes::StoredZnode;
 pub(crate) use znodes::ZNODE_COST;
 use znodes::{Znode, Znodes};
 

@@ -14,6 +14,20 @@ use model::digest::digest;
 use model::record;
 use model::tree::{Item, Tree};
 
+/// A znode as ZooKeeper stores it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredZnode {
+    /// `None` is null.
+    pub data: Option<Bytes>,
+    /// Its access control list.
+    pub acls: Acls,
+    /// What deletes it.
+    pub mode: Mode,
+    /// Here `cversion` counts only the children that were created. `data_length`, `num_children` and `ephemeral_owner`
+    /// are ignored.
+    pub stat: Stat,
+}
+
 /// The accounted memory of a znode beside its path, data and ACL.
 pub(crate) const ZNODE_COST: usize = 256;
 

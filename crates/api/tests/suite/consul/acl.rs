@@ -92,7 +92,8 @@ fn rules_that_are_not_understood_are_refused() {
         r#"key "a" { policy = "read""#,
         "key = ",
         "}",
-        &deep, &repeated,
+        &deep,
+        &repeated,
     ] {
         let reply = Agent::new().call(
             "PUT",

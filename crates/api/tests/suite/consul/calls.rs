@@ -167,7 +167,11 @@ fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
         agent.put("txn", &json!(ops).to_string());
     }
     let scans = json!(vec![json!({ "KV": { "Verb": "get-tree", "Key": "" } }); 16]);
-    assert_eq!(agent.call("PUT", "txn", &scans.to_string()).status, 413, "too many rows are visited");
+    assert_eq!(
+        agent.call("PUT", "txn", &scans.to_string()).status,
+        413,
+        "too many rows are visited"
+    );
     let full = agent.machine.summary().bytes;
     agent.call("DELETE", "kv/many/?recurse", "");
     assert!(agent.machine.summary().bytes < full * 3 / 2, "all tombstones are kept");
@@ -187,6 +191,13 @@ fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
     for (method, path, body, status, text) in [
         ("PUT", "kv/k", large.as_str(), 413, "too large"),
         ("PUT", "agent/service/register", &copied_tags, 500, "bytes of tags"),
+        (
+            "PUT",
+            "agent/check/register",
+            r#"{"Name":"_service_maintenance:b","ServiceID":"a","TTL":"1s"}"#,
+            400,
+            "reserved",
+        ),
         ("PUT", "kv/", "", 400, "Missing key name"),
         ("PUT", "kv/%ff", "", 400, "UTF-8"),
         ("PUT", "kv/k?cas=1&acquire=x", "", 400, "Conflicting flags"),

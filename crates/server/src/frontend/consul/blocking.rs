@@ -106,12 +106,12 @@ pub(super) async fn hold(reading: &Reading<'_>, mut blocking: Blocking) -> Outco
     }
 }
 
-/// A replica that is behind its client would give a lower index, so the leader is asked if it can be. A node without a
+/// A replica that is behind its client would give a lower index, so the leader is asked in its place. A node without a
 /// replica may get each read from another one, so only this last read tells.
 async fn at_the_end(reading: &Reading<'_>, blocking: Blocking) -> Outcome<Reply> {
     let mut last = reading.at(reading.level).await?;
     if !last.1.linearizable && blocking.is_ahead_of(&last.0) {
-        last = reading.at(Consistency::LINEARIZABLE).await.unwrap_or(last);
+        last = reading.at(Consistency::LINEARIZABLE).await?;
     }
     Ok(((reading.render)(&last.0), last.1))
 }

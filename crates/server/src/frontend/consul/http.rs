@@ -176,7 +176,7 @@ impl ConsulService {
             }
         }
         if bytes > all.len() {
-            Err(Reply::too_large(bytes, &self.settings))
+            Err(Reply::too_large(bytes, self.settings.value_bytes_max))
         } else {
             Ok(all.freeze())
         }

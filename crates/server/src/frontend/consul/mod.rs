@@ -7,4 +7,28 @@ mod dns;
 mod http;
 mod service;
 
+use crate::auth::dispatcher::Dispatcher;
+use crate::config::ConsulConfig;
+use crate::transport::budget::share::Budgets;
+use crate::transport::listen::DnsSockets;
+use crate::transport::slots::ConnectionSlots;
 pub(super) use service::ConsulService;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+
+/// Starts what runs in the background. Returns the HTTP API, if the node serves it.
+pub(super) fn start(
+    tasks: &mut JoinSet<()>,
+    (sockets, config): (Vec<DnsSockets>, ConsulConfig),
+    dispatcher: &Dispatcher,
+    (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
+) -> Option<Arc<ConsulService>> {
+    dns::serve(tasks, (sockets, &config), dispatcher, slots);
+    if config.listen.is_empty() {
+        return None;
+    }
+    let service = Arc::new(ConsulService::new(config, dispatcher, Arc::clone(budgets)));
+    tasks.spawn(Arc::clone(&service).keep_members_listed());
+    tasks.spawn(checks::run(Arc::clone(&service)));
+    Some(service)
+}

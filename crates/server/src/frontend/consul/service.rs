@@ -7,8 +7,6 @@ use crate::auth::service::{CONSUL, NoKeyspace};
 use crate::config::{ConsulConfig, ConsulSettings};
 use crate::transport::budget::share::Budgets;
 use crate::transport::identity::Origin;
-use crate::transport::listen::DnsSockets;
-use crate::transport::slots::ConnectionSlots;
 use api::consul::Host;
 use http::HeaderMap;
 use ingress::forwarded::VIA;
@@ -19,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::sync::{Mutex, OnceCell};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// How often a node compares the service `consul` with the members.
@@ -42,33 +39,15 @@ pub(in crate::frontend) struct ConsulService {
 }
 
 impl ConsulService {
-    /// Starts what runs in the background. `None` if the node does not serve the HTTP API.
-    pub(in crate::frontend) fn start(
-        tasks: &mut JoinSet<()>,
-        (dns, config): (Vec<DnsSockets>, ConsulConfig),
+    pub(super) fn new(
+        config: ConsulConfig,
         dispatcher: &Dispatcher,
-        (slots, budgets): (&ConnectionSlots, &Arc<Budgets>),
-    ) -> Option<Arc<Self>> {
+        budgets: Arc<Budgets>,
+    ) -> Self {
         let (is_prepared, preparing, own_address) = Default::default();
         let (keyspace, settings) =
             (ConsulKeyspace::new(dispatcher.clone()), Arc::new(config.settings.clone()));
-        let budgets = Arc::clone(budgets);
-        let service = Arc::new(Self {
-            keyspace,
-            config,
-            settings,
-            budgets,
-            is_prepared,
-            preparing,
-            own_address,
-        });
-        super::dns::serve(tasks, (dns, &service.config), dispatcher, slots);
-        if service.config.listen.is_empty() {
-            return None;
-        }
-        tasks.spawn(Arc::clone(&service).keep_members_listed());
-        tasks.spawn(super::checks::run(Arc::clone(&service)));
-        Some(service)
+        Self { keyspace, config, settings, budgets, is_prepared, preparing, own_address }
     }
 
     pub(super) const fn dispatcher(&self) -> &Dispatcher {
@@ -80,7 +59,7 @@ impl ConsulService {
         matches!(CONSUL.find(self.dispatcher()).await, Ok(Some(_)))
     }
 
-    async fn keep_members_listed(self: Arc<Self>) {
+    pub(super) async fn keep_members_listed(self: Arc<Self>) {
         loop {
             sleep(MEMBERS_INTERVAL).await;
             if self.exists().await {

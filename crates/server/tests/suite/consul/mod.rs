@@ -159,7 +159,13 @@ fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_el
     );
     stranger.with("authorization", &format!("bearer {secret}")).ok("GET", "kv/later", "");
     root.with("authorization", "Basic eDp5").ok("GET", "kv/later", "");
-    let number = |caller: &Consul| caller.with("trimaran-number", "7.1").call("PUT", "kv/k", "").header("trimaran-number").is_some();
+    let number = |caller: &Consul| {
+        caller
+            .with("trimaran-number", "7.1")
+            .call("PUT", "kv/k", "")
+            .header("trimaran-number")
+            .is_some()
+    };
     assert!(number(&root) && !number(&stranger), "only a caller who may write reaches the log");
     let lines = || fs::read_to_string(home.join("audit")).unwrap();
     let is_its_write = |line: &str| {

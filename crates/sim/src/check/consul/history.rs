@@ -61,8 +61,6 @@ pub struct Poll {
     pub content: u64,
     /// Its node had read the caller's result, and so could compare later ones with it.
     pub could_compare: bool,
-    /// Its node was behind the caller, and could not reach the leader.
-    pub was_cut_off: bool,
 }
 
 /// One wait of a blocking query for a change.

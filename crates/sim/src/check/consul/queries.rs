@@ -27,7 +27,7 @@ pub(super) fn check_reads(history: &History, log: &Log) -> Result<(), String> {
 pub(super) fn check_indexes(history: &History, _: &Log) -> Result<(), String> {
     refuse_polls(history, "the index fell", |poll| {
         if poll.is_stale {
-            return poll.index < poll.known && !poll.was_cut_off;
+            return poll.index < poll.known;
         }
         let mut earlier = history.polls.iter().take_while(|it| it.answered < poll.sent);
         poll.index < poll.known

@@ -24,7 +24,6 @@ pub(super) struct Exchange {
     pub(super) is_due: bool,
     /// See [`crate::check::consul::Poll`].
     pub(super) could_compare: bool,
-    pub(super) was_cut_off: bool,
 }
 
 /// What the next response is for.
@@ -45,8 +44,6 @@ enum Stage {
     After(Revision),
     /// It is the result at the end of the wait.
     Ending,
-    /// It is the leader's result, in place of this one, which is behind the caller.
-    CatchingUp(Response),
 }
 
 struct Hold {
@@ -78,8 +75,8 @@ impl Exchange {
                 }
                 Call::Cluster { .. } => return None,
             };
-        let (is_due, could_compare, was_cut_off) = (false, false, false);
-        Some((Self { render, stage, hold, is_due, could_compare, was_cut_off }, step))
+        let (is_due, could_compare) = (false, false);
+        Some((Self { render, stage, hold, is_due, could_compare }, step))
     }
 
     /// Takes the result of a read or a write.
@@ -87,10 +84,6 @@ impl Exchange {
         match (core::mem::replace(&mut self.stage, Stage::Last), result) {
             (Stage::After(change), Ok(it)) if it.revision >= change => self.on_holding(&it),
             (Stage::After(_), _) => self.read(Stage::Holding, None),
-            (Stage::CatchingUp(stale), Err(_)) => {
-                self.was_cut_off = true;
-                self.reply(&stale)
-            }
             (_, Err(why)) => Step::Reply(why.into()),
             (Stage::Holding, Ok(it)) => self.on_holding(&it),
             (Stage::Lookup { otherwise }, Ok(found)) if found.refusal().is_none() => {
@@ -103,7 +96,7 @@ impl Exchange {
             (Stage::Renewal { found, .. }, Ok(it)) if it.refusal().is_none() => self.reply(&found),
             (Stage::Renewal { otherwise: Some(command), .. }, Ok(_)) => Step::Write(command),
             (Stage::Ending, Ok(it)) if self.is_behind(&it) => {
-                self.read(Stage::CatchingUp(it), Some(Consistency::LINEARIZABLE))
+                self.read(Stage::Last, Some(Consistency::LINEARIZABLE))
             }
             (_, Ok(it)) => self.reply(&it),
         }

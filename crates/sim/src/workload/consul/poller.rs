@@ -65,7 +65,6 @@ impl Poller {
             index,
             content: content_of(reply),
             could_compare: exchange.could_compare,
-            was_cut_off: exchange.was_cut_off,
         })
     }
 }

@@ -205,7 +205,7 @@ fn the_foreground_takes_commands_and_its_end_is_the_nodes_end() {
         ("on n2 get greeting", "hello world"),
         ("heal", "healed"),
         ("del greeting", "1"),
-        ("help", "check, bench, version"),
+        ("help", "bench, service, version"),
     ] {
         dev.tell(line);
         dev.until(answer);

@@ -41,7 +41,7 @@ fn examples(help: &str) -> Vec<String> {
 fn the_four_examples_of_help_work_together() {
     let help = run(&["server", "--help"]).ok();
     let examples = examples(&help);
-    let [one, kept, _file, _keyspace_port, first, fourth] = examples.as_slice() else {
+    let [one, kept, _file, _keyspace_port, _consul, first, fourth] = examples.as_slice() else {
         panic!("{examples:?}")
     };
     let like_first = |number: u8| {

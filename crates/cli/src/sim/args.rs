@@ -163,6 +163,8 @@ pub(super) enum ThemeName {
     Repair,
     /// ZooKeeper's sessions, watches and locks
     Zookeeper,
+    /// Consul's sessions, locks, checks and blocking queries
+    Consul,
 }
 
 impl From<ThemeName> for Theme {
@@ -179,6 +181,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Consistency => Self::Consistency,
             ThemeName::Repair => Self::Repair,
             ThemeName::Zookeeper => Self::ZooKeeper,
+            ThemeName::Consul => Self::Consul,
         }
     }
 }

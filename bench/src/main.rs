@@ -7,7 +7,7 @@ mod scenario;
 use clap::{Parser, Subcommand};
 use harness::setup::Setup;
 use scenario::{
-    balance, cost, events, failover, links, peers, protocols, replace, restart, scale, watch,
+    balance, cost, failover, links, protocols, relay, replace, restart, scale, watch, workloads,
 };
 use std::process::ExitCode;
 
@@ -22,25 +22,17 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Compare throughput, latency and CPU time with etcd
-    Peers(peers::Args),
-    /// Compare throughput, latency, CPU time, failover and memory with ZooKeeper
-    Zookeeper(peers::zookeeper::Args),
-    /// Compare the key-value store, blocking queries, DNS and failover with Consul
-    Consul(peers::consul::Args),
-    /// Measure throughput, CPU time and failover beside etcd, and draw them as a chart
-    Chart(peers::chart::Args),
+    /// Measure every workload beside etcd, ZooKeeper and Consul: print a table and draw a chart
+    Workloads(workloads::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),
     /// Measure the effect of slow links and disks (needs root)
     Links(links::Args),
     /// Measure the cost of many watchers of the same keys
     Watch(watch::Args),
-    /// Measure event latency with many watches of different keys
-    Events(events::Args),
     /// Compare event latency at a member without the shard and at members with it
-    Relay(events::RelayArgs),
-    /// Measure memory, checkpoints and restart time with a million keys
+    Relay(relay::Args),
+    /// Measure the memory, the start and the disk writes of a large store
     Restart(restart::Args),
     /// Count system calls, syncs, bytes and instructions per operation
     Cost(cost::Args),
@@ -61,15 +53,11 @@ enum Command {
 fn main() -> ExitCode {
     let Cli { command, setup } = Cli::parse();
     xtask::exit_code(match &command {
-        Command::Peers(args) => peers::run(&setup, args),
-        Command::Zookeeper(args) => peers::zookeeper::run(&setup, args),
-        Command::Consul(args) => peers::consul::run(&setup, args),
-        Command::Chart(args) => peers::chart::run(&setup, args),
+        Command::Workloads(args) => workloads::run(&setup, args),
         Command::Failover(args) => failover::run(&setup, args),
         Command::Links(args) => links::run(&setup, args),
         Command::Watch(args) => watch::run(&setup, args),
-        Command::Events(args) => events::run(&setup, args),
-        Command::Relay(args) => events::relay(&setup, args),
+        Command::Relay(args) => relay::run(&setup, args),
         Command::Restart(args) => restart::run(&setup, args),
         Command::Cost(args) => cost::run(&setup, args),
         Command::Protocols(args) => protocols::run(&setup, args),

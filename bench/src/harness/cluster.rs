@@ -4,18 +4,22 @@ use super::setup::{Setup, work_dir};
 use crate::load::plan::Plan;
 use crate::load::run::measure;
 use crate::load::stats::report::Report;
+use rustix::fs::{major, minor, syncfs};
 use serde_json::Value;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 use xtask::{Result, shell};
 
 pub(crate) const NODES: usize = 3;
+/// The flag for stores that may exceed the default quota of 2 GiB.
+pub(crate) const LARGEST_QUOTA: &str = "--quota-backend-bytes 8589934592";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The ports of a node. For Trimaran and etcd: clients, peers, and up to two further listeners.
@@ -81,11 +85,6 @@ impl Cluster {
         Self::launch(setup, system, flags, &[])
     }
 
-    /// Starts Trimaran with further listeners, each given as `FLAG=SCHEME`.
-    pub(crate) fn start_listening(setup: &Setup, flags: &str, listeners: &[&str]) -> Result<Self> {
-        Self::launch(setup, System::Trimaran, flags, listeners)
-    }
-
     /// A cluster with an empty folder, and no members yet.
     pub(super) fn empty(name: &str) -> Result<Self> {
         let dir = work_dir()?.join(name);
@@ -94,7 +93,13 @@ impl Cluster {
         Ok(Self { trimaran: PathBuf::new(), program: Default::default(), dir, nodes: Vec::new() })
     }
 
-    fn launch(setup: &Setup, system: System<'_>, flags: &str, listeners: &[&str]) -> Result<Self> {
+    /// Starts a cluster with further flags and listeners, each listener given as `FLAG=SCHEME`.
+    pub(crate) fn launch(
+        setup: &Setup,
+        system: System<'_>,
+        flags: &str,
+        listeners: &[&str],
+    ) -> Result<Self> {
         let trimaran = setup.trimaran()?;
         let (program, args) = match system {
             System::Trimaran => (trimaran.clone(), vec!["server"]),
@@ -239,22 +244,14 @@ impl Cluster {
         Ok(index)
     }
 
-    /// Runs `work` and samples the peak resident memory of each process meanwhile.
-    pub(crate) fn peak_memory<T>(&self, work: impl FnOnce() -> T) -> (T, Vec<u64>) {
-        let (done, pids) = (AtomicBool::new(false), self.pids());
-        thread::scope(|scope| {
-            let sampler = scope.spawn(|| {
-                let mut peaks = vec![0; pids.len()];
-                while !done.load(Ordering::Relaxed) {
-                    peaks.iter_mut().zip(&pids).for_each(|(it, pid)| *it = memory(*pid).max(*it));
-                    thread::sleep(Duration::from_millis(50));
-                }
-                peaks
-            });
-            let result = work();
-            done.store(true, Ordering::Relaxed);
-            (result, sampler.join().unwrap_or_default())
-        })
+    /// The bytes that all processes have written to the cluster's block device, after a sync. A process's own
+    /// `write_bytes` is useless here: it counts a whole folio of the page cache for every small change.
+    pub(crate) fn device_bytes(&self) -> Result<f64> {
+        syncfs(File::open(&self.dir)?)?;
+        let device = fs::metadata(&self.dir)?.dev();
+        let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
+        let stat = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
+        Ok(stat.split_whitespace().nth(6).unwrap_or_default().parse::<f64>()? * 512.0)
     }
 
     pub(crate) fn log_tails(&self) -> String {
@@ -294,6 +291,11 @@ impl Node {
 
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
+    }
+
+    /// The address of a listener for ZooKeeper's or Consul's clients, or else that of etcd's API.
+    pub(crate) fn address(&self, listener: usize) -> String {
+        self.listeners.get(listener).unwrap_or(&self.endpoint).clone()
     }
 
     fn kill(&mut self) {
@@ -337,6 +339,31 @@ pub(crate) fn client(trimaran: &Path, endpoints: &str, args: &str) -> Result<Str
 pub(crate) fn memory(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status_field(&status, "VmRSS:") << 10
+}
+
+/// Runs `work` and samples the peak resident memory of each process meanwhile.
+pub(crate) fn peak_memory<T>(pids: &[u32], work: impl FnOnce() -> T) -> (T, Vec<u64>) {
+    let (running, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        let sampler = scope.spawn(move || {
+            let mut peaks = vec![0; pids.len()];
+            loop {
+                let waited = ended.recv_timeout(Duration::from_millis(50));
+                peaks.iter_mut().zip(pids).for_each(|(it, pid)| *it = memory(*pid).max(*it));
+                if waited != Err(RecvTimeoutError::Timeout) {
+                    return peaks;
+                }
+            }
+        });
+        let result = work();
+        drop(running);
+        (result, sampler.join().unwrap_or_default())
+    })
+}
+
+/// The mean of these numbers of bytes, in mebibytes.
+pub(crate) fn mean_mib(sizes: &[u64]) -> f64 {
+    sizes.iter().sum::<u64>() as f64 / (sizes.len() << 20) as f64
 }
 
 /// A number in a `status` file of proc(5), or 0.

@@ -1,12 +1,11 @@
 //! Collects the runs of a scenario and compares their medians.
 
 use crate::load::stats::report::Report;
-use serde::Serialize;
 
 /// A figure of a run, with its name.
 pub(crate) type Metric = (&'static str, fn(&Report) -> f64);
 
-pub(crate) const THROUGHPUT: Metric = ("ops/s", |run| run.per_second);
+const THROUGHPUT: Metric = ("ops/s", |run| run.per_second);
 pub(crate) const P50: Metric = ("p50 µs", |run| run.latency_us.p50);
 pub(crate) const P99: Metric = ("p99 µs", |run| run.latency_us.p99);
 pub(crate) const CPU: Metric = ("CPU µs/op", |run| run.server_cpu_us);
@@ -17,26 +16,21 @@ const METRICS: [Metric; 6] = [THROUGHPUT, P50, P99, CPU, CLIENT_CPU, ERRORS];
 /// A bound on a measured value.
 #[derive(Clone, Copy)]
 pub(crate) enum Target {
-    AtLeast(f64),
     AtMost(f64),
 }
 
 impl Target {
     pub(crate) fn verdict(self, value: f64) -> String {
-        let (met, target) = match self {
-            Self::AtLeast(limit) => (value >= limit, format!("at least {limit}")),
-            Self::AtMost(limit) => (value <= limit, format!("at most {limit}")),
-        };
-        let verdict = match met {
+        let Self::AtMost(limit) = self;
+        let verdict = match value <= limit {
             _ if value.is_nan() => "not measured",
             true => "met",
             false => "NOT MET",
         };
-        format!("{value:.2}, target {target}: {verdict}")
+        format!("{value:.2}, target at most {limit}: {verdict}")
     }
 }
 
-#[derive(Serialize)]
 struct Run {
     /// What is compared, such as a program or a protocol.
     subject: &'static str,
@@ -44,7 +38,7 @@ struct Run {
     report: Report,
 }
 
-#[derive(Serialize, Default)]
+#[derive(Default)]
 pub(crate) struct Results(Vec<Run>);
 
 impl Results {
@@ -128,7 +122,7 @@ mod tests {
             results.add(subject, "put", report);
         }
         let ratio = |load| results.ratio("a", "b", load, THROUGHPUT);
-        assert_eq!(Target::AtLeast(4.0).verdict(ratio("put")), "4.00, target at least 4: met");
+        assert_eq!(Target::AtMost(4.0).verdict(ratio("put")), "4.00, target at most 4: met");
         assert!(Target::AtMost(3.0).verdict(ratio("put")).ends_with("NOT MET"));
         assert!(Target::AtMost(3.0).verdict(ratio("get")).ends_with("not measured"));
     }

@@ -17,7 +17,13 @@ pub(crate) fn page(title: &str, height: f64, content: &str) -> String {
 }
 
 pub(crate) fn bar(colour: &str, x: f64, y: f64, width: f64) -> String {
-    format!("<rect fill=\"{colour}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"22\"/>\n")
+    rectangle(colour, x, y, width, 22.0)
+}
+
+pub(crate) fn rectangle(colour: &str, x: f64, y: f64, width: f64, height: f64) -> String {
+    format!(
+        "<rect fill=\"{colour}\" x=\"{x:.1}\" y=\"{y}\" width=\"{width:.1}\" height=\"{height}\"/>\n"
+    )
 }
 
 /// Text on the height of a bar at `y`. The classes are `b` (bold), `s` (grey) and `on` (centred on a bar).

@@ -64,6 +64,19 @@ pub(crate) fn start(setup: &Setup, tick_ms: u32, java_options: &str) -> Result<C
     Ok(cluster)
 }
 
+/// The version in the name of a jar.
+pub(crate) fn version(setup: &Setup) -> Result<String> {
+    let version = |jar: fs::DirEntry| {
+        Some(
+            jar.file_name().to_str()?.strip_prefix("zookeeper-jute-")?.strip_suffix(".jar")?.into(),
+        )
+    };
+    Ok(fs::read_dir(setup.zookeeper()?)?
+        .flatten()
+        .find_map(version)
+        .ok_or("ZooKeeper's jars are missing")?)
+}
+
 pub(crate) fn leader(cluster: &Cluster) -> Result<&Node> {
     let leads =
         |node: &&Node| ask(&node.endpoint, "srvr").is_ok_and(|it| it.contains("Mode: leader"));

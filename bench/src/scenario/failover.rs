@@ -7,15 +7,22 @@ use crate::harness::cluster::{Cluster, System};
 use crate::harness::results::{Target, median};
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::gap;
+use crate::load::stats::report::Report;
 use rustix::process::Signal;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 use xtask::Result;
+
+/// Without compactions, minutes of full load would exceed the quota.
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Faults of each kind for each system
     #[arg(long, default_value_t = 20)]
     times: usize,
-    /// Then run Trimaran under full load for this long; its leader must not change
+    /// Then run Trimaran under full load for this long; fail if a put fails or the leader changes
     #[arg(long, value_name = "SECONDS")]
     steady: Option<u64>,
     #[command(flatten)]
@@ -27,11 +34,36 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let Some(seconds) = args.steady else { return Ok(()) };
     let cluster = Cluster::start(setup, System::Trimaran)?;
     let (term, changes) = leadership(&cluster)?;
-    print!("{}", cluster.load(&format!("{} --seconds {seconds}", args.load.over("put")))?);
+    let report =
+        load_and_compact(&cluster, &format!("{} --seconds {seconds}", args.load.over("put")))?;
+    print!("{report}");
     let (last_term, last_changes) = leadership(&cluster)?;
     println!("new terms: {}", Target::AtMost(0.0).verdict((last_term - term) as f64));
     println!("leader changes: {}", Target::AtMost(0.0).verdict(last_changes - changes));
+    if last_term > term || last_changes > changes || report.errors > 0 {
+        return Err(format!("the cluster was not steady\n{}", cluster.log_tails()).into());
+    }
     Ok(())
+}
+
+fn load_and_compact(cluster: &Cluster, load: &str) -> Result<Report> {
+    let (sender, report) = mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(move || drop(sender.send(cluster.load(load))));
+        loop {
+            match report.recv_timeout(COMPACTION_INTERVAL) {
+                // A compaction fails during an election, which the caller reports.
+                Err(RecvTimeoutError::Timeout) => {
+                    compact(cluster).unwrap_or_else(|error| eprintln!("cannot compact: {error}"));
+                }
+                report => return report?,
+            }
+        }
+    })
+}
+
+fn compact(cluster: &Cluster) -> Result {
+    cluster.client(&format!("compaction {}", cluster.revision()?)).map(drop)
 }
 
 /// The term, and the most leader changes that a member has seen.

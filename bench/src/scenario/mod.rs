@@ -2,12 +2,12 @@
 
 pub(crate) mod balance;
 pub(crate) mod cost;
-pub(crate) mod events;
 pub(crate) mod failover;
 pub(crate) mod links;
-pub(crate) mod peers;
 pub(crate) mod protocols;
+pub(crate) mod relay;
 pub(crate) mod replace;
 pub(crate) mod restart;
 pub(crate) mod scale;
 pub(crate) mod watch;
+pub(crate) mod workloads;

@@ -1,10 +1,22 @@
-//! Measures memory, the cost of checkpoints, and the time to restart, with a million keys.
+//! Measures a large store beside etcd: its memory, the time from a start to serving, and the bytes that updates write.
 //!
-//! The puts run twice: with a compaction every second, which isolates the memory that checkpoints need, and with the
-//! history retained. Then a follower is killed and restarted.
+//! The systems run one after the other. Each is filled and restarted, then updated at random and restarted again.
 
-use crate::harness::cluster::{Cluster, System, memory};
-use crate::harness::setup::{LoadFlags, Setup};
+use crate::harness::cluster::{
+    Cluster, LARGEST_QUOTA, NODES, System, mean_mib, memory, peak_memory,
+};
+use crate::harness::results::{format_ratio, median};
+use crate::harness::setup::{Setup, Subject};
+use crate::load::plan::Plan;
+use crate::load::request::workload::{put, range, value};
+use crate::load::run::block_on;
+use crate::load::stats::timing::Timing;
+use crate::load::worker::channel::Channel;
+use crate::load::worker::clients::{Clients, Turn, Until, check_count};
+use base::prng::Prng;
+use clap::value_parser;
+use client::wire::CompactionRequest;
+use std::cell::RefCell;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,63 +26,131 @@ use xtask::{Result, shell};
 const SETTLE: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
+#[command(after_help = "Examples:
+  bench restart --updates 0                         a million keys of 256 bytes
+  bench restart --keys 200000 --val-size 15000      3 GB under updates")]
 pub(crate) struct Args {
-    #[command(flatten)]
-    load: LoadFlags,
+    /// Number of keys
+    #[arg(long, default_value_t = 1_000_000)]
+    keys: u64,
+    /// Size of a value
+    #[arg(long, value_name = "BYTES", default_value_t = 256)]
+    val_size: usize,
+    /// Number of puts of random keys; too few may end before the first checkpoint
+    #[arg(long, default_value_t = 200_000)]
+    updates: u64,
+    /// Compact the history after this many updates
+    #[arg(long, value_name = "UPDATES", default_value_t = 10_000,
+        value_parser = value_parser!(u64).range(1..))]
+    compact_every: u64,
+    /// Number of updates in flight
+    #[arg(long, default_value_t = 64)]
+    clients: usize,
+    /// Restarts whose median counts, before and after the updates
+    #[arg(long, default_value_t = 3)]
+    times: usize,
+    /// Measure only one system
+    #[arg(long, value_enum, value_name = "SYSTEM")]
+    only: Option<Subject>,
+}
+
+/// The named figures of one system.
+#[derive(Default)]
+struct Figures(Vec<(&'static str, f64)>);
+
+impl Figures {
+    fn add(&mut self, name: &'static str, value: f64) {
+        eprintln!("  {name}: {value:.2}");
+        self.0.push((name, value));
+    }
+
+    fn value(&self, name: &str) -> f64 {
+        self.0.iter().find(|it| it.0 == name).map_or(f64::NAN, |it| it.1)
+    }
 }
 
 pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
-    let load = args.load.over("put --to leader --keys 1000000 --seconds 20");
-    for system in [System::Trimaran, System::Etcd] {
-        println!("{}: {load}", system.name());
-        let mut cluster = Cluster::start(setup, system)?;
-        cluster.load(&format!("{load} --preload --seconds 1 --rate 1"))?;
-        compact(&cluster)?;
-        thread::sleep(SETTLE);
-        let idle: Vec<u64> = cluster.pids().into_iter().map(memory).collect();
-        println!("  idle memory: {}", mebibytes(&idle));
-        println!("  history compacted every second: {}", puts(&cluster, &load, &idle, true)?);
-        println!("  history retained: {}", puts(&cluster, &load, &idle, false)?);
-        let index = cluster.restart(cluster.follower()?.pid())?;
-        let (start, node) = (Instant::now(), cluster.nodes.get(index).ok_or("no such member")?);
-        cluster.wait_until_serving(node)?;
-        println!("  first linearizable get {:.2?} after a follower's start", start.elapsed());
-        let usage =
-            shell::capture(Command::new("du").args(["-sm", "--apparent-size"]).arg(&node.data))?;
-        println!("  its files: {} MiB", usage.split('\t').next().unwrap_or_default());
+    let mut both = <[Figures; 2]>::default();
+    for subject in Subject::selected(args.only) {
+        let system = subject.pick([System::Trimaran, System::Etcd]);
+        eprintln!("{}: writing {} keys", system.name(), args.keys);
+        let mut cluster = Cluster::start_with(setup, system, LARGEST_QUOTA)?;
+        let measured = measure(&mut cluster, args, subject.pick(both.each_mut()));
+        measured.map_err(|error| format!("{error}\n{}", cluster.log_tails()))?;
+    }
+    println!("| {} keys of {} bytes | Trimaran | etcd | ratio |", args.keys, args.val_size);
+    println!("|---|---|---|---|");
+    for (name, _) in &args.only.unwrap_or(Subject::Trimaran).pick(both.each_ref()).0 {
+        let [ours, etcd] = both.each_ref().map(|figures| figures.value(name));
+        let cell = |value: f64| if value.is_nan() { String::new() } else { format!("{value:.2}") };
+        println!("| {name} | {} | {} | {} |", cell(ours), cell(etcd), format_ratio(ours / etcd));
     }
     Ok(())
 }
 
-/// Runs the load and describes its throughput, slowest put and peak memory.
-fn puts(cluster: &Cluster, load: &str, idle: &[u64], compacting: bool) -> Result<String> {
-    let (report, peaks) = cluster.peak_memory(|| {
-        thread::scope(|scope| {
-            let puts = scope.spawn(|| cluster.load(load));
-            while compacting && !puts.is_finished() {
-                thread::sleep(Duration::from_secs(1));
-                compact(cluster)?;
-            }
-            puts.join().map_err(|_| "the load generator panicked")?
-        })
-    });
-    let report = report?;
-    let growth = peaks.iter().zip(idle).map(|(peak, idle)| *peak as f64 / *idle as f64);
-    Ok(format!(
-        "{:.0} puts/s, the slowest {:.1} ms, peak memory {} ({:.2} times idle)",
-        report.per_second,
-        report.latency_us.max / 1e3,
-        mebibytes(&peaks),
-        growth.fold(0.0, f64::max),
-    ))
+fn measure(cluster: &mut Cluster, args: &Args, figures: &mut Figures) -> Result {
+    let filling = plan(cluster, args)?;
+    block_on(async { Clients::connect(filling).await?.fill().await })?;
+    thread::sleep(SETTLE);
+    let idle: Vec<_> = cluster.pids().into_iter().map(memory).collect();
+    figures.add("memory of an idle node, MiB", mean_mib(&idle));
+    figures.add("from a follower's start to serving, s", restart_seconds(cluster, args)?);
+    if args.updates == 0 {
+        return Ok(());
+    }
+    let (plan, before) = (plan(cluster, args)?, cluster.device_bytes()?);
+    let (timing, peaks) = peak_memory(&cluster.pids(), || block_on(update(plan, args)));
+    let timing = timing?;
+    // A checkpoint that the last updates have caused counts too.
+    thread::sleep(SETTLE);
+    let put = args.updates as f64 * (args.val_size * NODES) as f64;
+    figures.add("bytes that a node writes per byte put", (cluster.device_bytes()? - before) / put);
+    figures.add("updates per second", timing.per_second);
+    figures.add("slowest update, ms", timing.latency_us.max / 1e3);
+    figures.add("peak memory of a node during the updates, MiB", mean_mib(&peaks));
+    figures.add("from start to serving after the updates, s", restart_seconds(cluster, args)?);
+    let usage = shell::capture(Command::new("du").arg("-sm").arg(&cluster.follower()?.data))?;
+    figures.add("files of a node, MiB", usage.split('\t').next().unwrap_or_default().parse()?);
+    Ok(())
 }
 
-fn compact(cluster: &Cluster) -> Result {
-    // A new revision, because compacting the same one twice is an error.
-    cluster.client("put compacted yes")?;
-    cluster.client(&format!("compaction {}", cluster.revision()?)).map(drop)
+fn plan(cluster: &Cluster, args: &Args) -> Result<Plan> {
+    let Args { keys, val_size, clients, .. } = args;
+    let flags = format!("put --keys {keys} --val-size {val_size} --clients {clients}");
+    let endpoints = vec![cluster.leader()?.endpoint.clone()];
+    Ok(Plan { endpoints, pids: cluster.pids(), ..Plan::from_args(&flags)? })
 }
 
-fn mebibytes(sizes: &[u64]) -> String {
-    sizes.iter().map(|bytes| format!("{} MiB", bytes >> 20)).collect::<Vec<_>>().join(", ")
+/// Puts random keys, and compacts as Kubernetes does, so that the store keeps its size.
+async fn update(plan: Plan, args: &Args) -> Result<Timing> {
+    let (value, random) = (value(args.val_size, false), RefCell::new(Prng::new(plan.seed)));
+    let operation = async |Turn { channel, number, .. }: Turn<'_>| {
+        let key = random.borrow_mut().below(args.keys);
+        let revision = channel.put(&put(key, &value)).await?;
+        if (number + 1) % args.compact_every == 0 {
+            eprintln!("  {} of {} updates", number + 1, args.updates);
+            channel.call(&CompactionRequest { revision, physical: false }).await?;
+        }
+        Ok(())
+    };
+    Clients::connect(plan).await?.run(Until::Count(args.updates), operation).await
+}
+
+/// Kills and starts a follower. Returns the median time until it serves a linearizable get; it must have all keys.
+fn restart_seconds(cluster: &mut Cluster, args: &Args) -> Result<f64> {
+    let mut times = Vec::new();
+    for _ in 0..args.times {
+        cluster.wait_until_converged()?;
+        let follower = cluster.follower()?;
+        let (pid, endpoint) = (follower.pid(), follower.endpoint.clone());
+        cluster.restart(pid)?;
+        let start = Instant::now();
+        // The client library would add its pauses between retries to the time.
+        let get = async || Ok(Channel::dial(&endpoint, None).await?.call(&range(0, false)).await?);
+        cluster.wait("serve", || block_on(get()).ok())?;
+        times.push(start.elapsed().as_secs_f64());
+        block_on(async { check_count(&Channel::dial(&endpoint, None).await?, args.keys).await })?;
+    }
+    eprintln!("  starts took {times:.2?} s");
+    Ok(median(times))
 }

@@ -3,7 +3,7 @@
 //! Open-loop puts run alone and then with the watchers, which connect first to the leader and then to a follower. The
 //! watchers run in a low-priority process. They cannot keep up; the question is whether anything worse happens.
 
-use crate::harness::cluster::{Cluster, Node, System, memory};
+use crate::harness::cluster::{Cluster, Node, System, memory, peak_memory};
 use crate::harness::results::{CPU, P50, P99};
 use crate::harness::setup::Setup;
 use crate::load::watchers::listen::Totals;
@@ -66,7 +66,7 @@ fn measure(args: &Args, cluster: &Cluster, node: &Node, puts: &str) -> Result {
     let watchers = Watchers::start(args, &node.endpoint)?;
     let idle = settled_memory() - unwatched;
     let first = watchers.totals()?;
-    let (watched, peaks) = cluster.peak_memory(|| cluster.load(puts));
+    let (watched, peaks) = peak_memory(&cluster.pids(), || cluster.load(puts));
     let (watched, last) = (watched?, watchers.totals()?);
     for (name, value) in [P50, P99, CPU] {
         let (alone, watched) = (value(&alone), value(&watched));

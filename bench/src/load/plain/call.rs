@@ -12,9 +12,9 @@ pub(super) const DIGITS: usize = 8;
 pub(super) struct Response {
     /// Its bytes on the wire.
     pub(super) len: usize,
-    /// The bytes of its body, or the number of answers for DNS.
+    /// The bytes of its body, or the number of its DNS answers or JSON objects.
     pub(super) size: usize,
-    /// Consul's index, or 0.
+    /// Consul's index, the version of a znode, or 0.
     pub(super) index: u64,
 }
 
@@ -39,6 +39,14 @@ pub(crate) struct Call {
     pub(super) parse: Parser,
     /// A response with a smaller [`Response::size`] is an error.
     pub(super) size_min: usize,
+}
+
+impl Call {
+    /// The same call for the numbers from `first` on.
+    pub(crate) fn shifted(self, first: u64) -> Self {
+        let encode = self.encode;
+        Self { encode: Arc::new(move |number, out| encode(first + number, out)), ..self }
+    }
 }
 
 /// A number that differs for each call. Values contain it, because Consul skips a write that changes nothing.

@@ -6,6 +6,7 @@ use super::call::{Call, next_serial};
 use super::connection::{Connection, join};
 use super::window::{Window, set_up};
 use crate::load::plan::{Plan, share};
+use crate::load::request::workload::KEY_STRIDE;
 use crate::load::run::block_on;
 use crate::load::stats::report::Report;
 use std::collections::VecDeque;
@@ -13,9 +14,6 @@ use std::rc::Rc;
 use std::time::Instant;
 use tokio::task::JoinSet;
 use xtask::Result;
-
-/// A prime. Its multiples visit all keys in a scattered order.
-const KEY_STRIDE: u64 = 2_654_435_761;
 
 /// Sends `call` for scattered keys during the plan's time.
 pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
@@ -35,6 +33,35 @@ pub(crate) fn measure(plan: &Plan, call: &Call) -> Result<Report> {
                 };
                 let record = |sent, now| window.record(sent, now);
                 drive(&mut connection, &call, depth, next_key, record).await
+            });
+        }
+        window.measure(plan, join(tasks)).await
+    })
+}
+
+/// Each connection reads its own key, and writes it on the condition that it still has the index that was read.
+///
+/// `swap` builds that write from the size of the value and the index.
+pub(crate) fn measure_swaps(
+    plan: &Plan,
+    read: &Call,
+    swap: fn(usize, u64) -> Call,
+) -> Result<Report> {
+    block_on(async {
+        let connections =
+            set_up(Connection::open_many(&plan.endpoints, plan.conns(), read)).await?;
+        let (window, mut tasks) = (Rc::new(Window::new(plan)), JoinSet::new());
+        for (key, mut connection) in (0..).zip(connections) {
+            let (window, read, size) = (Rc::clone(&window), read.clone(), plan.val_size);
+            tasks.spawn_local(async move {
+                let mut start = Instant::now();
+                while start < window.end {
+                    let index = connection.call(&read, key).await?.index;
+                    connection.call(&swap(size, index), key).await?;
+                    let end = Instant::now();
+                    window.record(std::mem::replace(&mut start, end), end);
+                }
+                Ok(())
             });
         }
         window.measure(plan, join(tasks)).await

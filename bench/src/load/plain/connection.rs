@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use xtask::Result;
 
-/// The room for one read. No datagram of a benchmark is larger.
+/// The least room for one read. No datagram of a benchmark is larger.
 const READ_BYTES: usize = 4096;
 /// Connections that are opened at once; more would overflow a listener's backlog.
 const OPENING_MAX: usize = 64;
@@ -129,7 +129,7 @@ impl Connection {
         self.input.copy_within(self.parsed..self.filled, 0);
         (self.parsed, self.filled) = (0, self.filled - self.parsed);
         if self.input.len() < self.filled + READ_BYTES {
-            self.input.resize(self.filled + READ_BYTES, 0);
+            self.input.resize(2 * self.filled + READ_BYTES, 0);
         }
         let mut room = ReadBuf::new(self.input.get_mut(self.filled..).unwrap_or_default());
         poll_fn(|cx| match &mut self.socket {

@@ -5,17 +5,59 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use xtask::Result;
 
+/// The keys that one request of [`put_batch`] writes. Consul allows 64.
+pub(crate) const BATCH: u64 = 50;
+/// The number of the first key that [`list`] returns.
+pub(crate) const FIRST_LISTED: u64 = 90_000_000;
+
+const LISTED_PATH: &str = "/v1/kv/bench/9";
+/// The status line and the headers fit in this many bytes.
+const HEAD_BYTES_MAX: usize = 1024;
 const KEY_PATH: &str = "/v1/kv/bench/00000000";
-const LAST_CHUNK: &str = "\r\n0\r\n\r\n";
+const LAST_CHUNK: &[u8] = b"\r\n0\r\n\r\n";
 
 /// Writes a new value.
 pub(crate) fn put(size: usize) -> Call {
-    let template = request("PUT", KEY_PATH, &value(size));
+    put_at(KEY_PATH, size)
+}
+
+/// Writes a new value to a key, which must have been modified last at this index.
+pub(crate) fn swap(size: usize, index: u64) -> Call {
+    put_at(&format!("{KEY_PATH}?cas={index}"), size)
+}
+
+fn put_at(target: &str, size: usize) -> Call {
+    let template = request("PUT", target, &value(size));
     call("true".len(), move |key, out| {
         append(&template, key, out);
         let serial_at = out.len() - DIGITS;
         patch(out, serial_at, &digits(next_serial()));
     })
+}
+
+/// For the number `n`, writes new values to the keys from `n * BATCH` on in one transaction.
+pub(crate) fn put_batch(size: usize) -> Call {
+    // Letters and digits are valid Base64 in groups of four.
+    let filler = "v".repeat((size.div_ceil(3) * 4).saturating_sub(DIGITS));
+    let encode = move |number: u64, out: &mut Vec<u8>| {
+        let serial = next_serial() % 10_u64.pow(DIGITS as u32);
+        let set = |key| {
+            format!(
+                r#"{{"KV":{{"Verb":"set","Key":"bench/{key:0DIGITS$}","Value":"{filler}{serial:0DIGITS$}"}}}}"#
+            )
+        };
+        let operations: Vec<_> = (number * BATCH..(number + 1) * BATCH).map(set).collect();
+        out.extend(request("PUT", "/v1/txn", &format!("[{}]", operations.join(","))));
+    };
+    // Each result is an object inside another one.
+    Call { parse: parse_objects, ..call(2 * BATCH as usize, encode) }
+}
+
+/// A linearizable read of the keys from [`FIRST_LISTED`] on, of which there must be `count`.
+pub(crate) fn list(count: u64) -> Call {
+    let template = request("GET", &format!("{LISTED_PATH}?recurse&consistent"), "");
+    let encode = move |_, out: &mut Vec<u8>| out.extend_from_slice(&template);
+    Call { parse: parse_objects, ..call(count as usize, encode) }
 }
 
 /// A linearizable read of a value that must have `size` bytes.
@@ -64,7 +106,7 @@ fn append(template: &[u8], key: u64, out: &mut Vec<u8>) {
 
 /// Requests are not pipelined, so the input holds at most one response, and all responses here are ASCII.
 fn parse(input: &[u8]) -> Result<Option<Response>> {
-    let text = str::from_utf8(input)?;
+    let text = str::from_utf8(input.get(..HEAD_BYTES_MAX).unwrap_or(input))?;
     let (mut rest, mut length, mut index) = (text, None, 0);
     loop {
         let Some((line, next)) = rest.split_once('\n') else { return Ok(None) };
@@ -77,14 +119,22 @@ fn parse(input: &[u8]) -> Result<Option<Response>> {
             index = value.parse()?;
         }
     }
-    if !length.map_or_else(|| text.ends_with(LAST_CHUNK), |length: usize| rest.len() >= length) {
+    let size = input.len() - (text.len() - rest.len());
+    if !length.map_or_else(|| input.ends_with(LAST_CHUNK), |length: usize| size >= length) {
         return Ok(None);
     }
-    if !text.starts_with("HTTP/1.1 200 ") {
+    // A write whose condition does not hold has the status 200 too.
+    if !text.starts_with("HTTP/1.1 200 ") || rest.starts_with("false") {
         let status = text.lines().next().unwrap_or_default();
         return Err(format!("a request has failed: {status}: {rest}").into());
     }
-    Ok(Some(Response { len: text.len(), size: rest.len(), index }))
+    Ok(Some(Response { len: input.len(), size, index }))
+}
+
+/// Parses a response and counts its JSON objects. No key or value here contains a brace.
+fn parse_objects(input: &[u8]) -> Result<Option<Response>> {
+    let objects = || input.iter().filter(|byte| **byte == b'{').count();
+    Ok(parse(input)?.map(|response| Response { size: objects(), ..response }))
 }
 
 /// The value of a header line, if it has this name and colon.
@@ -110,6 +160,11 @@ mod tests {
             assert!((0..good.len()).all(|len| parse(&good.as_bytes()[..len]).unwrap().is_none()));
             assert!(parse(good.replace("200", "500").as_bytes()).is_err());
         }
+    }
+
+    #[test]
+    fn a_rejected_swap_is_an_error() {
+        assert!(parse(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nfalse").is_err());
     }
 
     #[test]

@@ -6,12 +6,15 @@ use xtask::Result;
 
 /// Sessions outlast a benchmark, so they need no pings. The servers must allow this timeout.
 pub(crate) const SESSION_TIMEOUT_MS: i32 = 1_200_000;
-/// The znodes that one request of [`create_batch`] creates.
+/// The znodes that one request of [`create_batch`] or [`set_batch`] writes.
 pub(crate) const BATCH: u64 = 100;
+/// The znode whose children [`children`] lists.
+pub(crate) const PARENT: &str = "/k00000000";
 
 const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
+const GET_CHILDREN: i32 = 8;
 const SYNC: i32 = 9;
 const MULTI: i32 = 14;
 const ANY_VERSION: i32 = -1;
@@ -24,16 +27,35 @@ const DIGITS_IN_REQUEST: usize = 12 + DIGITS_IN_PATH;
 /// The length, xid, zxid and error code of a response.
 const HEADER_BYTES: usize = 20;
 const STAT_BYTES: usize = 68;
+const VERSION_IN_STAT: usize = 32;
+/// The type, end flag and error code before each operation or result of a `multi`.
+const MULTI_HEADER_BYTES: usize = 9;
 
 /// Sets the data of a znode.
 pub(crate) fn set(size: usize) -> Call {
-    let body = [buffer(PATH), buffer(value(size).as_bytes()), int(ANY_VERSION)].concat();
-    keyed(SET_DATA, &body, STAT_BYTES)
+    keyed(SET_DATA, &set_body(size, ANY_VERSION), STAT_BYTES)
+}
+
+/// Sets the data of a znode, which must have this version.
+pub(crate) fn swap(size: usize, version: u64) -> Call {
+    keyed(SET_DATA, &set_body(size, version as i32), STAT_BYTES)
+}
+
+fn set_body(size: usize, version: i32) -> Vec<u8> {
+    [buffer(PATH), buffer(value(size).as_bytes()), int(version)].concat()
 }
 
 /// Reads a znode, which must have `size` bytes, and optionally sets a watch on it.
 pub(crate) fn get(size: usize, sets_watch: bool) -> Call {
-    keyed(GET_DATA, &[buffer(PATH), vec![sets_watch.into()]].concat(), 4 + size + STAT_BYTES)
+    let body = [buffer(PATH), vec![sets_watch.into()]].concat();
+    Call { parse: parse_with_version, ..keyed(GET_DATA, &body, 4 + size + STAT_BYTES) }
+}
+
+/// Lists the children of [`PARENT`], which must have `count`.
+pub(crate) fn children(count: u64) -> Call {
+    let template = request(GET_CHILDREN, &[buffer(PARENT.as_bytes()), vec![0]].concat());
+    let name_bytes = 4 + PATH.len() - "/".len();
+    call(4 + count as usize * name_bytes, move |_, out| _ = append(&template, out))
 }
 
 /// Waits until the member has caught up with the leader. The znode need not exist.
@@ -41,16 +63,28 @@ pub(crate) fn sync() -> Call {
     keyed(SYNC, &buffer(PATH), 0)
 }
 
-/// For the number `n`, creates the znodes from `n * BATCH` on in one `multi`.
-pub(crate) fn create_batch(size: usize) -> Call {
+/// For the number `n`, creates the znodes from `n * BATCH` on below `parent`, in one `multi`.
+pub(crate) fn create_batch(parent: &str, size: usize) -> Call {
+    let acl = [int(1), int(ALL_PERMISSIONS), buffer(b"world"), buffer(b"anyone")].concat();
+    let path = buffer(&[parent.as_bytes(), PATH].concat());
+    let create = [path, buffer(value(size).as_bytes()), acl, int(0)].concat();
+    batch(CREATE, &create, parent.len(), 0)
+}
+
+/// For the number `n`, sets the data of the znodes from `n * BATCH` on in one `multi`.
+pub(crate) fn set_batch(size: usize) -> Call {
+    let size_min = BATCH as usize * (MULTI_HEADER_BYTES + STAT_BYTES);
+    batch(SET_DATA, &set_body(size, ANY_VERSION), 0, size_min)
+}
+
+/// A `multi` that repeats `body`, which begins with a path that has a parent of `parent_bytes`.
+fn batch(operation: i32, body: &[u8], parent_bytes: usize, size_min: usize) -> Call {
     let header =
         |operation, is_last: bool| [int(operation), vec![is_last.into()], int(-1)].concat();
-    let acl = [int(1), int(ALL_PERMISSIONS), buffer(b"world"), buffer(b"anyone")].concat();
-    let create = [header(CREATE, false), buffer(PATH), buffer(value(size).as_bytes()), acl, int(0)];
-    let (create, last) = (create.concat(), header(-1, true));
-    let (stride, first) = (create.len(), DIGITS_IN_REQUEST + last.len());
-    let template = request(MULTI, &[create.repeat(BATCH as usize), last].concat());
-    call(0, move |number, out| {
+    let one = [&header(operation, false), body].concat();
+    let (stride, first) = (one.len(), DIGITS_IN_REQUEST + MULTI_HEADER_BYTES + parent_bytes);
+    let template = request(MULTI, &[one.repeat(BATCH as usize), header(-1, true)].concat());
+    call(size_min, move |number, out| {
         let start = append(&template, out);
         for (key, at) in
             (number * BATCH..(number + 1) * BATCH).zip((start + first..).step_by(stride))
@@ -129,6 +163,13 @@ fn parse(input: &[u8]) -> Result<Option<Response>> {
     }
 }
 
+/// Parses a response that ends with a stat.
+fn parse_with_version(input: &[u8]) -> Result<Option<Response>> {
+    let Some(response) = parse(input)? else { return Ok(None) };
+    let version = int_at(input, response.len.saturating_sub(STAT_BYTES) + VERSION_IN_STAT)?;
+    Ok(Some(Response { index: version as u64, ..response }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,7 +191,7 @@ mod tests {
     #[test]
     fn a_batch_has_each_of_its_paths_once() {
         let mut out = Vec::new();
-        (create_batch(16).encode)(3, &mut out);
+        (create_batch("", 16).encode)(3, &mut out);
         assert_eq!(frame(&out), Some(&out[..]));
         let text = String::from_utf8_lossy(&out);
         let keys = text.split("/k").skip(1).map(|rest| rest[..DIGITS].parse::<u64>().unwrap());

@@ -1,7 +1,7 @@
 //! Generates the operations of a worker and checks their responses.
 
 use super::response::{has_field, unframed};
-use super::template::{Template, framed, key};
+use super::template::{PREFIX, Template, framed, key};
 use crate::load::error::CallError;
 use crate::load::plan::{Consistency, Plan, STAMP, Verb};
 use crate::load::stats::recorder::{Kind, Success};
@@ -22,6 +22,9 @@ use std::time::Instant;
 const KVS: u32 = 2;
 /// The placeholder for the timestamp in a template.
 const NO_TIME: [u8; STAMP] = [0xfe; STAMP];
+
+/// A prime. Its multiples visit all keys in a scattered order.
+pub(crate) const KEY_STRIDE: u64 = 2_654_435_761;
 
 /// The last known revision of each key, shared by all workers.
 pub(crate) type Revisions = Rc<RefCell<HashMap<u64, i64>>>;
@@ -131,22 +134,10 @@ impl Workload {
         (kind, self.random.below(self.keys))
     }
 
-    /// Writes the key if it has its last known revision, and otherwise reads it.
+    /// A compare-and-swap with the key's last known revision.
     fn txn(&self, number: u64) -> TxnRequest {
         let seen = self.known.borrow().get(&number).copied().unwrap_or_default();
-        let compare = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key(number).into(),
-            target_union: Some(TargetUnion::ModRevision(seen)),
-            ..Compare::default()
-        };
-        let op = |request| vec![RequestOp { request: Some(request) }];
-        TxnRequest {
-            compare: vec![compare],
-            success: op(Request::RequestPut(put(number, &self.value))),
-            failure: op(Request::RequestRange(range(number, false))),
-        }
+        compare_and_swap(number, seen, &self.value)
     }
 
     /// Checks a response. That of a transaction also updates the key's known revision.
@@ -189,16 +180,46 @@ fn read_revision(response: &TxnResponse) -> Option<i64> {
     }
 }
 
-fn put(number: u64, value: &Bytes) -> PutRequest {
+/// Writes the key if it was last modified at the revision `seen`, and otherwise reads it.
+pub(crate) fn compare_and_swap(number: u64, seen: i64, value: &Bytes) -> TxnRequest {
+    let compare = Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key(number).into(),
+        target_union: Some(TargetUnion::ModRevision(seen)),
+        ..Compare::default()
+    };
+    let read = RequestOp { request: Some(Request::RequestRange(range(number, false))) };
+    TxnRequest { compare: vec![compare], failure: vec![read], ..put_all([number], value) }
+}
+
+/// A transaction that writes these keys.
+pub(crate) fn put_all(numbers: impl IntoIterator<Item = u64>, value: &Bytes) -> TxnRequest {
+    let write = |number| RequestOp { request: Some(Request::RequestPut(put(number, value))) };
+    TxnRequest { success: numbers.into_iter().map(write).collect(), ..TxnRequest::default() }
+}
+
+/// A linearizable read of all keys of the load generator.
+pub(crate) fn all_keys() -> RangeRequest {
+    let range_end = client::prefix_end(PREFIX).into();
+    RangeRequest { key: PREFIX.into(), range_end, ..RangeRequest::default() }
+}
+
+/// Maps any `keys` consecutive numbers to all of `0..keys`, in a scattered order.
+pub(crate) fn scattered(number: u64, keys: u64) -> u64 {
+    (u128::from(number) * u128::from(KEY_STRIDE) % u128::from(keys)) as u64
+}
+
+pub(crate) fn put(number: u64, value: &Bytes) -> PutRequest {
     PutRequest { key: key(number).into(), value: value.clone(), ..PutRequest::default() }
 }
 
-fn range(number: u64, serializable: bool) -> RangeRequest {
+pub(crate) fn range(number: u64, serializable: bool) -> RangeRequest {
     RangeRequest { key: key(number).into(), serializable, ..RangeRequest::default() }
 }
 
 /// Random letters, which compress badly, optionally behind the timestamp's placeholder.
-fn value(size: usize, stamped: bool) -> Bytes {
+pub(crate) fn value(size: usize, stamped: bool) -> Bytes {
     let mut random = Prng::new(size as u64);
     let letter = |_| b'a' + u8::try_from(random.below(26)).unwrap_or_default();
     let mut value: Vec<u8> = (0..size).map(letter).collect();

@@ -4,3 +4,4 @@ pub(crate) mod cpu;
 pub(crate) mod progress;
 pub(crate) mod recorder;
 pub(crate) mod report;
+pub(crate) mod timing;

@@ -8,9 +8,16 @@ pub(crate) enum Method {
     Range,
     Txn,
     Status,
+    Delete,
+    Compact,
+    Grant,
+    /// A stream, which works like a unary call if it has one request.
+    KeepAlive,
+    Lock,
+    Unlock,
 }
 
-const METHODS: usize = 4;
+const METHODS: usize = Method::Unlock as usize + 1;
 
 impl Method {
     fn path(self) -> &'static str {
@@ -19,6 +26,12 @@ impl Method {
             Self::Range => "/etcdserverpb.KV/Range",
             Self::Txn => "/etcdserverpb.KV/Txn",
             Self::Status => "/etcdserverpb.Maintenance/Status",
+            Self::Delete => "/etcdserverpb.KV/DeleteRange",
+            Self::Compact => "/etcdserverpb.KV/Compact",
+            Self::Grant => "/etcdserverpb.Lease/LeaseGrant",
+            Self::KeepAlive => "/etcdserverpb.Lease/LeaseKeepAlive",
+            Self::Lock => "/v3lockpb.Lock/Lock",
+            Self::Unlock => "/v3lockpb.Lock/Unlock",
         }
     }
 }

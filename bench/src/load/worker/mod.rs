@@ -1,7 +1,9 @@
 //! A worker drives one connection and all its calls in one task, so a burst of responses wakes it once.
 //!
-//! It may use `request`, `stats` and `wire`.
+//! `channel` and `clients` run operations of several calls. It may use `request`, `stats` and `wire`.
 
+pub(crate) mod channel;
+pub(crate) mod clients;
 pub(crate) mod pace;
 pub(crate) mod timer;
 

@@ -1,10 +1,7 @@
 //! Reads the counters that the kernel and the servers keep anyway.
 
 use crate::harness::cluster::{Cluster, status_field};
-use rustix::fs::{major, minor};
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use xtask::Result;
 
 /// The totals of all processes so far, each with its name and source.
@@ -16,7 +13,7 @@ pub(super) fn read(cluster: &Cluster) -> Result<[(&'static str, f64); 5]> {
         ("voluntary switches (/proc)", switches("voluntary_ctxt_switches:")),
         ("involuntary switches (/proc)", switches("nonvoluntary_ctxt_switches:")),
         ("log syncs (/metrics)", metric("etcd_disk_wal_fsync_duration_seconds_count")?),
-        ("bytes to the device (/sys)", device_bytes(&cluster.dir).unwrap_or(f64::NAN)),
+        ("bytes to the device (/sys)", cluster.device_bytes().unwrap_or(f64::NAN)),
         ("bytes to peers (/metrics)", metric("etcd_network_peer_sent_bytes_total")?),
     ])
 }
@@ -30,13 +27,4 @@ pub(super) fn thread_statuses(pids: &[u32]) -> Result<Vec<String>> {
         statuses.extend(threads.filter_map(|it| fs::read_to_string(it.path().join("status")).ok()));
     }
     Ok(statuses)
-}
-
-/// The bytes that all processes have written to the directory's block device. A process's own `write_bytes` is
-/// useless here: it counts a whole folio of the page cache for every small change.
-fn device_bytes(dir: &Path) -> Option<f64> {
-    let device = fs::metadata(dir).ok()?.dev();
-    let stat = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
-    let sectors: f64 = fs::read_to_string(stat).ok()?.split_whitespace().nth(6)?.parse().ok()?;
-    Some(sectors * 512.0)
 }

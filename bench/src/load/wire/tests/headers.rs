@@ -11,6 +11,7 @@ fn path(method: Method) -> &'static str {
         Method::Range => "/etcdserverpb.KV/Range",
         Method::Txn => "/etcdserverpb.KV/Txn",
         Method::Status => "/etcdserverpb.Maintenance/Status",
+        other => panic!("{other:?} is not tested"),
     }
 }
 

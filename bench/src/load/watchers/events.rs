@@ -1,0 +1,106 @@
+//! Collects the events of many watches, and measures the time from a put to its event.
+
+use super::stream::WatchStream;
+use crate::load::plan::Plan;
+use crate::load::request::template::key;
+use crate::load::request::workload::{put, scattered, value};
+use crate::load::stats::timing::{Stopwatch, Timing};
+use crate::load::worker::channel::Channel;
+use client::wire::WatchCreateRequest;
+use futures_util::future::try_join_all;
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, sleep_until, timeout};
+use xtask::Result;
+
+/// The watches are spread over at most this many connections, with one stream each.
+const STREAMS: usize = 16;
+/// A run fails if no confirmation or event comes for this long.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that servers get to finish their work on new watches.
+const SETTLE: Duration = Duration::from_millis(300);
+
+/// The responses of all watch streams. Dropping it closes them.
+pub(crate) struct Events {
+    watches: usize,
+    created: mpsc::UnboundedReceiver<()>,
+    /// The revision of each event, and when it came.
+    received: mpsc::UnboundedReceiver<(i64, Instant)>,
+    _streams: JoinSet<()>,
+}
+
+impl Events {
+    /// Requests the watches at the plan's endpoints, and does not wait for their confirmation.
+    pub(crate) async fn request(plan: &Plan, watches: &[WatchCreateRequest]) -> Result<Self> {
+        let (on_created, created) = mpsc::unbounded_channel();
+        let (on_event, received) = mpsc::unbounded_channel();
+        let (shares, mut streams) =
+            (watches.chunks(watches.len().div_ceil(STREAMS)), JoinSet::new());
+        for (share, endpoint) in shares.zip(plan.endpoints.iter().cycle()) {
+            let keyspace = plan.keyspace.as_deref();
+            let mut stream = WatchStream::create(endpoint, keyspace, share.to_vec()).await?;
+            let (on_created, on_event) = (on_created.clone(), on_event.clone());
+            streams.spawn_local(async move {
+                while let Some(response) = stream.next().await.ok().filter(|it| !it.canceled) {
+                    let now = Instant::now();
+                    if response.created {
+                        let _ = on_created.send(());
+                    }
+                    for kv in response.events.into_iter().filter_map(|event| event.kv) {
+                        let _ = on_event.send((kv.mod_revision, now));
+                    }
+                }
+            });
+        }
+        Ok(Self { watches: watches.len(), created, received, _streams: streams })
+    }
+
+    /// Requests the watches, and waits until all are confirmed and the servers have settled.
+    pub(crate) async fn open(plan: &Plan, watches: &[WatchCreateRequest]) -> Result<Self> {
+        let mut events = Self::request(plan, watches).await?;
+        take(&mut events.created, events.watches).await?;
+        sleep(SETTLE).await;
+        Ok(events)
+    }
+
+    /// The revisions of the next events, in the order of their arrival.
+    pub(crate) async fn revisions(&mut self, count: usize) -> Result<Vec<i64>> {
+        Ok(take(&mut self.received, count).await?.into_iter().map(|it| it.0).collect())
+    }
+}
+
+async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<Vec<T>> {
+    let mut all = Vec::new();
+    while all.len() < count {
+        let missing = count - all.len();
+        if timeout(TIMEOUT, from.recv_many(&mut all, missing)).await.unwrap_or(0) == 0 {
+            return Err(format!("only {} of {count} responses came", all.len()).into());
+        }
+    }
+    Ok(all)
+}
+
+/// Watches each of the plan's keys, and writes them through `writer` at the plan's rate, whether or not earlier events
+/// have come. The latency lasts from a put until its event.
+pub(crate) async fn measure_delays(plan: &Plan, writer: &Channel) -> Result<Timing> {
+    let rate = plan.rate.ok_or("watches of many keys need a rate of puts")?;
+    let watch = |number| WatchCreateRequest { key: key(number).into(), ..Default::default() };
+    let mut events = Events::open(plan, &(0..plan.keys).map(watch).collect::<Vec<_>>()).await?;
+    let (value, stopwatch) = (value(plan.val_size, false), Stopwatch::start(&plan.pids)?);
+    let write = async |number: u64| -> Result<_> {
+        let due = stopwatch.start + Duration::from_nanos(number * 1_000_000_000 / rate);
+        sleep_until(due.into()).await;
+        let sent = Instant::now();
+        Ok((writer.put(&put(scattered(number, plan.keys), &value)).await?, sent))
+    };
+    let mut sent = try_join_all((0..plan.seconds * rate).map(write)).await?;
+    let mut received = take(&mut events.received, sent.len()).await?;
+    sent.sort_unstable();
+    received.sort_unstable();
+    if !sent.iter().map(|it| it.0).eq(received.iter().map(|it| it.0)) {
+        return Err("the events are not those of the puts".into());
+    }
+    sent.iter().zip(&received).for_each(|(sent, received)| stopwatch.record(sent.1, received.1));
+    stopwatch.stop()
+}

@@ -1,0 +1,113 @@
+//! The rows that write and read single keys.
+
+use super::measure::{check, measure_writes, with_clients};
+use crate::load::plan::{Plan, Verb};
+use crate::load::request::workload::{put, put_all, range, scattered, value};
+use crate::load::run;
+use crate::load::stats::timing::Timing;
+use crate::load::worker::clients::{Clients, Turn};
+use crate::scenario::workloads::flags::Flags;
+use crate::scenario::workloads::sample::{Sample, Unit, size};
+use crate::scenario::workloads::side::Side;
+use std::cell::Cell;
+use xtask::Result;
+
+/// As many as etcd allows by default.
+const PUTS_PER_TXN: u64 = 128;
+const ONE_CLIENT: &str = "--clients 1 --conns 1 --keys 1000";
+
+pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = filled(flags, side, Verb::Put)?;
+    let memory_mib = side.memory_mib();
+    let timing = Timing::of(&run::measure(&plan)?)?;
+    let sample = Sample::throughput(format!("put of {}", size(plan.val_size)), timing);
+    let spread = timing.latency_us.p99 / timing.latency_us.p50;
+    let sample = sample.with_p50(timing).with_p99(timing);
+    Ok(sample.with("p99 divided by p50", Unit::Factor, spread).with_memory(memory_mib))
+}
+
+pub(super) fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = filled(flags, side, Verb::Get)?;
+    let timing = Timing::of(&run::measure(&plan)?)?;
+    let name = format!("linearizable get of {}", size(plan.val_size));
+    Ok(Sample::throughput(name, timing).with_p50(timing).with_p99(timing))
+}
+
+/// Writes all keys, and returns the plan for `bench load`, whose generator is the cheapest.
+fn filled(flags: &Flags, side: &Side, verb: Verb) -> Result<Plan> {
+    with_clients(flags, side, "", async |clients| {
+        clients.fill().await?;
+        Ok(Plan { verb, rate: flags.rate, ..clients.plan.clone() })
+    })
+}
+
+pub(super) fn large_puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    with_clients(flags, side, &flags.large(), async |clients| {
+        let (timing, memory_mib) = measure_puts(side, clients).await?;
+        let sample = Sample::throughput(format!("put of {}", size(clients.plan.val_size)), timing);
+        Ok(sample.with_p50(timing).with_p99(timing).with_memory(memory_mib))
+    })
+}
+
+pub(super) fn large_gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    with_clients(flags, side, &flags.large(), async |clients| {
+        let name = format!("linearizable get of {}", size(clients.plan.val_size));
+        Ok(Sample::throughput(name, measure_gets(clients).await?))
+    })
+}
+
+pub(super) fn puts_of_one_client(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    with_clients(flags, side, ONE_CLIENT, async |clients| {
+        let (timing, memory_mib) = measure_puts(side, clients).await?;
+        Ok(Sample::latency("put, one client alone", timing)
+            .with_p99(timing)
+            .with_memory(memory_mib))
+    })
+}
+
+pub(super) fn gets_of_one_client(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    with_clients(flags, side, ONE_CLIENT, async |clients| {
+        let timing = measure_gets(clients).await?;
+        Ok(Sample::latency("linearizable get, one client alone", timing).with_p99(timing))
+    })
+}
+
+async fn measure_puts(side: &Side, clients: &Clients) -> Result<(Timing, f64)> {
+    let (value, newest) = (value(clients.plan.val_size, false), Cell::new(0));
+    measure_writes(side, clients, 200, async |Turn { channel, number, .. }| {
+        let before = newest.get();
+        let revision = channel.put(&put(scattered(number, clients.plan.keys), &value)).await?;
+        newest.set(revision.max(newest.get()));
+        check(revision > before, "a put has no new revision")
+    })
+    .await
+}
+
+async fn measure_gets(clients: &Clients) -> Result<Timing> {
+    clients.fill().await?;
+    let value = value(clients.plan.val_size, false);
+    let get = async |Turn { channel, number, .. }: Turn<'_>| {
+        let request = range(scattered(number, clients.plan.keys), false);
+        let found = channel.call(&request).await?.kvs;
+        let is_right = matches!(&found[..], [it] if it.key == request.key && it.value == value);
+        check(is_right, "a get has not returned its key and value")
+    };
+    clients.measure(get).await
+}
+
+pub(super) fn transactions(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    with_clients(flags, side, "--clients 16 --conns 16", async |clients| {
+        let (value, keys) = (value(clients.plan.val_size, false), clients.plan.keys);
+        let write = async |Turn { channel, number, .. }: Turn<'_>| {
+            // Consecutive numbers are scattered to different keys, which a transaction requires.
+            let numbers = number * PUTS_PER_TXN..(number + 1) * PUTS_PER_TXN;
+            let keys = numbers.map(|number| scattered(number, keys.max(PUTS_PER_TXN)));
+            let response = channel.call(&put_all(keys, &value)).await?;
+            let is_whole = response.succeeded && response.responses.len() as u64 == PUTS_PER_TXN;
+            check(is_whole, "a transaction has not made all its puts")
+        };
+        let (timing, memory_mib) = measure_writes(side, clients, 100, write).await?;
+        let name = format!("transaction of {PUTS_PER_TXN} puts");
+        Ok(Sample::throughput(name, timing).with_memory(memory_mib))
+    })
+}

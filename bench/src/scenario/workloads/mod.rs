@@ -1,0 +1,183 @@
+//! Measures every workload beside etcd, ZooKeeper and Consul, each through its own API, as one table and one chart.
+//!
+//! The two systems of a row alternate, so that noise on the machine affects both. Only the table goes to the standard
+//! output; progress, single runs and errors go to the standard error.
+
+mod chart;
+mod consul;
+mod etcd;
+mod flags;
+mod sample;
+mod side;
+mod suite;
+mod table;
+mod zookeeper;
+
+use crate::harness::results::rotated;
+use crate::harness::setup::{Setup, work_dir};
+use crate::load::stats::report::machine;
+use clap::builder::PossibleValuesParser;
+use flags::Flags;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use sample::{Comparison, Sample, Section};
+use side::Side;
+use std::path::PathBuf;
+use std::time::Instant;
+use suite::{Clusters, Row, Stage, Suite};
+use time::OffsetDateTime;
+use xtask::Result;
+
+const SUITES: [&Suite; 3] = [&etcd::SUITE, &zookeeper::SUITE, &consul::SUITE];
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// The rows to measure; the name of a peer stands for all its rows [default: all]
+    #[arg(value_parser = names())]
+    rows: Vec<String>,
+    /// Where to write the chart [default: target/bench/workloads.svg]
+    #[arg(long, value_name = "FILE")]
+    svg: Option<PathBuf>,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+fn names() -> PossibleValuesParser {
+    let of = |suite: &'static Suite| [suite.name].into_iter().chain(suite.rows().map(|row| row.0));
+    SUITES.into_iter().flat_map(of).collect::<Vec<_>>().into()
+}
+
+impl Args {
+    fn wants(&self, suite: &Suite, (name, _): &Row) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|it| it == name || it == suite.name)
+    }
+
+    fn count_rows(&self, suite: &Suite) -> usize {
+        suite.rows().filter(|row| self.wants(suite, row)).count()
+    }
+
+    /// Says what is measured, where, when and by which command.
+    fn footer(&self) -> [String; 3] {
+        let Flags { pairs, .. } = self.flags;
+        let (seconds, date) = (self.flags.seconds(), OffsetDateTime::now_utc().date());
+        let machine = machine().unwrap_or_else(|| "unknown".into());
+        let command = [&["bench workloads".into()], &self.rows[..]].concat().join(" ");
+        [
+            format!(
+                "Medians of {pairs} alternating runs. Three nodes each, every write synced to disk."
+            ),
+            format!("The nodes and the load generator share one machine: {machine}."),
+            format!("Measured on {date} by: {command} --pairs {pairs} --seconds {seconds}"),
+        ]
+    }
+}
+
+pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
+    // Thousands of connections need as many files, here and in the servers, which inherit the limit.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    let rows = SUITES.iter().map(|suite| args.count_rows(suite)).sum();
+    let mut runner = Runner { setup, args, start: Instant::now(), row: 0, rows };
+    println!("{}", table::HEADER);
+    let suites = SUITES.into_iter().filter(|suite| args.count_rows(suite) > 0);
+    let sections = suites.map(|suite| runner.measure_suite(suite)).collect::<Result<Vec<_>>>()?;
+    println!("\n{}\n", args.footer().join(" "));
+    sections.iter().for_each(|section| print!("{}", table::worst_rows(section)));
+    if args.flags.only.is_none() {
+        let path = args.svg.clone().unwrap_or(work_dir()?.join("workloads.svg"));
+        let chart = chart::draw(&sections, &args.footer());
+        std::fs::write(&path, chart).map_err(|why| format!("{}: {why}", path.display()))?;
+        eprintln!("The chart is {}", path.display());
+    }
+    let all = sections.iter().flat_map(|section| &section.rows);
+    let failed: Vec<_> = all.filter(|row| row.has_failed()).map(|row| row.name).collect();
+    if failed.is_empty() { Ok(()) } else { Err(format!("FAILED: {}", failed.join(" ")).into()) }
+}
+
+struct Runner<'a> {
+    setup: &'a Setup,
+    args: &'a Args,
+    start: Instant,
+    /// The number of the current row, and of all rows.
+    row: usize,
+    rows: usize,
+}
+
+/// The running clusters of Trimaran and of the peer.
+type Sides = [Option<Side>; 2];
+
+impl Runner<'_> {
+    /// Prints each row when it is measured. After a row has failed, the later ones still run.
+    fn measure_suite(&mut self, suite: &Suite) -> Result<Section> {
+        let peer = match self.args.flags.baseline {
+            Some(_) => format!("the baseline, through {}'s API", suite.name),
+            None => (suite.peer)(self.setup)?,
+        };
+        println!("{}", table::heading(&peer));
+        let mut rows = Vec::new();
+        for stage in suite.stages {
+            let mut sides = Sides::default();
+            for row in stage.rows.iter().filter(|row| self.args.wants(suite, row)) {
+                self.row += 1;
+                let runs = self.measure_row(stage, row, &mut sides).unwrap_or_else(|error| {
+                    eprintln!("{} FAILED: {error}", self.progress(row));
+                    sides = Sides::default();
+                    Default::default()
+                });
+                let comparison = Comparison::of(row.0, &runs);
+                print!("{}", table::lines(&comparison));
+                rows.push(comparison);
+            }
+        }
+        Ok(Section { peer, rows })
+    }
+
+    fn measure_row(&self, stage: &Stage, row: &Row, sides: &mut Sides) -> Result<[Vec<Sample>; 2]> {
+        let flags = &self.args.flags;
+        let pairs = if stage.clusters == Clusters::Once { 1 } else { flags.pairs };
+        let mut runs = [Vec::new(), Vec::new()];
+        for pair in 0..pairs as usize {
+            for &subject in rotated(&flags.subjects(), pair) {
+                let slot = subject.pick(sides.each_mut());
+                let side = match slot {
+                    Some(side) => side,
+                    None => slot.insert((stage.start)(self.setup, flags, flags.build(subject))?),
+                };
+                let sample = side.measure(|side| row.1(flags, side))?;
+                eprintln!(
+                    "{} pair {} of {pairs}, {}: {sample}",
+                    self.progress(row),
+                    pair + 1,
+                    side.name
+                );
+                subject.pick(runs.each_mut()).push(sample);
+                if stage.clusters != Clusters::Shared {
+                    *slot = None;
+                }
+            }
+        }
+        Ok(runs)
+    }
+
+    fn progress(&self, (name, _): &Row) -> String {
+        format!(
+            "{:>4} s  row {} of {}, {name}:",
+            self.start.elapsed().as_secs(),
+            self.row,
+            self.rows
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SUITES;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_row_has_its_own_name() {
+        let mut names = BTreeSet::from(SUITES.map(|suite| suite.name));
+        for (name, _) in SUITES.iter().flat_map(|suite| suite.rows()) {
+            assert!(names.insert(name), "{name}");
+        }
+    }
+}

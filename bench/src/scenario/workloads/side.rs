@@ -1,0 +1,73 @@
+//! The cluster of one of the two systems that a row compares.
+
+use super::sample::{Sample, Unit};
+use crate::harness::cluster::{Cluster, Node, mean_mib, memory, peak_memory};
+use crate::load::gap::send_signal;
+use crate::load::plain::call::Call;
+use crate::load::plain::{closed, outage};
+use crate::load::plan::Plan;
+use rustix::process::Signal;
+use xtask::Result;
+
+pub(super) struct Side {
+    pub(super) name: &'static str,
+    pub(super) cluster: Cluster,
+    /// The leader of the data that is measured.
+    pub(super) find_leader: fn(&Cluster) -> Result<&Node>,
+}
+
+impl Side {
+    /// Runs a row. One that measures CPU time and no memory gets the peak memory during the run.
+    pub(super) fn measure(
+        &mut self,
+        row: impl FnOnce(&mut Self) -> Result<Sample>,
+    ) -> Result<Sample> {
+        let (sample, peaks) = peak_memory(&self.cluster.pids(), || row(self));
+        let explain = |error| format!("{}: {error}\n{}", self.name, self.cluster.log_tails());
+        let mut sample = sample.map_err(explain)?;
+        if sample.memory_mib.is_nan() && !sample.cpu_us.is_nan() {
+            sample.memory_mib = mean_mib(&peaks);
+        }
+        Ok(sample)
+    }
+
+    /// The mean resident memory of the nodes.
+    pub(super) fn memory_mib(&self) -> f64 {
+        mean_mib(&self.cluster.pids().into_iter().map(memory).collect::<Vec<_>>())
+    }
+
+    /// Waits until every member responds to `probe`, which must succeed only at a member that follows a leader.
+    pub(super) fn wait_until_serving(&self, probe: &Call) -> Result {
+        let mut plan = Plan::from_args("put --clients 3 --conns 3 --keys 3")?;
+        plan.endpoints = self.addresses(0);
+        self.cluster.wait("serve", || closed::for_each_key(&plan, probe).ok())
+    }
+
+    /// The addresses of a listener at all members.
+    pub(super) fn addresses(&self, listener: usize) -> Vec<String> {
+        self.cluster.nodes.iter().map(|node| node.address(listener)).collect()
+    }
+
+    pub(super) fn leader(&self) -> Result<&Node> {
+        self.cluster.wait("have a leader", || (self.find_leader)(&self.cluster).ok())
+    }
+
+    /// Signals the leader, measures the time without writes, and brings the member back.
+    pub(super) fn outage(&mut self, probe: &Call, write: &Call, signal: Signal) -> Result<Sample> {
+        self.wait_until_serving(probe)?;
+        let mut pid = None;
+        let leader = || Ok(*pid.insert(self.leader()?.pid()));
+        let outage = outage::measure(&self.addresses(0), write, leader, signal);
+        match pid {
+            Some(pid) if signal == Signal::KILL => _ = self.cluster.restart(pid)?,
+            Some(pid) => send_signal(pid, Signal::CONT)?,
+            None => {}
+        }
+        Ok(outage_sample(signal, outage?.as_secs_f64() * 1e3))
+    }
+}
+
+pub(super) fn outage_sample(signal: Signal, millis: f64) -> Sample {
+    let fault = if signal == Signal::KILL { "kill -9" } else { "SIGSTOP" };
+    Sample::new(format!("no writes after {fault} of the leader"), Unit::Millis, millis)
+}

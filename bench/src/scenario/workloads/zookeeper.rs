@@ -1,0 +1,202 @@
+//! The rows beside ZooKeeper.
+//!
+//! The loads share one cluster of each system. The faults have new ones, because ZooKeeper's election takes longer
+//! with a large tree, and so does the memory.
+
+use super::flags::{Flags, ZookeeperFlags};
+use super::sample::{Sample, Unit, count, size};
+use super::side::Side;
+use super::suite::{Clusters, Stage, Suite};
+use crate::harness::cluster::{Cluster, System};
+use crate::harness::setup::Setup;
+use crate::harness::zookeeper::{self as ensemble, FOR_MEMORY, FOR_SPEED};
+use crate::load::plain::call::Call;
+use crate::load::plain::closed;
+use crate::load::plain::zookeeper::{
+    BATCH, PARENT, SESSION_TIMEOUT_MS, children, create_batch, get, set, set_batch, swap, sync,
+};
+use crate::load::plan::Plan;
+use crate::load::stats::timing::Timing;
+use rustix::process::Signal;
+use std::thread;
+use std::time::Duration;
+use xtask::Result;
+
+/// The name of the peer's side.
+const PEER: &str = "zookeeper";
+/// The time that allocators get to return free pages to the kernel.
+const RELEASE_DELAY: Duration = Duration::from_secs(2);
+/// The number of the first znode with large data.
+const FIRST_LARGE: u64 = 90_000_000;
+
+pub(super) const SUITE: Suite = Suite {
+    name: PEER,
+    peer: |setup| Ok(format!("ZooKeeper {}", ensemble::version(setup)?)),
+    stages: &[
+        Stage {
+            start: start_for_load,
+            clusters: Clusters::Shared,
+            rows: &[
+                ("zk-set", sets),
+                ("zk-get", gets),
+                ("zk-one-set", sets_of_one_client),
+                ("zk-list", lists),
+                ("zk-cas", swaps),
+                ("zk-multi", multis),
+                ("zk-set-large", large_sets),
+                ("zk-get-large", large_gets),
+            ],
+        },
+        Stage {
+            start: start_for_faults,
+            clusters: Clusters::Shared,
+            rows: &[
+                ("zk-kill", |flags, side| outage(flags, side, Signal::KILL)),
+                ("zk-stop", |flags, side| outage(flags, side, Signal::STOP)),
+            ],
+        },
+        Stage {
+            start: |setup, flags, build| start(setup, flags, build, FOR_MEMORY),
+            clusters: Clusters::Once,
+            rows: &[("zk-memory", footprint)],
+        },
+    ],
+};
+
+fn start(
+    setup: &Setup,
+    flags: &Flags,
+    build: Option<System<'_>>,
+    java_options: &str,
+) -> Result<Side> {
+    let side = if let Some(system) = build {
+        let timeout = format!("--zookeeper-max-session-timeout {SESSION_TIMEOUT_MS}");
+        let cluster = Cluster::launch(setup, system, &timeout, &["--listen-zookeeper-urls=tcp"])?;
+        Side { name: system.name(), cluster, find_leader: |it| it.leader_of("zookeeper") }
+    } else {
+        let ZookeeperFlags { tick, java, .. } = &flags.zookeeper;
+        let cluster = ensemble::start(setup, *tick, &format!("{java_options} {java}"))?;
+        Side { name: PEER, cluster, find_leader: ensemble::leader }
+    };
+    side.wait_until_serving(&sync())?;
+    Ok(side)
+}
+
+fn start_for_faults(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Result<Side> {
+    let side = start(setup, flags, build, FOR_SPEED)?;
+    create(flags, &side, "", 0, 1)?;
+    Ok(side)
+}
+
+fn start_for_load(setup: &Setup, flags: &Flags, build: Option<System<'_>>) -> Result<Side> {
+    let side = start(setup, flags, build, FOR_SPEED)?;
+    let Plan { keys, clients, val_size, .. } = plan(flags, &side, "")?;
+    create(flags, &side, "", 0, keys.max(clients as u64))?;
+    create(flags, &side, PARENT, 0, flags.keys(10)?)?;
+    create(flags, &side, "", FIRST_LARGE, plan(flags, &side, &flags.large())?.keys)?;
+    // Trimaran gets a short warm-up too, so that neither side starts with untouched memory.
+    let seconds = if side.name == PEER { flags.zookeeper.jit } else { flags.zookeeper.jit / 6 };
+    eprintln!("warming up {} for {seconds} s", side.name);
+    for (call, seconds) in
+        [(get(val_size, false), seconds / 4), (set(val_size), seconds - seconds / 4)]
+    {
+        measure(&plan(flags, &side, &format!("--warmup 0 --seconds {}", seconds.max(1)))?, &call)?;
+    }
+    Ok(side)
+}
+
+/// Each client has its own connection unless `--conns` is given.
+fn plan(flags: &Flags, side: &Side, row: &str) -> Result<Plan> {
+    let mut plan = flags.plan(side, 0, row)?;
+    plan.conns.get_or_insert(plan.clients);
+    Ok(plan)
+}
+
+fn measure(plan: &Plan, call: &Call) -> Result<Timing> {
+    Timing::of(&closed::measure(plan, call)?)
+}
+
+/// Creates at least this many znodes below `parent`, from the number `first` on.
+fn create(flags: &Flags, side: &Side, parent: &str, first: u64, znodes: u64) -> Result {
+    let plan =
+        plan(flags, side, &format!("--clients 8 --conns 8 --keys {}", znodes.div_ceil(BATCH)))?;
+    closed::for_each_key(&plan, &create_batch(parent, plan.val_size).shifted(first / BATCH))
+}
+
+fn sets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, "")?;
+    let timing = measure(&plan, &set(plan.val_size))?;
+    Ok(Sample::throughput(format!("setData of {}", size(plan.val_size)), timing))
+}
+
+fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, "")?;
+    let timing = measure(&plan, &get(plan.val_size, false))?;
+    Ok(Sample::throughput(format!("getData of {}", size(plan.val_size)), timing))
+}
+
+fn sets_of_one_client(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, "--clients 1 --conns 1")?;
+    Ok(Sample::latency("setData, one client alone", measure(&plan, &set(plan.val_size))?))
+}
+
+fn lists(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, &flags.list()?)?;
+    let timing = measure(&plan, &children(plan.keys))?;
+    Ok(Sample::throughput(format!("getChildren of {} znodes", count(plan.keys)), timing))
+}
+
+fn swaps(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, "")?;
+    let report = closed::measure_swaps(&plan, &get(plan.val_size, false), swap)?;
+    Ok(Sample::throughput("getData, then setData of that version", Timing::of(&report)?))
+}
+
+fn multis(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan =
+        plan(flags, side, &format!("--clients 16 --conns 16 --keys {}", flags.keys(1)? / BATCH))?;
+    let timing = measure(&plan, &set_batch(plan.val_size))?;
+    Ok(Sample::throughput(format!("multi of {BATCH} setData"), timing))
+}
+
+fn large_sets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, &flags.large())?;
+    let timing = measure(&plan, &set(plan.val_size).shifted(FIRST_LARGE))?;
+    Ok(Sample::throughput(format!("setData of {}", size(plan.val_size)), timing))
+}
+
+fn large_gets(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let plan = plan(flags, side, &flags.large())?;
+    closed::for_each_key(&plan, &set(plan.val_size).shifted(FIRST_LARGE))?;
+    let timing = measure(&plan, &get(plan.val_size, false).shifted(FIRST_LARGE))?;
+    Ok(Sample::throughput(format!("getData of {}", size(plan.val_size)), timing))
+}
+
+fn outage(flags: &Flags, side: &mut Side, signal: Signal) -> Result<Sample> {
+    let write = set(plan(flags, side, "")?.val_size);
+    side.outage(&sync(), &write, signal)
+}
+
+/// Measures the mean of the three nodes. The sessions are spread over all of them.
+fn footprint(flags: &Flags, side: &mut Side) -> Result<Sample> {
+    let ZookeeperFlags { znodes, watches, sessions, .. } = flags.zookeeper;
+    create(flags, side, "", 0, znodes)?;
+    let mut plan =
+        plan(flags, side, &format!("--clients {sessions} --conns {sessions} --keys {watches}"))?;
+    plan.endpoints = side.addresses(0);
+    let [znodes, watches, sessions] = [znodes, watches, sessions].map(count);
+    let name = format!("memory with {znodes} znodes, {watches} watches and {sessions} sessions");
+    let resident_mib = || {
+        thread::sleep(RELEASE_DELAY);
+        side.memory_mib()
+    };
+    closed::hold(&plan, &get(plan.val_size, true), || {
+        let loaded = resident_mib();
+        let collected = match side.name {
+            PEER => ensemble::collect_garbage(&side.cluster).map(|()| resident_mib())?,
+            _ => loaded,
+        };
+        let sample = Sample::new(name, Unit::Mebibytes, loaded);
+        Ok(sample.with("after a full collection in ZooKeeper", Unit::Mebibytes, collected))
+    })
+}

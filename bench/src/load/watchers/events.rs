@@ -85,9 +85,12 @@ async fn take<T>(from: &mut mpsc::UnboundedReceiver<T>, count: usize) -> Result<
 /// have come. The latency lasts from a put until its event.
 pub(crate) async fn measure_delays(plan: &Plan, writer: &Channel) -> Result<Timing> {
     let rate = plan.rate.ok_or("watches of many keys need a rate of puts")?;
+    let value = value(plan.val_size, false);
+    // The first put to a new keyspace is slow.
+    writer.put(&put(0, &value)).await?;
     let watch = |number| WatchCreateRequest { key: key(number).into(), ..Default::default() };
     let mut events = Events::open(plan, &(0..plan.keys).map(watch).collect::<Vec<_>>()).await?;
-    let (value, stopwatch) = (value(plan.val_size, false), Stopwatch::start(&plan.pids)?);
+    let stopwatch = Stopwatch::start(&plan.pids)?;
     let write = async |number: u64| -> Result<_> {
         let due = stopwatch.start + Duration::from_nanos(number * 1_000_000_000 / rate);
         sleep_until(due.into()).await;

@@ -1,6 +1,7 @@
 //! The development tasks of this repository: `cargo xtask help` lists them.
 
 mod check;
+mod dist;
 mod mutants;
 mod soak;
 mod test_binaries;
@@ -27,10 +28,13 @@ Further checks:
   interop [NAME [FLAG]...]
                          Install other people's programs and run them against Trimaran: clients
                          (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
-                         patroni, prometheus or systemd
+                         packages, patroni, prometheus or systemd
   mutants [--write] [NAME]...
                          Check that the tests detect every deliberate bug, or the named ones;
                          --write records the seeds that did, so that the next check starts there
+
+For a release:
+  dist [FLAGS]           Build a static program, an archive, a deb and an image; see `dist --help`
 
 Long runs:
   explore [WORLD]...     Model-check three replicas, for example `paxos` or `paxos/parted`
@@ -64,6 +68,7 @@ fn run(args: &[&str]) -> Result {
         ["traces"] => check::traces::run(),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),
+        ["dist", args @ ..] => dist::run(args),
         ["mutants", args @ ..] => mutants::run(args),
         ["explore", worlds @ ..] => {
             shell::execute(shell::command("cargo run --release --quiet -p explore --").args(worlds))

@@ -1,0 +1,83 @@
+//! `cargo xtask dist` builds a static program, and packages it as an archive, a deb and an OCI image.
+//!
+//! All dates in the packages are that of the commit, so the same program gives the same files.
+
+mod bom;
+mod deb;
+mod files;
+mod image;
+mod program;
+mod release;
+
+use program::Program;
+use release::Release;
+use std::fs;
+use std::path::{Path, PathBuf, absolute};
+use xtask::{Result, shell};
+
+const USAGE: &str = "\
+Usage: cargo xtask dist [--binary PATH] [--out DIR]
+
+  --binary PATH  Package this program instead of building one
+  --out DIR      Where to put the packages [default: target/packages]";
+
+/// The programs that packaging needs, and how to install each.
+const TOOLS: &[(&str, &str)] = &[
+    ("dpkg-deb", "apt-get install dpkg"),
+    ("gzip", "apt-get install gzip"),
+    ("help2man", "apt-get install help2man"),
+    ("readelf", "apt-get install binutils"),
+    ("strip", "apt-get install binutils"),
+    ("syft", "micromamba install --channel conda-forge syft"),
+    ("tar", "apt-get install tar"),
+    ("umoci", "apt-get install umoci"),
+];
+
+pub(crate) fn run(mut args: &[&str]) -> Result {
+    let (mut binary, mut out) = (None, shell::target()?.join("packages"));
+    while !args.is_empty() {
+        match args {
+            ["--binary", path, ..] => binary = Some(absolute(path)?),
+            ["--out", path, ..] => out = absolute(path)?,
+            ["--help" | "-h"] => {
+                println!("{USAGE}");
+                return Ok(());
+            }
+            _ => return Err(USAGE.into()),
+        }
+        args = args.get(2..).unwrap_or_default();
+    }
+    check_tools()?;
+    let release = Release::prepare(out)?;
+    // It needs no program, and so can fail before the long build.
+    let bom = bom::build(&release)?;
+    let program = match binary {
+        Some(path) => Program::given(&path, &release)?,
+        None => Program::build(&release)?,
+    };
+    let prefix = files::install(&release, &program, &bom)?;
+    let packages = [
+        files::archive(&release, &prefix)?,
+        deb::build(&release, &program, &prefix)?,
+        image::build(&release, &program)?,
+        program.path,
+        bom,
+    ];
+    write_checksums(&release.out, &packages)?;
+    Ok(fs::remove_dir_all(&release.scratch)?)
+}
+
+fn check_tools() -> Result {
+    let missing = TOOLS.iter().filter(|(tool, _)| !program::is_installed(tool));
+    let lines: Vec<_> =
+        missing.map(|(tool, how)| format!("{tool} is not on the PATH\n  try: {how}")).collect();
+    if lines.is_empty() { Ok(()) } else { Err(lines.join("\n").into()) }
+}
+
+fn write_checksums(out: &Path, packages: &[PathBuf]) -> Result {
+    let names = packages.iter().filter_map(|path| path.file_name());
+    let sums = shell::capture(shell::command("sha256sum").args(names).current_dir(out))?;
+    fs::write(out.join("SHA256SUMS"), &sums)?;
+    print!("dist: the packages are in {}\n{sums}", out.display());
+    Ok(())
+}

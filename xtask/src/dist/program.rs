@@ -1,0 +1,69 @@
+//! Builds the static program, or takes a given one, and removes its debug information.
+
+use super::release::{Release, VERSION};
+use std::env::{self, consts::ARCH};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use xtask::{Result, shell};
+
+/// The program as it is packaged.
+pub(super) struct Program {
+    pub(super) path: PathBuf,
+    pub(super) is_static: bool,
+}
+
+impl Program {
+    pub(super) fn build(release: &Release) -> Result<Self> {
+        let target = choose_target()?;
+        // Panic messages name the source files of libraries, which are in the home of the user who builds.
+        let home = env::var("CARGO_HOME").map(|it| format!(" --remap-path-prefix={it}=/cargo"));
+        let flags = format!("-C target-feature=+crt-static{}", home.unwrap_or_default());
+        // Without `--target` the flags would also apply to procedural macros, which cannot be static.
+        let build = format!("cargo build --locked --profile dist --bin trimaran --target {target}");
+        shell::run(&[("RUSTFLAGS", &flags)], &build)?;
+        let built = shell::target()?.join(target).join("dist/trimaran");
+        if !is_static(&built)? {
+            return Err(format!("{} is linked dynamically", built.display()).into());
+        }
+        Self::given(&built, release)
+    }
+
+    pub(super) fn given(source: &Path, release: &Release) -> Result<Self> {
+        let version = shell::capture(Command::new(source).arg("--version"))?;
+        if version.split_whitespace().take(2).ne(["trimaran", VERSION]) {
+            return Err(format!("{} is not trimaran {VERSION}: {version}", source.display()).into());
+        }
+        let program = Self { path: release.package(""), is_static: is_static(source)? };
+        if !program.is_static {
+            println!("warning: the program is linked dynamically, and the image has no libraries");
+        }
+        // The symbols stay, for backtraces and profiles.
+        shell::execute(shell::command("strip --strip-debug -o").arg(&program.path).arg(source))?;
+        Ok(program)
+    }
+}
+
+/// musl if Rust has it, because a static glibc still loads the modules that `/etc/nsswitch.conf` names.
+fn choose_target() -> Result<String> {
+    let musl = format!("{ARCH}-unknown-linux-musl");
+    let libraries = shell::output(&format!("rustc --print target-libdir --target {musl}"))?;
+    if Path::new(libraries.trim()).is_dir() {
+        let missing = "musl-gcc is not on the PATH\n  try: apt-get install musl-tools";
+        return if is_installed("musl-gcc") { Ok(musl) } else { Err(missing.into()) };
+    }
+    if !Path::new(shell::output("cc -print-file-name=libc.a")?.trim()).is_absolute() {
+        return Err(format!("there is no static C library\n  try: rustup target add {musl}").into());
+    }
+    Ok(format!("{ARCH}-unknown-linux-gnu"))
+}
+
+fn is_static(program: &Path) -> Result<bool> {
+    let headers =
+        shell::capture(shell::command("readelf --program-headers --dynamic").arg(program))?;
+    Ok(!headers.contains("INTERP") && !headers.contains("(NEEDED)"))
+}
+
+pub(super) fn is_installed(tool: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|directory| directory.join(tool).is_file())
+}

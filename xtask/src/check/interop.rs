@@ -9,8 +9,17 @@ const RUST: &str = "--locked --manifest-path interop/rust/Cargo.toml";
 
 const PROXY: (&str, &str) = ("INTEROP_PROXY", "1");
 
-const PROGRAMS: [&str; 8] =
-    ["consul", "dashboard", "etcd", "kubernetes", "patroni", "prometheus", "systemd", "zookeeper"];
+const PROGRAMS: [&str; 9] = [
+    "consul",
+    "dashboard",
+    "etcd",
+    "kubernetes",
+    "packages",
+    "patroni",
+    "prometheus",
+    "systemd",
+    "zookeeper",
+];
 
 /// Runs the script of a program. `TRIMARAN_PROGRAM` names a build to use in place of a new one.
 pub(crate) fn program(name: &str, flags: &[&str]) -> Result {

@@ -78,13 +78,34 @@ impl Path {
 }
 
 impl Ord for Path {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        self.parts().cmp(&other.parts())
+        // Directories of one length, as those of siblings, need only one comparison.
+        if self.name_at == other.name_at {
+            self.bytes[..].cmp(&other.bytes[..])
+        } else {
+            self.parts().0.cmp(other.parts().0)
+        }
     }
 }
 
 impl PartialOrd for Path {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_sort_by_directory_and_then_by_name() {
+        let paths = ["", "a", "/", "/a", "/a-", "/b", "/a/", "/a/b", "/a/b/c", "/a-/a", "/b/a"];
+        let paths = paths.map(Path::from);
+        for (one, other) in paths.iter().flat_map(|one| paths.iter().map(move |it| (one, it))) {
+            assert_eq!(one.cmp(other), one.parts().cmp(&other.parts()), "{one:?} {other:?}");
+        }
     }
 }

@@ -77,6 +77,7 @@ impl Item for Shared {
     type Key = Path;
     type Fence = Path;
 
+    #[inline]
     fn key(&self) -> &Path {
         &self.0.path
     }
@@ -127,7 +128,7 @@ impl Znode {
     pub(super) fn with_data(mut self, data: Option<&[u8]>) -> Self {
         self.data = data.map(Bytes::copy_from_slice);
         self.stat.data_length = i32::try_from(self.length()).unwrap_or(i32::MAX);
-        let mut acls = Vec::new();
+        let mut acls = Vec::with_capacity(64);
         self.acls.put(&mut acls);
         self.content = digest(&[hash64(self.path.bytes()), data.map_or(0, hash64), hash64(&acls)]);
         self

@@ -240,9 +240,11 @@ impl Operation for Query {
             }
             Read::Session(_) | Read::Sessions(_) => below(key::SESSIONS, Access::READ),
             Read::SessionToRenew(_) => below(key::SESSIONS, Access::WRITE),
-            Read::Nodes | Read::Services | Read::Checks | Read::Instances(_) => {
-                below(CATALOG, Access::READ)
-            }
+            Read::Nodes
+            | Read::Services
+            | Read::Checks
+            | Read::Instances(_)
+            | Read::InstancesUnless(..) => below(CATALOG, Access::READ),
             Read::Node(name) | Read::Agent(name) => {
                 below(key::of(CATALOG, format_args!("{name}/")), Access::READ)
             }

@@ -108,6 +108,7 @@ variants! { Read {
     8 => Checks, 9 => Instances(name), 10 => Node(name), 11 => Agent(name), 12 => Events, 13 => OwnToken,
     14 => Tokens(accessor), 15 => Policies, 16 => Permission(resource, name), 17 => SessionToRenew(id),
     18 => CheckToRenew { node, id }, 19 => Renew(timer), 20 => Probes(index),
+    21 => InstancesUnless(name, index),
 } }
 
 variants! { Refusal {

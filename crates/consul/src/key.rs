@@ -2,9 +2,9 @@
 //!
 //! Names of nodes and services are compared without regard to case, as in DNS.
 
-use alloc::format;
+use alloc::string::String;
 use bytes::Bytes;
-use core::fmt::Display;
+use core::fmt::{Display, Write};
 
 pub(crate) const PAIRS: &str = "key/";
 pub(crate) const NODES: &str = "node/";
@@ -53,7 +53,10 @@ impl Topic<'_> {
 }
 
 pub(crate) fn of(table: &str, name: impl Display) -> Bytes {
-    format!("{table}{name}").into_boxed_str().into_boxed_bytes().into()
+    // Growing a string and shrinking it again costs more than the copy.
+    let mut key = String::with_capacity(128);
+    let _ = write!(key, "{table}{name}");
+    Bytes::copy_from_slice(key.as_bytes())
 }
 
 pub(crate) fn pair(key: &str) -> Bytes {

@@ -176,6 +176,9 @@ pub enum Read {
     Renew(i64),
     /// The runners and the checks that they run; no rows unless the index is above this one. For nodes only.
     Probes(Revision),
+    /// [`Read::Instances`] for a caller that has kept the response with this index: no rows if it still has that index.
+    /// Its index also covers the ACLs.
+    InstancesUnless(String, Revision),
 }
 
 impl From<Action> for Command {

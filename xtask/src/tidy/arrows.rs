@@ -147,6 +147,7 @@ const OUTSIDE: &[(&str, &[&str])] = &[
             "md-5",
             "percent-encoding",
             "prost",
+            "serde",
             "serde_json",
             "sha1",
             "time",

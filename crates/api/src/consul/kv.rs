@@ -13,6 +13,7 @@ use base::limits::TXN_OPS;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use consul::{Action, Failure, Op, Read, Refusal, Response, Row, Target, Uuid, Value, Verb};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 /// The verbs of a transaction. The first five are also for nodes, services and checks.
@@ -32,15 +33,31 @@ const VERBS: [(&str, Verb); 13] = [
     ("delete-tree", Verb::DeleteTree),
 ];
 
-fn entry(row: &Row) -> Option<Json> {
+/// The JSON of a pair. This is the most frequent response, so no tree is built for it.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PairEntry<'a> {
+    lock_index: u64,
+    key: &'a str,
+    flags: u64,
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
+    create_index: u64,
+    modify_index: u64,
+}
+
+fn entry(row: &Row) -> Option<PairEntry<'_>> {
     let pair = row.pair()?;
-    let value = (!pair.value.is_empty()).then(|| BASE64_STANDARD.encode(&pair.value));
-    let entry = json!({ "Key": row.pair_key(), "LockIndex": pair.lock_index, "Flags": pair.flags });
-    let session = pair.session.map(|id| ("Session", format!("{id}").into()));
-    Some(shape::indexed(
-        row,
-        shape::with(entry, session.into_iter().chain([("Value", value.into())])),
-    ))
+    Some(PairEntry {
+        lock_index: pair.lock_index,
+        key: row.pair_key(),
+        flags: pair.flags,
+        value: (!pair.value.is_empty()).then(|| BASE64_STANDARD.encode(&pair.value)),
+        session: pair.session.map(|id| format!("{id}")),
+        create_index: row.created.0,
+        modify_index: row.modified.0,
+    })
 }
 
 fn key_of(name: &str, may_be_empty: bool) -> Checked<String> {
@@ -77,7 +94,7 @@ fn keys(rows: &[Arc<Row>], prefix_bytes: usize, separator: Option<&str>) -> Repl
     let mut keys: Vec<&str> =
         keys.map(|key| end(key).and_then(|end| key.get(..end)).unwrap_or(key)).collect();
     keys.dedup();
-    Reply::list(keys.into_iter().map(Json::from))
+    Reply::list(keys)
 }
 
 fn only_one_of(request: &Request, names: &[&'static str]) -> Checked<()> {

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use base::limits::TXN_READ_BYTES;
 use consul::Refusal;
 use model::{BadRequest, Forbidden, RequestError, Unavailable};
+use serde::Serialize;
 use serde_json::Value as Json;
 
 const JSON: &str = "application/json";
@@ -61,8 +62,8 @@ impl Reply {
         Self { content_type: JSON, ..Self::text(value.to_string()) }
     }
 
-    /// A JSON array, of which only one item at a time is in memory as a tree.
-    pub(super) fn list(items: impl IntoIterator<Item = Json>) -> Self {
+    /// A JSON array, of which only one item at a time is in memory beside it.
+    pub(super) fn list(items: impl IntoIterator<Item = impl Serialize>) -> Self {
         let mut body = Vec::from(*b"[");
         for item in items {
             if body.len() as u64 > TXN_READ_BYTES {

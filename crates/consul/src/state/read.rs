@@ -28,7 +28,7 @@ impl Read {
             Self::Nodes => Topic::Nodes,
             Self::Services => Topic::Services,
             Self::Checks => Topic::Checks,
-            Self::Instances(name) => Topic::Service(name),
+            Self::Instances(name) | Self::InstancesUnless(name, _) => Topic::Service(name),
             Self::Node(name) | Self::Agent(name) => Topic::Node(name),
             Self::Events => Topic::Events,
             Self::OwnToken | Self::Tokens(_) | Self::Policies => Topic::Acl,
@@ -47,7 +47,10 @@ impl Read {
 
 impl Table {
     pub(crate) fn answer(&self, Query { token, read }: &Query) -> Response {
-        let index = read.source().map_or(self.revision, |keys| self.index(&keys));
+        let mut index = read.source().map_or(self.revision, |keys| self.index(&keys));
+        if let Read::InstancesUnless(..) = read {
+            index = index.max(self.index(&KeyRange::One(Topic::Acl.key())));
+        }
         let mut response = Response { revision: self.revision, index, ..Response::default() };
         if !matches!(read, Read::Probes(known) if *known >= index)
             && let Err(failures) = self.fill(&mut response, self.permit(*token), read)
@@ -70,6 +73,7 @@ impl Table {
             Read::OwnToken | Read::Tokens(_) | Read::Policies if !self.has_acl() => {
                 return Err(Refusal::AclDisabled.into());
             }
+            Read::InstancesUnless(_, known) if *known == response.index => {}
             Read::OwnToken => response.rows.clone_from(&permit.0),
             _ => {
                 response.rows = self.select(read);
@@ -96,7 +100,7 @@ impl Table {
             Read::Nodes => table(key::NODES),
             Read::Services => [table(key::NODES), table(key::SERVICES)].concat(),
             Read::Checks => [table(key::NODES), table(key::CHECKS)].concat(),
-            Read::Instances(name) => self.instances(name),
+            Read::Instances(name) | Read::InstancesUnless(name, _) => self.instances(name),
             Read::Node(name) | Read::Agent(name) => {
                 let on_node = |table| all(&key::on_node(table, name, ""));
                 [self.cloned(&key::node(name)), on_node(key::SERVICES), on_node(key::CHECKS)]
@@ -138,7 +142,7 @@ fn restrict(rights: &Rights, read: &Read, rows: &mut Vec<Arc<Row>>) -> Result<bo
         Read::Tokens(_) | Read::Policies => allow(rights.reads(Resource::Acl, ""))?,
         Read::SessionToRenew(_) | Read::CheckToRenew { .. } => allow(rows.iter().all(writes))?,
         // An instance is shown with all its rows or not at all.
-        Read::Instances(_) => {
+        Read::Instances(_) | Read::InstancesUnless(..) => {
             let instances = rows.chunk_by(|_, next| next.node().is_none());
             let shown = instances.filter(|rows| rows.iter().all(|row| may_read(rights, row, true)));
             *rows = shown.flatten().cloned().collect();

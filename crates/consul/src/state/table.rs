@@ -25,6 +25,8 @@ const TOMBSTONES_MAX: u64 = 16_384;
 /// A row in the tree, with the hash and the length of its encoding.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
+    /// That of the row, so that a search need not load the row.
+    key: Bytes,
     pub(super) row: Arc<Row>,
     hash: u64,
     bytes: usize,
@@ -85,8 +87,9 @@ impl Item for Slot {
     type Key = [u8];
     type Fence = Bytes;
 
+    #[inline]
     fn key(&self) -> &[u8] {
-        &self.row.key
+        &self.key
     }
 
     fn fence(&self) -> Bytes {
@@ -94,7 +97,7 @@ impl Item for Slot {
     }
 
     fn weight(&self) -> u64 {
-        (self.row.value != Value::Deleted).into()
+        (!matches!(self.row.value, Value::Deleted)).into()
     }
 }
 
@@ -166,8 +169,12 @@ impl Table {
     /// Stores a row as it is, and returns the one before.
     pub(super) fn store(&mut self, row: Row) -> Option<Arc<Row>> {
         let (encoded, key) = (encode(&row), row.key.clone());
-        let slot =
-            Slot { row: row.into(), hash: hash64(&encoded), bytes: ROW_COST + encoded.len() };
+        let slot = Slot {
+            key: key.clone(),
+            row: row.into(),
+            hash: hash64(&encoded),
+            bytes: ROW_COST + encoded.len(),
+        };
         (self.hash, self.bytes) = (self.hash.wrapping_add(slot.hash), self.bytes + slot.bytes);
         self.replace(&key, Edit::Set(slot))
     }

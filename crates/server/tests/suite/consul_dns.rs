@@ -331,6 +331,37 @@ fn the_token_decides_what_is_shown_also_without_a_leader() {
     assert_eq!(dns.ask("db.service.consul", TYPE::A).code, RCODE::NameError);
 }
 
+/// The rows of an answer are kept, and used again while the state says that they are current.
+#[test]
+fn the_next_answer_shows_each_change_of_an_instance_a_node_or_a_policy() {
+    let world = world("dns-changes", 1, Some(SECRET));
+    let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
+    let management = consul.ok("PUT", "acl/bootstrap", "")["SecretID"].as_str().unwrap().to_owned();
+    let root = consul.with("x-consul-token", &management);
+    let policy = |service: &str| {
+        let rules = format!(
+            r#"service "{service}" {{ policy = "read" }} node_prefix "" {{ policy = "read" }}"#
+        );
+        json!({"Name": "dns", "Rules": rules}).to_string()
+    };
+    let id = root.ok("PUT", "acl/policy", &policy("web"))["ID"].as_str().unwrap().to_owned();
+    let token = json!({"SecretID": SECRET, "Policies": [{"Name": "dns"}]});
+    root.ok("PUT", "acl/token", &token.to_string());
+    let shows = |addresses: &[&str]| {
+        (0..2).for_each(|_| assert_eq!(dns.ask("web.service.consul", TYPE::A).records, addresses));
+    };
+    register(&root, ("a", "10.0.0.1"), "web", json!({}), "passing");
+    shows(&["10.0.0.1"]);
+    root.ok("PUT", "catalog/register", r#"{"Node": "a", "Address": "10.0.0.2"}"#);
+    shows(&["10.0.0.2"]);
+    for (service, addresses) in [("db", &[][..]), ("web", &["10.0.0.2"])] {
+        root.ok("PUT", &format!("acl/policy/{id}"), &policy(service));
+        shows(addresses);
+    }
+    root.ok("PUT", "catalog/deregister", r#"{"Node": "a"}"#);
+    shows(&[]);
+}
+
 #[test]
 fn with_users_and_without_acls_queries_are_refused() {
     let world = world("dns-users", 1, None);

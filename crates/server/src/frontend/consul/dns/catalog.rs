@@ -3,6 +3,7 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
+use base::Revision;
 use consul::{Read, Refusal, Response};
 use model::BadRequest;
 use node::event::RequestError;
@@ -23,6 +24,9 @@ const ROWS_UNCACHED_MAX: usize = 512;
 
 /// The large responses that are kept. Their rows share memory with the state.
 const CACHED_MAX: usize = 256;
+
+/// The rows in all of [`RecentInstances`].
+const RECENT_ROWS_MAX: usize = 64 << 10;
 
 /// Reads in the lane at one time.
 const READS_MAX: usize = 64;
@@ -55,6 +59,33 @@ pub(super) struct Catalog {
     /// The name of a node for each address. The state has no such index.
     nodes: AsyncMutex<Dated<HashMap<IpAddr, String>>>,
     large: Mutex<HashMap<Lookup, Cached>>,
+    recent: Mutex<RecentInstances>,
+}
+
+/// The last response for each service. All are dropped after [`AGE_MAX`], because a keyspace that is created again
+/// repeats the indexes of the old one.
+#[derive(Debug, Default)]
+struct RecentInstances {
+    since: Option<Instant>,
+    responses: HashMap<String, Arc<Response>>,
+    /// The rows that were inserted since then.
+    rows: usize,
+}
+
+impl RecentInstances {
+    fn get(&mut self, name: &str) -> Option<Arc<Response>> {
+        if self.since.is_none_or(|it| it.elapsed() >= AGE_MAX) {
+            *self = Self { since: Some(Instant::now()), ..Self::default() };
+        }
+        self.responses.get(name).cloned()
+    }
+
+    fn insert(&mut self, name: String, response: &Arc<Response>) {
+        if !response.rows.is_empty() && self.rows + response.rows.len() <= RECENT_ROWS_MAX {
+            self.rows += response.rows.len();
+            self.responses.insert(name, Arc::clone(response));
+        }
+    }
 }
 
 impl Catalog {
@@ -62,8 +93,8 @@ impl Catalog {
     pub(super) fn new(dispatcher: &Dispatcher, secret: String) -> Self {
         let (keyspace, reads) =
             (ConsulKeyspace::new(dispatcher.clone()), Semaphore::new(READS_MAX));
-        let (exists, caller, nodes, large) = Default::default();
-        Self { keyspace, secret, reads, exists, caller, nodes, large }
+        let (exists, caller, nodes, large, recent) = Default::default();
+        Self { keyspace, secret, reads, exists, caller, nodes, large, recent }
     }
 
     /// Reads this node's current state, unless the last response was large and is recent.
@@ -81,11 +112,10 @@ impl Catalog {
         if let Some((_, response)) = last.as_deref().filter(|(at, _)| at.elapsed() < AGE_MAX) {
             return Ok(Arc::clone(response));
         }
-        let read = match lookup.clone() {
-            Lookup::Instances(name) => Read::Instances(name),
-            Lookup::Node(name) => Read::Node(name),
+        let response = match lookup.clone() {
+            Lookup::Instances(name) => self.instances(from, name).await?,
+            Lookup::Node(name) => Arc::new(self.read(from, Read::Node(name)).await?),
         };
-        let response = Arc::new(self.read(from, read).await?);
         let dated = || (Instant::now(), Arc::clone(&response));
         match (last.as_deref_mut(), response.rows.len() > ROWS_UNCACHED_MAX) {
             (Some(last), true) => *last = dated(),
@@ -100,6 +130,18 @@ impl Catalog {
             (None, false) => {}
         }
         Ok(response)
+    }
+
+    /// Asks the lane each time, but that collects the rows only if they differ from those of the last response.
+    async fn instances(&self, from: IpAddr, name: String) -> Result<Arc<Response>, RCODE> {
+        let last = self.recent().get(&name);
+        let known = last.as_ref().map_or(Revision::ZERO, |it| it.index);
+        let response = self.read(from, Read::InstancesUnless(name.clone(), known)).await?;
+        Ok(last.filter(|it| it.index == response.index).unwrap_or_else(|| {
+            let response = Arc::new(response);
+            self.recent().insert(name, &response);
+            response
+        }))
     }
 
     /// The name of a node that has this address.
@@ -166,6 +208,10 @@ impl Catalog {
         };
         *known = Some((Instant::now(), verdict.clone()));
         verdict
+    }
+
+    fn recent(&self) -> MutexGuard<'_, RecentInstances> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn large(&self) -> MutexGuard<'_, HashMap<Lookup, Cached>> {

@@ -104,6 +104,8 @@ marks! {
     SegmentNoSpace,
     /// A checkpoint waited for the log on its own disk, which was behind.
     CheckpointWaited,
+    /// A checkpoint kept a chunk of large values from the one that it replaces.
+    ValuesKept,
     /// The disk had no space for a checkpoint.
     CheckpointNoSpace,
     /// The disk had no space for a fetched checkpoint.

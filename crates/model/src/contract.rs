@@ -294,6 +294,13 @@ pub trait Checkpoint: Sized {
     /// Appends what belongs in the first chunk.
     fn put_head(&self, out: &mut Vec<u8>);
 
+    /// Offers the items of an earlier checkpoint's chunk of [`crate::chunk::VALUES`], before the first chunk is taken.
+    /// If the answer is yes, [`Checkpoint::next_chunk`] leaves out the values that it holds, and the caller must list
+    /// it among the new chunks of that kind.
+    fn keep_values(&self, _cursor: &mut Self::Cursor, _items: Reader) -> bool {
+        false
+    }
+
     /// Encodes the next chunk of a frozen state, and may release what it has encoded. `None` after the last.
     fn next_chunk(&mut self, cursor: &mut Self::Cursor) -> Option<Bytes>;
 

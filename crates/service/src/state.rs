@@ -231,6 +231,11 @@ impl StateSnapshot {
         each!(StateSnapshot(it) = self => it.summary())
     }
 
+    /// Whether the checkpoint can keep this chunk of an earlier one, instead of writing its values again.
+    pub fn keep_values(&mut self, earlier: &Bytes) -> bool {
+        each!(StateSnapshot(it) = self => it.keep_values(earlier))
+    }
+
     /// The next chunk, in canonical order.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         each!(StateSnapshot(it) = self => it.next_chunk())

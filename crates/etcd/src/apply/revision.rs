@@ -3,7 +3,7 @@
 use super::state::Data;
 use crate::request::Put;
 use crate::store::pair::{Fields, Pair};
-use crate::store::{Change, Changes, Store};
+use crate::store::{Change, Store};
 use alloc::vec::Vec;
 use base::Revision;
 use model::KeyRange;
@@ -65,8 +65,7 @@ impl<'a> RevisionDraft<'a> {
     /// Appends the changes to the history, if there are any.
     pub(crate) fn seal(self) {
         if !self.changes.is_empty() {
-            let revision = self.revision();
-            self.state.store.seal(Changes { revision, changes: self.changes.into() });
+            self.state.store.seal(self.changes);
         }
     }
 }

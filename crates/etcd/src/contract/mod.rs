@@ -78,10 +78,7 @@ impl DataModel for Data {
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
         watch::check_retained(&self.store, from)?;
-        let each = |changes: alloc::sync::Arc<[Change]>| {
-            (0..changes.len()).map_while(move |at| changes.get(at).cloned())
-        };
-        Ok(self.store.since(from).flat_map(move |revision| each(revision.changes)))
+        Ok(self.store.since(from).flat_map(|record| record.as_slice().iter().cloned()))
     }
 
     fn changes(

@@ -2,7 +2,7 @@
 
 use crate::request::encode::read::read_range;
 use crate::request::encode::write::write_range;
-use crate::store::{Change, Changes, Store};
+use crate::store::{Change, Changes, RecordedChanges, RevisionRecord, Store};
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -54,6 +54,15 @@ impl WatchFilter {
             .map(|c| self.trim(c))
             .collect();
         (!selected.is_empty()).then_some(Changes { revision: changes.revision, changes: selected })
+    }
+
+    /// The same for a revision in the history. A change that does not match is not cloned.
+    fn of_record(&self, record: &RevisionRecord) -> Option<Changes> {
+        let RecordedChanges::One(change) = &record.changes else {
+            return self.of_revision(&record.changes());
+        };
+        let revision = record.revision;
+        self.wants(change).then(|| Changes { revision, changes: Arc::from([self.trim(change)]) })
     }
 
     /// The change as the watch receives it.
@@ -141,32 +150,39 @@ pub(crate) fn changes(
     let keys_max = usize::try_from(end.0 - from.0).map_or(limit, |behind| behind.min(limit));
     // The revision after the last one that fits says where the next page begins.
     let page = match store.changes_by_key(&filter.range, from, limit.saturating_add(1), keys_max) {
-        Some((changes, keys)) => page(filter, changes.into_iter(), limit, end, keys),
-        None => page(filter, store.since(from), limit, end, keys_max),
+        Some((changes, keys)) => {
+            let filtered = |it: &Changes| (it.revision, it.changes.len(), filter.of_revision(it));
+            page(changes.iter().map(filtered), limit, end, keys)
+        }
+        None => {
+            let filtered =
+                |it: &RevisionRecord| (it.revision, it.as_slice().len(), filter.of_record(it));
+            page(store.since(from).map(filtered), limit, end, keys_max)
+        }
     };
     base::invariant!(I59, page.next > from);
     Ok(page)
 }
 
-/// Filters the first revisions of `history`, which ends before `end`. Finding it has already cost `visited`.
+/// Collects the first revisions of `history`, which ends before `end`. Each comes with its number of changes and
+/// those that match. Finding them has already cost `visited`.
 fn page(
-    filter: &WatchFilter,
-    history: impl Iterator<Item = Changes>,
+    history: impl Iterator<Item = (Revision, usize, Option<Changes>)>,
     limit: usize,
     end: Revision,
     mut visited: usize,
 ) -> Page<Events> {
     let (mut batches, mut next, mut bytes) = (Vec::new(), end, 0u64);
-    for (seen, changes) in history.enumerate() {
+    for (seen, (revision, changes, wanted)) in history.enumerate() {
         if seen >= limit {
-            next = changes.revision;
+            next = revision;
             break;
         }
-        visited += changes.changes.len();
-        let Some(wanted) = filter.of_revision(&changes) else { continue };
+        visited += changes;
+        let Some(wanted) = wanted else { continue };
         bytes = wanted.changes.iter().map(Change::bytes).fold(bytes, u64::saturating_add);
         if bytes > WATCH_BATCH_BYTES_MAX && !batches.is_empty() {
-            next = changes.revision;
+            next = revision;
             break;
         }
         batches.push(wanted);

@@ -106,11 +106,9 @@ impl Data {
             let (create, version, extension) = (kv.create, kv.version, Bytes::new());
             let pair =
                 || RestoredPair { create, version, lease, extension, value: kv.value.clone() };
-            store.add(RestoredVersion {
-                revision: kv.modified,
-                sub_revision,
-                kv: (!deleted).then(pair),
-            })?;
+            let restored =
+                RestoredVersion { revision: kv.modified, sub_revision, kv: (!deleted).then(pair) };
+            store.add(restored.pair(&kv.key))?;
         }
         Ok((Self { store: store.finish()?, leases, ..Self::default() }, orphans))
     }

@@ -5,6 +5,7 @@
 //! head      revision u64 | compacted revision + 1 u64 | n v, n alarms
 //! leases    for each: id i64 | ttl ms v | log time from which it counts v | fixed u8
 //! keys      the versions that can still be read or watched (`version`)
+//! values    their large values (`values`)
 //! ```
 //!
 //! The chunks do not depend on tree shape, sweep progress, or whether the state was itself restored. Derived data is
@@ -13,20 +14,22 @@
 mod by_revision;
 mod prefetch;
 mod restore;
+mod values;
 mod version;
 
 use crate::apply::state::Data;
-use crate::store::VersionCursor;
+use crate::store::{Store, VersionCursor};
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
 pub use by_revision::{ByRevision, StoredVersion};
 use bytes::Bytes;
-use model::chunk::{FIRST_KIND, SnapshotError, fill};
+use model::chunk::{FIRST_KIND, SnapshotError, VALUES, fill};
 use model::codec::Codec;
 use model::contract::Checkpoint;
 use prefetch::Prefetch;
 use restore::PartialData;
+use values::ValueWriter;
 
 /// Leases, by id.
 const LEASES: u8 = FIRST_KIND;
@@ -35,7 +38,10 @@ const KEYS: u8 = FIRST_KIND + 1;
 
 /// The start of the next chunk.
 #[derive(Clone, Debug, Default)]
-pub struct Cursor(Option<Next>);
+pub struct Cursor {
+    next: Option<Next>,
+    values: ValueWriter,
+}
 
 #[derive(Clone, Debug)]
 enum Next {
@@ -43,7 +49,7 @@ enum Next {
     Leases(i64),
     /// Versions, from this one on.
     Keys(VersionCursor),
-    End,
+    Values,
 }
 
 impl Checkpoint for Data {
@@ -60,17 +66,23 @@ impl Checkpoint for Data {
         self.alarms.list().put(out);
     }
 
+    fn keep_values(&self, cursor: &mut Cursor, items: Reader) -> bool {
+        cursor.values.maybe_keep(&self.store, items)
+    }
+
     /// Releases keys as it encodes them, so overwritten data is held twice only until then.
     fn next_chunk(&mut self, cursor: &mut Cursor) -> Option<Bytes> {
-        let (chunk, next) = match cursor.0.as_ref().unwrap_or(&Next::Leases(i64::MIN)) {
+        let (chunk, next) = match cursor.next.as_ref().unwrap_or(&Next::Leases(i64::MIN)) {
             Next::Leases(from) => self.leases_chunk(*from),
-            Next::Keys(from) => self.versions_chunk(from),
-            Next::End => return None,
+            Next::Keys(from) => self.versions_chunk(from, &mut cursor.values),
+            Next::Values => return cursor.values.next_chunk(),
         };
-        if let Next::Keys(from) = &next {
-            self.store.forget_below(&from.key);
+        match &next {
+            Next::Leases(_) => {}
+            Next::Keys(from) => self.store.forget_below(&from.key),
+            Next::Values => self.store = Store::new(),
         }
-        cursor.0 = Some(next);
+        cursor.next = Some(next);
         chunk.or_else(|| self.next_chunk(cursor))
     }
 
@@ -83,6 +95,9 @@ impl Checkpoint for Data {
         kind: u8,
         mut items: Reader,
     ) -> Result<(), SnapshotError> {
+        if kind == VALUES {
+            return partial.waiting.add_values(items);
+        }
         let mut is_first = true;
         while items.left() > 0 {
             match kind {
@@ -110,16 +125,21 @@ impl Data {
     }
 
     /// The digest of a version serves as its hash: nothing is hashed here.
-    fn versions_chunk(&self, from: &VersionCursor) -> (Option<Bytes>, Next) {
+    fn versions_chunk(
+        &self,
+        from: &VersionCursor,
+        values: &mut ValueWriter,
+    ) -> (Option<Bytes>, Next) {
         let (chunk, next) =
             fill(KEYS, Prefetch::new(self.store.kept_from(from)), |out, kept, first| {
                 version::write(out, kept, first);
+                values.add(kept.version);
                 kept.version.digest()
             });
         let cursor = next.map(|kept| VersionCursor {
             key: kept.version.key().into(),
             revision: kept.version.modified(),
         });
-        (chunk, cursor.map_or(Next::End, Next::Keys))
+        (chunk, cursor.map_or(Next::Values, Next::Keys))
     }
 }

@@ -1,10 +1,13 @@
 //! Rebuilds the state from untrusted chunks.
 
+use super::values::WaitingVersions;
 use super::version::{self, VersionKey};
 use crate::apply::state::Data;
 use crate::request::AlarmChange;
 use crate::store::Contradiction;
+use crate::store::pair::Pair;
 use crate::store::restore::StoreRestore;
+use alloc::borrow::ToOwned;
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::Reader;
@@ -22,6 +25,9 @@ pub struct PartialData {
     /// Everything but the store.
     data: Data,
     store: StoreRestore,
+    /// The key of the last version that was read.
+    key: Vec<u8>,
+    pub(super) waiting: WaitingVersions,
     log_time: u64,
     /// The lease of the current key's newest version, or 0.
     lease: i64,
@@ -41,6 +47,8 @@ impl PartialData {
         Ok(Self {
             data,
             store: StoreRestore::new(revision, compacted),
+            key: Vec::new(),
+            waiting: WaitingVersions::default(),
             log_time,
             lease: 0,
             last_lease: None,
@@ -58,21 +66,26 @@ impl PartialData {
 
     pub(super) fn add_version(&mut self, reader: &mut Reader, opening: bool) -> Checked {
         let (flags, version_key) = version::read_key(reader)?;
+        let is_first = matches!(version_key, VersionKey::New(_));
         match version_key {
-            VersionKey::New(key) => {
-                self.attach_to_lease()?;
-                self.store.begin(&key)?;
-            }
+            VersionKey::New(key) => key[..].clone_into(&mut self.key),
             VersionKey::Same => refuse_if(opening, "a chunk begins without a key")?,
             VersionKey::Continued(key) => {
-                let continues = opening && self.store.key() == &key[..];
-                refuse_if(!continues, "a key continues that did not begin")?;
+                refuse_if(!opening || self.key != key, "a key continues that did not begin")?;
             }
         }
-        let version = version::read(reader, flags)?;
-        self.lease = version.kv.as_ref().map_or(0, |kv| kv.lease);
-        self.store.add(version)?;
-        Ok(())
+        let (version, reference) = version::read(reader, flags)?;
+        let ready = self.waiting.hold((is_first, version.pair(&self.key)), reference);
+        ready.map_or(Ok(()), |version| self.store_version(version))
+    }
+
+    fn store_version(&mut self, (is_first, version): (bool, Pair)) -> Checked {
+        if is_first {
+            self.attach_to_lease()?;
+            self.store.begin(version.key())?;
+        }
+        self.lease = version.lease();
+        Ok(self.store.add(version)?)
     }
 
     /// Attaches the completed key to the lease of its newest version.
@@ -86,6 +99,9 @@ impl PartialData {
     }
 
     pub(super) fn finish(mut self) -> Result<Data, SnapshotError> {
+        for version in core::mem::take(&mut self.waiting).finish()? {
+            self.store_version(version)?;
+        }
         self.attach_to_lease()?;
         self.data.store = self.store.finish()?;
         Ok(self.data)

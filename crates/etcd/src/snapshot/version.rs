@@ -3,18 +3,19 @@
 //! ```text
 //! version   flags u8 | key b, unless SAME | revision v | sub-revision v?
 //!           | revision - create v?, version v? | lease i64? | extension b?
-//!           | value b, unless DELETED
+//!           | nothing if DELETED; value length v, digest u64 if LARGE; else value b
 //! ```
 //!
 //! Optional fields take no bytes at their defaults: first change of the revision, first version of the key, no lease,
 //! no extension.
 
+use super::values::{self, ValueReference};
 use crate::store::{KeptVersion, RestoredPair, RestoredVersion};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
-use model::codec::{Read, invalid, read_flags};
+use model::codec::{Read, invalid};
 
 /// It is of the same key as the version before it in the chunk.
 const SAME: u8 = 1;
@@ -25,6 +26,8 @@ const SUB_REVISION: u8 = 8;
 const CREATED: u8 = 16;
 const LEASE: u8 = 32;
 const EXTENSION: u8 = 64;
+/// The value is in a chunk of `values`.
+const LARGE: u8 = 128;
 
 /// The key that a version belongs to.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +45,7 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     let lives = !kept.version.is_deleted();
     let created = lives && (kv.create != kv.modified || kv.version != 1);
     let (leased, extended) = (kv.lease != 0, !kv.extension.is_empty());
+    let is_large = values::is_large(kv.value);
     out.put_u8(
         flag(same, SAME)
             | flag(!kept.first && opening, CONTINUED)
@@ -49,7 +53,8 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
             | flag(kept.sub_revision != 0, SUB_REVISION)
             | flag(created, CREATED)
             | flag(leased, LEASE)
-            | flag(extended, EXTENSION),
+            | flag(extended, EXTENSION)
+            | flag(is_large, LARGE),
     );
     if !same {
         out.put_bytes(kv.key);
@@ -68,33 +73,38 @@ pub(super) fn write(out: &mut Vec<u8>, kept: &KeptVersion<'_>, opening: bool) {
     if extended {
         out.put_bytes(kv.extension);
     }
-    if lives {
+    if is_large {
+        out.put_varint(kv.value.len() as u64);
+        out.put_u64(kept.version.digest());
+    } else if lives {
         out.put_bytes(kv.value);
     }
 }
 
 /// Reads a version's flags and key.
 pub(super) fn read_key(reader: &mut Reader) -> Read<(u8, VersionKey)> {
-    let known = SAME | CONTINUED | DELETED | SUB_REVISION | CREATED | LEASE | EXTENSION;
-    let flags = read_flags(reader, known, "flags of a version")?;
+    let flags = reader.u8()?;
     let version_key = match flags & (SAME | CONTINUED) {
         0 => VersionKey::New(reader.bytes()?),
         SAME => VersionKey::Same,
         CONTINUED => VersionKey::Continued(reader.bytes()?),
         both => return invalid("flags of a version", both),
     };
-    if flags & DELETED != 0 && flags & (CREATED | LEASE | EXTENSION) != 0 {
+    if flags & DELETED != 0 && flags & (CREATED | LEASE | EXTENSION | LARGE) != 0 {
         return invalid("flags of a deletion", flags);
     }
     Ok((flags, version_key))
 }
 
-/// The rest of a version.
-pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
+/// The rest of a version. A large one has an empty value, and comes with the reference to its real one.
+pub(super) fn read(
+    reader: &mut Reader,
+    flags: u8,
+) -> Read<(RestoredVersion, Option<ValueReference>)> {
     let revision = Revision(reader.varint()?);
     let sub_revision = if flags & SUB_REVISION == 0 { 0 } else { read_sub_revision(reader)? };
     if flags & DELETED != 0 {
-        return Ok(RestoredVersion { revision, sub_revision, kv: None });
+        return Ok((RestoredVersion { revision, sub_revision, kv: None }, None));
     }
     let (age, version) = match flags & CREATED {
         0 => (0, 1),
@@ -106,9 +116,14 @@ pub(super) fn read(reader: &mut Reader, flags: u8) -> Read<RestoredVersion> {
     };
     let lease = if flags & LEASE == 0 { 0 } else { read_lease(reader)? };
     let extension = if flags & EXTENSION == 0 { Bytes::new() } else { read_extension(reader)? };
-    let value = reader.bytes()?;
+    let (value, reference) = match flags & LARGE {
+        0 => (reader.bytes()?, None),
+        _ => {
+            (Bytes::new(), Some(ValueReference { bytes: reader.varint()?, digest: reader.u64()? }))
+        }
+    };
     let kv = RestoredPair { create, version, lease, extension, value };
-    Ok(RestoredVersion { revision, sub_revision, kv: Some(kv) })
+    Ok((RestoredVersion { revision, sub_revision, kv: Some(kv) }, reference))
 }
 
 // An optional field must not hold its default value, so that each state has exactly one encoding.

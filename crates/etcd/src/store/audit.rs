@@ -19,6 +19,7 @@ impl super::Store {
         base::invariant!(I58, (digest, bytes) == (self.floor.live, self.floor.live_bytes));
         let (digest, bytes) = self.state_at(self.revision);
         base::invariant!(I58, (digest, bytes) == (self.sums.live, self.sums.live_bytes));
+        base::invariant!(I58, self.sampled.at(self.revision, &self.history) == self.sums);
         let counted = self.sums.written.wrapping_sub(self.floor.written_before);
         base::invariant!(I58, written.written == counted);
         let counted = self.sums.written_bytes - self.floor.written_bytes;
@@ -36,9 +37,9 @@ impl super::Store {
         for record in self.history.iter() {
             let may_be_empty = record.revision <= compacted;
             base::invariant!(I53, record.revision == expected);
-            base::invariant!(I53, may_be_empty || !record.changes.is_empty());
+            base::invariant!(I53, may_be_empty || !record.as_slice().is_empty());
             expected = expected.next();
-            let changes = record.changes.iter().enumerate();
+            let changes = record.as_slice().iter().enumerate();
             for (sub_revision, change) in changes.filter(|_| record.revision >= compacted) {
                 base::invariant!(I51, change.kv.modified() == record.revision);
                 self.validate_change(sub_revision, change);

@@ -1,6 +1,6 @@
 //! The types in which a store exports versions to a snapshot and imports them again.
 
-use super::pair::Pair;
+use super::pair::{Fields, Pair};
 use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
@@ -23,6 +23,18 @@ pub(crate) struct RestoredVersion {
     pub(crate) sub_revision: u32,
     /// The pair; `None` where the key was deleted.
     pub(crate) kv: Option<RestoredPair>,
+}
+
+impl RestoredVersion {
+    /// Builds the pair for this version of `key`.
+    pub(crate) fn pair(&self, key: &[u8]) -> Pair {
+        let Self { revision: modified, sub_revision, ref kv } = *self;
+        let Some(&RestoredPair { create, version, lease, ref extension, ref value }) = kv.as_ref()
+        else {
+            return Pair::deletion(key, modified, sub_revision);
+        };
+        Pair::new(&Fields { key, create, modified, version, lease, value, extension }, sub_revision)
+    }
 }
 
 /// The fields of a decoded version other than key and revision. The store copies the bytes.

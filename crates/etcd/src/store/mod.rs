@@ -40,7 +40,8 @@ use model::tree;
 use model::tree::Tree;
 pub use page::{REVISION_EMPTY, RangePage};
 pub use record::{Change, Changes};
-use record::{Contribution, RevisionRecord, Sums};
+pub(crate) use record::{RecordedChanges, RevisionRecord};
+use record::{SampledSums, Sums};
 use sweep::Sweep;
 
 const _: () = assert!(
@@ -69,6 +70,7 @@ pub struct Store {
     /// Changes in the revision that is being built.
     drafted: u32,
     sums: Sums,
+    sampled: SampledSums,
     compacted: Option<Revision>,
     floor: CompactedSums,
     sweep: Sweep,
@@ -103,6 +105,7 @@ impl Store {
             newest: REVISION_EMPTY,
             drafted: 0,
             sums: Sums::default(),
+            sampled: SampledSums::default(),
             compacted: None,
             floor: CompactedSums::default(),
             sweep: Sweep::default(),
@@ -193,9 +196,10 @@ impl Store {
             }
         }
         let changes = |(revision, mut positions): (Revision, Vec<u32>)| {
-            let all = &self.history.get(&revision)?.changes;
+            let record = self.history.get(&revision)?;
+            let all = record.as_slice();
             if positions.len() == all.len() {
-                return Some(Changes { revision, changes: all.clone() });
+                return Some(record.changes());
             }
             positions.sort_unstable();
             let changes = positions.iter().map(|at| all.get(*at as usize).cloned());
@@ -223,7 +227,7 @@ impl Store {
             (made, Change { kv, deleted: false, previous })
         });
         self.drafted += 1;
-        self.count(&change);
+        self.sums.add_change(&change);
         change
     }
 
@@ -241,26 +245,21 @@ impl Store {
         })?;
         self.newest = revision;
         self.drafted += 1;
-        self.count(&change);
+        self.sums.add_change(&change);
         Some(change)
     }
 
-    fn count(&mut self, change: &Change) {
-        let over = change.previous.as_ref().map(Contribution::of);
-        self.sums.add(Contribution::of(&change.kv), change.deleted, over);
-    }
-
     /// Ends the revision that is being built: all its changes, in order.
-    pub fn seal(&mut self, changes: Changes) {
-        base::invariant!(I50, changes.revision == self.revision.next());
-        base::invariant!(I53, !changes.changes.is_empty());
-        let Changes { revision, changes } = changes;
+    pub fn seal(&mut self, changes: Vec<Change>) {
+        let revision = self.revision.next();
+        base::invariant!(I53, !changes.is_empty());
         base::invariant!(I50, self.newest == revision);
         base::invariant!(I91, changes.len() == self.drafted as usize);
         self.sweep.add_debt(changes.len());
+        self.sampled.on_revision(revision, changes.len(), self.sums);
         self.drafted = 0;
         self.revision = revision;
-        self.history.insert(RevisionRecord { revision, changes, sums: self.sums });
+        self.history.insert(RevisionRecord { revision, changes: changes.into() });
     }
 
     /// Makes revisions below `revision` unavailable to reads and watches. `revision` must be above the last
@@ -275,6 +274,7 @@ impl Store {
             written_before: before.written,
             written_bytes: at.written_bytes,
         };
+        self.sampled.begin_at(revision, at);
         if self.is_swept() {
             self.sweep.clear_debt();
         }
@@ -289,7 +289,8 @@ impl Store {
     pub fn jump_to(&mut self, revision: Revision) {
         base::invariant!(I61, revision > self.revision);
         let sums @ Sums { live, live_bytes, written, written_bytes } = self.sums;
-        self.history.insert(RevisionRecord { revision, changes: [].into(), sums });
+        self.history.insert(RevisionRecord { revision, changes: Vec::new().into() });
+        self.sampled.begin_at(revision, sums);
         self.floor = CompactedSums { live, live_bytes, written_before: written, written_bytes };
         (self.revision, self.newest, self.compacted) = (revision, revision, Some(revision));
         self.sweep.restart_revision();
@@ -297,9 +298,9 @@ impl Store {
 
     /// The running totals up to and including `revision`, which must be retained or the initial one.
     fn sums_at(&self, revision: Revision) -> Sums {
-        let record = self.history.get(&revision);
-        base::invariant!(I61, record.is_some() || revision <= REVISION_EMPTY);
-        record.map_or_else(Sums::default, |record| record.sums)
+        base::invariant!(I61, revision >= self.compacted.unwrap_or_default());
+        base::invariant!(I61, revision <= self.revision);
+        if revision == self.newest { self.sums } else { self.sampled.at(revision, &self.history) }
     }
 
     /// Frees about `budget` compacted changes and returns whether more remain. Reads are unaffected.
@@ -334,11 +335,8 @@ impl Store {
 
     /// The changes from revision `from` on, as whole revisions in order. `from` must not be below the compacted
     /// revision.
-    pub fn since(&self, from: Revision) -> impl Iterator<Item = Changes> + '_ {
-        self.history
-            .iter_from(&from)
-            .filter(|it| !it.changes.is_empty())
-            .map(RevisionRecord::changes)
+    pub(crate) fn since(&self, from: Revision) -> impl Iterator<Item = &RevisionRecord> {
+        self.history.iter_from(&from).filter(|it| !it.as_slice().is_empty())
     }
 
     /// The accounted bytes of data and history (see `cost`). They depend only on the history, so replicas agree.
@@ -385,7 +383,7 @@ impl Store {
     /// A hash of the retained versions up to the readable revision `at`, independent of internal layout.
     #[must_use]
     pub fn hash(&self, at: Revision) -> u64 {
-        let sums = if at == self.revision { self.sums } else { self.sums_at(at) };
+        let sums = self.sums_at(at);
         let compacted = self.compacted.map_or(0, |revision| revision.next().0);
         let written = sums.written.wrapping_sub(self.floor.written_before);
         digest(&[at.0, compacted, self.floor.live, written])

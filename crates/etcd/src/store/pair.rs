@@ -10,12 +10,11 @@
 //! default value, and a [`KeyValue`] is built only on demand, from slices of the same allocation.
 
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use base::Revision;
 use base::checksum::hash64;
-use base::codec::Writer;
 use bytes::{Buf, Bytes};
 use core::fmt;
+use core::iter::repeat_n;
 use model::digest::digest;
 
 /// The version is a tombstone.
@@ -114,30 +113,25 @@ impl Pair {
             | flag(written, WRITTEN)
             | flag(lease != 0, LEASE)
             | flag(!extension.is_empty(), EXTENSION);
-        let capacity = HEAD_BYTES_MAX + key.len() + extension.len() + value.len();
-        let mut bytes = Vec::with_capacity(capacity);
-        bytes.put_u8(flags);
-        bytes.put_u64(modified.0);
-        bytes.put_u64(digest_of(fields, deleted != 0));
-        bytes.put_varint(key.len() as u64);
+        let mut head = HeadWriter { bytes: [0; HEAD_BYTES_MAX], len: 0 };
+        head.put(&[flags]);
+        head.put(&modified.0.to_le_bytes());
+        head.put(&digest_of(fields, deleted != 0).to_le_bytes());
+        head.varint(key.len() as u64);
         if sub_revision != 0 {
-            bytes.put_varint(u64::from(sub_revision));
+            head.varint(u64::from(sub_revision));
         }
         if written {
-            bytes.put_varint(modified.0.wrapping_sub(create.0));
-            bytes.put_varint(version);
+            head.varint(modified.0.wrapping_sub(create.0));
+            head.varint(version);
         }
         if lease != 0 {
-            bytes.put_u64(lease.cast_unsigned());
+            head.put(&lease.to_le_bytes());
         }
         if !extension.is_empty() {
-            bytes.put_varint(extension.len() as u64);
+            head.varint(extension.len() as u64);
         }
-        bytes.extend_from_slice(key);
-        bytes.extend_from_slice(extension);
-        bytes.extend_from_slice(value);
-        // Allocates the exact size.
-        Self(Arc::from(&bytes[..]))
+        Self(concatenate([head.written(), key, extension, value]))
     }
 
     /// The key.
@@ -245,6 +239,42 @@ struct PairHeader<'a> {
     lease: i64,
     extension: usize,
     rest: &'a [u8],
+}
+
+/// Encodes a header on the stack.
+struct HeadWriter {
+    bytes: [u8; HEAD_BYTES_MAX],
+    len: usize,
+}
+
+impl HeadWriter {
+    fn put<const N: usize>(&mut self, field: &[u8; N]) {
+        let room = self.bytes.get_mut(self.len..).and_then(<[u8]>::first_chunk_mut);
+        room.into_iter().for_each(|room| *room = *field);
+        self.len += N;
+    }
+
+    fn varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.put(&[value as u8 | 0x80]);
+            value >>= 7;
+        }
+        self.put(&[value as u8]);
+    }
+
+    fn written(&self) -> &[u8] {
+        self.bytes.get(..self.len).unwrap_or_default()
+    }
+}
+
+/// Copies the parts into one allocation of the exact size. Converting a `Vec` would allocate and copy twice.
+fn concatenate(parts: [&[u8]; 4]) -> Arc<[u8]> {
+    let mut all: Arc<[u8]> = repeat_n(0, parts.iter().map(|part| part.len()).sum()).collect();
+    let mut rest = Arc::make_mut(&mut all);
+    for part in parts {
+        rest.split_off_mut(..part.len()).into_iter().for_each(|room| room.copy_from_slice(part));
+    }
+    all
 }
 
 /// An infallible reader for bytes that this module encoded. They are trusted, so missing bytes read as zero.

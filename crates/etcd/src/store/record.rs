@@ -1,10 +1,14 @@
-//! A history record: the changes of one revision and the running totals up to it.
+//! The history: the changes of each revision, and the running totals at some of them.
 
 use super::cost;
 use super::pair::Pair;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use base::Revision;
-use model::tree::Item;
+use model::tree::{Item, Tree};
+
+/// The running totals are stored after this many changes. Those in between are computed from the changes.
+const CHANGES_PER_SAMPLE: usize = 32;
 
 /// One change, as watches see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,6 +71,12 @@ impl Contribution {
 }
 
 impl Sums {
+    /// Accounts for a change that still has its previous pair.
+    pub(super) fn add_change(&mut self, change: &Change) {
+        let over = change.previous.as_ref().map(Contribution::of);
+        self.add(Contribution::of(&change.kv), change.deleted, over);
+    }
+
     /// Accounts for a new version, which replaces `over` if the key existed.
     pub(super) fn add(&mut self, new: Contribution, deleted: bool, over: Option<Contribution>) {
         self.add_written(new);
@@ -90,13 +100,83 @@ impl Sums {
     }
 }
 
+/// The sums up to and including a revision.
+#[derive(Clone, Debug)]
+struct Sample {
+    revision: Revision,
+    sums: Sums,
+}
+
+impl Item for Sample {
+    type Key = Revision;
+    type Fence = Revision;
+
+    fn key(&self) -> &Revision {
+        &self.revision
+    }
+
+    fn fence(&self) -> Revision {
+        self.revision
+    }
+
+    fn weight(&self) -> u64 {
+        1
+    }
+}
+
+/// The sums at the compacted revision and at some later ones. At every revision they would double the history's size.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SampledSums {
+    samples: Tree<Sample>,
+    /// The changes since the last sample.
+    unsampled: usize,
+}
+
+impl SampledSums {
+    /// Counts the changes of the newest revision. `sums` includes them.
+    pub(super) fn on_revision(&mut self, revision: Revision, changes: usize, sums: Sums) {
+        self.unsampled += changes;
+        if self.unsampled >= CHANGES_PER_SAMPLE {
+            self.unsampled = 0;
+            self.samples.insert(Sample { revision, sums });
+        }
+    }
+
+    /// Records the sums at the compacted revision. Nothing before it can be computed any more.
+    pub(super) fn begin_at(&mut self, revision: Revision, sums: Sums) {
+        self.samples.insert(Sample { revision, sums });
+        self.samples.forget_below(&revision);
+    }
+
+    /// The sums up to and including `revision`, which must not be below the compacted one.
+    pub(super) fn at(&self, revision: Revision, history: &Tree<RevisionRecord>) -> Sums {
+        let sample = self.samples.floor(&revision);
+        let (sampled, mut sums) = sample.map(|it| (it.revision, it.sums)).unwrap_or_default();
+        let later = history.iter_from(&sampled.next()).take_while(|it| it.revision <= revision);
+        later.flat_map(RevisionRecord::as_slice).for_each(|change| sums.add_change(change));
+        sums
+    }
+}
+
 /// One revision.
 #[derive(Clone, Debug)]
-pub(super) struct RevisionRecord {
-    pub(super) revision: Revision,
-    pub(super) changes: Arc<[Change]>,
-    /// The sums including this revision.
-    pub(super) sums: Sums,
+pub(crate) struct RevisionRecord {
+    pub(crate) revision: Revision,
+    pub(crate) changes: RecordedChanges,
+}
+
+/// The changes of a revision. Most have one, which then needs no allocation.
+#[derive(Clone, Debug)]
+pub(crate) enum RecordedChanges {
+    One(Change),
+    Many(Arc<[Change]>),
+}
+
+impl From<Vec<Change>> for RecordedChanges {
+    fn from(changes: Vec<Change>) -> Self {
+        <[Change; 1]>::try_from(changes)
+            .map_or_else(|all| Self::Many(all.into()), |[one]| Self::One(one))
+    }
 }
 
 impl Item for RevisionRecord {
@@ -117,13 +197,24 @@ impl Item for RevisionRecord {
 }
 
 impl RevisionRecord {
-    pub(super) fn changes(&self) -> Changes {
-        Changes { revision: self.revision, changes: Arc::clone(&self.changes) }
+    pub(crate) fn as_slice(&self) -> &[Change] {
+        match &self.changes {
+            RecordedChanges::One(change) => core::slice::from_ref(change),
+            RecordedChanges::Many(changes) => changes,
+        }
+    }
+
+    pub(crate) fn changes(&self) -> Changes {
+        let changes = match &self.changes {
+            RecordedChanges::One(change) => Arc::from([change.clone()]),
+            RecordedChanges::Many(changes) => Arc::clone(changes),
+        };
+        Changes { revision: self.revision, changes }
     }
 
     /// Drops the previous pairs, which are compacted once this is the oldest revision.
     pub(super) fn forget_previous(&mut self) {
         let bare = |change: &Change| Change { previous: None, ..change.clone() };
-        self.changes = self.changes.iter().map(bare).collect();
+        self.changes = self.as_slice().iter().map(bare).collect::<Vec<_>>().into();
     }
 }

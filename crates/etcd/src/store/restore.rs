@@ -4,14 +4,13 @@
 //! snapshot has no separate history. Each version from the compacted revision on is a change and carries its revision
 //! and sub-revision.
 
-use super::kept::{Contradiction, RestoredPair, RestoredVersion};
+use super::kept::Contradiction;
 use super::key_versions::KeyVersions;
 use super::page::REVISION_EMPTY;
 use super::pair::{Fields, Pair};
-use super::record::{Change, Contribution, RevisionRecord, Sums};
+use super::record::{Change, Contribution, RecordedChanges, RevisionRecord, SampledSums, Sums};
 use super::sweep::Sweep;
 use super::{CompactedSums, Store};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::Revision;
 use core::iter::Peekable;
@@ -79,8 +78,8 @@ impl StoreRestore {
         Ok(())
     }
 
-    pub(crate) fn add(&mut self, version: RestoredVersion) -> Checked<()> {
-        let version = self.pair(&version);
+    /// Adds the next version of the current key.
+    pub(crate) fn add(&mut self, version: Pair) -> Checked<()> {
         let (revision, deleted) = (version.modified(), version.is_deleted());
         self.check(&version)?;
         let compacted = self.compacted.unwrap_or_default();
@@ -105,24 +104,6 @@ impl StoreRestore {
             none => *none = Some(KeyVersions::new(version)),
         }
         Ok(())
-    }
-
-    /// Builds the pair for a version of the current key.
-    fn pair(&self, version: &RestoredVersion) -> Pair {
-        let RestoredVersion { revision, sub_revision, kv } = version;
-        let Some(RestoredPair { create, version, lease, extension, value }) = kv else {
-            return Pair::deletion(&self.key, *revision, *sub_revision);
-        };
-        let fields = Fields {
-            key: &self.key,
-            create: *create,
-            modified: *revision,
-            version: *version,
-            lease: *lease,
-            value,
-            extension,
-        };
-        Pair::new(&fields, *sub_revision)
     }
 
     /// Whether this can be the next version of the key.
@@ -155,14 +136,17 @@ impl StoreRestore {
         self.order.sort_unstable();
         let mut order = core::mem::take(&mut self.order).into_iter().peekable();
         let mut history = Builder::default();
-        let mut sums = self.floor;
+        let (mut sums, mut sampled) = (self.floor, SampledSums::default());
         let mut revision = compacted.max(REVISION_EMPTY.next());
         while revision <= self.revision {
             let changes = self.revision_of(revision, &mut order, &mut sums)?;
             if revision == compacted {
                 self.floor = sums;
+                sampled.begin_at(revision, sums);
             }
-            history.push(RevisionRecord { revision, changes, sums });
+            let record = RevisionRecord { revision, changes };
+            sampled.on_revision(revision, record.as_slice().len(), sums);
+            history.push(record);
             revision = revision.next();
         }
         Ok(Store {
@@ -172,6 +156,7 @@ impl StoreRestore {
             newest: self.revision,
             drafted: 0,
             sums,
+            sampled,
             compacted: self.compacted,
             floor: CompactedSums {
                 live: self.floor.live,
@@ -190,7 +175,7 @@ impl StoreRestore {
         revision: Revision,
         order: &mut Peekable<impl Iterator<Item = ChangePosition>>,
         sums: &mut Sums,
-    ) -> Checked<Arc<[Change]>> {
+    ) -> Checked<RecordedChanges> {
         let is_compacted = Some(revision) == self.compacted;
         let mut next = |sub_revision| {
             let position = order.next_if(|it| it.revision == revision)?;
@@ -209,10 +194,10 @@ impl StoreRestore {
             Ok(Some(pending.change))
         };
         let Some(first) = take(0)? else {
-            return check(is_compacted, "a revision has no change").map(|()| Arc::from([]));
+            return check(is_compacted, "a revision has no change").map(|()| Vec::new().into());
         };
         // Most revisions have one change.
-        let Some(second) = take(1)? else { return Ok(Arc::from([first])) };
+        let Some(second) = take(1)? else { return Ok(RecordedChanges::One(first)) };
         let mut all = Vec::from([first, second]);
         while let Some(change) = take(all.len())? {
             all.push(change);

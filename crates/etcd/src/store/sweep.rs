@@ -69,13 +69,13 @@ impl Sweep {
         while left > 0 && !self.reached(to, history) {
             let Some(record) = history.first() else { break };
             let (revision, below) = (record.revision, record.revision < to);
-            for change in record.changes.iter().skip(self.seen).take(left) {
+            for change in record.as_slice().iter().skip(self.seen).take(left) {
                 trim(index, change, below);
             }
-            let seen = (self.seen + left).min(record.changes.len());
+            let seen = (self.seen + left).min(record.as_slice().len());
             left -= seen - self.seen;
             self.seen = seen;
-            if seen == record.changes.len() {
+            if seen == record.as_slice().len() {
                 self.end(revision, below, history);
             }
         }

@@ -3,6 +3,8 @@
 use super::Store;
 use super::kept::{KeptVersion, VersionCursor};
 use super::key_versions::KeyVersions;
+use super::pair::Pair;
+use super::record::SampledSums;
 use base::Revision;
 use model::tree::Tree;
 
@@ -10,12 +12,19 @@ impl Store {
     /// A clone for iteration only. It omits the history, which iteration does not need and which would pin versions
     /// that are compacted meanwhile.
     pub(crate) fn without_history(&self) -> Self {
-        Self { history: Tree::default(), ..self.clone() }
+        Self { history: Tree::default(), sampled: SampledSums::default(), ..self.clone() }
     }
 
     /// Releases the keys below `key` from a clone whose iteration has passed them.
     pub(crate) fn forget_below(&mut self, key: &[u8]) {
         self.index.forget_below(key);
+    }
+
+    /// The version of `key` that `revision` wrote, if it is retained. Sweep progress does not affect the result.
+    pub(crate) fn kept(&self, key: &[u8], revision: Revision) -> Option<&Pair> {
+        let entry = self.index.get(key)?;
+        let is_retained = revision >= retained_from(entry, self.compacted.unwrap_or_default());
+        entry.version_at(revision).filter(|it| is_retained && it.modified() == revision)
     }
 
     /// The retained versions in order of key and revision, starting at `cursor`. Sweep progress does not affect the

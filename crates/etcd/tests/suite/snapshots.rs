@@ -10,7 +10,7 @@ use etcd::{
     Alarm, AlarmChange, AlarmKind, Command, Compact, DeleteRange, LeaseGrant, Machine, Put,
 };
 use model::Envelope;
-use model::chunk::SnapshotError;
+use model::chunk::{SnapshotError, holds_values};
 use model::contract::DataModel;
 use model::machine::snapshot::{Frozen, Restore};
 use std::collections::BTreeSet;
@@ -270,4 +270,74 @@ fn clients_keep_their_users() {
     let mut restored = restore(&chunks(&machine)).unwrap();
     restored.validate();
     assert_eq!(callers.map(|it| write(&mut restored, it)), wanted);
+}
+
+/// A checkpoint that keeps what it can of `earlier`, and the bytes that it has to write.
+fn incremental(machine: &Machine, earlier: &[Bytes]) -> (Vec<Bytes>, usize) {
+    let mut frozen = Frozen::of(machine);
+    let kept: Vec<_> = earlier.iter().rev().filter(|it| frozen.keep_values(it)).cloned().collect();
+    let new: Vec<_> = std::iter::from_fn(|| frozen.next_chunk()).collect();
+    let written = size(&new);
+    let (values, others): (Vec<_>, Vec<_>) = new.into_iter().partition(|it| holds_values(it));
+    (others.into_iter().chain(kept.into_iter().rev()).chain(values).collect(), written)
+}
+
+fn size(chunks: &[Bytes]) -> usize {
+    chunks.iter().map(Bytes::len).sum()
+}
+
+const OBJECTS: u64 = 600;
+const OBJECT_BYTES: usize = 15_000;
+
+/// Writes these objects, each beside a small key, and compacts all history.
+fn update(machine: &mut Machine, numbers: impl Iterator<Item = u64>) {
+    for number in numbers {
+        let content = machine.revision().0 as u8;
+        write(machine, &format!("/object/{number:03}"), vec![content; OBJECT_BYTES]);
+        write(machine, &format!("/object/{number:03}/status"), vec![content; 9]);
+    }
+    let revision = machine.revision();
+    apply(machine, &Command::Compact(Compact { revision, physical: false }), None);
+}
+
+#[test]
+fn a_checkpoint_writes_the_large_values_that_have_changed_and_wastes_a_bounded_space() {
+    let (mut machine, mut prng) = (Machine::new(KeyspaceId(0)), Prng::new(3));
+    update(&mut machine, 0..OBJECTS);
+    let (mut stored, mut written) = (chunks(&machine), Vec::new());
+    for round in 0..60 {
+        update(&mut machine, (0..30).map(|_| prng.below(OBJECTS)));
+        while round % 2 == 0 && machine.sweep(100) {}
+        let bytes;
+        (stored, bytes) = incremental(&machine, &stored);
+        written.push(bytes);
+        let restored = restore(&stored).unwrap();
+        restored.validate();
+        assert_eq!(restored.hash(), machine.hash());
+        assert!(size(&stored) as u64 <= machine.summary().bytes * 3 / 2, "round {round}");
+        if round % 7 == 0 {
+            machine = restored;
+        }
+    }
+    let changed = 30 * OBJECT_BYTES;
+    assert!(written[..10].iter().all(|bytes| *bytes < changed * 5 / 4), "{written:?}");
+    assert!(written.iter().sum::<usize>() < 60 * changed * 3, "{written:?}");
+}
+
+#[test]
+fn values_of_another_history_are_not_kept_and_missing_or_repeated_ones_are_refused() {
+    let [mut machine, mut other] = [(); 2].map(|()| Machine::new(KeyspaceId(0)));
+    for number in 0..200 {
+        write(&mut machine, &format!("/{number}"), vec![1; OBJECT_BYTES]);
+        write(&mut other, &format!("/{number}"), vec![2; OBJECT_BYTES]);
+    }
+    let (told, foreign) = (chunks(&machine), chunks(&other));
+    assert_eq!(incremental(&machine, &foreign).0, told);
+    assert_eq!(incremental(&machine, &[&told[..], &told[..]].concat()).0, told);
+    let keys = told.iter().position(|it| holds_values(it)).unwrap();
+    assert!(restore(&[&told[..keys], &foreign[keys..]].concat()).is_err());
+    for at in keys..told.len() {
+        assert!(restore(&[&told[..at], &told[at + 1..]].concat()).is_err(), "without {at}");
+        assert!(restore(&[&told[..=at], &told[at..]].concat()).is_err(), "{at} twice");
+    }
 }

@@ -29,12 +29,14 @@ pub enum DiskOp {
         length: usize,
     },
     /// Creates a file of `size` zero bytes, replacing any file of that name, and syncs the file and the directory.
-    /// The zeros are really written, so that later writes change no file metadata.
     Create {
         /// The file.
         file: String,
         /// Its size in bytes.
         size: u64,
+        /// Whether the zeros are really written, so that later syncs change no file metadata. Otherwise the space is
+        /// only reserved, which halves the bytes that a log writes.
+        prewritten: bool,
     },
     /// Writes in place at `offset`, then calls `fdatasync`. On completion, everything that any process has written to
     /// the file is durable. With no parts, it only syncs.

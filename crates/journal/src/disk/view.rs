@@ -52,7 +52,7 @@ impl<'a> DiskView<'a> {
                 let part = bytes.get(from..to).unwrap_or_default();
                 return Ok(DiskDone::Read(Bytes::copy_from_slice(part)));
             }
-            DiskOp::Create { file, size } => {
+            DiskOp::Create { file, size, .. } => {
                 let size = usize::try_from(size).unwrap_or(usize::MAX);
                 self.changed.insert(file, Some(vec![0; size]));
             }
@@ -123,7 +123,9 @@ mod tests {
             DiskOp::Write { file: "a".into(), offset: 4, parts: vec!["X".into(), "YZ".into()] };
         let rename = DiskOp::Rename { from: "b".into(), to: "d".into() };
         let ops = [write, rename, DiskOp::remove("c"), replace("e", "new")];
-        for op in ops.into_iter().chain([DiskOp::Create { file: "f".into(), size: 2 }]) {
+        for op in
+            ops.into_iter().chain([DiskOp::Create { file: "f".into(), size: 2, prewritten: true }])
+        {
             assert_eq!(disk_view.perform(op), DiskDone::Synced);
         }
         let files =

@@ -41,7 +41,7 @@ pub(super) fn keep(files: &mut FileMap, op: &DiskOp) {
 pub(super) fn apply(files: &mut FileMap, op: &DiskOp, fate: &mut dyn FnMut(u64) -> SectorFate) {
     match op {
         DiskOp::List { .. } | DiskOp::Read { .. } => {}
-        DiskOp::Create { file, size } => match fate(0) {
+        DiskOp::Create { file, size, .. } => match fate(0) {
             SectorFate::Lost => {}
             SectorFate::Kept => drop(files.insert(file.clone(), FileContent::zeros(*size))),
             SectorFate::Zeroed => drop(files.insert(file.clone(), FileContent::zeros(*size / 2))),

@@ -13,7 +13,7 @@ fn a_reader_and_the_disk_agree_when_nothing_is_under_way() {
             let file = String::from(*prng.pick(&["a", "b"]).unwrap());
             let bytes = Bytes::from(vec![prng.below(256) as u8; prng.below(900) as usize]);
             let op = match prng.below(5) {
-                0 => DiskOp::Create { file, size: prng.below(2048) },
+                0 => DiskOp::Create { file, size: prng.below(2048), prewritten: true },
                 1 => DiskOp::Replace { file, content: bytes },
                 2 => DiskOp::Write { file, offset: prng.below(900), parts: vec![bytes] },
                 3 => DiskOp::remove(file),
@@ -45,7 +45,7 @@ fn write_op(offset: u64, bytes: &[u8]) -> DiskOp {
 
 fn disk() -> MemoryDisk {
     let mut disk = MemoryDisk::new();
-    let create = DiskOp::Create { file: "a".into(), size: 2048 };
+    let create = DiskOp::Create { file: "a".into(), size: 2048, prewritten: true };
     assert_eq!(disk.perform(create), DiskDone::Synced);
     disk
 }

@@ -89,7 +89,7 @@ impl GroupRecovered {
         if checkpointed.is_some_and(|checkpointed| index < *checkpointed) {
             return self.skip(index);
         }
-        self.entries.insert(index, entry);
+        self.entries.insert(index, RecoveredEntry { body: own_copy(&entry.body), ..entry });
     }
 
     /// Updates the accepted ballot of a range of entries. Skipped entries need none.
@@ -158,7 +158,15 @@ impl Replay {
         mut offset: usize,
     ) -> Result<Result<usize, Unknown>, DiskError> {
         loop {
-            match decode(&file.from(offset)?, seal) {
+            // A record that is not good may only be cut off by the end of the window.
+            let mut decoded = decode(&file.rest(offset), seal);
+            if !matches!(decoded, DecodedRecord::Good { .. }) {
+                decoded = decode(&file.read_some(offset)?, seal);
+            }
+            if !matches!(decoded, DecodedRecord::Good { .. }) {
+                decoded = decode(&file.from(offset)?, seal);
+            }
+            match decoded {
                 DecodedRecord::Good { link, record, hash, stored } if self.follows(&link) => {
                     self.tail = Tail { lsn: link.lsn, hash };
                     self.add(link, record);
@@ -202,13 +210,12 @@ impl Replay {
                 if cut {
                     state.cut(index);
                 }
-                let (body, accepted, lsn) = (own_copy(&body), ballot, link.lsn);
+                let (accepted, lsn) = (ballot, link.lsn);
                 let entry =
                     RecoveredEntry { ballot, accepted, entry_kind, log_time, era, body, lsn };
                 state.put(index, entry, self.checkpointed.get(&group));
             }
             RecordKind::Slot { index, accepted, entry_kind, log_time, inherited, .. } => {
-                let body = own_copy(&body);
                 let (ballot, body) = if inherited { slot::open(&body) } else { (accepted, body) };
                 let lsn = link.lsn;
                 let entry =

@@ -314,7 +314,7 @@ fn begin(
         prev_hash: 0,
     };
     let file = segment::file_name(head.lane, head.number);
-    disk.sync(DiskOp::Create { file: file.clone(), size: head.size })?;
+    disk.sync(DiskOp::Create { file: file.clone(), size: head.size, prewritten: true })?;
     disk.sync(DiskOp::Write { file, offset: 0, parts: vec![segment::encode(&head)] })?;
     let report =
         RecoveryReport { fresh: true, segments: 1, log_start: 1, ..RecoveryReport::default() };

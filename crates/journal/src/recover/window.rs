@@ -14,6 +14,8 @@ const _: () = assert!(
 
 const WINDOW_BYTES: usize = 2 * DISK_OP_BYTES_MAX;
 
+const SCAN_BYTES: usize = 1 << 20;
+
 /// A file and the window of it that is in memory.
 pub(crate) struct WindowReader<'a> {
     disk: &'a mut dyn Disk,
@@ -36,14 +38,31 @@ impl<'a> WindowReader<'a> {
     pub(crate) fn from(&mut self, offset: usize) -> Result<Bytes, DiskError> {
         let read = self.start + self.bytes.len();
         if offset < self.start || offset >= self.reach().min(read) {
-            let length = self.end.saturating_sub(offset).min(WINDOW_BYTES);
-            self.bytes = self.disk.read_from(&self.file, offset as u64, length)?;
-            self.start = offset;
-            if self.bytes.len() < length {
-                self.end = offset + self.bytes.len();
-            }
+            self.read(offset, WINDOW_BYTES)?;
         }
-        Ok(self.bytes.slice(offset - self.start..))
+        Ok(self.rest(offset))
+    }
+
+    /// Returns what the window holds from `offset` on, which may be nothing.
+    pub(crate) fn rest(&self, offset: usize) -> Bytes {
+        let within = offset.checked_sub(self.start).filter(|at| *at <= self.bytes.len());
+        within.map_or_else(Bytes::new, |at| self.bytes.slice(at..))
+    }
+
+    /// Reads a smaller window, which may end in the first record. A scan that proceeds like this reads nearly every byte
+    /// once, and finds it in the processor's cache.
+    pub(crate) fn read_some(&mut self, offset: usize) -> Result<Bytes, DiskError> {
+        self.read(offset, SCAN_BYTES).map(|()| self.rest(offset))
+    }
+
+    fn read(&mut self, offset: usize, length: usize) -> Result<(), DiskError> {
+        let length = self.end.saturating_sub(offset).min(length);
+        self.bytes = self.disk.read_from(&self.file, offset as u64, length)?;
+        self.start = offset;
+        if self.bytes.len() < length {
+            self.end = offset + self.bytes.len();
+        }
+        Ok(())
     }
 
     /// Any write that begins in the window before this offset lies completely in it, unless the file ends first.
@@ -63,7 +82,8 @@ mod tests {
     fn a_record_is_whole_wherever_it_begins() {
         let mut disk = MemoryDisk::new();
         let (size, file) = (WINDOW_BYTES * 2 + 77, String::from("f"));
-        disk.sync(DiskOp::Create { file: file.clone(), size: size as u64 }).expect("room");
+        disk.sync(DiskOp::Create { file: file.clone(), size: size as u64, prewritten: true })
+            .expect("room");
         let parts = vec![Bytes::from_static(b"end")];
         let offset = size as u64 - 3;
         disk.sync(DiskOp::Write { file: file.clone(), offset, parts }).expect("a write");

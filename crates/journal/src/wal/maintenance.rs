@@ -13,6 +13,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use base::{Lsn, sometimes};
 
+/// Beside a write of this size, the file system's own records for a sync cost little, and prewriting a segment is waste.
+const LARGE_WRITE_BYTES: usize = 64 << 10;
+
 /// The segment files outside the log, and the task in progress.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
@@ -24,6 +27,8 @@ pub(crate) struct Maintenance {
     stale: Vec<RetiredSegment>,
     /// There was no space for the next segment's file.
     disk_full: bool,
+    /// A moving average over the log's last writes.
+    mean_write_bytes: usize,
     pub(crate) position: DurablePosition,
     /// I39: at most one job is under way.
     task: Option<MaintenanceTask>,
@@ -64,6 +69,10 @@ impl Maintenance {
     /// The log took the next segment's file.
     pub(crate) const fn opened(&mut self) {
         self.next = None;
+    }
+
+    pub(crate) const fn on_written(&mut self, bytes: usize) {
+        self.mean_write_bytes = self.mean_write_bytes - self.mean_write_bytes / 64 + bytes / 64;
     }
 
     pub(crate) const fn is_busy(&self) -> bool {
@@ -125,7 +134,7 @@ impl Maintenance {
         }
         let size = needed.max(options.segment_bytes);
         self.task = Some(MaintenanceTask::Prepare { size, next, spare: None });
-        DiskOp::Create { file: to, size }
+        DiskOp::Create { file: to, size, prewritten: self.mean_write_bytes < LARGE_WRITE_BYTES }
     }
 
     /// Completes the current task.

@@ -365,6 +365,7 @@ impl Wal {
     fn on_written(&mut self, now: Time, batch: &WriteBatch) {
         let is_first = self.segment.offset == HEAD_BYTES as u64;
         self.segment.offset += batch.bytes as u64;
+        self.maintenance.on_written(batch.bytes);
         self.write_latency = now.since(self.write_started);
         invariant!(I34, self.segment.offset <= self.segment.size);
         invariant!(I32, self.durable < batch.last);

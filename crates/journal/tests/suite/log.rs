@@ -321,7 +321,10 @@ fn the_next_segment_is_made_before_it_is_needed() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     let file = "wal-0-0000000000000002.seg".into();
-    assert_eq!(wal.next_maintenance(), Some(vec![DiskOp::Create { file, size: 16 << 10 }]));
+    assert_eq!(
+        wal.next_maintenance(),
+        Some(vec![DiskOp::Create { file, size: 16 << 10, prewritten: true }])
+    );
     assert_eq!(wal.next_maintenance(), None, "one job at a time");
     wal.append(entry(1, 1, false, &[1; 6000]));
     wal.append(entry(1, 2, false, &[1; 9000]));
@@ -329,8 +332,12 @@ fn the_next_segment_is_made_before_it_is_needed() {
     wal.on_done(Time(1), disk.perform(write)).unwrap();
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment()), (None, true));
     assert_eq!((wal.deadline(), wal.is_busy(), wal.pending_bytes()), (None, false, 9112));
-    disk.sync(DiskOp::Create { file: "wal-0-0000000000000002.seg".into(), size: 16 << 10 })
-        .unwrap();
+    disk.sync(DiskOp::Create {
+        file: "wal-0-0000000000000002.seg".into(),
+        size: 16 << 10,
+        prewritten: true,
+    })
+    .unwrap();
     wal.on_maintenance(Ok(()));
     assert!(!wal.waits_for_segment());
     let head = wal.next_op(Time(1)).unwrap();
@@ -354,7 +361,7 @@ fn a_file_that_is_too_small_is_made_anew() {
     assert_eq!((wal.next_op(Time(1)), wal.waits_for_segment()), (None, true));
     let size = 4096 + 112 + 40_000;
     let file = "wal-0-0000000000000002.seg".into();
-    assert_eq!(maintenance(&mut wal, &mut disk), [DiskOp::Create { file, size }]);
+    assert_eq!(maintenance(&mut wal, &mut disk), [DiskOp::Create { file, size, prewritten: true }]);
     drain(&mut wal, &mut disk, Time(1));
     assert_eq!(start(&mut disk).groups[&GroupId(1)].entries[&Index(1)].body, vec![7; 40_000]);
 }

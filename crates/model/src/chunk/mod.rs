@@ -33,6 +33,9 @@ pub(crate) const HEAD: u8 = 1;
 pub(crate) const SEQUENCES: u8 = 2;
 /// The first kind that a data model may use. Kinds must not decrease from chunk to chunk.
 pub const FIRST_KIND: u8 = 3;
+/// Large values, apart from their keys. These chunks come last, and later checkpoints may keep them
+/// ([`crate::contract::Checkpoint::keep_values`]).
+pub const VALUES: u8 = u8::MAX;
 
 /// Magic, format and kind.
 const HEAD_BYTES: usize = MAGIC.len() + 2;
@@ -42,10 +45,14 @@ const CHECK_BYTES: usize = 8;
 /// The minimum chunk size for a content-defined boundary.
 const LEAST_BYTES: usize = 64 << 10;
 
+/// The same for chunks of [`VALUES`], which gain nothing from being small.
+pub const VALUES_LEAST_BYTES: usize = 512 << 10;
+
 /// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
-const _: () = assert!(LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
+const _: () =
+    assert!(VALUES_LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
 
 /// A chunk that is being filled.
 pub(crate) struct ChunkBuilder {
@@ -53,6 +60,7 @@ pub(crate) struct ChunkBuilder {
     pub(crate) bytes: Vec<u8>,
     /// The offset of the item being written.
     kept: usize,
+    least_bytes: usize,
 }
 
 impl ChunkBuilder {
@@ -61,7 +69,8 @@ impl ChunkBuilder {
         bytes.extend_from_slice(MAGIC);
         bytes.put_u8(FORMAT);
         bytes.put_u8(kind);
-        Self { bytes, kept: HEAD_BYTES }
+        let least_bytes = if kind == VALUES { VALUES_LEAST_BYTES } else { LEAST_BYTES };
+        Self { bytes, kept: HEAD_BYTES, least_bytes }
     }
 
     /// Whether nothing is in it yet.
@@ -83,7 +92,7 @@ impl ChunkBuilder {
 
     fn is_cut(&self, hash: u64, size: usize) -> bool {
         let drawn = (u128::from(hash) * u128::from(MEAN_BYTES)) >> 64;
-        let by_hash = self.kept >= LEAST_BYTES && drawn < size as u128;
+        let by_hash = self.kept >= self.least_bytes && drawn < size as u128;
         by_hash || self.bytes.len() + CHECK_BYTES > CHUNK_BYTES_AIM
     }
 
@@ -114,6 +123,12 @@ pub fn fill<T>(
     }
     let chunk = (!builder.is_empty()).then(|| builder.seal());
     (chunk, None)
+}
+
+/// Whether a chunk is of the kind [`VALUES`]. Its content is not checked.
+#[must_use]
+pub fn holds_values(chunk: &[u8]) -> bool {
+    chunk.starts_with(MAGIC) && chunk.get(MAGIC.len()..HEAD_BYTES) == Some(&[FORMAT, VALUES])
 }
 
 /// The kind of a chunk, and a reader of its items.

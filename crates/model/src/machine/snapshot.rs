@@ -10,7 +10,7 @@
 
 use super::Machine;
 use super::sequences::{LastWrite, Sequences};
-use crate::chunk::{self, ChunkBuilder, HEAD, SEQUENCES, SnapshotError, refuse_if};
+use crate::chunk::{self, ChunkBuilder, HEAD, SEQUENCES, SnapshotError, VALUES, refuse_if};
 use crate::codec::{Codec, read_number};
 use crate::contract::DataModel;
 use crate::request::envelope::ClientId;
@@ -29,15 +29,16 @@ use core::fmt;
 pub struct Frozen<M: DataModel> {
     machine: Machine<M>,
     summary: Summary,
-    next: NextChunk<M::Cursor>,
+    next: NextChunk,
+    cursor: M::Cursor,
 }
 
 #[derive(Clone)]
-enum NextChunk<C> {
+enum NextChunk {
     Head,
     /// Last writes, from this client on.
     Sequences(ClientId),
-    Data(C),
+    Data,
 }
 
 impl<M: DataModel> Frozen<M> {
@@ -46,7 +47,8 @@ impl<M: DataModel> Frozen<M> {
         let sequences =
             mutant!(SnapshotWithoutSequences, machine.sequences.clone(), Sequences::new());
         let frozen = Machine { sequences, data: machine.data.freeze(), ..*machine };
-        Self { machine: frozen, summary: machine.summary(), next: NextChunk::Head }
+        let (next, cursor) = (NextChunk::Head, M::Cursor::default());
+        Self { machine: frozen, summary: machine.summary(), next, cursor }
     }
 
     /// The statistics of the state.
@@ -70,6 +72,14 @@ impl<M: DataModel> Frozen<M> {
         chunk.seal()
     }
 
+    /// Calls [`crate::contract::Checkpoint::keep_values`].
+    pub fn keep_values(&mut self, earlier: &Bytes) -> bool {
+        let (NextChunk::Head, Ok((VALUES, items))) = (&self.next, chunk::open(earlier)) else {
+            return false;
+        };
+        self.machine.data.keep_values(&mut self.cursor, items)
+    }
+
     /// Encodes the next chunk; `None` after the last. No work happens between calls.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         match &mut self.next {
@@ -83,11 +93,10 @@ impl<M: DataModel> Frozen<M> {
                     last.put(out);
                     hash64(&last.client.id.to_le_bytes())
                 });
-                let data = || NextChunk::Data(M::Cursor::default());
-                self.next = next.map_or_else(data, |last| NextChunk::Sequences(last.client));
+                self.next = next.map_or(NextChunk::Data, |last| NextChunk::Sequences(last.client));
                 chunk.or_else(|| self.next_chunk())
             }
-            NextChunk::Data(cursor) => self.machine.data.next_chunk(cursor),
+            NextChunk::Data => self.machine.data.next_chunk(&mut self.cursor),
         }
     }
 }

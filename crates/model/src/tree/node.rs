@@ -9,6 +9,9 @@ use core::borrow::Borrow;
 /// copies all of them.
 pub(super) const LEAF_MAX: usize = 32;
 
+/// A leaf grows by this many items at a time. After a split it is half full, and may stay so for ever.
+const LEAF_STEP: usize = LEAF_MAX / 4;
+
 /// Branches in an inner node.
 pub(super) const INNER_MAX: usize = 64;
 
@@ -253,20 +256,28 @@ fn alter_leaf<T: Item, R>(
 
 fn insert_item<T: Item>(items: &mut Vec<T>, at: usize, new: T) -> Option<Branch<T>> {
     let Some((mut right, into)) = split(items, at, LEAF_MAX) else {
-        if items.capacity() == 0 {
-            // A million small trees have one item each.
-            items.reserve_exact(1);
-        }
-        items.insert(at, new);
+        insert_in_leaf(items, at, new);
         return None;
     };
     match into {
         Some(at) => right.insert(at, new),
         None => items.insert(at, new),
     }
+    // The right half of an append keeps its room, because more appends are likely.
+    for half in [&mut *items, &mut right].into_iter().filter(|half| half.len() > 1) {
+        half.shrink_to(half.len().next_multiple_of(LEAF_STEP));
+    }
     let fence = right.first()?.fence();
     let weight = right.iter().map(T::weight).sum();
     Some(Branch { fence, weight, node: Arc::new(TreeNode::Leaf(right)) })
+}
+
+fn insert_in_leaf<T>(items: &mut Vec<T>, at: usize, new: T) {
+    if items.len() == items.capacity() {
+        // A million small trees have one item each.
+        items.reserve_exact(items.len().clamp(1, LEAF_STEP));
+    }
+    items.insert(at, new);
 }
 
 fn insert_branch<T: Item>(

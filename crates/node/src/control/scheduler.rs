@@ -5,7 +5,7 @@ use crate::control::failure_detector::send_heartbeats;
 use crate::disk::fetch::Fetch;
 use crate::event::{Action, Class, Note};
 use crate::host::ReplicaHost;
-use crate::job::{FailedWrite, Job, Outcome};
+use crate::job::{FailedWrite, Job, Outcome, Verification};
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use alloc::collections::VecDeque;
@@ -16,6 +16,8 @@ use journal::disk::DiskError;
 /// Decides when log files are prepared, checkpoints are written and chunks are read for other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct JobScheduler {
+    /// The older checkpoints that the node started with have been given to a job.
+    verification_started: bool,
     /// Some group has wanted a checkpoint.
     checkpoint_wanted: bool,
     /// The groups whose checkpoints come next, one at a time. When one is due all are written, so that no group
@@ -26,6 +28,13 @@ pub(crate) struct JobScheduler {
 impl JobScheduler {
     /// Starts the jobs that are due. Log files come before checkpoints, because writes may wait for them.
     pub(crate) fn start_jobs(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        if !core::mem::replace(&mut self.verification_started, true) {
+            let older = host.groups.iter().filter_map(|(_, it)| it.checkpoints.stored.older());
+            let older: Vec<_> = older.cloned().collect();
+            if !older.is_empty() {
+                out.push(Action::Job(Job::verify(Verification::new(host.own.owner, older))));
+            }
+        }
         while let Some(load) =
             host.loads.next(|node| host.connectivity.has_capacity(node, Class::Checkpoints))
         {
@@ -36,7 +45,8 @@ impl JobScheduler {
         {
             out.push(Action::Job(Job::maintenance(ops)));
         }
-        self.checkpoint_wanted |= host.groups.touched().any(|it| it.checkpoints.is_due());
+        self.checkpoint_wanted |=
+            host.groups.touched().any(|it| it.checkpoints.is_due(it.machine()));
         if (self.checkpoint_wanted || !self.round.is_empty() || host.space.is_short())
             && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
             && host.space.may_checkpoint(now)
@@ -47,7 +57,8 @@ impl JobScheduler {
 
     fn start_checkpoint(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         if self.round.is_empty() {
-            self.checkpoint_wanted = host.groups.awake().any(|it| it.checkpoints.is_due());
+            self.checkpoint_wanted =
+                host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
             if self.checkpoint_wanted {
                 let is_outdated = |it: &Replica| it.checkpoints.is_outdated(it.machine().applied());
                 let outdated = host.groups.iter().filter(|(_, replica)| is_outdated(replica));
@@ -93,6 +104,13 @@ impl JobScheduler {
             Outcome::Created(all) => control.on_shards_created(host, now, all, out),
             Outcome::Cancelled(group) => {
                 host.with_replica(now, out, group, |it, _| it.checkpoints.stored.abandon());
+            }
+            Outcome::Verified(damaged) => {
+                for (group, slot, id) in damaged {
+                    host.with_replica(now, out, group, |it, turn| {
+                        it.checkpoints.on_unreadable(turn, &it.log, slot, id);
+                    });
+                }
             }
             Outcome::Loaded { group, to, id, slot, plain } => {
                 host.loads.on_read();

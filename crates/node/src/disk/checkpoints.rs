@@ -139,6 +139,10 @@ impl StoredCheckpoints {
         self.newest.as_ref()
     }
 
+    pub(crate) const fn older(&self) -> Option<&StoredCheckpoint> {
+        self.older.as_ref()
+    }
+
     /// The newest checkpoint, unless it is known to be damaged.
     pub(crate) fn newest_intact(&self) -> Option<&StoredCheckpoint> {
         self.newest().filter(|newest| !self.damaged.contains(&newest.slot))

@@ -36,7 +36,8 @@ pub struct Restored {
     pub(crate) damaged: Vec<String>,
 }
 
-/// Reads the checkpoints of a group, `found` being the newest first.
+/// Reads the checkpoints of a group, `found` being the newest first. The chunks of a checkpoint that is not
+/// needed are not read here, but by a job of the running node.
 pub(crate) fn restore(
     disk: &mut dyn Disk,
     owner: &Owner,
@@ -46,18 +47,13 @@ pub(crate) fn restore(
     let mut damaged = Vec::new();
     let mut found = found.into_iter();
     while let Some(next) = found.next() {
-        let kept = match next {
-            FoundCheckpoint::Good { slot, contents } => StoredCheckpoint { contents, slot },
-            FoundCheckpoint::Damaged { file, why, .. } => {
-                base::sometimes!(CheckpointFellBack);
-                damaged.push(format!("{file}: {why}"));
-                continue;
-            }
+        let Some(kept) = usable(next, &mut damaged) else {
+            base::sometimes!(CheckpointFellBack);
+            continue;
         };
         match read(disk, owner, &kept)? {
             Ok(machine) => {
-                let older = found.next().map(|older| verify(disk, owner, older));
-                let older = older.and_then(|it| it.map_err(|why| damaged.push(why)).ok());
+                let older = found.next().and_then(|it| usable(it, &mut damaged));
                 return Ok(restored(machine, kept, older, damaged));
             }
             Err(why) => {
@@ -97,22 +93,15 @@ pub(crate) fn restored(
     }
 }
 
-/// The older checkpoint if all of it is intact, or what is wrong with it. Nothing on disk records that an earlier
-/// start found it damaged, and it must not pass for a fallback.
-fn verify(
-    disk: &mut dyn Disk,
-    owner: &Owner,
-    found: FoundCheckpoint,
-) -> Result<StoredCheckpoint, String> {
-    let kept = match found {
-        FoundCheckpoint::Good { slot, contents } => StoredCheckpoint { contents, slot },
-        FoundCheckpoint::Damaged { file, why, .. } => return Err(format!("{file}: {why}")),
-    };
-    for chunk in &kept.contents.chunks {
-        // The start does not need this checkpoint, so not even a read error ends it.
-        read_chunk(disk, owner, &kept, chunk).map_err(|error| format!("{error}"))??;
+/// The checkpoint if it has all its files. Otherwise adds what is wrong to `damaged`.
+fn usable(found: FoundCheckpoint, damaged: &mut Vec<String>) -> Option<StoredCheckpoint> {
+    match found {
+        FoundCheckpoint::Good { slot, contents } => Some(StoredCheckpoint { contents, slot }),
+        FoundCheckpoint::Damaged { file, why, .. } => {
+            damaged.push(format!("{file}: {why}"));
+            None
+        }
     }
-    Ok(kept)
 }
 
 /// The verified content of a chunk, or what is wrong with it.

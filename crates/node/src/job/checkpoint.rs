@@ -1,18 +1,23 @@
-//! The job that writes a snapshot as a checkpoint: it writes the chunks, commits them with the manifest, and removes
-//! obsolete chunks.
+//! The job that writes a snapshot as a checkpoint: it writes the chunks that the slot lacks, commits them with the
+//! manifest, and removes obsolete chunks.
+//!
+//! A chunk of the slot's previous checkpoint is kept only after it was read and verified. Chunks of the other slot are
+//! never used: a sector that goes bad must not take both checkpoints with it.
 
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
 use crate::request::snapshot::Source;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::checksum::content_id;
 use base::limits::CHUNK_BYTES_MAX;
+use bytes::Bytes;
 use core::sync::atomic::{AtomicBool, Ordering};
 use journal::checkpoint::{self, Chunk, Contents, Slot};
 use journal::disk::{DiskError, DiskOp};
 use journal::record::Owner;
+use model::chunk::holds_values;
 
 /// A checkpoint that is being written.
 #[derive(Clone, Debug)]
@@ -22,6 +27,10 @@ pub(crate) struct Checkpoint {
     contents: Contents,
     /// The chunks of the slot's previous checkpoint, if that is usable.
     older: Option<Vec<Chunk>>,
+    /// Those of them that have not been read yet.
+    unread: BTreeSet<Chunk>,
+    /// Their chunks of values that are kept and not listed yet, the last one first.
+    kept: Vec<Chunk>,
     source: Source,
     stage: CheckpointStage,
     /// Set when the disk is full: the chunks written so far are then removed.
@@ -33,7 +42,13 @@ pub(crate) struct Checkpoint {
 
 #[derive(Clone, Debug)]
 enum CheckpointStage {
+    /// The previous checkpoint's chunks of values are offered to the state, from its end on. This many chunks are left.
+    Offer(usize),
     Chunks,
+    /// The slot should have this chunk already, and its file is being read.
+    Verify(Chunk, Bytes),
+    /// The slot lacks this chunk.
+    Write(Chunk, Bytes),
     List,
     Remove(VecDeque<DiskOp>),
 }
@@ -47,8 +62,9 @@ impl Checkpoint {
         contents: Contents,
         source: Source,
     ) -> Self {
-        let (stage, full, cancelled) = (CheckpointStage::Chunks, None, Arc::default());
-        Self { owner, slot, contents, older, source, stage, full, cancelled }
+        let stage = CheckpointStage::Offer(older.as_ref().map_or(0, Vec::len));
+        let (unread, kept, full, cancelled) = Default::default();
+        Self { owner, slot, contents, older, unread, kept, source, stage, full, cancelled }
     }
 
     /// Makes the job end early once `cancelled` is set.
@@ -60,26 +76,83 @@ impl Checkpoint {
         if self.cancelled.load(Ordering::Relaxed) && self.full.is_none() {
             return None;
         }
-        match &mut self.stage {
-            CheckpointStage::Chunks => Some(self.next_chunk()),
-            CheckpointStage::List => Some(checkpoint::list(self.contents.group)),
-            CheckpointStage::Remove(ops) => ops.pop_front(),
+        let (group, slot) = (self.contents.group, self.slot);
+        loop {
+            self.stage = match &mut self.stage {
+                &mut CheckpointStage::Offer(left) => match self.offered(left) {
+                    Some(chunk) => return Some(checkpoint::read_chunk(group, slot, &chunk)),
+                    None => {
+                        self.unread = self.older.iter().flatten().copied().collect();
+                        CheckpointStage::Chunks
+                    }
+                },
+                CheckpointStage::Chunks => match self.source.next_chunk() {
+                    Some(plain) => self.add_chunk(plain),
+                    None => return Some(self.commit()),
+                },
+                CheckpointStage::Verify(chunk, _) => {
+                    return Some(checkpoint::read_chunk(group, slot, chunk));
+                }
+                CheckpointStage::Write(chunk, plain) => {
+                    let op = checkpoint::write_chunk(&self.owner, group, slot, chunk.id, plain);
+                    self.stage = CheckpointStage::Chunks;
+                    return Some(op);
+                }
+                CheckpointStage::List => return Some(checkpoint::list(group)),
+                CheckpointStage::Remove(ops) => return ops.pop_front(),
+            };
         }
     }
 
-    /// Chunks are written anew although the other slot may have the same ones:
-    /// a sector that goes bad must not take both checkpoints with it.
-    fn next_chunk(&mut self) -> DiskOp {
-        let group = self.contents.group;
-        let Some(plain) = self.source.next_chunk() else {
-            self.stage = CheckpointStage::List;
-            return checkpoint::write_manifest(&self.owner, self.slot, &self.contents);
-        };
+    /// The last one of the previous checkpoint's first `left` chunks.
+    fn offered(&self, left: usize) -> Option<Chunk> {
+        self.older.as_ref()?.get(left.checked_sub(1)?).copied()
+    }
+
+    /// Lists a chunk, and returns what to do with it.
+    fn add_chunk(&mut self, plain: Bytes) -> CheckpointStage {
         base::invariant!(I78, plain.len() <= CHUNK_BYTES_MAX, "a chunk of {}", plain.len());
-        let id = content_id(&plain);
+        if holds_values(&plain) {
+            self.list_kept();
+        }
         let bytes = u32::try_from(plain.len()).unwrap_or(u32::MAX);
-        self.contents.chunks.push(Chunk { id, bytes });
-        checkpoint::write_chunk(&self.owner, group, self.slot, id, &plain)
+        let chunk = Chunk { id: content_id(&plain), bytes };
+        self.contents.chunks.push(chunk);
+        match self.unread.remove(&chunk) {
+            true => CheckpointStage::Verify(chunk, plain),
+            false => CheckpointStage::Write(chunk, plain),
+        }
+    }
+
+    fn list_kept(&mut self) {
+        self.contents.chunks.extend(self.kept.drain(..).rev());
+    }
+
+    fn commit(&mut self) -> DiskOp {
+        self.list_kept();
+        self.stage = CheckpointStage::List;
+        checkpoint::write_manifest(&self.owner, self.slot, &self.contents)
+    }
+
+    /// A chunk of the previous checkpoint was read. If it is damaged, its content is written again.
+    pub(super) fn on_read(&mut self, file: &Bytes) {
+        let (owner, group) = (self.owner, self.contents.group);
+        let open = |chunk: &Chunk| checkpoint::open_chunk(&owner, group, chunk, file).ok();
+        self.stage = match core::mem::replace(&mut self.stage, CheckpointStage::Chunks) {
+            CheckpointStage::Offer(left) => {
+                match self.offered(left).and_then(|chunk| Some((chunk, open(&chunk)?))) {
+                    Some((_, plain)) if !holds_values(&plain) => CheckpointStage::Offer(0),
+                    intact => {
+                        let kept = intact.filter(|(_, plain)| self.source.keep_values(plain));
+                        self.kept.extend(kept.map(|(chunk, _)| chunk));
+                        CheckpointStage::Offer(left.saturating_sub(1))
+                    }
+                }
+            }
+            CheckpointStage::Verify(chunk, _) if open(&chunk).is_some() => CheckpointStage::Chunks,
+            CheckpointStage::Verify(chunk, plain) => CheckpointStage::Write(chunk, plain),
+            other => other,
+        };
     }
 
     pub(super) fn on_listed(&mut self, files: &[(String, u64)]) {
@@ -102,9 +175,14 @@ impl Checkpoint {
     /// A full disk leaves the slot's retained checkpoint intact. Everything else in the slot is removed to free space
     /// for the log, including a checkpoint that is not retained (manifest first).
     pub(super) fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
-        let (CheckpointStage::Chunks | CheckpointStage::List) = self.stage else {
-            return Some(error);
-        };
+        match self.stage {
+            CheckpointStage::Offer(_) | CheckpointStage::Verify(..) => {
+                self.on_read(&Bytes::new());
+                return None;
+            }
+            CheckpointStage::Remove(_) => return Some(error),
+            CheckpointStage::Chunks | CheckpointStage::Write(..) | CheckpointStage::List => {}
+        }
         if !error.full || self.full.is_some() {
             return Some(error);
         }
@@ -117,8 +195,10 @@ impl Checkpoint {
             return Outcome::DiskFull { wanted: FailedWrite::Checkpoint(self.contents.group), why };
         }
         match self.stage {
-            CheckpointStage::Chunks => Outcome::Cancelled(self.contents.group),
-            _ => Outcome::Checkpoint(StoredCheckpoint { contents: self.contents, slot: self.slot }),
+            CheckpointStage::List | CheckpointStage::Remove(_) => {
+                Outcome::Checkpoint(StoredCheckpoint { contents: self.contents, slot: self.slot })
+            }
+            _ => Outcome::Cancelled(self.contents.group),
         }
     }
 }
@@ -129,7 +209,6 @@ mod tests {
     use crate::job::{Job, JobDone};
     use crate::state::machine::GroupMachine;
     use base::{Ballot, ClusterId, GroupId, Incarnation, Index, NodeId};
-    use bytes::Bytes;
     use journal::disk::Disk;
     use journal::memory::MemoryDisk;
     use metadata::keyspace::ServiceKind;

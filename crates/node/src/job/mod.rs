@@ -13,18 +13,21 @@ mod install;
 mod outcome;
 mod plan;
 mod transfer;
+mod verify;
 
 pub(crate) use checkpoint::Checkpoint;
 pub(crate) use install::{Install, InstallSteps};
 pub(crate) use outcome::{FailedWrite, InstallError, Outcome, StoredCheckpoint};
 pub(crate) use plan::{PlanScope, Planning};
 pub(crate) use transfer::{ChunkSearch, Load, Save};
+pub(crate) use verify::Verification;
 
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use base::GroupId;
+use bytes::Bytes;
 use journal::checkpoint::{self as kept, Contents};
 use journal::disk::{DiskDone, DiskError, DiskOp};
 use journal::record::Owner;
@@ -45,6 +48,8 @@ enum JobKind {
     Checkpoint(Box<Checkpoint>),
     /// Writes the first checkpoints of new replicas.
     Create(Vec<Contents>, Option<DiskOp>),
+    /// Reads the older checkpoints after a start.
+    Verify(Verification),
     /// Reads a chunk for another node.
     Load(Load),
     /// Finds the chunks that must be fetched.
@@ -87,6 +92,10 @@ impl Job {
     pub(crate) fn create(owner: &Owner, all: Vec<Contents>) -> Self {
         let op = kept::write_first_manifests(owner, &all);
         Self::new(JobKind::Create(all, Some(op)))
+    }
+
+    pub(crate) const fn verify(job: Verification) -> Self {
+        Self::new(JobKind::Verify(job))
     }
 
     pub(crate) const fn load(job: Load) -> Self {
@@ -138,6 +147,7 @@ impl Job {
         match &mut self.kind {
             JobKind::Maintenance(ops) => ops.pop_front(),
             JobKind::Checkpoint(job) => job.next(),
+            JobKind::Verify(job) => job.next(),
             JobKind::Load(job) => job.next(),
             JobKind::ChunkSearch(job) => job.next(),
             JobKind::Save(job) => job.next(),
@@ -166,6 +176,8 @@ impl Job {
             (DiskDone::Listed(files), JobKind::Clear(groups, ops)) => {
                 *ops = Some(kept::forget(&files, groups).into());
             }
+            (DiskDone::Read(file), JobKind::Checkpoint(job)) => job.on_read(&file),
+            (DiskDone::Read(file), JobKind::Verify(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Load(job)) => job.on_read(&file),
             (DiskDone::Read(file), JobKind::Install(job)) => job.on_read(&file),
             _ => {}
@@ -185,6 +197,7 @@ impl Job {
             JobKind::Maintenance(_) => Outcome::Maintenance,
             JobKind::Checkpoint(job) => job.finish(),
             JobKind::Create(all, _) => Outcome::Created(all),
+            JobKind::Verify(job) => job.finish(),
             JobKind::Load(job) => job.finish(),
             JobKind::ChunkSearch(job) => job.finish(),
             JobKind::Save(job) => job.finish(),
@@ -205,6 +218,10 @@ impl JobKind {
     fn on_failed(&mut self, error: DiskError) -> Option<DiskError> {
         match self {
             Self::Load(_) => None,
+            Self::Verify(job) => {
+                job.on_read(&Bytes::new());
+                None
+            }
             Self::Install(job) => job.on_failed(error),
             Self::Checkpoint(job) => job.on_failed(error),
             _ => Some(error),

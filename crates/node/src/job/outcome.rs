@@ -25,6 +25,8 @@ pub(crate) enum Outcome {
     Created(Vec<Contents>),
     /// A checkpoint of this group was not needed any more.
     Cancelled(GroupId),
+    /// The older checkpoints were read, and these chunks of them are damaged.
+    Verified(Vec<(GroupId, Slot, ChunkId)>),
     /// A chunk for `to`; nothing if it cannot be read any more.
     Loaded { group: GroupId, to: NodeId, id: ChunkId, slot: Slot, plain: Option<Bytes> },
     /// The chunks that are missing from the local disk.

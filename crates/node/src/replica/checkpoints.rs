@@ -37,13 +37,16 @@ impl Checkpointer {
         Self { stored, needed_by_follower: false, fetch: None, interval_bytes, state_bytes: 0 }
     }
 
-    /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest
-    /// one: a restart reads all of that anyway, and writing it again is expensive.
-    pub(crate) fn is_due(&self) -> bool {
+    /// Whether a checkpoint should be written. The log must have grown by at least half the size of the newest one,
+    /// because the job reads all of that. The size of the state counts if it is smaller: the checkpoint may hold
+    /// compacted values, and a restart needs memory for the log after it.
+    pub(crate) fn is_due(&self, machine: &GroupMachine) -> bool {
         let newest = || self.stored.newest().map_or(0, |kept| kept.contents.bytes());
+        let state = || machine.service().map_or(u64::MAX, |state| state.summary().bytes);
+        let since = self.stored.since();
         self.needed_by_follower
             || self.stored.is_damaged()
-            || self.stored.since() > self.interval_bytes && self.stored.since() > newest() / 2
+            || since > self.interval_bytes && since > newest().min(state()) / 2
     }
 
     /// Whether another checkpoint would change anything.
@@ -157,7 +160,7 @@ impl Checkpointer {
         }
     }
 
-    /// A chunk could not be read for another node. If a checkpoint still needs it, that one is replaced.
+    /// A chunk could not be read. If a checkpoint still needs it, that one is replaced.
     pub(crate) fn on_unreadable(
         &mut self,
         turn: &mut TurnContext<'_>,

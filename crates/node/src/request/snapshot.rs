@@ -76,7 +76,7 @@ impl Snapshot {
         self.source.size().1
     }
 
-    /// The next chunk in canonical order, identical to that of a checkpoint at this position.
+    /// The next chunk in canonical order, identical on every replica at this position.
     pub fn next_chunk(&mut self) -> Option<Bytes> {
         self.source.next_chunk()
     }
@@ -164,6 +164,14 @@ impl Source {
             Self::Metadata(_) => (Revision::ZERO, 0),
             Self::Service(frozen) => (frozen.summary().revision, frozen.summary().keys),
             Self::Received { size, .. } => *size,
+        }
+    }
+
+    /// Whether a checkpoint can keep this chunk of an earlier one, instead of writing its values again.
+    pub(crate) fn keep_values(&mut self, earlier: &Bytes) -> bool {
+        match self {
+            Self::Service(frozen) => frozen.keep_values(earlier),
+            Self::Metadata(_) | Self::Received { .. } => false,
         }
     }
 

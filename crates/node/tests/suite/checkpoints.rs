@@ -241,6 +241,47 @@ fn a_damaged_checkpoint_is_passed_over_by_name_and_two_are_lacked() {
     assert!(slots.iter().all(|names| booted.report.contains(&names[0])), "{}", booted.report);
 }
 
+/// Each slot keeps the chunks of values that never change. A damaged one would stay in all later checkpoints if it
+/// were not verified: after a start, and before it is kept.
+#[test]
+fn chunks_of_large_values_are_kept_while_they_are_intact_and_replaced_when_they_are_not() {
+    let mut cluster = Cluster::new();
+    cluster.run(Cluster::led);
+    cluster.answer(0, harness::put("large", &"x".repeat(3000)));
+    let of_values = |disk: &mut MemoryDisk| {
+        use journal::disk::Disk;
+        let intact = [b'x'; 3000];
+        let mut names = files(disk, ".chunk");
+        names.retain(|it| disk.read(it, 4000).unwrap().windows(3000).any(|it| it == intact));
+        names
+    };
+    fill(&mut cluster, 0, 3000);
+    cluster.run(in_step);
+    let names = of_values(&mut cluster.disks[0]);
+    assert_eq!(names.len(), 2, "one in each slot");
+    for name in &names {
+        assert!(cluster.disks[0].rot(name, 200, 0x40));
+        fill(&mut cluster, 0, 6000);
+        cluster.run(in_step);
+        assert_eq!(of_values(&mut cluster.disks[0]), names);
+    }
+    cluster.kill(0);
+    let with_damage = |name: &String| {
+        let mut disk = cluster.disks[0].clone();
+        assert!(disk.rot(name, 200, 0x40));
+        disk
+    };
+    let is_unnoticed = |disk: &MemoryDisk| {
+        let booted = boot(&mut disk.clone(), &harness::options("a", 99), cluster.now).unwrap();
+        !booted.report.contains("passed over")
+    };
+    cluster.disks[0] = names.iter().map(with_damage).find(is_unnoticed).expect("the older one");
+    cluster.start(0);
+    let later = cluster.now + std::time::Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= later && in_step(cluster));
+    assert_eq!(of_values(&mut cluster.disks[0]), names, "replaced without any write");
+}
+
 #[test]
 fn leadership_moves_to_whom_it_is_given_and_away_from_who_leaves() {
     use node::event::{Body, Event, RequestError, Response};

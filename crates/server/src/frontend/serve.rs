@@ -220,6 +220,7 @@ fn client_socket(
         authority: (protocol == WireProtocol::Http2).then(AuthorityRewriter::default),
         pings: Pings::new(shared.keepalive.min_time),
         goaway: None,
+        collected: Vec::new(),
         traffic: Arc::default(),
         slot: None,
     }

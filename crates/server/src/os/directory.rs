@@ -4,7 +4,7 @@
 use crate::error::ServerError;
 use bytes::Bytes;
 use node::lane::boot::{IDENTITY_FILE, is_own_file};
-use rustix::fs::{FlockOperation, flock};
+use rustix::fs::{FlockOperation, flock, syncfs};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -20,6 +20,9 @@ const TEMPORARY: &str = ".new";
 const UNFINISHED: &str = ".unfinished-restore";
 /// What a file system puts at the root of a new volume.
 const LOST_AND_FOUND: &str = "lost+found";
+
+/// With more files than this, a start syncs the file system instead of each chunk.
+const SYNCED_SINGLY_MAX: usize = 256;
 
 /// Paths by which the data directories of other stores are known.
 const FOREIGN: &[(&str, &str)] = &[
@@ -204,7 +207,14 @@ impl Directory {
     /// Removes the node's temporary files and syncs its others.
     fn clean_and_sync(&self) -> io::Result<()> {
         remove_files(&self.path, is_temporary)?;
-        for (name, _) in self.list("")?.iter().filter(|(name, _)| is_own_file(name)) {
+        let mut files = self.list("")?;
+        if files.len() > SYNCED_SINGLY_MAX {
+            // A chunk is durable before it gets its name, unless somebody has copied the directory. Each sync would
+            // flush the disk's cache, which takes seconds for a large store.
+            syncfs(&self.handle)?;
+            files.retain(|(name, _)| !name.ends_with(".chunk"));
+        }
+        for (name, _) in files.iter().filter(|(name, _)| is_own_file(name)) {
             File::open(self.path.join(name))?.sync_all()?;
         }
         self.sync()?;

@@ -5,10 +5,10 @@ use crate::os::directory::Directory;
 use base::limits::{DISK_FILE_BYTES_MAX, DISK_OP_BYTES_MAX};
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, pwritev};
 use std::fs::File;
-use std::io::{self, IoSlice, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -53,8 +53,11 @@ impl RealDisk {
                 }
                 Err(why) => Err(why),
             },
-            DiskOp::Create { file, size } => {
+            DiskOp::Create { file, size, prewritten: true } => {
                 self.create_atomically(file, |new| write_zeros(new, *size))
+            }
+            DiskOp::Create { file, size, prewritten: false } => {
+                self.create_atomically(file, |new| reserve(new, *size))
             }
             DiskOp::Write { file, offset, parts } => self.write(file, *offset, parts),
             DiskOp::Replace { file, content } => {
@@ -137,18 +140,11 @@ fn is_full(why: &io::Error) -> bool {
     matches!(Errno::from_io_error(why), Some(Errno::NOSPC | Errno::DQUOT))
 }
 
-fn read(file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
-    let mut bytes = vec![0; length.min(DISK_FILE_BYTES_MAX)];
-    let mut filled = 0;
-    while let Some(rest) = bytes.get_mut(filled..).filter(|rest| !rest.is_empty()) {
-        match file.read_at(rest, offset + filled as u64) {
-            Ok(0) => break,
-            Ok(count) => filled += count,
-            Err(why) if why.kind() == io::ErrorKind::Interrupted => {}
-            Err(why) => return Err(why),
-        }
-    }
-    bytes.truncate(filled);
+fn read(mut file: &File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let length = length.min(DISK_FILE_BYTES_MAX);
+    let mut bytes = Vec::with_capacity(length);
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(length as u64).read_to_end(&mut bytes)?;
     Ok(bytes.into())
 }
 
@@ -170,6 +166,16 @@ fn write_all_at(file: &File, mut at: u64, mut parts: &mut [IoSlice<'_>]) -> io::
     Ok(())
 }
 
+/// Reserves space that reads as zeros. Not every file system can.
+fn reserve(file: &File, size: u64) -> io::Result<()> {
+    match fallocate(file, FallocateFlags::empty(), 0, size) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::INTR) => {
+            write_zeros(file, size)
+        }
+        other => Ok(other?),
+    }
+}
+
 /// Zeros that are really written: space that is only reserved would make every
 /// later sync write metadata too.
 fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
@@ -187,7 +193,7 @@ fn describe(op: &DiskOp) -> String {
     match op {
         DiskOp::List { .. } => "list the data directory".into(),
         DiskOp::Read { file, offset, .. } => format!("read {file} at {offset}"),
-        DiskOp::Create { file, size } => format!("create {file} of {size} bytes"),
+        DiskOp::Create { file, size, .. } => format!("create {file} of {size} bytes"),
         DiskOp::Write { file, offset, .. } => format!("write {file} at {offset}"),
         DiskOp::Replace { file, .. } => format!("replace {file}"),
         DiskOp::CreateAll { files } => match files.as_slice() {

@@ -19,6 +19,9 @@ use tokio_util::either::Either;
 /// The size of a read until the caller is known. Every few bytes may begin a call.
 const STRANGER_READ_BYTES: usize = 1 << 10;
 
+/// The most output that a corked socket collects.
+const COLLECTED_BYTES_MAX: usize = 64 << 10;
+
 /// A socket, the bytes read to detect its protocol, and its connection slot.
 #[derive(Debug)]
 pub(crate) struct ClientSocket {
@@ -30,6 +33,8 @@ pub(crate) struct ClientSocket {
     pub(crate) pings: Pings,
     /// The unsent part of the GOAWAY frame that closes the connection after too many pings.
     pub(crate) goaway: Option<&'static [u8]>,
+    /// Output that was collected while the socket was corked ([`Traffic::cork`]), and is not written yet.
+    pub(crate) collected: Vec<u8>,
     /// `None` if its bytes do not cross the network.
     pub(crate) metrics: Option<Arc<Metrics>>,
     pub(crate) traffic: Arc<Traffic>,
@@ -54,6 +59,19 @@ impl ClientSocket {
         let mut small = ReadBuf::new(&mut small);
         ready!(Pin::new(&mut self.socket).poll_read(context, &mut small))?;
         buffer.put_slice(small.filled());
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_write_collected(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.collected.is_empty() {
+            let outcome = Pin::new(&mut self.socket).poll_write(context, &self.collected);
+            self.sent(&outcome);
+            match ready!(outcome)? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                // An idle connection keeps no buffer.
+                written => self.collected = self.collected.split_off(written),
+            }
+        }
         Poll::Ready(Ok(()))
     }
 
@@ -105,13 +123,11 @@ impl AsyncRead for ClientSocket {
 
 impl AsyncWrite for ClientSocket {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let outcome = Pin::new(&mut self.socket).poll_write(context, bytes);
-        self.sent(&outcome);
-        outcome
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -119,7 +135,20 @@ impl AsyncWrite for ClientSocket {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let outcome = Pin::new(&mut self.socket).poll_write_vectored(context, parts);
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let collects = self.traffic.is_corked() && bytes <= COLLECTED_BYTES_MAX / 2;
+        if !collects || self.collected.len() + bytes > COLLECTED_BYTES_MAX {
+            ready!(self.poll_write_collected(context))?;
+        }
+        if collects {
+            parts.iter().for_each(|part| self.collected.extend_from_slice(part));
+            self.traffic.on_collected();
+            return Poll::Ready(Ok(bytes));
+        }
+        let outcome = match parts {
+            [only] => Pin::new(&mut self.socket).poll_write(context, only),
+            _ => Pin::new(&mut self.socket).poll_write_vectored(context, parts),
+        };
         self.sent(&outcome);
         outcome
     }
@@ -130,6 +159,11 @@ impl AsyncWrite for ClientSocket {
 
     /// The library flushes only at frame boundaries, so a frame can be inserted here.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.traffic.is_corked() && !self.collected.is_empty() && self.goaway.is_none() {
+            self.traffic.on_collected();
+            return Poll::Ready(Ok(()));
+        }
+        ready!(self.poll_write_collected(context))?;
         while let Some(left) = self.goaway {
             let written = ready!(Pin::new(&mut self.socket).poll_write(context, left))?;
             match left.get(written..) {
@@ -143,6 +177,7 @@ impl AsyncWrite for ClientSocket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_write_collected(context))?;
         Pin::new(&mut self.socket).poll_shutdown(context)
     }
 }

@@ -23,6 +23,10 @@ pub(crate) struct Traffic {
     backlog: AtomicUsize,
     paused: AtomicBool,
     identified: AtomicBool,
+    /// The socket collects output instead of writing it.
+    corked: AtomicBool,
+    /// It has collected some.
+    collected: AtomicBool,
 }
 
 impl Traffic {
@@ -48,6 +52,27 @@ impl Traffic {
 
     pub(crate) fn identify(&self) {
         self.identified.store(true, Relaxed);
+    }
+
+    /// Makes the socket collect output until [`Traffic::uncork`]. The HTTP/2 library flushes after every frame of 256
+    /// bytes or more, which would cost a system call for each response. Nothing is collected for a stranger, or for a
+    /// client that does not read.
+    pub(crate) fn cork(&self) {
+        self.corked.store(self.is_identified() && !self.is_blocked(), Relaxed);
+    }
+
+    /// Returns whether the socket has collected output, and needs a flush.
+    pub(crate) fn uncork(&self) -> bool {
+        self.corked.store(false, Relaxed);
+        self.collected.swap(false, Relaxed)
+    }
+
+    pub(crate) fn is_corked(&self) -> bool {
+        self.corked.load(Relaxed)
+    }
+
+    pub(crate) fn on_collected(&self) {
+        self.collected.store(true, Relaxed);
     }
 
     /// Records a read that began so many calls.

@@ -27,7 +27,7 @@ fn read(file: &str, offset: u64, length: usize) -> DiskOp {
 }
 
 fn create(file: &str, size: u64) -> DiskOp {
-    DiskOp::Create { file: file.into(), size }
+    DiskOp::Create { file: file.into(), size, prewritten: true }
 }
 
 fn replace(file: &str, content: &[u8]) -> DiskOp {

@@ -12,25 +12,24 @@ use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
 use bytes::Bytes;
 use etcd::{KvError, LeaseQuery, LeaseStatus, OpResult, Query};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, Stream};
+use futures_util::{FutureExt, StreamExt};
 use model::UnknownOutcome;
 use node::event;
 use node::event::{RequestError, StateQuery};
 use proto::etcdserverpb as wire;
 use proto::server::lease_server::Lease;
 use std::future::pending;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Renewals of one stream that are under way at once.
 const RENEWALS_MAX: usize = 64;
-
-/// Responses buffered per stream.
-const RESPONSES_WAITING: usize = 16;
 
 /// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
@@ -49,7 +48,7 @@ type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
 
 #[tonic::async_trait]
 impl Lease for LeaseService {
-    type LeaseKeepAliveStream = ReceiverStream<Renewed>;
+    type LeaseKeepAliveStream = KeepAlive;
 
     async fn lease_grant(
         &self,
@@ -79,17 +78,17 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (responses, sent) = mpsc::channel(RESPONSES_WAITING);
         let call = call_of(&request)?;
         let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
-        tokio::spawn(keep_alive(
-            self.dispatcher.clone(),
+        Ok(Response::new(KeepAlive {
+            closing: self.dispatcher.closing().boxed(),
+            dispatcher: self.dispatcher.clone(),
             call,
             share,
-            request.into_inner(),
-            responses,
-        ));
-        Ok(Response::new(ReceiverStream::new(sent)))
+            requests: Some(request.into_inner()),
+            renewals: FuturesOrdered::new(),
+            failure: None,
+        }))
     }
 
     async fn lease_time_to_live(
@@ -117,67 +116,61 @@ impl Lease for LeaseService {
     }
 }
 
-/// Serves a keep-alive stream until the client has ended it and received all responses, or a renewal fails.
-async fn keep_alive(
+/// The responses of a keep-alive stream, in request order. It ends when the client has ended its side and received all
+/// responses, or when a renewal fails.
+pub(crate) struct KeepAlive {
     dispatcher: Dispatcher,
     call: Call,
     share: Arc<Share>,
-    requests: Streaming<wire::LeaseKeepAliveRequest>,
-    responses: mpsc::Sender<Renewed>,
-) {
-    let (renewals, begun) = mpsc::channel(RENEWALS_MAX);
-    let closing = dispatcher.closing();
-    let reading = async {
-        begin(&dispatcher, &call, &share, requests, renewals).await;
-        pending::<()>().await;
-    };
-    tokio::select! {
-        () = finish(begun, &responses) => {}
-        () = reading => {}
-        () = responses.closed() => {}
-        () = closing => {
-            // If the channel is full, the client still sees the stream end.
-            let _ = responses.try_send(Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))));
+    /// `None` once no more are read.
+    requests: Option<Streaming<wire::LeaseKeepAliveRequest>>,
+    /// They run concurrently, because each needs a round to confirm leadership.
+    renewals: FuturesOrdered<BoxFuture<'static, Renewed>>,
+    /// It ends the stream, so the renewals that have already started are answered first.
+    failure: Option<Status>,
+    closing: BoxFuture<'static, ()>,
+}
+
+impl KeepAlive {
+    fn begin_renewals(&mut self, context: &mut Context<'_>) {
+        while self.renewals.len() < RENEWALS_MAX
+            && let Some(requests) = &mut self.requests
+            && let Poll::Ready(request) = requests.poll_next_unpin(context)
+        {
+            let Some(Ok(request)) = request else {
+                self.requests = None;
+                return;
+            };
+            let (dispatcher, call) = (self.dispatcher.clone(), self.call.clone());
+            let charge = self.share.calls.try_charge(CALL_BYTES);
+            self.renewals.push_back(Box::pin(async move {
+                let _charge = charge.map_err(refusal)?;
+                renew(&dispatcher, &call, request.id).await
+            }));
         }
     }
 }
 
-/// Starts renewals concurrently, because each needs a round to confirm leadership.
-async fn begin(
-    dispatcher: &Dispatcher,
-    call: &Call,
-    share: &Share,
-    mut requests: Streaming<wire::LeaseKeepAliveRequest>,
-    renewals: mpsc::Sender<JoinHandle<Renewed>>,
-) {
-    while let Ok(Some(request)) = requests.message().await {
-        let (dispatcher, call) = (dispatcher.clone(), call.clone());
-        let charge = share.calls.try_charge(CALL_BYTES);
-        let renewal = tokio::spawn(async move {
-            let _charge = charge.map_err(refusal)?;
-            renew(&dispatcher, &call, request.id).await
-        });
-        if renewals.send(renewal).await.is_err() {
-            return;
-        }
-    }
-}
+impl Stream for KeepAlive {
+    type Item = Renewed;
 
-/// Sends responses in request order.
-async fn finish(mut begun: mpsc::Receiver<JoinHandle<Renewed>>, responses: &mpsc::Sender<Renewed>) {
-    while let Some(renewal) = begun.recv().await {
-        let renewed = renewal
-            .await
-            .unwrap_or_else(|_| Err(refused(RequestError::Unknown(UnknownOutcome::Stopped))));
-        let last = renewed.is_err();
-        // An error ends the stream, so first respond to the renewals that have already started.
-        while last && let Ok(renewal) = begun.try_recv() {
-            if let Ok(Ok(renewed)) = renewal.await {
-                let _ = responses.send(Ok(renewed)).await;
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Renewed>> {
+        if self.closing.poll_unpin(context).is_ready() {
+            self.closing = pending().boxed();
+            (self.requests, self.renewals) = (None, FuturesOrdered::new());
+            self.failure = Some(refused(RequestError::Unknown(UnknownOutcome::Stopped)));
+        }
+        self.begin_renewals(context);
+        loop {
+            match ready!(self.renewals.poll_next_unpin(context)) {
+                Some(Ok(renewed)) => return Poll::Ready(Some(Ok(renewed))),
+                Some(Err(why)) => {
+                    self.requests = None;
+                    self.failure.get_or_insert(why);
+                }
+                None if self.requests.is_some() => return Poll::Pending,
+                None => return Poll::Ready(self.failure.take().map(Err)),
             }
-        }
-        if responses.send(renewed).await.is_err() || last {
-            return;
         }
     }
 }

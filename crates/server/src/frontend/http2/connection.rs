@@ -214,12 +214,12 @@ impl Connection {
     /// stranded.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<ServeOutcome> {
         self.take_responses(context);
-        loop {
-            match self.http2.poll_accept(context) {
-                Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
-                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(ServeOutcome::Over),
-                Poll::Pending => break,
-            }
+        // The responses that are ready leave in one write, at the second poll.
+        self.traffic.cork();
+        let is_open = self.poll_library(context);
+        let needs_flush = self.traffic.uncork();
+        if !is_open || needs_flush && !self.poll_library(context) {
+            return Poll::Ready(ServeOutcome::Over);
         }
         self.calls.store(self.http2.has_streams(), Ordering::Relaxed);
         if self.traffic.maybe_resume() {
@@ -248,6 +248,17 @@ impl Connection {
             return Poll::Ready(ServeOutcome::Over);
         }
         self.keepalives.poll_gone(context).map(|()| ServeOutcome::Over)
+    }
+
+    /// Lets the library read and write, and begins the calls that have arrived. Returns whether the connection is open.
+    fn poll_library(&mut self, context: &mut Context<'_>) -> bool {
+        loop {
+            match self.http2.poll_accept(context) {
+                Poll::Ready(Some(Ok((request, respond)))) => self.begin(request, respond, context),
+                Poll::Ready(Some(Err(_)) | None) => return false,
+                Poll::Pending => return true,
+            }
+        }
     }
 
     fn begin(

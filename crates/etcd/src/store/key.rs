@@ -22,6 +22,7 @@ impl Short {
         Some(Self { len: u8::try_from(key.len()).ok()?, bytes })
     }
 
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         self.bytes.get(..usize::from(self.len)).unwrap_or_default()
     }
@@ -49,6 +50,7 @@ impl fmt::Debug for Short {
 }
 
 impl Borrow<[u8]> for Key {
+    #[inline]
     fn borrow(&self) -> &[u8] {
         match self {
             Self::Short(key) => key.bytes(),

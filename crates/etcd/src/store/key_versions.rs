@@ -45,6 +45,7 @@ impl Item for KeyVersions {
     type Key = [u8];
     type Fence = Key;
 
+    #[inline]
     fn key(&self) -> &[u8] {
         self.short.as_ref().map_or_else(|| self.last.key(), Short::bytes)
     }

@@ -442,13 +442,16 @@ fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 1500);
     cluster.kill(0);
-    for chunk in chunks(&mut cluster.disks[0]) {
-        let mut disk = cluster.disks[0].clone();
-        assert!(disk.rot(&chunk, 70, 0x40));
-        for seed in [8, 9] {
-            let report = boot(&mut disk, &options("a", seed), cluster.now).unwrap().report;
-            assert!(report.contains(&chunk), "{report}");
-        }
+    let mut intact = cluster.disks[0].clone();
+    for chunk in chunks(&mut intact) {
+        cluster.disks[0] = intact.clone();
+        assert!(cluster.disks[0].rot(&chunk, 70, 0x40));
+        cluster.notes.clear();
+        cluster.start(0);
+        let is_reported = cluster.nodes[0].as_ref().unwrap().report.contains(&chunk);
+        let found = (0, Note::CheckpointDamaged { file: chunk });
+        cluster.run(|cluster| is_reported || cluster.notes.contains(&found));
+        cluster.kill(0);
     }
 }
 

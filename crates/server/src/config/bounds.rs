@@ -3,8 +3,9 @@
 use base::limits::{FRAME_BYTES_MAX, REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX};
 use std::time::Duration;
 
-/// Frame bytes per class that may be queued for the lane. Socket readers block at this limit.
-pub(crate) const INBOX_FRAME_BYTES_MAX: usize = FRAME_BYTES_MAX;
+/// Frame bytes per class that may be queued for the lane. Socket readers block at this limit; a larger frame waits
+/// until it is alone. A turn handles all of them, so this bounds the turns of a follower that catches up.
+pub(crate) const INBOX_FRAME_BYTES_MAX: usize = 2 << 20;
 
 /// The comparisons and operations of a transaction at all levels, and the entries of any other list in a request.
 pub(crate) const TXN_ENTRIES_MAX: usize = 1 << 16;

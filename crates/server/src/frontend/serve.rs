@@ -129,7 +129,7 @@ pub(crate) async fn serve(
         let mut http = HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes, dashboard);
         http.consul = consul.clone().filter(|_| endpoint.serves_consul);
         let shared = ServiceContext {
-            dispatcher: dispatcher.clone(),
+            dispatcher: Arc::new(dispatcher.clone()),
             routes: routes.clone(),
             http,
             hot_meters: hot_meters.clone(),

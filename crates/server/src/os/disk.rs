@@ -2,7 +2,7 @@
 
 use crate::error::ServerError;
 use crate::os::directory::Directory;
-use base::limits::{DISK_FILE_BYTES_MAX, DISK_OP_BYTES_MAX};
+use base::limits::DISK_FILE_BYTES_MAX;
 use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use rustix::fs::{FallocateFlags, fallocate};
@@ -14,6 +14,10 @@ use std::sync::Arc;
 
 /// Linux's limit on the slices in one vectored write.
 const PARTS_MAX: usize = 1024;
+
+/// The size of one write of zeros. The kernel caches a file in pieces as large as its writes, and every later append and
+/// sync takes time in proportion to the piece that it touches.
+const ZEROS_BYTES: usize = 32 << 10;
 
 /// A data directory on a real disk, locked by this process.
 #[derive(Debug)]
@@ -179,7 +183,7 @@ fn reserve(file: &File, size: u64) -> io::Result<()> {
 /// Zeros that are really written: space that is only reserved would make every
 /// later sync write metadata too.
 fn write_zeros(mut file: &File, size: u64) -> io::Result<()> {
-    let zeros = vec![0; DISK_OP_BYTES_MAX];
+    let zeros = vec![0; ZEROS_BYTES];
     let mut left = size;
     while left > 0 {
         let count = left.min(zeros.len() as u64);

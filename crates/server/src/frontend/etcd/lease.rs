@@ -41,7 +41,7 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 const NO_FLOOR_S: u64 = 0;
 
 pub(crate) struct LeaseService {
-    pub(crate) dispatcher: Dispatcher,
+    pub(crate) dispatcher: Arc<Dispatcher>,
 }
 
 type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
@@ -82,7 +82,7 @@ impl Lease for LeaseService {
         let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
         Ok(Response::new(KeepAlive {
             closing: self.dispatcher.closing().boxed(),
-            dispatcher: self.dispatcher.clone(),
+            dispatcher: Arc::clone(&self.dispatcher),
             call,
             share,
             requests: Some(request.into_inner()),
@@ -119,7 +119,7 @@ impl Lease for LeaseService {
 /// The responses of a keep-alive stream, in request order. It ends when the client has ended its side and received all
 /// responses, or when a renewal fails.
 pub(crate) struct KeepAlive {
-    dispatcher: Dispatcher,
+    dispatcher: Arc<Dispatcher>,
     call: Call,
     share: Arc<Share>,
     /// `None` once no more are read.
@@ -141,7 +141,7 @@ impl KeepAlive {
                 self.requests = None;
                 return;
             };
-            let (dispatcher, call) = (self.dispatcher.clone(), self.call.clone());
+            let (dispatcher, call) = (Arc::clone(&self.dispatcher), self.call.clone());
             let charge = self.share.calls.try_charge(CALL_BYTES);
             self.renewals.push_back(Box::pin(async move {
                 let _charge = charge.map_err(refusal)?;
@@ -187,7 +187,7 @@ async fn ask(
 ) -> Result<(LeaseStatus, Vec<Bytes>, Header), Status> {
     let (status, keys, header) = query(dispatcher, call, ask).await?;
     if status.ttl_s == 0 {
-        check_not_elsewhere(dispatcher, call, ask.id).await?;
+        Box::pin(check_not_elsewhere(dispatcher, call, ask.id)).await?;
     }
     Ok((status, keys, call.header(header)))
 }

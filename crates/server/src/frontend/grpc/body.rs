@@ -41,8 +41,7 @@ impl MessageStream {
     }
 
     /// Buffers what arrives while `call` runs.
-    pub(crate) async fn fill_during<T>(&self, call: impl Future<Output = T>) -> T {
-        let mut call = std::pin::pin!(call);
+    pub(crate) async fn fill_during<T>(&self, mut call: Pin<&mut impl Future<Output = T>>) -> T {
         poll_fn(|context| {
             self.lock().fill(context);
             call.as_mut().poll(context)

@@ -69,7 +69,7 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 /// State shared by the connections of a listener.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
-    pub(crate) dispatcher: Dispatcher,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) routes: Routes,
     pub(in crate::frontend) http: HttpRoutes,
     /// By [`Method`].
@@ -351,7 +351,8 @@ impl Connection {
     }
 
     fn relay_for(&self, share: Arc<Share>, respond: SendResponse<Bytes>) -> Relay {
-        let (routes, dispatcher) = (self.shared.routes.clone(), self.shared.dispatcher.clone());
+        let (routes, dispatcher) =
+            (self.shared.routes.clone(), Arc::clone(&self.shared.dispatcher));
         Relay { routes, dispatcher, share, respond }
     }
 
@@ -412,7 +413,7 @@ impl Connection {
         if !lacks_leader && is_large == unary.large.is_some() {
             return self.enqueue(unary, request, bytes);
         }
-        let dispatcher = self.shared.dispatcher.clone();
+        let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
             let wait = async {
                 if lacks_leader {
@@ -521,7 +522,7 @@ impl Connection {
 
     /// Rejects a write with an unknown lease, after checking whether another keyspace has it.
     fn look_for_leases(&mut self, unary: UnaryCall) {
-        let dispatcher = self.shared.dispatcher.clone();
+        let dispatcher = Arc::clone(&self.shared.dispatcher);
         self.slow.push(Box::pin(async move {
             let why = wrong_keyspace_error(&dispatcher, &unary.call, &unary.leases)
                 .await

@@ -60,10 +60,14 @@ const KEEP_ALIVE_BYTES_MAX: usize = 1 << 10;
 /// The memory of a header, in addition to its name and value.
 const HEADER_BYTES: usize = 96;
 
+/// The response of a service. A future that is passed by value takes its space again in each future that it is passed
+/// through, and every call would copy all of that.
+type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<Body>> + Send + 'a)>;
+
 /// One call or page request, and what is needed to serve it.
 pub(super) struct Relay {
     pub(super) routes: Routes,
-    pub(super) dispatcher: Dispatcher,
+    pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) share: Arc<Share>,
     pub(super) respond: SendResponse<Bytes>,
 }
@@ -114,12 +118,12 @@ impl Relay {
         mut self,
         request: HttpRequest,
         may_wait: bool,
-        response: impl Future<Output = axum::response::Response>,
+        response: impl Future<Output = axum::response::Response> + Send,
     ) {
         let outcome = async {
             let _charge = charge(&self.share, may_wait, request.head_bytes)?;
             let response = async { response.await.map(Body::new) };
-            self.respond(response, request.shape, None, pending()).await
+            self.respond(pin!(response), request.shape, None, pin!(pending())).await
         };
         let outcome = outcome.await;
         if let Err(why) = outcome {
@@ -152,7 +156,7 @@ impl Relay {
         parts.extensions.insert(call.clone());
         parts.headers.remove(ENCODING);
         parts.extensions.insert(Arc::clone(&self.share));
-        let (dispatcher, mut routes) = (self.dispatcher.clone(), self.routes.clone());
+        let (dispatcher, mut routes) = (Arc::clone(&self.dispatcher), self.routes.clone());
         let route = move |request: Request<Body>| async move {
             let Ok(response) = routes.call(request).await;
             response
@@ -162,13 +166,13 @@ impl Relay {
             let messages = MessageStream::new(body, rules, input);
             let request = Request::from_parts(parts, messages.clone());
             let watches = Arc::clone(&self.share.watches);
-            let response = async {
+            let response = pin!(async {
                 match demands.watches {
                     true => watch::serve(&dispatcher, call, &watches, request.into_body()),
                     false => route(request.map(Body::new)).await,
                 }
-            };
-            return messages.fill_during(self.serve(response, shape, demands)).await;
+            });
+            return messages.fill_during(pin!(self.serve(response, shape, demands))).await;
         }
         let reader = MessageReader::new(body, rules, 0);
         let Some(message) = reader.read(&mut input, &self.share, deadline).await else {
@@ -180,17 +184,18 @@ impl Relay {
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
         let body = Body::new(Full::new(frame::framed(&message)?));
-        self.serve(route(Request::from_parts(parts, body)), shape, demands).await
+        let response = pin!(route(Request::from_parts(parts, body)));
+        self.serve(response, shape, demands).await
     }
 
     /// Waits for a leader if the call requires one, and responds with `response`.
     async fn serve(
         &mut self,
-        response: impl Future<Output = Response<Body>>,
+        response: Responding<'_>,
         shape: Shape,
         Demands { deadline, wants_leader, watches, goes_on }: Demands,
     ) -> Result<i32, Status> {
-        let dispatcher = self.dispatcher.clone();
+        let dispatcher = Arc::clone(&self.dispatcher);
         // A watch begins without a leader, so that it misses nothing that is written once there is one.
         if wants_leader && !watches {
             tokio::select! {
@@ -198,19 +203,19 @@ impl Relay {
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let cut_off = cut_off(&dispatcher, wants_leader && !goes_on, watches);
+        let cut_off = pin!(cut_off(&dispatcher, wants_leader && !goes_on, watches));
         self.respond(response, shape, deadline, cut_off).await
     }
 
     /// Sends the response with flow control until it ends or `cut_off` completes.
     async fn respond(
         &mut self,
-        response: impl Future<Output = Response<Body>>,
+        response: Responding<'_>,
         mut shape: Shape,
         deadline: Option<Instant>,
-        cut_off: impl Future<Output = Status>,
+        mut cut_off: Pin<&mut impl Future<Output = Status>>,
     ) -> Result<i32, Status> {
-        let (share, mut cut_off) = (&*self.share, pin!(cut_off));
+        let share = &*self.share;
         let response = async {
             let slot = match shape {
                 Shape::Large => Some(take_in_time(&share.large, 1, deadline).await?),

@@ -154,7 +154,7 @@ impl Inbox {
 
     /// Queues a frame. Waits for capacity, which applies backpressure to the socket.
     pub(crate) async fn push_frame(&self, from: NodeId, class: Class, frame: Bytes) {
-        let bytes = u32::try_from(frame.len()).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(frame.len().min(INBOX_FRAME_BYTES_MAX)).unwrap_or(u32::MAX);
         if let Some(frame_capacity) = self.frame_capacity.get(class as usize)
             && let Ok(permit) = frame_capacity.acquire_many(bytes).await
         {
@@ -185,7 +185,7 @@ impl Inbox {
         let taken = std::mem::take(&mut queue.frame_bytes);
         drop(queue);
         for (frame_capacity, bytes) in self.frame_capacity.iter().zip(taken) {
-            frame_capacity.add_permits(bytes);
+            frame_capacity.add_permits(bytes.min(INBOX_FRAME_BYTES_MAX));
         }
     }
 
@@ -198,7 +198,6 @@ impl Inbox {
 pub(crate) mod tests {
     use super::*;
     use crate::lane::responses::Responder;
-    use base::limits::FRAME_BYTES_MAX;
     use base::{KeyspaceId, RequestId};
     use node::event::{Body, Caller, Request};
     use tokio::sync::oneshot;
@@ -242,7 +241,7 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn bulk_that_waits_keeps_no_urgent_frame_out() {
         let inbox = Inbox::new();
-        let large = Bytes::from(vec![0; FRAME_BYTES_MAX / 2]);
+        let large = Bytes::from(vec![0; INBOX_FRAME_BYTES_MAX / 2]);
         for _ in 0..2 {
             inbox.push_frame(NodeId(1), Class::Bulk, large.clone()).await;
         }
@@ -254,5 +253,10 @@ pub(crate) mod tests {
         inbox.take(&mut batch);
         assert_eq!(batch.len(), 3);
         third.await;
+        inbox.take(&mut batch);
+        inbox.push_frame(NodeId(1), Class::Bulk, vec![0; 3 * INBOX_FRAME_BYTES_MAX].into()).await;
+        inbox.take(&mut batch);
+        let capacity = inbox.frame_capacity[Class::Bulk as usize].available_permits();
+        assert_eq!(capacity, INBOX_FRAME_BYTES_MAX, "a larger frame passes alone");
     }
 }

@@ -376,6 +376,20 @@ pub enum Note {
         /// Whether they are open.
         up: bool,
     },
+    /// Another node has been silent for the failure timeout of its link. The groups that it leads may elect another.
+    Suspected {
+        /// The other node.
+        peer: NodeId,
+        /// The time since its last frame.
+        silent_for: Duration,
+    },
+    /// A suspected node was heard again within the election timeout, which is now its failure timeout for a while.
+    FalseAlarm {
+        /// The other node.
+        peer: NodeId,
+        /// The length of its silence.
+        silent_for: Duration,
+    },
     /// This node, as the metadata leader, assigned a shard to other nodes or to another leader.
     Assigned {
         /// The group of the shard.

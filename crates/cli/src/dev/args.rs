@@ -33,7 +33,7 @@ pub(crate) struct DevArgs {
     /// Time between heartbeats, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 50)]
     pub(crate) heartbeat_interval: u64,
-    /// Time without a leader before a follower starts an election, in milliseconds
+    /// Longest silence of a leader before followers start an election, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 500)]
     pub(crate) election_timeout: u64,
     /// Pass a flag of `trimaran server` to every node; may be repeated

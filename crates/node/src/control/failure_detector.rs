@@ -3,6 +3,8 @@
 //! A node monitors the replicas of its groups, so its heartbeats follow what it holds and not the size of the cluster.
 //! In the metadata group, which has all members, only the leader monitors everybody.
 //!
+//! A follower gives up its leader when their link closes, or when [`crate::peer::suspicion`] suspects the leader's node.
+//!
 //! An open connection loses nothing, however late it delivers. So messages are sent again only after a connection
 //! was replaced, never because time has passed (docs/decisions/0034-late-is-not-lost.md).
 //!
@@ -19,29 +21,33 @@ use crate::host::groups::Selection;
 use crate::peer::connectivity::MONITOR_TICKS;
 use crate::peer::heartbeat::{Activity, GroupHeartbeat, NodeHeartbeat};
 use crate::peer::redial::Redial;
+use crate::peer::round_trip::Stamp;
+use crate::peer::suspicion::Suspicions;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
-use consensus::contract::Timing;
+use consensus::contract::{Input, Timing};
 use consensus::coordinator::lately;
 use core::time::Duration;
 
 /// A lagging follower that is silent for longer counts as unreachable.
 const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// Keeps [`ReplicaHost::connectivity`] current, and has silent connections replaced.
+/// Keeps [`ReplicaHost::connectivity`] current, suspects silent peers, and has silent connections replaced.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     pub(crate) redial: Redial,
+    pub(crate) suspicions: Suspicions,
     ticks: u32,
 }
 
 impl FailureDetector {
     pub(crate) fn new(timing: Timing) -> Self {
-        Self { redial: Redial::new(timing.heartbeat, lately(timing)), ticks: 0 }
+        let redial = Redial::new(timing.heartbeat, lately(timing));
+        Self { redial, suspicions: Suspicions::new(timing), ticks: 0 }
     }
 
     /// Runs once per heartbeat interval.
@@ -57,12 +63,63 @@ impl FailureDetector {
         host.wake_if(now, |replica| {
             !silent.is_empty() && replica.log.participants().iter().any(|id| silent.contains(id))
         });
+        self.suspicions.retain(|peer| host.connectivity.monitors(peer));
+        // Until the first sync is measured, the disk is assumed to be slow.
+        self.suspicions.on_sync(host.stall.latency(now, host.election_timeout()));
+        self.suspect_silent_peers(host, now, out);
         report_delays(host, now, out);
         send_heartbeats(host, now, out);
         let heard =
             host.connectivity.neighbours().map(|peer| (peer, host.connectivity.hears(now, peer)));
         for (peer, connections) in self.redial.tick(now, heard) {
             out.push(Action::Connect { peer, connections });
+        }
+    }
+
+    /// Runs at every timeout of the lane, before the tick if one is due.
+    pub(crate) fn on_timeout(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        self.suspicions.check_own_pause(now, host.connectivity.deadline());
+        if self.suspicions.deadline().is_some_and(|due| due <= now) {
+            self.suspect_silent_peers(host, now, out);
+        }
+    }
+
+    /// Treats a leader that is suspected like one whose connection has closed. Only voters do: the others could not
+    /// replace it.
+    fn suspect_silent_peers(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
+        for (peer, silent_for) in self.suspicions.take_suspects(now) {
+            out.push(Action::Note(Note::Suspected { peer, silent_for }));
+            let may_replace = |Replica { log, .. }: &Replica| {
+                log.leader() == Some(peer) && log.members().votes(log.me)
+            };
+            host.wake_if(now, may_replace);
+            host.for_replicas(Selection::Awake, now, out, |replica, turn| {
+                if may_replace(replica) {
+                    replica.step(turn, Input::Link { peer, up: false });
+                }
+            });
+        }
+    }
+
+    /// A frame of any kind shows that its sender is alive.
+    pub(crate) fn on_frame(&mut self, now: Time, peer: NodeId, out: &mut Vec<Action>) {
+        if let Some(silent_for) = self.suspicions.on_frame(now, peer) {
+            out.push(Action::Note(Note::FalseAlarm { peer, silent_for }));
+        }
+    }
+
+    /// Handles the timestamps that precede a heartbeat.
+    pub(crate) fn on_stamp(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        from: NodeId,
+        stamp: Stamp,
+    ) {
+        let round_trip = host.round_trips.on_stamp(now, from, stamp);
+        if host.connectivity.monitors(from) {
+            self.suspicions.check_own_pause(now, host.connectivity.deadline());
+            self.suspicions.on_stamp(now, from, stamp, round_trip);
         }
     }
 

@@ -24,6 +24,7 @@ impl Lane {
         let Ok(mut envelopes) = wire::decode_frame(frame) else {
             return out.push(dropped("frame cannot be read"));
         };
+        self.detector.on_frame(now, from, out);
         self.control.membership.on_frame(&self.host, from);
         if !self.host.peers.has(from) {
             out.push(dropped("not a member"));
@@ -66,7 +67,7 @@ impl Lane {
                     self.run_subrequests(now, out);
                 }
             }
-            PeerMessage::Stamp(stamp) => host.round_trips.on_stamp(now, from, stamp),
+            PeerMessage::Stamp(stamp) => detector.on_stamp(host, now, from, stamp),
             PeerMessage::MemberAddress { node, urls } => {
                 if node != host.own.me && !host.peers.has(node) {
                     host.peers.on_member_address(node, urls);

@@ -8,6 +8,7 @@ use consensus::contract::Status;
 use consensus::entry::Entry;
 use consensus::kind::ProtocolKind;
 use consensus::members::Members;
+use core::time::Duration;
 
 impl Lane {
     /// How far a group's log is applied here.
@@ -76,6 +77,12 @@ impl Lane {
     #[must_use]
     pub fn neighbours(&self) -> usize {
         self.host.connectivity.neighbours().count()
+    }
+
+    /// How long a peer may be silent before this node gives it up as a leader; at most the election timeout.
+    #[must_use]
+    pub fn failure_timeout(&self, now: Time, peer: NodeId) -> Duration {
+        self.detector.suspicions.timeout(now, peer)
     }
 
     /// Whether watches at this node get the changes of a group from other nodes.

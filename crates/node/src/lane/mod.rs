@@ -134,6 +134,7 @@ impl Lane {
             },
             Event::Link { peer, up } => {
                 if on_link(host, now, peer, up, out) && !up {
+                    self.detector.suspicions.forget(peer);
                     router.remote.on_link_down(host, now, peer);
                 }
             }
@@ -184,6 +185,7 @@ impl Lane {
             wal.deadline(),
             space.deadline(),
             groups.deadline(),
+            self.detector.suspicions.deadline(),
             self.control.deadline(),
             self.watches.deadline(),
             self.clients.deadline(),
@@ -193,6 +195,7 @@ impl Lane {
     }
 
     fn on_timeout(&mut self, now: Time, out: &mut Vec<Action>) {
+        self.detector.on_timeout(&mut self.host, now, out);
         let is_tick = self.host.connectivity.tick(now);
         if is_tick {
             self.detector.tick(&mut self.host, now, out);

@@ -134,6 +134,11 @@ impl Connectivity {
         self.heard.get(&peer).is_some_and(|heard| now.since(*heard) < self.heartbeat_ttl)
     }
 
+    /// Whether a peer that was heard has missed its last two heartbeats.
+    pub(crate) fn has_missed_heartbeats(&self, now: Time, peer: NodeId) -> bool {
+        self.heard(peer).is_some_and(|heard| now.since(heard) > self.every * 2)
+    }
+
     /// When a peer's heartbeat came last.
     pub(crate) fn heard(&self, peer: NodeId) -> Option<Time> {
         self.heard.get(&peer).copied()

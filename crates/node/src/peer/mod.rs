@@ -10,4 +10,5 @@ pub(crate) mod outgoing;
 pub(crate) mod redial;
 pub(crate) mod round_trip;
 pub mod summary;
+pub(crate) mod suspicion;
 pub(crate) mod wire;

@@ -48,12 +48,14 @@ impl RoundTrips {
         self.heard.get(&peer).map(|(stamp, _)| stamp.process)
     }
 
-    pub(crate) fn on_stamp(&mut self, now: Time, from: NodeId, stamp: Stamp) {
+    /// Records a peer's stamp. Returns the round trip that it measures, if any.
+    pub(crate) fn on_stamp(&mut self, now: Time, from: NodeId, stamp: Stamp) -> Option<Duration> {
         self.heard.insert(from, (stamp, now));
         // A time in the future comes from this node's clock before a restart.
-        if let Some((sent, held)) = stamp.echo.filter(|(sent, _)| *sent <= now) {
-            self.measured.insert(from, now.since(sent).saturating_sub(held));
-        }
+        let (sent, held) = stamp.echo.filter(|(sent, _)| *sent <= now)?;
+        let round_trip = now.since(sent).saturating_sub(held);
+        self.measured.insert(from, round_trip);
+        Some(round_trip)
     }
 
     /// A node has gone, and may come back with another clock.

@@ -41,6 +41,7 @@ mod scaling;
 mod services;
 mod sick;
 mod stall;
+mod suspicion;
 mod turnover;
 mod upkeep;
 mod users;

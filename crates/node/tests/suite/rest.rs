@@ -70,14 +70,14 @@ fn a_leader_that_dies_while_it_rests_is_missed_as_soon_as_ever() {
 }
 
 #[test]
-fn one_that_falls_silent_is_missed_after_an_election_timeout() {
+fn one_that_falls_silent_is_missed_after_three_heartbeat_intervals() {
     let (mut cluster, leader, _) = resting();
     cluster.cut = Some(leader);
     let cut = cluster.now;
     let took = change(&mut cluster, leader, cut);
     let timing = options("a", 1).timing;
-    assert!(took >= timing.election - timing.heartbeat, "{took:?}: that is no silence yet");
-    assert!(took < timing.election + timing.heartbeat * 4, "{took:?}");
+    assert!(took >= timing.heartbeat * 2, "{took:?}: that is no silence yet");
+    assert!(took < timing.heartbeat * 4, "{took:?}");
 }
 
 #[test]

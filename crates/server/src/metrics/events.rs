@@ -176,6 +176,8 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)
         | Note::Failover(_)
+        | Note::Suspected { .. }
+        | Note::FalseAlarm { .. }
         | Note::MemberRemoved { .. } => return None,
     })
 }

@@ -83,6 +83,8 @@ pub(crate) struct LiveMetrics {
     peer_sent: Family<Labels<1>, Counter>,
     peer_received: Family<Labels<1>, Counter>,
     peer_unresolved: Family<Labels<1>, Gauge>,
+    failure_timeouts: Family<Labels<1>, Gauge<f64, AtomicU64>>,
+    false_alarms: Family<Labels<1>, Counter>,
     round_trips: RoundTripHistograms,
     last_round_trips: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
 }
@@ -172,6 +174,10 @@ impl LiveMetrics {
         let name = "etcd_network_peer_round_trip_time_seconds";
         let help = "Time of a message to a peer and back, with the wait for both event loops";
         to.register(name, help, self.round_trips.0.clone());
+        let help = "How long a peer may be silent before it is suspected to have failed";
+        to.register("trimaran_peer_failure_timeout_seconds", help, self.failure_timeouts.clone());
+        let help = "Suspicions of a peer that was heard again within the election timeout";
+        to.register("trimaran_peer_false_alarms", help, self.false_alarms.clone());
     }
 
     /// Counts a read that named its consistency.
@@ -223,6 +229,8 @@ impl LiveMetrics {
         self.peer_failures.remove(&to);
         self.peer_sent.remove(&to);
         self.peer_unresolved.remove(&to);
+        self.failure_timeouts.remove(&to);
+        self.false_alarms.remove(&to);
         self.round_trips.0.remove(&to);
         self.last_round_trips().remove(&peer);
         self.peer_received.remove(&[("From", peer.to_string())]);
@@ -233,6 +241,19 @@ impl LiveMetrics {
         let to = [("To", peer.to_string())];
         self.round_trips.0.get_or_create(&to).observe(took.as_secs_f64());
         self.last_round_trips().insert(peer, took);
+    }
+
+    /// Records what the failure detector has learned of a peer.
+    pub(crate) fn failure_timeout(&self, peer: NodeId, timeout: Duration) {
+        let to = [("To", peer.to_string())];
+        self.failure_timeouts.get_or_create(&to).set(timeout.as_secs_f64());
+        // The counter starts at zero, so that a rate shows the first false alarm too.
+        self.false_alarms.get_or_create(&to).inc_by(0);
+    }
+
+    /// Counts a suspicion that was wrong.
+    pub(crate) fn false_alarm(&self, peer: NodeId) {
+        self.false_alarms.get_or_create(&[("To", peer.to_string())]).inc();
     }
 
     /// The newest round-trip time of each peer.

@@ -105,6 +105,7 @@ impl EventLoop for Driver {
         self.perform()?;
         for (peer, took) in self.lane.take_round_trips() {
             self.metrics.counted.round_trip(peer, took);
+            self.metrics.counted.failure_timeout(peer, self.lane.failure_timeout(now, peer));
         }
         self.last_turn = now;
         let ordered = self.waiting.clients.len().min(self.lane.pending_requests());
@@ -202,6 +203,7 @@ impl Driver {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
+            Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Ready => {
                 self.node_view.is_joining.store(false, std::sync::atomic::Ordering::Relaxed);
@@ -231,6 +233,12 @@ impl Driver {
             }
             Note::Members { group, members } => info!(%group, %members, "membership changed"),
             Note::Link { peer, up } => debug!(%peer, up, "peer link changed"),
+            Note::Suspected { peer, silent_for } => {
+                info!(%peer, ?silent_for, "a peer is suspected to have failed");
+            }
+            Note::FalseAlarm { peer, silent_for } => {
+                info!(%peer, ?silent_for, "a suspected peer is alive: its failure timeout is raised");
+            }
             Note::Assigned { group, from, to, leader, why } => {
                 let (from, to, why) = (list(from), list(to), describe_reason(*why));
                 info!(%group, from, to, %leader, why, "reassigned a shard");

@@ -108,7 +108,7 @@ pub(crate) struct ServerArgs {
     /// Time between heartbeats, in milliseconds [default: 100]
     #[arg(long, value_name = "MS")]
     pub(crate) heartbeat_interval: Option<String>,
-    /// Time without a leader before a follower starts an election, in milliseconds [default: 1000]
+    /// Longest silence of a leader before followers start an election, in milliseconds [default: 1000]
     #[arg(long, value_name = "MS")]
     pub(crate) election_timeout: Option<String>,
     /// Size limit for the data and history of each shard; 0 means the default, a negative number the maximum of 8 GiB

@@ -34,12 +34,13 @@ impl FailoverTimer {
             return;
         }
         let (now, links) = (turn.now, turn.connectivity);
+        let is_silent = links.has_missed_heartbeats(now, leader);
         let (cause, began) = match links.heard(leader).filter(|_| leader != log.me) {
-            Some(heard) if !links.reaches(now, leader) => {
+            Some(heard) if is_silent || !links.reaches(now, leader) => {
                 let is_closed = links.is_up(leader) == Some(false);
                 let cause =
                     if is_closed { FailoverCause::Disconnected } else { FailoverCause::Silent };
-                (cause, if links.hears(now, leader) { now } else { heard })
+                (cause, if is_silent { heard } else { now })
             }
             // Only a transfer skips the pre-vote, during which the ballot stays.
             _ if new.ballot > ballot => (FailoverCause::Transfer, now),

@@ -1,0 +1,370 @@
+//! Learns how long each peer may be silent, and suspects one that is silent for longer
+//! (docs/decisions/0063-adaptive-failure-detector.md).
+//!
+//! ```text
+//!   failure timeout = heartbeat interval + 4 x lateness + 10 x (round trip + sync)
+//!                     at least three heartbeat intervals, at most the election timeout
+//! ```
+//!
+//! The lateness says how likely a false alarm is, as the distribution of arrivals does in the phi accrual detector
+//! (Hayashibara et al., 2004). The round trip and the sync say what a false alarm would cost. A suspicion is only a
+//! hint: it can cost an election, but never safety.
+
+use crate::peer::round_trip::Stamp;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::time::earliest;
+use base::{NodeId, Time};
+use consensus::contract::Timing;
+use core::time::Duration;
+
+/// The shortest failure timeout, in heartbeat intervals: two heartbeats are missing, and the third is due.
+const HEARTBEATS_MIN: u32 = 3;
+
+/// A heartbeat may be this many times later than the latest one so far. Pauses have a long tail, which a variance
+/// would underestimate.
+const LATENESS_FACTOR: u32 = 4;
+
+/// Each heartbeat lowers the lateness by one part in this many, which halves it in 355 heartbeats.
+const LATENESS_DECAY: u32 = 512;
+
+/// The failure timeout lasts at least this many commits, of one round trip and one sync each. An election takes about
+/// three.
+const COMMITS_MIN: u32 = 10;
+
+/// The first false alarm suspends early suspicion of a peer for this many election timeouts. Each further one doubles
+/// that, up to [`BACKOFF_DOUBLINGS_MAX`] times.
+const BACKOFF_ELECTIONS: u32 = 60;
+const BACKOFF_DOUBLINGS_MAX: u32 = 6;
+
+/// The number of samples of which a median is taken. A link with fewer is not known yet.
+const SAMPLES: usize = 7;
+
+/// The failure timeouts of the monitored peers.
+#[derive(Debug)]
+pub(crate) struct Suspicions {
+    timing: Timing,
+    links: BTreeMap<NodeId, LinkHistory>,
+    /// The latency of the local disk. The peers' disks are assumed to be like it.
+    syncs: Median,
+    /// When this node's last pause ended. It could not have heard anything during the pause.
+    resumed: Time,
+    /// No failure timeout ends before this time.
+    due: Option<Time>,
+}
+
+/// What is known of one process of a peer.
+#[derive(Debug)]
+struct LinkHistory {
+    /// The stamp of its last heartbeat, and when that arrived.
+    last: (Stamp, Time),
+    /// When its last frame of any kind arrived.
+    heard: Time,
+    /// The longest recent delay of a heartbeat beyond the interval.
+    lateness: Duration,
+    round_trips: Median,
+    is_suspected: bool,
+    /// The number of false alarms, up to [`BACKOFF_DOUBLINGS_MAX`].
+    doublings: u32,
+    /// Until then only the election timeout applies.
+    backoff_until: Time,
+}
+
+/// The median of the last [`SAMPLES`] durations. Unlike a mean, it ignores the few samples that a pause distorts.
+#[derive(Debug, Default)]
+struct Median([Option<Duration>; SAMPLES]);
+
+impl Suspicions {
+    pub(crate) fn new(timing: Timing) -> Self {
+        let (links, syncs) = Default::default();
+        Self { timing, links, syncs, resumed: Time::ZERO, due: None }
+    }
+
+    /// Notices a pause of this node, by a tick that is overdue. Every silence then counts from now, because what the
+    /// peers have sent meanwhile may still be in the sockets.
+    pub(crate) fn check_own_pause(&mut self, now: Time, tick_due: Time) {
+        if now.since(tick_due) > self.timing.heartbeat / 2 {
+            self.resumed = now;
+        }
+    }
+
+    /// Records the latency of the local disk.
+    pub(crate) fn on_sync(&mut self, latency: Duration) {
+        self.syncs.push(latency);
+    }
+
+    /// Learns from the stamp of a heartbeat, and from the round trip that it has measured.
+    pub(crate) fn on_stamp(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        stamp: Stamp,
+        round_trip: Option<Duration>,
+    ) {
+        let link = self.links.entry(from).or_insert_with(|| LinkHistory::new(now, stamp));
+        if link.last.0.process != stamp.process {
+            *link = LinkHistory::new(now, stamp);
+        }
+        let (previous, arrived) = core::mem::replace(&mut link.last, (stamp, now));
+        // The sender's clock shows its pauses even if this node paused too. The arrivals add the network's delays.
+        let gap = stamp.sent.since(previous.sent).max(now.since(arrived.max(self.resumed)));
+        link.lateness -= link.lateness / LATENESS_DECAY;
+        // A longer gap was a failure by any measure.
+        if gap < self.timing.election {
+            link.lateness = link.lateness.max(gap.saturating_sub(self.timing.heartbeat));
+        }
+        if let Some(round_trip) = round_trip {
+            link.round_trips.push(round_trip);
+        }
+    }
+
+    /// Ends a peer's silence. Returns its length if the peer was suspected wrongly, that is, if the election timeout
+    /// alone would have let it pass.
+    pub(crate) fn on_frame(&mut self, now: Time, from: NodeId) -> Option<Duration> {
+        let link = self.links.get_mut(&from)?;
+        let silence = now.since(core::mem::replace(&mut link.heard, now));
+        if !core::mem::take(&mut link.is_suspected) || silence >= self.timing.election {
+            return None;
+        }
+        link.backoff_until = now + self.timing.election * (BACKOFF_ELECTIONS << link.doublings);
+        link.doublings = BACKOFF_DOUBLINGS_MAX.min(link.doublings + 1);
+        Some(silence)
+    }
+
+    /// Forgets all peers but these.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(NodeId) -> bool) {
+        self.links.retain(|peer, _| keeps(*peer));
+    }
+
+    /// Forgets a peer whose connections have closed.
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.links.remove(&peer);
+    }
+
+    /// How long a peer may be silent now.
+    pub(crate) fn timeout(&self, now: Time, peer: NodeId) -> Duration {
+        let early = |link: &LinkHistory| link.early_timeout(now, self.timing, self.syncs.value()?);
+        self.links.get(&peer).and_then(early).unwrap_or(self.timing.election)
+    }
+
+    /// Suspects the peers whose failure timeout has ended, and returns them with their silences. A silence is
+    /// reported once. Call this at every tick and at the [`deadline`](Self::deadline).
+    pub(crate) fn take_suspects(&mut self, now: Time) -> Vec<(NodeId, Duration)> {
+        let mut suspects = Vec::new();
+        self.due = None;
+        let Some(sync) = self.syncs.value() else { return suspects };
+        for (peer, link) in self.links.iter_mut().filter(|(_, link)| !link.is_suspected) {
+            let Some(timeout) = link.early_timeout(now, self.timing, sync) else { continue };
+            let end = link.heard.max(self.resumed) + timeout;
+            if end <= now {
+                link.is_suspected = true;
+                suspects.push((*peer, now.since(link.heard)));
+            } else {
+                self.due = earliest(self.due, Some(end));
+            }
+        }
+        suspects
+    }
+
+    /// When a failure timeout may end next.
+    pub(crate) const fn deadline(&self) -> Option<Time> {
+        self.due
+    }
+}
+
+impl LinkHistory {
+    fn new(now: Time, stamp: Stamp) -> Self {
+        Self {
+            last: (stamp, now),
+            heard: now,
+            lateness: Duration::ZERO,
+            round_trips: Median::default(),
+            is_suspected: false,
+            doublings: 0,
+            backoff_until: Time::ZERO,
+        }
+    }
+
+    /// The failure timeout, if it is shorter than the election timeout. The election coordinator enforces that one.
+    fn early_timeout(&self, now: Time, timing: Timing, sync: Duration) -> Option<Duration> {
+        let commit = self.round_trips.value()? + sync;
+        let learned = timing.heartbeat + self.lateness * LATENESS_FACTOR + commit * COMMITS_MIN;
+        let timeout = learned.max(timing.heartbeat * HEARTBEATS_MIN);
+        (timeout < timing.election && self.backoff_until <= now).then_some(timeout)
+    }
+}
+
+impl Median {
+    fn push(&mut self, sample: Duration) {
+        self.0.rotate_right(1);
+        self.0[0] = Some(sample);
+    }
+
+    /// `None` while samples are missing.
+    fn value(&self) -> Option<Duration> {
+        let mut sorted = self.0;
+        sorted.sort_unstable();
+        // A missing sample sorts first.
+        sorted[0].and(sorted[SAMPLES / 2])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: NodeId = NodeId(2);
+    const TIMING: Timing = Timing { heartbeat: ms(100), election: ms(1000) };
+
+    const fn ms(count: u64) -> Duration {
+        Duration::from_millis(count)
+    }
+
+    /// A node that hears one peer.
+    struct Observer {
+        suspicions: Suspicions,
+        now: Time,
+        process: u64,
+        round_trip: Duration,
+        sync: Duration,
+    }
+
+    impl Observer {
+        fn new(round_trip: Duration, sync: Duration) -> Self {
+            let suspicions = Suspicions::new(TIMING);
+            Self { suspicions, now: Time::ZERO, process: 1, round_trip, sync }
+        }
+
+        /// It knows a fast link and a fast disk.
+        fn near() -> Self {
+            let mut observer = Self::new(ms(1), ms(1));
+            observer.steady(10);
+            observer
+        }
+
+        /// A heartbeat arrives now. Returns whether it ends a false alarm.
+        fn receive(&mut self, sent: Time) -> bool {
+            let Self { suspicions, now, process, round_trip, sync } = self;
+            suspicions.on_sync(*sync);
+            let was_wrong = suspicions.on_frame(*now, PEER).is_some();
+            let stamp = Stamp { process: *process, sent, echo: None };
+            suspicions.on_stamp(*now, PEER, stamp, Some(*round_trip));
+            was_wrong
+        }
+
+        /// The peer sends its next heartbeat after `gap`. Returns whether that was a false alarm.
+        fn after(&mut self, gap: Duration) -> bool {
+            self.now += gap;
+            self.suspicions.take_suspects(self.now);
+            self.receive(self.now)
+        }
+
+        fn steady(&mut self, heartbeats: usize) {
+            (0..heartbeats).for_each(|_| assert!(!self.after(TIMING.heartbeat)));
+        }
+
+        fn timeout(&self) -> Duration {
+            self.suspicions.timeout(self.now, PEER)
+        }
+    }
+
+    #[test]
+    fn a_steady_peer_is_suspected_once_after_three_heartbeat_intervals() {
+        let Observer { mut suspicions, now, .. } = Observer::near();
+        assert_eq!(suspicions.take_suspects(now + ms(299)), []);
+        assert_eq!(suspicions.deadline(), Some(now + ms(300)));
+        assert_eq!(suspicions.take_suspects(now + ms(300)), [(PEER, ms(300))]);
+        assert_eq!(suspicions.take_suspects(now + ms(400)), []);
+        assert_eq!(suspicions.deadline(), None);
+    }
+
+    #[test]
+    fn any_frame_ends_a_silence() {
+        let Observer { mut suspicions, now, .. } = Observer::near();
+        assert_eq!(suspicions.on_frame(now + ms(200), PEER), None);
+        assert_eq!(suspicions.take_suspects(now + ms(499)), []);
+    }
+
+    #[test]
+    fn a_link_has_the_election_timeout_until_it_is_known() {
+        let mut observer = Observer::new(ms(1), ms(1));
+        observer.steady(SAMPLES - 1);
+        assert_eq!(observer.timeout(), TIMING.election);
+        observer.steady(1);
+        assert_eq!(observer.timeout(), ms(300));
+        observer.process += 1;
+        observer.steady(1);
+        assert_eq!(observer.timeout(), TIMING.election, "the peer has restarted");
+    }
+
+    #[test]
+    fn far_links_and_slow_disks_lengthen_the_timeout_up_to_the_election_timeout() {
+        for (round_trip, sync, timeout) in [(30, 10, 500), (100, 1, 1000), (1, 2000, 1000)] {
+            let mut observer = Observer::new(ms(round_trip), ms(sync));
+            observer.steady(10);
+            assert_eq!(observer.timeout(), ms(timeout));
+            let suspects = observer.suspicions.take_suspects(observer.now + ms(5000));
+            assert_eq!(suspects.is_empty(), timeout == 1000);
+        }
+    }
+
+    #[test]
+    fn a_few_slow_samples_change_nothing() {
+        let mut observer = Observer::near();
+        (observer.round_trip, observer.sync) = (ms(500), ms(500));
+        observer.steady(SAMPLES / 2);
+        assert_eq!(observer.timeout(), ms(300));
+    }
+
+    #[test]
+    fn one_late_heartbeat_lengthens_the_timeout_and_is_forgotten_slowly() {
+        let mut observer = Observer::near();
+        assert!(!observer.after(ms(250)));
+        assert_eq!(observer.timeout(), ms(100 + 4 * 150 + 20));
+        observer.steady(355);
+        assert_eq!(observer.timeout().as_millis(), 419);
+        observer.steady(355);
+        assert_eq!(observer.timeout(), ms(300));
+    }
+
+    #[test]
+    fn a_delay_in_the_network_counts_like_one_at_the_sender() {
+        let mut observer = Observer::near();
+        let sent = observer.now + ms(100);
+        observer.now += ms(250);
+        observer.receive(sent);
+        assert_eq!(observer.timeout(), ms(720));
+    }
+
+    #[test]
+    fn each_false_alarm_doubles_the_backoff_up_to_a_limit() {
+        let mut observer = Observer::near();
+        for minutes in [1, 2, 4, 8, 16, 32, 64, 64] {
+            assert!(observer.after(ms(300)));
+            observer.steady(minutes * 600 - 1);
+            assert_eq!(observer.timeout(), TIMING.election);
+            observer.steady(1);
+            assert!(observer.timeout() < ms(400));
+            observer.steady(600);
+        }
+    }
+
+    #[test]
+    fn a_silence_of_an_election_timeout_is_no_false_alarm_and_teaches_nothing() {
+        let mut observer = Observer::near();
+        assert!(!observer.after(TIMING.election));
+        assert_eq!(observer.timeout(), ms(300));
+    }
+
+    #[test]
+    fn a_pause_of_this_node_is_neither_silence_nor_lateness_of_the_peer() {
+        let mut observer = Observer::near();
+        let paused = observer.now;
+        observer.now += ms(600);
+        observer.suspicions.check_own_pause(observer.now, paused + ms(100));
+        assert_eq!(observer.suspicions.take_suspects(observer.now), []);
+        assert_eq!(observer.suspicions.deadline(), Some(observer.now + ms(300)));
+        (1..=6).for_each(|number| assert!(!observer.receive(paused + ms(100) * number)));
+        assert_eq!(observer.timeout(), ms(300));
+    }
+}

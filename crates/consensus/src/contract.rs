@@ -48,7 +48,7 @@ pub enum Input {
     Link {
         /// The peer.
         peer: NodeId,
-        /// False: its sockets are closed or refused.
+        /// False: its sockets are closed or refused, or it is suspected to have failed.
         up: bool,
     },
     /// Unacknowledged messages to a peer may be lost, because their connection was replaced or full. Messages sent
@@ -359,7 +359,8 @@ pub struct Stable {
 pub struct Timing {
     /// The heartbeat interval.
     pub heartbeat: core::time::Duration,
-    /// The minimum time without leader contact before a follower campaigns. The maximum is twice that.
+    /// The minimum time without leader contact before a follower campaigns on its own timer. The maximum is twice
+    /// that. A leader must not rely on it: [`Input::Link`] can end the wait at any time.
     pub election: core::time::Duration,
 }
 

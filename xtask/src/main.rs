@@ -25,6 +25,7 @@ Further checks:
   docs [FILE]...         Run the `console` blocks of the documentation and compare their output
   protocols [CRATE]...   Run the tests of node, server and cli under Multi-Paxos and Zab
   traces                 Check that a seed gives the same run in debug and release builds
+  upgrade                Upgrade real processes to a build that knows one more kind of entry
   interop [NAME [FLAG]...]
                          Install other people's programs and run them against Trimaran: clients
                          (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
@@ -66,6 +67,7 @@ fn run(args: &[&str]) -> Result {
         ["docs", files @ ..] => check::docs::run(files),
         ["protocols", crates @ ..] => check::protocols::run(crates),
         ["traces"] => check::traces::run(),
+        ["upgrade"] => check::upgrade::run(),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),
         ["dist", args @ ..] => dist::run(args),

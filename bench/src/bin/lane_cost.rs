@@ -16,7 +16,7 @@ use journal::memory::MemoryDisk;
 use metadata::bootstrap::MemberSpec;
 use metadata::users::{Access, Permission, Scope, UsersChange};
 use node::event::{Action, Body, Caller, Event, Request, Response, ServiceResponse};
-use node::lane::boot::{BootOptions, Booted, Timing, boot};
+use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
 use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -258,6 +258,7 @@ fn options(at: usize) -> BootOptions {
         quorums: None,
         joining: None,
         client_urls: vec![format!("http://{name}:2379")],
+        supported: Supported::BUILD,
         timing: Timing {
             heartbeat: Duration::from_millis(100),
             election: Duration::from_millis(1000),

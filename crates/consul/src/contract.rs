@@ -13,7 +13,7 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, KeyRange, Need, Summary, record};
+use model::{Access, KeyRange, Need, Summary, Version, record};
 
 /// Selects the changes after which a query may have another result. They show no more than that.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -207,6 +207,25 @@ impl contract::Command for Command {
             Action::SetPolicy { .. } => "PolicySet",
             Action::DeletePolicy(_) => "PolicyDelete",
             _ => "housekeeping",
+        }
+    }
+
+    fn since(&self) -> Version {
+        match self.action {
+            Action::Txn { .. }
+            | Action::CreateSession(_)
+            | Action::DestroySession(_)
+            | Action::Fire(_)
+            | Action::Bootstrap(_)
+            | Action::SetToken { .. }
+            | Action::DeleteToken(_)
+            | Action::SetPolicy { .. }
+            | Action::DeletePolicy(_)
+            | Action::Members(_)
+            | Action::Join(_)
+            | Action::Reports { .. }
+            | Action::Expire { .. }
+            | Action::Renew { .. } => Version::V1,
         }
     }
 

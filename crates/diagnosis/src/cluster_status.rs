@@ -14,6 +14,8 @@ pub struct ClusterStatus {
     pub drained: Vec<u64>,
     /// How each member listens beyond loopback.
     pub open_ports: BTreeMap<u64, OpenPorts>,
+    /// The new members that have not taken their place yet.
+    pub joining: BTreeSet<u64>,
     /// The status of each group as reported by its leader, or by any replica if it has none.
     held: BTreeMap<u64, Held>,
     /// The reported replicas, as (member, group).
@@ -39,6 +41,7 @@ impl ClusterStatus {
             members,
             drained,
             open_ports: BTreeMap::new(),
+            joining: BTreeSet::new(),
             held: BTreeMap::new(),
             holders: BTreeSet::new(),
             non_voting: BTreeSet::new(),

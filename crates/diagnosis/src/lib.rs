@@ -10,3 +10,4 @@ pub mod health;
 pub mod memory;
 pub mod size;
 pub mod summary;
+pub mod upgrade;

@@ -1,4 +1,4 @@
-//! The state machine of the metadata group (group 0): members, keyspaces with their shards, and users.
+//! The state machine of the metadata group (group 0): members, keyspaces with their shards, users and the cluster version.
 //!
 //! It stores decisions and makes none: the control plane in `node` proposes each [`state::change::Change`], and
 //! [`state::Metadata`] applies it.
@@ -12,3 +12,4 @@ pub mod keyspace;
 pub mod member;
 pub mod state;
 pub mod users;
+pub mod version;

@@ -114,4 +114,6 @@ pub enum MemberError {
     CalledOff,
     /// It is dead, and a shard that it holds has no majority without it.
     NoMajority,
+    /// Some member has not reported that it supports the requested cluster version.
+    NotUpgraded,
 }

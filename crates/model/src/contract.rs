@@ -9,6 +9,7 @@ use crate::request::error::{BadRequest, SeveralShards};
 use crate::request::key_range::KeyRange;
 use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
+use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use crate::summary::Summary;
 use alloc::vec::Vec;
@@ -45,6 +46,10 @@ pub trait Command: Operation {
     /// The name of the operation, for the audit log.
     fn name(&self) -> &'static str;
 
+    /// The version that introduced it, or the newest of its parts. No node proposes it at a lower cluster version.
+    /// Match without a wildcard, so that a new kind does not compile until it names its version.
+    fn since(&self) -> Version;
+
     /// Whether it needs no space, and so runs even when the quota or the disk is exhausted.
     fn needs_no_space(&self) -> bool;
 
@@ -80,6 +85,11 @@ pub trait Command: Operation {
 pub trait Query: Operation {
     /// What it is answered with.
     type Response;
+
+    /// The version that introduced it. Nodes forward queries, so none is accepted at a lower cluster version.
+    fn since(&self) -> Version {
+        Version::V1
+    }
 
     /// Whether it is about the replica of the node that received it. Another node answers only if there is none.
     fn is_about_replica(&self) -> bool {

@@ -30,4 +30,5 @@ pub use request::error::{
 pub use request::key_range::KeyRange;
 pub use request::rights::{Access, Need};
 pub use request::shards::{Route, Shards};
+pub use request::version::Version;
 pub use summary::{Alarm, AlarmKind, Limits, Summary};

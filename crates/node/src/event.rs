@@ -2,7 +2,8 @@
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
-    KeyspaceLoad, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, WatchEvent,
+    KeyspaceLoad, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
+    WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
@@ -16,6 +17,7 @@ use journal::disk::{DiskDone, DiskError, DiskOp};
 pub use metadata::member::{Member, MemberError};
 pub use metadata::users::Caller;
 use metadata::users::Identity;
+pub use metadata::version::{Supported, Unsupported, Version};
 use model::contract::{Change as _, Response as _};
 pub use model::session::ConnectionId;
 pub use model::{
@@ -364,6 +366,8 @@ pub enum Note {
         /// The new members.
         members: Members,
     },
+    /// The cluster version has risen to this one.
+    VersionRaised(Version),
     /// A dead member is removed without draining. Its shards are re-replicated from the remaining replicas.
     GivenUp {
         /// The member.
@@ -565,6 +569,8 @@ pub enum Halt {
         /// Where.
         index: Index,
     },
+    /// This build does not support the cluster version. The data directory is intact.
+    Version(Unsupported),
     /// The node was removed from the cluster.
     Removed,
 }

@@ -12,6 +12,9 @@ extern crate alloc;
 mod control;
 pub mod disk;
 pub mod event;
+#[cfg(test)]
+#[path = "../tests/harness/fixtures.rs"]
+mod fixtures;
 mod host;
 pub mod job;
 pub mod lane;

@@ -59,4 +59,6 @@
     ("trimaranpb.Keyspaces", "Offline", "unary"),
     ("trimaranpb.Keyspaces", "Replicate", "unary"),
     ("trimaranpb.Keyspaces", "Place", "unary"),
+    ("trimaranpb.Upgrades", "Status", "unary"),
+    ("trimaranpb.Upgrades", "Finish", "unary"),
 ]

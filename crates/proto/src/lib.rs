@@ -57,7 +57,7 @@ pub mod health {
     include!("../generated/messages/grpc.health.v1.rs");
 }
 
-/// The messages of Trimaran's extensions: keyspaces, shard placement and events.
+/// The messages of Trimaran's extensions: keyspaces, shard placement, events and upgrades.
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod trimaranpb {
     include!("../generated/messages/trimaranpb.rs");

@@ -1,7 +1,7 @@
 //! Errors that prevent a server from starting or force it to stop.
 
 use journal::disk::DiskError;
-use node::event::Halt;
+use node::event::{Halt, Unsupported};
 use node::lane::boot::BootError;
 use std::io;
 use std::path::PathBuf;
@@ -111,6 +111,9 @@ pub enum ServerError {
         /// Where.
         index: base::Index,
     },
+    /// This build does not support the cluster version. The data directory is intact.
+    #[error("{0}")]
+    Version(Unsupported),
     /// This node was removed from the cluster.
     #[error(
         "this node was removed from its cluster: its data directory is obsolete; to rejoin, add it again and start it with an empty \
@@ -139,6 +142,7 @@ impl From<Halt> for ServerError {
         match halt {
             Halt::Disk(error) => Self::Disk(error),
             Halt::UnknownCommand { group, index } => Self::UnknownCommand { group, index },
+            Halt::Version(why) => Self::Version(why),
             Halt::Removed => Self::Removed,
         }
     }

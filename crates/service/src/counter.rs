@@ -8,16 +8,21 @@ use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
 use model::chunk::{SnapshotError, refuse_if};
-use model::codec::{Codec, Read};
+use model::codec::{Codec, Read, invalid};
 use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
-use model::{KeyRange, Limits, Need, Summary};
+use model::{KeyRange, Limits, Need, Summary, Version};
 
 /// The number of recent changes that can be watched.
 const HISTORY_MAX: usize = 256;
 
-/// Adds to the counter.
+/// Changes the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Command(pub i64);
+pub enum Command {
+    /// Adds to it.
+    Add(i64),
+    /// Sets it to zero. In the tests of upgrades, this is the kind of entry that the next release introduces.
+    Reset,
+}
 
 /// Reads the counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,9 +65,12 @@ impl DataModel for Data {
     type Response = Count;
     type Filter = WatchFilter;
 
-    fn apply(&mut self, add: &Command, _: u64, _: &dyn Fn() -> bool) -> Executed<Count> {
-        self.now =
-            Count { revision: self.now.revision.next(), sum: self.now.sum.wrapping_add(add.0) };
+    fn apply(&mut self, command: &Command, _: u64, _: &dyn Fn() -> bool) -> Executed<Count> {
+        let sum = match command {
+            Command::Add(more) => self.now.sum.wrapping_add(*more),
+            Command::Reset => 0,
+        };
+        self.now = Count { revision: self.now.revision.next(), sum };
         self.history.push_back(self.now);
         if self.history.len() > HISTORY_MAX {
             self.history.pop_front();
@@ -172,7 +180,17 @@ impl Operation for Command {
 
 impl contract::Command for Command {
     fn name(&self) -> &'static str {
-        "Add"
+        match self {
+            Self::Add(_) => "Add",
+            Self::Reset => "Reset",
+        }
+    }
+
+    fn since(&self) -> Version {
+        match self {
+            Self::Add(_) => Version::V1,
+            Self::Reset => Version::NEXT,
+        }
     }
 
     fn needs_no_space(&self) -> bool {
@@ -261,11 +279,21 @@ impl Codec for WatchFilter {
 
 impl Codec for Command {
     fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
+        match self {
+            Self::Add(more) => {
+                out.put_u8(1);
+                more.put(out);
+            }
+            Self::Reset => out.put_u8(2),
+        }
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
-        i64::take(reader).map(Self)
+        match reader.u8()? {
+            1 => i64::take(reader).map(Self::Add),
+            2 => Ok(Self::Reset),
+            other => invalid("command of a counter", other),
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use model::codec::{Codec, Read};
 use model::contract::{self, DataModel, Operation};
 use model::machine::entry;
 use model::session::{SessionQuery, SessionStatus};
-pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards};
+pub use model::{BadRequest, Envelope, KeyRange, Need, Route, SeveralShards, Shards, Version};
 
 per_service! {
     /// A change to a service's state: the content of a log entry.
@@ -117,6 +117,10 @@ impl contract::Command for Command {
         each!(Command(it) = self => it.name())
     }
 
+    fn since(&self) -> Version {
+        each!(Command(it) = self => it.since())
+    }
+
     fn needs_no_space(&self) -> bool {
         each!(Command(it) = self => it.needs_no_space())
     }
@@ -156,6 +160,10 @@ impl Query {
 
 impl contract::Query for Query {
     type Response = ServiceResponse;
+
+    fn since(&self) -> Version {
+        each!(Query(it) = self => it.since())
+    }
 
     fn is_about_replica(&self) -> bool {
         each!(Query(it) = self => it.is_about_replica())

@@ -11,7 +11,7 @@ use model::contract::{DataModel, NotRetained, Page};
 use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
 use model::session::{SessionChange, Sessions};
-use model::{Limits, Summary};
+use model::{Limits, Summary, Version};
 
 per_service! {
     /// The replicated state of one shard, identical on all replicas at the same applied index.
@@ -162,6 +162,12 @@ impl State {
     #[must_use]
     pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
         each!(State(it) = self => it.needs_no_space(body))
+    }
+
+    /// The version that introduced an encoded entry; `None` if [`State::apply`] could not decode it.
+    #[must_use]
+    pub fn since(&self, body: &Bytes) -> Option<Version> {
+        each!(State(it) = self => it.since(body))
     }
 
     /// Frees about `budget` changes that are no longer retained, and returns whether more remain.

@@ -14,7 +14,7 @@ use core::ops::ControlFlow;
 use model::codec::{self, Codec};
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, KeyRange, Need, Summary};
+use model::{Access, KeyRange, Need, Summary, Version};
 
 /// Selects every change. Only a node follows them, for the [`crate::Watches`] of its clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -133,6 +133,26 @@ impl contract::Command for Command {
             (Self::Connect { .. }, ..) => "connect",
             (Self::Close { .. }, ..) => "closeSession",
             _ => "housekeeping",
+        }
+    }
+
+    fn since(&self) -> Version {
+        let of_op = |op: &Op| match op {
+            Op::Create { .. }
+            | Op::Delete { .. }
+            | Op::SetData { .. }
+            | Op::SetAcl { .. }
+            | Op::Check { .. }
+            | Op::Fail { .. } => Version::V1,
+        };
+        match self {
+            Self::Write { .. } => self.ops().map(of_op).fold(Version::V1, Version::max),
+            Self::Connect { .. }
+            | Self::Close { .. }
+            | Self::Expire { .. }
+            | Self::Renew { .. }
+            | Self::Clean
+            | Self::Configure { .. } => Version::V1,
         }
     }
 

@@ -4,4 +4,5 @@ pub(crate) mod docs;
 pub(crate) mod interop;
 pub(crate) mod protocols;
 pub(crate) mod traces;
+pub(crate) mod upgrade;
 pub(crate) mod verify;

@@ -102,6 +102,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 const TEST_DEPENDENCIES: &[(&str, &str, &str)] = &[
     ("node", "etcd", "its tests send commands of etcd's data model"),
     ("node", "zookeeper", "its tests of ordered connections send ZooKeeper's commands"),
+    ("node", "consul", "its fixtures hold data of every API"),
     ("node", "recovery", "its tests restore clusters"),
     ("server", "proxy", "its tests of rights and failures run through a proxy too"),
     ("cli", "base", "its torture test draws faults from a seed"),

@@ -166,6 +166,11 @@ statuses! {
     /// A shard has no quorum without the unreachable member.
     NO_MAJORITY = FailedPrecondition,
         "member is unreachable, and a shard has no majority without it: restart it";
+    /// The cluster version cannot rise yet.
+    NOT_UPGRADED = FailedPrecondition, "not every member supports this cluster version";
+    /// A later version than the cluster's has introduced the request.
+    NEEDS_UPGRADE = FailedPrecondition,
+        "this request needs a higher cluster version: see `trimaran upgrade status`";
     /// Too few of the remaining members are reachable.
     UNHEALTHY = Unavailable, "unhealthy cluster";
     /// Authentication is enabled, and the caller is not authenticated; or a new user has no name.
@@ -377,6 +382,7 @@ impl From<RequestError> for Status {
                 BadRequest::ShardChosen => Self::SHARD_CHOSEN,
                 BadRequest::SessionIdChosen => Self::LEASE_ID,
                 BadRequest::BadTransferee => Self::BAD_TRANSFEREE,
+                BadRequest::NeedsUpgrade => Self::NEEDS_UPGRADE,
                 BadRequest::FixedMembership => Self::NOT_CAPABLE,
             },
             RequestError::SeveralShards(shards) => shards.into(),

@@ -13,6 +13,17 @@ pub(crate) enum AlarmCommand {
     Disarm,
 }
 
+/// `upgrade`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum UpgradeCommand {
+    /// Show the cluster version, and the versions that each member supports
+    Status,
+    /// Raise the cluster version, after all members were restarted with a new release
+    ///
+    /// This enables what the release adds. It cannot be undone: the previous release no longer starts.
+    Finish,
+}
+
 /// `move-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct MoveLeaderArgs {

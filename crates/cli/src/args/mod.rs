@@ -122,6 +122,9 @@ pub(crate) enum RootCommand {
     /// List and move the shards of keyspaces
     #[command(subcommand)]
     Shard(ShardCommand),
+    /// Show and finish a rolling upgrade
+    #[command(subcommand)]
+    Upgrade(UpgradeCommand),
     /// Defragment the storage of members
     Defrag(DefragArgs),
     /// Save, inspect and restore backups

@@ -79,6 +79,7 @@ async fn dispatch(
         RootCommand::Events(args) => cluster::events::run(args, context, out).await,
         RootCommand::Node(command) => keyspace::node(command, context, out).await,
         RootCommand::Shard(command) => keyspace::shard(command, context, out).await,
+        RootCommand::Upgrade(command) => cluster::upgrade::run(command, context, out).await,
         RootCommand::Snapshot(command) => snapshot::run(command, context, out).await,
         RootCommand::Import(args) => match consul::import::source(args)? {
             Some(export) => consul::import::run(export, args, context, out).await,

@@ -41,7 +41,7 @@ Client commands (see COMMAND --help; `on NODE COMMAND` sends one to that node on
 
 /// The client commands that the prompt accepts. Those that need stdin report an error themselves.
 const CLIENT_COMMANDS: &str = "put get del watch txn lease compaction alarm move-leader status doctor \
-    endpoint member events keyspace node shard defrag check bench service version";
+    endpoint member events keyspace node shard upgrade defrag check bench service version";
 
 const ON_USAGE: &str = "expected a node and a client command, for example: on n1 get greeting";
 

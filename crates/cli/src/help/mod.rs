@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Service discovery", &["service"]),
     ("Monitoring", &["status", "doctor", "events", "endpoint", "alarm"]),
     ("Cluster", &["member", "move-leader", "keyspace", "shard", "node"]),
-    ("Maintenance", &["snapshot", "import", "compaction", "defrag", "unsafe-recover"]),
+    ("Maintenance", &["snapshot", "import", "compaction", "defrag", "upgrade", "unsafe-recover"]),
     ("Security", &["auth", "user", "role", "certs"]),
     ("Tools", &["bench", "check", "sim", "ring", "version"]),
 ];

@@ -1,14 +1,17 @@
-//! Formats the output of `status`.
+//! Formats the output of `status` and `upgrade`.
 
 use super::format::{Format, Lines};
 use super::object::{Json, Object};
 use super::rows;
+use client::own::{MemberVersions, UpgradeStatusResponse};
 use diagnosis::health::{ClusterHealth, KeyspaceHealth, NodeHealth};
 use diagnosis::size::size;
 use diagnosis::summary::NodeSummary;
+use diagnosis::upgrade::{self, FINISH, Upgrade};
 use std::fmt::Write;
 
 const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];
+const VERSION_TITLES: [&str; 3] = ["Node", "Oldest", "Newest"];
 const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
@@ -24,7 +27,41 @@ pub(crate) fn headline(health: &ClusterHealth) -> String {
     for exposure in health.exposures() {
         let _ = writeln!(out, "open: {exposure}");
     }
+    if let Some(upgrade) = health.upgrade.as_ref().filter(|it| it.is_under_way()) {
+        let _ = write!(out, "upgrade: {}", upgrade_headline(upgrade));
+    }
     out
+}
+
+/// The cluster version and what holds it back, then a line for each member.
+pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse) -> Vec<u8> {
+    let cell = |version: u32| if version == 0 { "-".to_owned() } else { version.to_string() };
+    let row = |it: &MemberVersions| [upgrade::name(it), cell(it.oldest), cell(it.newest)];
+    let mut nodes: Vec<_> = status.members.iter().map(row).collect();
+    nodes.sort_unstable();
+    let upgrade = Upgrade::new(status);
+    let mut out = match format {
+        Format::Lines(Lines::Json) => {
+            return Object::default()
+                .with("cluster_version", u64::from(upgrade.current))
+                .omit_empty("awaited", Json::list(&upgrade.awaited))
+                .omit_empty("nodes", rows::json(VERSION_TITLES, &nodes))
+                .line();
+        }
+        Format::Lines(Lines::Fields) => format!("\"ClusterVersion\" : {}\n\n", upgrade.current),
+        Format::Lines(Lines::Simple) | Format::Table => format!("{}\n", upgrade_headline(&upgrade)),
+    }
+    .into_bytes();
+    out.extend(rows::print(format, VERSION_TITLES, &nodes));
+    out
+}
+
+fn upgrade_headline(upgrade: &Upgrade) -> String {
+    if upgrade.is_under_way() && upgrade.awaited.is_empty() {
+        format!("{upgrade}\n  try: {FINISH}\n")
+    } else {
+        format!("{upgrade}\n")
+    }
 }
 
 /// The headline, then a line for each member and keyspace.

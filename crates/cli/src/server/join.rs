@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use client::wire::{Member, MemberAddRequest};
 use client::{Client, Transport};
 use diagnosis::address::is_loopback;
-use server::config::{self, Joining, ProtocolKind, ServerConfig};
+use server::config::{self, Joining, ProtocolKind, ServerConfig, Supported, Version};
 use std::time::{Duration, Instant};
 use tls::Files;
 
@@ -81,6 +81,14 @@ async fn attempt(
     config: &ServerConfig,
 ) -> Result<Result<Joining, Failure>, client::Error> {
     let response = client.members().await?;
+    let spoken = client.status_and_protocol().await?.1;
+    let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
+        return Ok(Err(Failure::error("cannot join: the endpoint is not a trimaran cluster")));
+    };
+    // Before this node is added, so that a refusal leaves no member behind.
+    if let Some(fault) = unsupported(client).await? {
+        return Ok(Err(fault));
+    }
     let cluster = response.header.map_or(0, |header| header.cluster_id);
     let here = |member: &&Member| {
         member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
@@ -104,16 +112,19 @@ async fn attempt(
             (added.member.map_or(0, |member| member.id), added.members)
         }
     };
-    let spoken = client.status_and_protocol().await?.1;
-    let Some(protocol) = spoken.as_deref().and_then(ProtocolKind::named) else {
-        return Ok(Err(Failure::error("cannot join: the endpoint is not a trimaran cluster")));
-    };
     tracing::info!(
         member = format!("{me:x}"),
         cluster = format!("{cluster:x}"),
         "joined the cluster"
     );
     Ok(Ok(Joining::new(cluster, me, protocol, members.into_iter().map(to_node).collect())))
+}
+
+/// Rejects a cluster whose version this build does not support.
+async fn unsupported(client: &Client) -> Result<Option<Failure>, client::Error> {
+    let version = client.upgrade_status().await?.cluster_version;
+    let checked = Supported::BUILD.check(Version(u16::try_from(version).unwrap_or(u16::MAX)));
+    Ok(checked.err().map(|why| Failure::error(format!("cannot join the cluster: {why}"))))
 }
 
 /// A member that ran with another disk has made promises that this node does not know, so it must be removed first.

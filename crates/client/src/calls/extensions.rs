@@ -1,12 +1,14 @@
-//! Calls of Trimaran's extensions to the etcd API: keyspaces, shard placement and recent events.
+//! Calls of Trimaran's extensions to the etcd API: keyspaces, shard placement, upgrades and recent events.
 
 use crate::client::Client;
 use crate::error::Error;
 use proto::client::events_client::EventsClient;
 use proto::client::keyspaces_client::KeyspacesClient;
+use proto::client::upgrades_client::UpgradesClient;
 use proto::trimaranpb::{
-    CreateKeyspaceRequest, DrainRequest, Event, KeyspacesResponse, ListKeyspacesRequest,
-    OfflineRequest, PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest, ReplicateRequest,
+    CreateKeyspaceRequest, DrainRequest, Event, FinishUpgradeRequest, KeyspacesResponse,
+    ListKeyspacesRequest, OfflineRequest, PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest,
+    ReplicateRequest, UpgradeStatusRequest, UpgradeStatusResponse,
 };
 
 impl Client {
@@ -47,6 +49,17 @@ impl Client {
     pub async fn place(&self, group: u64, members: &[u64]) -> Result<KeyspacesResponse, Error> {
         self.write(rpc!(KeyspacesClient::place(PlaceRequest { group, members: members.to_vec() })))
             .await
+    }
+
+    /// Returns the cluster version, and the versions that each member supports.
+    pub async fn upgrade_status(&self) -> Result<UpgradeStatusResponse, Error> {
+        self.read(rpc!(UpgradesClient::status(UpgradeStatusRequest {}))).await
+    }
+
+    /// Raises the cluster version, if every member supports the new one. This cannot be undone.
+    pub async fn finish_upgrade(&self, cluster_version: u32) -> Result<(), Error> {
+        let request = FinishUpgradeRequest { cluster_version };
+        self.write(rpc!(UpgradesClient::finish(request))).await.map(drop)
     }
 
     /// Returns the recent events of the responding member.

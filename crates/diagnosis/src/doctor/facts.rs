@@ -116,6 +116,7 @@ pub(super) fn host(node: &NodeHealth) -> Option<&str> {
 pub(super) mod tests {
     use super::*;
     use crate::cluster_status::ClusterStatus;
+    use crate::upgrade::Upgrade;
     use proto::etcdserverpb::{Member, ResponseHeader};
     use proto::trimaranpb::{Held, Keyspace, Shard};
 
@@ -182,7 +183,8 @@ pub(super) mod tests {
     ) -> ClusterFacts {
         let responding = nodes.iter().filter(|node| node.status.is_some());
         let metrics = responding.map(|node| (node.member.id, MemberMetrics::default())).collect();
-        let health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
+        let mut health = ClusterHealth::new(nodes, "raft", Some(cluster_status));
+        health.upgrade = Some(Upgrade { current: 1, target: 1, awaited: Vec::new() });
         let (hashes, without_roles, authority, obstacles, unmonitored) = Default::default();
         ClusterFacts { health, metrics, hashes, without_roles, authority, obstacles, unmonitored }
     }

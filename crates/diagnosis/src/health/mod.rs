@@ -1,5 +1,5 @@
-//! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address` and
-//! `cluster_status`.
+//! Derives a cluster's health and remaining fault tolerance from the status of its members. Uses `address`,
+//! `cluster_status` and `upgrade`.
 
 mod keyspace;
 mod node;
@@ -7,6 +7,7 @@ mod quorum;
 
 use crate::address::is_loopback;
 use crate::cluster_status::ClusterStatus;
+use crate::upgrade::Upgrade;
 pub use keyspace::{HealthState, KeyspaceHealth};
 use keyspace::{default, sharded};
 use node::leader;
@@ -36,6 +37,8 @@ pub struct ClusterHealth {
     pub hint: Option<String>,
     /// Whether authentication is enabled, if known.
     pub has_users: Option<bool>,
+    /// How far an upgrade is, if known.
+    pub upgrade: Option<Upgrade>,
     /// The addresses that answer for each cluster id, if there is more than one.
     pub clusters: BTreeMap<u64, Vec<String>>,
     /// The name of the member that provided the member list, if it has stopped serving.
@@ -110,13 +113,14 @@ impl ClusterHealth {
         let state = keyspaces.iter().map(KeyspaceHealth::state).fold(least, HealthState::max);
         let spare = keyspaces.iter().map(|it| it.spare).min().unwrap_or_default();
         let hint = hint(state, &nodes);
-        let (has_users, clusters, stale_source) = Default::default();
+        let (has_users, upgrade, clusters, stale_source) = Default::default();
         Self {
             state,
             spare,
             problems,
             hint,
             has_users,
+            upgrade,
             clusters,
             stale_source,
             nodes,
@@ -191,6 +195,18 @@ impl ClusterHealth {
             OpenPorts { unverified_clients: plain_clients, plain_clients, plain_peers };
         let reported = self.cluster_status.as_ref().and_then(|it| it.open_ports.get(&member.id));
         reported.copied().unwrap_or(advertised)
+    }
+
+    /// The names of the members that are about to get their vote in `default`.
+    pub fn awaiting_vote(&self) -> Vec<String> {
+        let Some(status) = &self.cluster_status else { return Vec::new() };
+        let voters = status.of(keyspace::DEFAULT).map(|held| &held.voters);
+        let awaits = |node: &&NodeHealth| {
+            let id = node.member.id;
+            status.joining.contains(&id)
+                || node.votes() && voters.is_some_and(|it| !it.is_empty() && !it.contains(&id))
+        };
+        self.nodes.iter().filter(awaits).map(NodeHealth::name).collect()
     }
 
     /// The leader of `default`, if it answers.
@@ -280,6 +296,20 @@ mod tests {
             replica: None,
         };
         (1..=count).map(node).collect()
+    }
+
+    #[test]
+    fn a_new_member_awaits_its_vote_until_the_group_has_given_it() {
+        let awaiting = |joining: &[u64], voters: &[u64]| {
+            let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
+            let held = Held { group: DEFAULT, leader: 1, voters: voters.into(), ..Held::default() };
+            status.add(vec![held], Some(1));
+            status.joining.extend(joining);
+            ClusterHealth::new(nodes(3, 3), "raft", Some(status)).awaiting_vote()
+        };
+        assert_eq!(awaiting(&[3], &[1]), ["n2", "n3"]);
+        assert_eq!(awaiting(&[3], &[1, 2, 3]), ["n3"]);
+        assert!(awaiting(&[], &[1, 2, 3]).is_empty());
     }
 
     /// A keyspace with one shard that is assigned to `holders`.

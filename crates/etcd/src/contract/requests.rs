@@ -13,7 +13,7 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use model::contract::{self, Operation};
 use model::session::{ALL_SESSIONS, SessionStatus};
-use model::{Access, BadRequest, Need, Route, SeveralShards, Shards};
+use model::{Access, BadRequest, Need, Route, SeveralShards, Shards, Version};
 
 impl Operation for Command {
     fn each_need(&self, need: &mut dyn FnMut(Need)) {
@@ -66,6 +66,20 @@ impl contract::Command for Command {
             Self::LeaseExpire { .. } => "LeaseExpire",
             Self::LeaseRenew { .. } => "LeaseRenew",
             Self::Alarm(_) => "Alarm",
+        }
+    }
+
+    fn since(&self) -> Version {
+        match self {
+            Self::Put(_)
+            | Self::DeleteRange(_)
+            | Self::Txn(_)
+            | Self::Compact(_)
+            | Self::LeaseGrant(_)
+            | Self::LeaseRevoke { .. }
+            | Self::LeaseExpire { .. }
+            | Self::LeaseRenew { .. }
+            | Self::Alarm(_) => Version::V1,
         }
     }
 

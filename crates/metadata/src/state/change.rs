@@ -9,6 +9,7 @@ use crate::keyspace::Keyspace;
 use crate::member::{Member, Site};
 use crate::state::keyspaces::{put_keyspace, take_keyspace};
 use crate::users::{Caller, UsersChange};
+use crate::version::{IS_NEXT_RELEASE, Supported, Version};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
@@ -41,19 +42,26 @@ const KIND_VOTE: u8 = 24;
 const KIND_LIMIT_VOTERS: u8 = 25;
 const KIND_OFFLINE: u8 = 26;
 const KIND_DEAD: u8 = 27;
+const KIND_RAISE_VERSION: u8 = 28;
+/// In place of [`KIND_OFFLINE`] if [`IS_NEXT_RELEASE`].
+const KIND_OFFLINE_NEXT: u8 = 255;
 
 /// A command of the metadata group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// The first entry of every cluster: the record it was started from.
     Bootstrap(Bootstrap),
-    /// Publishes a member's client URLs.
+    /// Publishes what may change at each start of a member.
     Publish {
         /// Which member.
         node: NodeId,
         /// Where clients reach it.
         client_urls: Vec<String>,
+        /// The cluster versions that its build supports.
+        supported: Supported,
     },
+    /// Raises the cluster version, if every member supports the new one.
+    RaiseVersion(Version),
     /// Registers a member's incarnation. A node with the same id and another incarnation has lost its disk.
     Incarnation {
         /// Which member.
@@ -171,16 +179,50 @@ impl Change {
         matches!(self, Self::Promote(_) | Self::Vote { .. } | Self::Remove { .. })
     }
 
+    /// The version that introduced it. No node proposes it at a lower cluster version.
+    pub const fn since(&self) -> Version {
+        match self {
+            Self::Offline { .. } if IS_NEXT_RELEASE => Version::NEXT,
+            Self::Bootstrap(_)
+            | Self::Publish { .. }
+            | Self::RaiseVersion(_)
+            | Self::Incarnation { .. }
+            | Self::Join(_)
+            | Self::Promote(_)
+            | Self::Vote { .. }
+            | Self::LimitVoters(_)
+            | Self::Offline { .. }
+            | Self::Dead { .. }
+            | Self::Remove { .. }
+            | Self::Move { .. }
+            | Self::Describe { .. }
+            | Self::CreateKeyspace(_)
+            | Self::DeleteKeyspace(_)
+            | Self::Cleared { .. }
+            | Self::Assign { .. }
+            | Self::Settled { .. }
+            | Self::Drain { .. }
+            | Self::Replicate { .. }
+            | Self::Place { .. }
+            | Self::Users(_) => Version::V1,
+        }
+    }
+
     /// The entry's bytes for a node's own change, which needs no rights. A client's takes [`Change::encode_for`].
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         bytes.put_u8(VERSION);
         match self {
             Self::Bootstrap(record) => put_bootstrap(&mut bytes, record),
-            Self::Publish { node, client_urls } => {
+            Self::Publish { node, client_urls, supported } => {
                 bytes.put_u8(KIND_PUBLISH);
                 bytes.put_u64(node.0);
                 put_strings(&mut bytes, client_urls);
+                supported.put(&mut bytes);
+            }
+            Self::RaiseVersion(version) => {
+                bytes.put_u8(KIND_RAISE_VERSION);
+                bytes.put_u16(version.0);
             }
             Self::Incarnation { node, incarnation } => {
                 bytes.put_u8(KIND_INCARNATION);
@@ -208,7 +250,10 @@ impl Change {
                 bytes.put_u64(after.0);
             }
             Self::LimitVoters(count) => bytes.extend([KIND_LIMIT_VOTERS, *count]),
-            Self::Offline { node, on } => put_switch(&mut bytes, KIND_OFFLINE, *node, *on),
+            Self::Offline { node, on } => {
+                let kind = if IS_NEXT_RELEASE { KIND_OFFLINE_NEXT } else { KIND_OFFLINE };
+                put_switch(&mut bytes, kind, *node, *on);
+            }
             Self::Dead { node, on } => put_switch(&mut bytes, KIND_DEAD, *node, *on),
             Self::Describe { node, name, site } => {
                 bytes.put_u8(KIND_DESCRIBE);
@@ -313,7 +358,9 @@ impl Change {
             KIND_PUBLISH => Self::Publish {
                 node: NodeId(reader.u64()?),
                 client_urls: take_strings(&mut reader)?,
+                supported: Supported::take(&mut reader)?,
             },
+            KIND_RAISE_VERSION => Self::RaiseVersion(Version(reader.u16()?)),
             KIND_INCARNATION => Self::Incarnation {
                 node: NodeId(reader.u64()?),
                 incarnation: Incarnation(reader.u64()?),
@@ -339,6 +386,9 @@ impl Change {
             }
             KIND_LIMIT_VOTERS => Self::LimitVoters(reader.u8()?),
             KIND_OFFLINE => Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
+            KIND_OFFLINE_NEXT if IS_NEXT_RELEASE => {
+                Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 }
+            }
             KIND_DEAD => Self::Dead { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
             KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),

@@ -7,6 +7,7 @@ use crate::codec::{
 };
 use crate::member::Member;
 use crate::users::Users;
+use crate::version::{IS_NEXT_RELEASE, Supported, Version};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,13 +17,16 @@ use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
 /// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 7;
+const FORMAT: u8 = 8;
+/// The format from [`Version::NEXT`] on if [`IS_NEXT_RELEASE`].
+const FORMAT_NEXT: u8 = 255;
 
 impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
-        bytes.put_u8(FORMAT);
+        let is_next = IS_NEXT_RELEASE && self.version() >= Version::NEXT;
+        bytes.put_u8(if is_next { FORMAT_NEXT } else { FORMAT });
         bytes.put_u64(self.applied.0);
         bytes.put_varint(self.members.len() as u64);
         self.put_state(&mut bytes);
@@ -32,9 +36,9 @@ impl Metadata {
     /// Reads the chunk of a checkpoint.
     pub fn decode(chunk: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(chunk.clone());
-        let version = reader.u8()?;
-        if version != FORMAT {
-            return Err(CodecError::Invalid { what: "version", got: u64::from(version) });
+        let format = reader.u8()?;
+        if format != FORMAT && !(IS_NEXT_RELEASE && format == FORMAT_NEXT) {
+            return Err(CodecError::Invalid { what: "format", got: u64::from(format) });
         }
         let applied = Index(reader.u64()?);
         let members = take_list(&mut reader, MEMBERS_MAX, |reader| {
@@ -51,6 +55,9 @@ impl Metadata {
         let gone = take_list(&mut reader, GONE_MAX, gone)?.into_iter().collect();
         let (keyspaces, users) =
             (Keyspaces::take(&mut reader)?, Box::new(Users::take(&mut reader)?));
+        let version = Some(Version(reader.u16()?)).filter(|version| version.0 > 0);
+        let report = |reader: &mut Reader| Ok((NodeId(reader.u64()?), Supported::take(reader)?));
+        let supported = take_list(&mut reader, MEMBERS_MAX, report)?.into_iter().collect();
         reader.finish()?;
         let known = members.iter().filter(|(_, incarnation)| *incarnation > Incarnation::ZERO);
         let incarnations = known.map(|(member, incarnation)| (member.id, *incarnation)).collect();
@@ -64,6 +71,8 @@ impl Metadata {
             users,
             roles_changed,
             voters_max,
+            version,
+            supported,
             applied,
         })
     }
@@ -85,5 +94,11 @@ impl Metadata {
         }
         self.keyspaces.put(bytes);
         self.users.put(bytes);
+        bytes.put_u16(self.version.map_or(0, |version| version.0));
+        bytes.put_varint(self.supported.len() as u64);
+        for (node, supported) in &self.supported {
+            bytes.put_u64(node.0);
+            supported.put(bytes);
+        }
     }
 }

@@ -133,6 +133,7 @@ impl Metadata {
 
     fn forget(&mut self, node: NodeId) {
         self.incarnations.remove(&node);
+        self.supported.remove(&node);
         if let Some(member) = self.members.remove(&node) {
             self.gone.insert(node, member.peer_urls);
         }

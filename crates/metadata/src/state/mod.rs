@@ -8,12 +8,14 @@ mod membership;
 pub mod refound;
 mod removed;
 mod tombstones;
+mod upgrade;
 
 use crate::bootstrap::Bootstrap;
 use crate::keyspace::{Holder, Keyspace, KeyspaceError};
 use crate::member::{Member, MemberError, Role, Site};
 use crate::state::change::Change;
 use crate::users::{Users, UsersChange, UsersError};
+use crate::version::{Supported, Version};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -36,6 +38,10 @@ pub struct Metadata {
     roles_changed: Index,
     /// How many members vote at most, if that was ever set.
     voters_max: Option<u8>,
+    /// The cluster version, from the first report of a member on.
+    version: Option<Version>,
+    /// The versions that each member has reported last.
+    supported: BTreeMap<NodeId, Supported>,
     applied: Index,
 }
 
@@ -185,8 +191,9 @@ impl Metadata {
                 self.members = record.members.into_iter().map(|it| (it.id, it)).collect();
                 return None;
             }
-            Change::Publish { node, client_urls } => {
+            Change::Publish { node, client_urls, supported } => {
                 self.members.get_mut(&node)?.client_urls = client_urls;
+                self.on_supported(node, supported);
                 return None;
             }
             Change::Describe { node, name, site } => {
@@ -228,6 +235,7 @@ impl Metadata {
             Change::Promote(node) => self.promote(index, node),
             Change::Remove { node, dead } => self.remove(index, node, dead),
             Change::Move { node, peer_urls } => self.relocate(node, peer_urls),
+            Change::RaiseVersion(version) => self.raise_version(version),
             other => return self.apply_to_keyspaces(index, other),
         };
         Some(ChangeOutcome::Members(changed.map(|()| self.members())))
@@ -239,7 +247,7 @@ impl Metadata {
     }
 
     /// The next missing record that this node should propose: the bootstrap record if it leads, then its incarnation,
-    /// name, zone and client URLs.
+    /// name, zone, client URLs and supported versions.
     pub fn lacks(&self, own: &LocalNode, leads: bool) -> Option<Change> {
         if self.members.is_empty() {
             let first = leads && own.bootstrap.joined.is_none();
@@ -253,15 +261,18 @@ impl Metadata {
             let (name, site) = (own.name.clone(), own.site.clone());
             return Some(Change::Describe { node: own.me, name, site });
         }
-        let change = || Change::Publish { node: own.me, client_urls: own.client_urls.clone() };
-        (member.client_urls != own.client_urls).then(change)
+        let (node, supported) = (own.me, own.supported);
+        let is_published =
+            member.client_urls == own.client_urls && self.supported.get(&node) == Some(&supported);
+        let change = || Change::Publish { node, client_urls: own.client_urls.clone(), supported };
+        (!is_published).then(change)
     }
 
     /// Makes this node the only member and the holder of all shards.
     pub fn rescued(mut self, me: Member) -> Self {
         self.keyspaces.rescue(self.applied, me.id);
         self.members = BTreeMap::from([(me.id, me)]);
-        (self.incarnations, self.gone) = Default::default();
+        (self.incarnations, self.supported, self.gone) = Default::default();
         self.roles_changed = Index::ZERO;
         self
     }
@@ -318,6 +329,8 @@ pub struct LocalNode {
     pub owner: Owner,
     /// Where clients reach it.
     pub client_urls: Vec<String>,
+    /// The cluster versions that its build supports.
+    pub supported: Supported,
     /// The bootstrap record of its cluster.
     pub bootstrap: Bootstrap,
 }
@@ -337,13 +350,18 @@ mod tests {
         let me = bootstrap.members[0].id;
         let owner = Owner { cluster: bootstrap.cluster(), node: me, incarnation: Incarnation(3) };
         let (name, client_urls) = ("a".into(), vec!["http://a:2".into()]);
-        LocalNode { me, name, site: Site::default(), owner, client_urls, bootstrap }
+        let (site, supported) = (Site::default(), Supported::BUILD);
+        LocalNode { me, name, site, owner, client_urls, supported, bootstrap }
     }
 
     #[test]
     fn changes_are_read_back_and_truncations_refused() {
         let own = own();
-        let publish = Change::Publish { node: own.me, client_urls: own.client_urls };
+        let publish = Change::Publish {
+            node: own.me,
+            client_urls: own.client_urls,
+            supported: own.supported,
+        };
         let incarnation = Change::Incarnation { node: own.me, incarnation: own.owner.incarnation };
         let spoken = Bootstrap { protocol: ProtocolKind::Paxos, ..own.bootstrap.clone() };
         let votes = vec![(own.me, 2)];
@@ -362,6 +380,7 @@ mod tests {
             },
             Change::Vote { from: None, to: Some(NodeId(9)), after: Index(3) },
             Change::LimitVoters(5),
+            Change::RaiseVersion(Version(2)),
             Change::Offline { node: NodeId(9), on: true },
             Change::Dead { node: NodeId(9), on: true },
             Change::DeleteKeyspace(base::KeyspaceId(7)),

@@ -13,6 +13,7 @@ use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
 use crate::request::envelope::Envelope;
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
+use crate::request::version::Version;
 use crate::session::{Sessions, fingerprint_keys};
 use crate::summary::{Limits, Summary};
 use base::{Index, KeyspaceId, NodeId, Time, mutant};
@@ -177,6 +178,15 @@ impl<M: DataModel> Machine<M> {
         self.decode(body).ok().map(|(_, payload)| match payload {
             Payload::Fence(_) => true,
             Payload::Command(command) => command.needs_no_space(),
+        })
+    }
+
+    /// The version that introduced an encoded entry; `None` if it cannot be decoded.
+    #[must_use]
+    pub fn since(&self, body: &Bytes) -> Option<Version> {
+        self.decode(body).ok().map(|(_, payload)| match payload {
+            Payload::Fence(_) => Version::V1,
+            Payload::Command(command) => command.since(),
         })
     }
 

@@ -91,6 +91,8 @@ errors! {
         SequenceGap = 8,
         /// Its session token names a log position that the shard has never committed.
         SessionFromFuture = 9,
+        /// A later version than the cluster's has introduced it. It works once the upgrade is finished.
+        NeedsUpgrade = 22,
     }
 }
 

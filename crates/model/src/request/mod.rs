@@ -5,6 +5,7 @@ pub(crate) mod error;
 pub(crate) mod key_range;
 pub(crate) mod rights;
 pub(crate) mod shards;
+pub(crate) mod version;
 
 use crate::codec::{Codec, Read, invalid, read_flags, read_list, write_list};
 use alloc::vec::Vec;

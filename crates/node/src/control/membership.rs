@@ -36,12 +36,15 @@ pub(crate) struct MembershipReconciler {
     removed_from: BTreeSet<GroupId>,
     /// When the metadata group has.
     removed_at: Option<Time>,
+    /// False at the first tick. The changes that it finds are from before this process, and are not logged again.
+    reports_changes: bool,
 }
 
 impl MembershipReconciler {
     /// Updates the peers, and takes one step in each group whose members differ from the metadata.
     pub(super) fn reconcile(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         self.update_peers(host, out);
+        let reports = core::mem::replace(&mut self.reports_changes, true);
         let Some(metadata) = host.metadata() else { return };
         let applied = metadata.applied();
         let is_standby = metadata
@@ -53,7 +56,9 @@ impl MembershipReconciler {
         let count = if self.reconciled < applied { usize::MAX } else { 2 };
         let behind = host.groups.iter().take(count).filter(is_behind);
         let behind: Vec<_> = behind.map(|(group, _)| (group, metadata.wanted(group))).collect();
-        host.for_replicas(Selection::Awake, now, out, publish_members);
+        host.for_replicas(Selection::Awake, now, out, |it, turn| {
+            publish_members(it, turn, reports)
+        });
         let mut all_match = true;
         for (group, wanted) in behind {
             if let Some(replica) =
@@ -113,7 +118,7 @@ impl MembershipReconciler {
         if !host.peers.are(&known) {
             let peers = host.peers.ids().filter_map(|id| host.peers.get(id));
             let removed = peers.filter(|it| !it.name.is_empty() && metadata.gone(it.id).is_some());
-            out.extend(removed.map(|it| {
+            out.extend(removed.filter(|_| self.reports_changes).map(|it| {
                 Action::Note(Note::MemberRemoved { node: it.id, name: it.name.clone() })
             }));
             let known = known.into_iter().map(|(id, peer)| (id, peer.into())).collect();
@@ -277,15 +282,15 @@ fn update_dormancy(host: &mut ReplicaHost, now: Time, is_standby: bool) {
     }
 }
 
-/// Passes a changed configuration to the election coordinator, the repair and the node's log.
-fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>) {
+/// Passes a changed configuration to the election coordinator, the repair and, if it `reports`, the node's log.
+fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: bool) {
     let (group, members) = (replica.log.sender.group, replica.log.members());
     if replica.leadership.coordinator.on_members(members) {
         if let Some(healing) = &mut replica.healing {
             healing.on_members(members);
         }
         // Each join changes the metadata group, and the voters are enough to tell of it.
-        if group != GroupId::METADATA || members.votes(replica.log.me) {
+        if reports && (group != GroupId::METADATA || members.votes(replica.log.me)) {
             turn.out.push(Action::Note(Note::Members { group, members: members.clone() }));
         }
     }

@@ -107,6 +107,7 @@ impl ControlPlane {
             }
             MemberChange::Promote(node) => Change::Promote(node),
             MemberChange::Update { node, peer_urls } => Change::Move { node, peer_urls },
+            MemberChange::RaiseVersion(version) => Change::RaiseVersion(version),
             MemberChange::Remove(node) => {
                 host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;
                 self.plan(host, now, out, |planner, view, steps| {

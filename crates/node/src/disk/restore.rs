@@ -36,13 +36,29 @@ pub struct Restored {
     pub(crate) damaged: Vec<String>,
 }
 
+/// Why a node must not start from its checkpoints.
+#[derive(Debug)]
+pub(crate) enum RestoreError {
+    /// The disk failed.
+    Disk(DiskError),
+    /// A chunk has the right hash and cannot be decoded, so another release wrote it. If it counted as damaged, the
+    /// node would discard good data.
+    Newer(String),
+}
+
+impl From<DiskError> for RestoreError {
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
+    }
+}
+
 /// Reads the checkpoints of a group, `found` being the newest first.
 pub(crate) fn restore(
     disk: &mut dyn Disk,
     owner: &Owner,
     group: GroupId,
     found: Vec<FoundCheckpoint>,
-) -> Result<Restored, DiskError> {
+) -> Result<Restored, RestoreError> {
     let mut damaged = Vec::new();
     let mut found = found.into_iter();
     while let Some(next) = found.next() {
@@ -137,7 +153,7 @@ fn read(
     disk: &mut dyn Disk,
     owner: &Owner,
     kept: &StoredCheckpoint,
-) -> Result<Result<GroupMachine, String>, DiskError> {
+) -> Result<Result<GroupMachine, String>, RestoreError> {
     let StoredCheckpoint { contents, slot } = kept;
     let mut restoring = StateRestore::new(contents.group, contents.service);
     for chunk in &contents.chunks {
@@ -147,7 +163,7 @@ fn read(
             Err(why) => return Ok(Err(why)),
         };
         if let Err(why) = restoring.add(&plain) {
-            return Ok(Err(format!("{}: {why}", name())));
+            return Err(RestoreError::Newer(format!("{}: {why}", name())));
         }
     }
     // All chunks are intact, so the remaining errors are attributed to the manifest.

@@ -34,12 +34,15 @@ use journal::wal::Wal;
 use metadata::keyspace::Keyspace;
 use metadata::state::{LocalNode, Metadata};
 use metadata::users::Users;
+use model::Version;
 
 /// Runs replicas. It knows nothing of routing, authorization or placement: those are its callers.
 #[derive(Debug)]
 pub(crate) struct ReplicaHost {
     /// This node's identity and addresses.
     pub(crate) own: LocalNode,
+    /// The cluster version as of the last [`Self::follow_version`]. The true one is never lower.
+    pub(crate) version: Version,
     pub(crate) groups: Groups,
     pub(crate) factory: Factory,
     pub(crate) wal: Wal,
@@ -77,6 +80,7 @@ impl ReplicaHost {
         Self {
             peers: Peers::new(addresses::first(&own.bootstrap, own.me)),
             own,
+            version: Version::V1,
             groups,
             factory,
             durable: wal.durable(),
@@ -105,6 +109,7 @@ impl ReplicaHost {
             group_time: now,
             durable: self.durable,
             own: &self.own,
+            version: self.version,
             connectivity: &self.connectivity,
             votes: &self.votes,
             wal: &mut self.wal,
@@ -266,6 +271,15 @@ impl ReplicaHost {
     /// The cluster's metadata, as far as this node has applied it.
     pub(crate) fn metadata(&self) -> Option<&Metadata> {
         self.groups.metadata()
+    }
+
+    /// Takes over the cluster version from the metadata, and halts the lane if this build does not support it.
+    pub(crate) fn follow_version(&mut self) {
+        let Some(metadata) = self.groups.metadata() else { return };
+        self.version = metadata.version();
+        if let Err(why) = metadata.check_version(&self.own) {
+            self.halt = Some(Halt::Version(why));
+        }
     }
 
     /// Counts a request that is addressed to a local replica.

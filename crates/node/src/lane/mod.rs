@@ -100,10 +100,19 @@ impl Lane {
                 // Entries that the log knows to be committed are applied before any request is answered.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
+                self.host.follow_version();
+                if let Some(why) = self.host.halt.take() {
+                    self.halt(why, out);
+                    return reject_after_halt(&event, out);
+                }
             }
             Lifecycle::Starting | Lifecycle::Ready => {}
         }
         self.on_event(now, event, out);
+        if matches!(self.host.halt, Some(Halt::UnknownCommand { .. })) {
+            // The version is the better explanation, if it has risen since the last turn.
+            self.host.follow_version();
+        }
         if let Some(why) = self.host.halt.take() {
             self.halt(why, out);
         }
@@ -243,6 +252,14 @@ impl Lane {
 
     /// Batches the work of the turn's events: one disk operation, and one frame per connection.
     fn end_turn(&mut self, now: Time, out: &mut Vec<Action>) {
+        let before = self.host.version;
+        self.host.follow_version();
+        if matches!(self.host.halt, Some(Halt::Version(_))) {
+            return;
+        }
+        if self.host.version > before && self.lifecycle == Lifecycle::Ready {
+            out.push(Action::Note(Note::VersionRaised(self.host.version)));
+        }
         self.clients.begin_turn_end();
         self.host.for_replicas(Selection::Touched, now, out, Replica::end_turn);
         if self.authorizer.resume_confirmed(&mut self.host, &mut self.subrequests, now) {

@@ -33,6 +33,10 @@ impl Lane {
         }
         let Self { host, authorizer, router, subrequests, .. } = self;
         let routed = match authorizer.authorize(host, subrequests, now, id, request) {
+            // Before it is routed: the node that serves it may not be able to decode it.
+            Ok(Some(request)) if request.since() > host.version => {
+                Err(BadRequest::NeedsUpgrade.into())
+            }
             Ok(Some(request)) => router.route(host, subrequests, now, id, request),
             waiting_or_rejected => waiting_or_rejected,
         };

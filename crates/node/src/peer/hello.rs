@@ -7,7 +7,8 @@ use base::{ClusterId, Incarnation, NodeId};
 use bytes::Bytes;
 use core::fmt;
 
-/// The current version of the peer protocol.
+/// The version of the handshake and the frames. A release keeps it, or it cannot talk to the previous one: it adds
+/// kinds of messages instead.
 pub const VERSION: u16 = 3;
 const VERSION_MIN: u16 = 3;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
@@ -166,6 +167,11 @@ mod tests {
         assert_eq!(hello().check(&foreign), Err(HelloError::Cluster(ClusterId(7))));
         let other = Hello { node: NodeId(3), ..own };
         assert_eq!(hello().check(&other), Err(HelloError::WrongNode(NodeId(2))));
+    }
+
+    #[test]
+    fn the_golden_handshake_is_unchanged() {
+        crate::fixtures::assert_unchanged("handshake", &[hello().encode()]);
     }
 
     #[test]

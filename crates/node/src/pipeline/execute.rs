@@ -1,6 +1,8 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
-use crate::event::{Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status};
+use crate::event::{
+    Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
+};
 use crate::host::ReplicaHost;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
@@ -314,7 +316,10 @@ pub(crate) fn status(
         .metadata()
         .and_then(|it| it.member(host.own.me))
         .map_or(status.learner, |it| it.role == Role::Learner);
+    let supported = host.own.supported;
+    let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
     Ok(Some(Response::Status(Box::new(Status {
+        version: VersionStatus { cluster: host.version, supported, members_behind },
         disk_full: host.space.is_short(),
         full_disks: blocking_full_disks(host, replica),
         disk_wait: host.stall.wait(now),

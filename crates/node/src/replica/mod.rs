@@ -22,7 +22,9 @@ pub(crate) mod write;
 
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
-use crate::event::{Action, Class, Halt, Note, Queues, RequestError, Response, Status};
+use crate::event::{
+    Action, Class, Halt, Note, Queues, RequestError, Response, Status, VersionStatus,
+};
 use crate::job::{Install, InstallError, InstallSteps, Job, StoredCheckpoint};
 use crate::replica::log::retained_vote::RetainedVote;
 use crate::replica::quiescence::Quiescence;
@@ -317,11 +319,12 @@ impl Replica {
         let Some(body) = machine.service().and_then(|it| it.encode_session_change(change)) else {
             return;
         };
-        match log.propose(turn, EntryKind::Command, body.clone()) {
-            Ok((index, ballot)) => {
+        let is_allowed = machine.since(&body) <= Some(turn.version);
+        match is_allowed.then(|| log.propose(turn, EntryKind::Command, body.clone())) {
+            Some(Ok((index, ballot))) => {
                 writes.pending.place(WriteOrigin::Service(number), index, ballot, body)
             }
-            Err(_) => sessions.on_dropped(number, turn.group_time + log.election_timeout),
+            _ => sessions.on_dropped(number, turn.group_time + log.election_timeout),
         }
         self.advance(turn);
     }
@@ -544,6 +547,7 @@ impl Replica {
             healing: None,
             diverged: None,
             non_voting: self.non_voting,
+            version: VersionStatus::default(),
             queues: Queues {
                 writes_parked,
                 writes_forwarded,

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::{Index, Lsn, NodeId, Time};
 use journal::wal::Wal;
 use metadata::state::LocalNode;
+use model::Version;
 
 /// The time, and everything that the replicas of a lane share. See [`crate::host::ReplicaHost`] for the fields.
 #[derive(Debug)]
@@ -21,6 +22,7 @@ pub(crate) struct TurnContext<'a> {
     pub(crate) now: Time,
     pub(crate) durable: Lsn,
     pub(crate) own: &'a LocalNode,
+    pub(crate) version: Version,
     pub(crate) connectivity: &'a Connectivity,
     pub(crate) votes: &'a VoteProgress,
     pub(crate) wal: &'a mut Wal,

@@ -211,7 +211,7 @@ mod tests {
     use model::contract::NotRetained;
 
     #[test]
-    fn requests_are_read_back() {
+    fn golden_requests_are_unchanged_and_read_back() {
         let range =
             RangeQuery { limit: 7, keys_only: true, ..RangeQuery::of(KeyRange::From("a".into())) };
         let put = Put { key: "k".into(), value: None, lease: None, want_previous: true };
@@ -240,6 +240,7 @@ mod tests {
             let filter = etcd::WatchFilter { range, no_put, no_delete, want_previous: true }.into();
             new(Body::Poll(Box::new(Poll { node: NodeId(3), filter, from, mode })))
         };
+        let mut bodies = Vec::new();
         for request in [
             poll(None, PollMode::Current(Index(300))),
             poll(Some(Revision::ZERO), PollMode::History),
@@ -249,7 +250,7 @@ mod tests {
             Request { sequence: Some((7, 8)), user_since: 2, wall_ms: 9, ..write.clone() },
             Request { caller: Caller::Anonymous, session_keys: Some(4), ..write },
             Request { caller: Caller::Node, ..new(Body::Fence(6)) },
-            new(Body::Write(service::counter::Command(-1).into())),
+            new(Body::Write(service::counter::Command::Add(-1).into())),
             read(lease(true)),
             read(lease(false)),
             read(etcd::Query::Leases),
@@ -265,12 +266,14 @@ mod tests {
             for cut in 0..body.len() {
                 assert!(decode_request(&body.slice(..cut), now).is_err(), "cut at {cut}");
             }
+            bodies.push(body);
         }
+        crate::fixtures::assert_unchanged("requests", &bodies);
         assert_eq!(encode_request(&new(Body::Status), now), None);
     }
 
     #[test]
-    fn responses_are_read_back() {
+    fn golden_responses_are_unchanged_and_read_back() {
         let freshness = Freshness { linearizable: false, session: true, age_ms: Some(400) };
         let (group, index) = (GroupId(5), Index(300));
         let served = Served { group, index, term: 3, freshness, other_shards: Vec::new() };
@@ -293,12 +296,15 @@ mod tests {
             .map(|it| Response::Changes(Box::new(it)));
         let responses = responses.into_iter().chain(polled).chain([Response::Done]);
         let responses = responses.map(|it| (Some(served.clone()), it));
+        let mut bodies = Vec::new();
         for both in responses.chain(RequestError::all().map(|why| (None, Response::Error(why)))) {
             let body = encode_response(both.0.as_ref(), &both.1);
             assert_eq!(decode_response(body.clone()), Ok(both));
             for cut in 0..body.len() {
                 assert!(decode_response(body.slice(..cut)).is_err(), "cut at {cut}");
             }
+            bodies.push(body);
         }
+        crate::fixtures::assert_unchanged("responses", &bodies);
     }
 }

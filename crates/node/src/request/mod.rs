@@ -18,8 +18,8 @@ use bytes::Bytes;
 use core::net::IpAddr;
 use metadata::keyspace::KeyspaceChange;
 use metadata::users::{Caller, UsersChange, UsersQuery};
-use model::contract::Operation;
-use model::{Consistency, Envelope};
+use model::contract::{Command as _, Operation, Query as _};
+use model::{Consistency, Envelope, Version};
 use poll::Poll;
 use service::{Command, Filter, Query, ServiceKind};
 
@@ -104,6 +104,8 @@ pub enum StateQuery {
     Keyspaces,
     /// The drained members.
     Drained,
+    /// The cluster version, and the versions that the members support.
+    Versions,
     /// Users and roles.
     Users(UsersQuery),
 }
@@ -135,6 +137,8 @@ pub enum MemberChange {
         /// Where other nodes reach it from now on.
         peer_urls: Vec<String>,
     },
+    /// Raise the cluster version. From then on every member must support it.
+    RaiseVersion(Version),
 }
 
 /// The parameters of a new watch.
@@ -208,14 +212,23 @@ impl Request {
         }
     }
 
+    /// The version that introduced its command or query.
+    pub(crate) fn since(&self) -> Version {
+        match &self.body {
+            Body::Write(command) => command.since(),
+            Body::Read(StateQuery::Service(query)) => query.since(),
+            _ => Version::V1,
+        }
+    }
+
     /// The target keyspace; `None` for requests about the cluster.
     pub(crate) fn target_keyspace(&self) -> Option<KeyspaceId> {
-        use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users};
+        use StateQuery::{Drained, Keyspaces, Members, Service, Snapshot, Users, Versions};
         let of_cluster = match &self.body {
             Body::Write(_) | Body::Fence(_) | Body::Poll(_) => false,
             Body::Read(query) => match query {
                 Service(_) | Snapshot { .. } => false,
-                Members | Keyspaces | Drained | Users(_) => true,
+                Members | Keyspaces | Drained | Versions | Users(_) => true,
             },
             _ => true,
         };

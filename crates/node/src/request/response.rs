@@ -13,6 +13,7 @@ use metadata::keyspace::{Keyspace, KeyspaceError};
 use metadata::member::{Member, MemberError};
 use metadata::state::ChangeOutcome;
 use metadata::users::{UsersError, UsersResponse};
+use metadata::version::{Supported, Version, VersionReport};
 pub use model::{BadRequest, RequestError, Summary};
 use service::connection::WatchReport;
 use service::{Events, ServiceResponse};
@@ -79,6 +80,8 @@ pub enum Response {
     Watches(WatchReport),
     /// The drained members, in the order of their ids.
     Drained(Vec<NodeId>),
+    /// The cluster version, and the versions that the members support.
+    Versions(VersionReport),
     /// The result of a change or query of users and roles.
     Users(Result<UsersResponse, UsersError>),
     /// The status of this node.
@@ -146,8 +149,27 @@ pub struct Status {
     pub diverged: Option<Box<str>>,
     /// The node counts for no quorum: its data directory is new, and it may have voted with an earlier one.
     pub non_voting: bool,
+    /// The cluster version, and how far an upgrade is.
+    pub version: VersionStatus,
     /// The lane's queue lengths.
     pub queues: Queues,
+}
+
+/// A node's view of the cluster version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct VersionStatus {
+    /// The cluster version.
+    pub cluster: Version,
+    /// The versions that this node supports.
+    pub supported: Supported,
+    /// How many members do not support the newest of those.
+    pub members_behind: usize,
+}
+
+impl Default for VersionStatus {
+    fn default() -> Self {
+        Self { cluster: Version::V1, supported: Supported::BUILD, members_behind: 0 }
+    }
 }
 
 /// The status of a shard, as seen by its local replica.

@@ -13,7 +13,7 @@ use consensus::entry::{Entry, EntryKind};
 use metadata::state::change::Change;
 use metadata::state::{LocalNode, Metadata};
 use model::machine::entry;
-use model::{BadRequest, ClientId, Summary};
+use model::{BadRequest, ClientId, Summary, Version};
 use service::{ServiceKind, State};
 
 /// The state machine of one group.
@@ -171,6 +171,14 @@ impl GroupMachine {
         }
     }
 
+    /// The version that introduced a command; `None` if [`GroupMachine::apply`] cannot decode it.
+    pub(crate) fn since(&self, body: &Bytes) -> Option<Version> {
+        match self {
+            Self::Metadata(_) => Change::decode(body).ok().map(|change| change.since()),
+            _ => self.service_interface()?.since(body),
+        }
+    }
+
     /// The client and sequence number of a command, if it is numbered.
     pub(crate) fn number(&self, body: &Bytes) -> Option<(ClientId, u64)> {
         self.service_interface().and_then(|_| entry::envelope(body).ok()?.number())
@@ -191,6 +199,9 @@ impl GroupMachine {
             }
             (Self::Metadata(metadata), StateQuery::Drained) => {
                 Response::Drained(metadata.keyspaces().drained().collect())
+            }
+            (Self::Metadata(metadata), StateQuery::Versions) => {
+                Response::Versions(metadata.version_report())
             }
             (Self::Metadata(metadata), StateQuery::Users(query)) => {
                 Response::Users(metadata.users().query(query))

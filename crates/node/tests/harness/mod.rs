@@ -3,6 +3,7 @@
 
 #![allow(dead_code, reason = "each test file uses its part")]
 
+pub(crate) mod fixtures;
 pub(crate) mod links;
 
 use base::mutant::Mutant;
@@ -16,10 +17,10 @@ use metadata::bootstrap::MemberSpec;
 use model::UnknownOutcome;
 use node::event::{
     self, Action, Body, Caller, Class, Connections, Consistency, Event, Halt, Member, Note, Reason,
-    Request, RequestError, Response, ServiceResponse, Status, WatchEvent,
+    Request, RequestError, Response, ServiceResponse, Status, Unsupported, WatchEvent,
 };
 use node::lane::boot::{
-    BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Timing, boot,
+    BootOptions, Booted, Joining, ProtocolKind, RepairPolicy, Site, Supported, Timing, boot,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -45,6 +46,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         quorums: None,
         joining: None,
         client_urls: vec![format!("http://{name}:2379")],
+        supported: Supported::BUILD,
         timing: Timing {
             heartbeat: Duration::from_millis(50),
             election: Duration::from_millis(500),
@@ -112,6 +114,12 @@ pub(crate) struct Cluster {
     pub(crate) notes: Vec<(usize, Note)>,
     /// Connections that take their time; without them everything arrives at once.
     pub(crate) links: Option<Links>,
+    /// The versions that a node supports from its next start on, if they are not those of this build.
+    pub(crate) releases: BTreeMap<usize, Supported>,
+    /// The nodes that have stopped because they do not support the cluster version.
+    pub(crate) unsupported: Vec<(usize, Unsupported)>,
+    /// Every frame that was sent since this was set.
+    pub(crate) traffic: Option<Vec<Bytes>>,
     asks: u64,
     kills: u64,
     options: fn(&str, u64) -> BootOptions,
@@ -175,6 +183,9 @@ impl Cluster {
             repeats: None,
             notes: Vec::new(),
             links: None,
+            releases: BTreeMap::new(),
+            unsupported: Vec::new(),
+            traffic: None,
             asks: 0,
             kills: 0,
             options,
@@ -195,7 +206,9 @@ impl Cluster {
     }
 
     fn boot(&mut self, at: usize, options: &BootOptions) {
-        let booted = boot(&mut self.disks[at], options, self.now).unwrap();
+        let supported = self.releases.get(&at).copied().unwrap_or(options.supported);
+        let options = BootOptions { supported, ..options.clone() };
+        let booted = boot(&mut self.disks[at], &options, self.now).unwrap();
         self.peers[at] = booted.peers.iter().map(|peer| peer.id).collect();
         let peer = booted.me;
         self.nodes[at] = Some(booted);
@@ -282,6 +295,7 @@ impl Cluster {
                     self.outgoing.push_back((at, Event::JobDone(work.finish())));
                 }
                 Action::Send { to, frame, class } => {
+                    self.traffic.iter_mut().for_each(|all| all.push(frame.clone()));
                     self.send((at, to, class), Event::Frame { from: me, frame });
                 }
                 Action::Connect { peer, connections } => self.connect(at, peer, connections),
@@ -306,6 +320,10 @@ impl Cluster {
                 Action::Halt(Halt::Removed) => {
                     self.removed.push(at);
                     self.nodes[at] = None;
+                }
+                Action::Halt(Halt::Version(why)) => {
+                    self.unsupported.push((at, why));
+                    self.kill_and_deliver(at);
                 }
                 Action::Client { id, output } => {
                     self.outputs.entry(id).or_default().push_back(output)

@@ -1,21 +1,27 @@
-//! Data directories of the current format open in every build, and those of an earlier format are refused untouched.
+//! The data directories of every release open in every later build. Those from before the first release are refused
+//! untouched. See [`crate::harness::fixtures`] for how they are made.
 //!
-//! Each folder of `tests/golden` holds three nodes' directories with several terms and keys with history. After a
-//! change of a format, raise `CURRENT` and run `MAKE_GOLDEN=1 cargo test -p node --test suite golden::`.
+//! Each release has three nodes' directories with several terms. They hold data of etcd under Raft, of ZooKeeper under
+//! Zab and of Consul under Multi-Paxos: the older keys in checkpoints, and the newest in the log.
 
-use crate::harness::{Cluster, options, revision};
-use base::{Revision, Time};
+use crate::harness::fixtures::{self, RELEASES, folder};
+use crate::harness::{Cluster, about, options, plain, put, revision};
+use base::{GroupId, KeyspaceId, Time};
+use bytes::Bytes;
 use journal::disk::{Disk, DiskDone, DiskOp};
 use journal::memory::MemoryDisk;
-use node::lane::boot::{BootOptions, boot};
-use std::path::{Path, PathBuf};
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use model::contract::Response as _;
+use node::event::{Body, Request, Response, ServiceResponse};
+use node::lane::boot::{BootOptions, ProtocolKind, boot};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+use zookeeper::{Acl, Attachment, Mode, Outcome, permission};
 
-/// The folder that this build can read.
-const CURRENT: &str = "3";
-
-fn folder(version: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(version)
-}
+const NODES: [&str; 3] = ["a", "b", "c"];
+/// Each API has these keys. The value of each is its name.
+const KEYS: [&str; 8] = ["/0", "/1", "/2", "/3", "/4", "/5", "/6", "/7"];
 
 fn load(folder: &Path) -> MemoryDisk {
     let mut disk = MemoryDisk::new();
@@ -36,42 +42,147 @@ fn save(folder: &Path, disk: &mut MemoryDisk) {
     }
 }
 
-/// Three leaderships, two versions of a key, and a node that was down for one of them.
-fn make(version: &str) {
+fn ask(cluster: &mut Cluster, at: usize, request: Request) -> ServiceResponse {
+    match cluster.answer(at, request) {
+        Response::Service(response) if response.is_ok() => response,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn ask_zookeeper(cluster: &mut Cluster, at: usize, body: Body) -> zookeeper::Reply {
+    match ask(cluster, at, about(KeyspaceId::named("zookeeper"), body)) {
+        ServiceResponse::ZooKeeper(mut response) => response.replies.remove(0),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn write_to_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
+    ask(cluster, at, put(key, key));
+    let pair = consul::Target::Pair { key: key.into(), value: key.into(), flags: 0, session: None };
+    let ops = vec![consul::Op::new(consul::Verb::Set, pair)];
+    let set = consul::Command::from(consul::Action::Txn { ops, wants_rows: false });
+    ask(cluster, at, about(KeyspaceId::named("consul"), Body::Write(set.into())));
+
+    let (secret, timeout_ms) = ("secret".into(), 30_000);
+    let connect = zookeeper::Command::Connect { id: 0, secret, timeout_ms, seen: 0, source: 0 };
+    let reply = ask_zookeeper(cluster, at, Body::Write(connect.into()));
+    let [Outcome::Connected { id, .. }] = reply.outcomes[..] else { panic!("{reply:?}") };
+    let create = zookeeper::Op::Create {
+        path: key.into(),
+        data: Some(key.into()),
+        acls: [Acl::world(permission::ALL)].into(),
+        mode: Mode::Persistent,
+        is_sequential: false,
+    };
+    let (session, transactions) = (Attachment { id, owner: reply.zxid }, vec![vec![create]]);
+    let write =
+        zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions };
+    ask_zookeeper(cluster, at, Body::Write(write.into()));
+}
+
+fn assert_in_all_apis(cluster: &mut Cluster, at: usize, key: &'static str) {
+    assert_eq!(cluster.get(at, key), Some(key.into()));
+    let get = Body::Read(consul::Query::from(consul::Read::Pair(key.into())).into());
+    let ServiceResponse::Consul(found) = ask(cluster, at, about(KeyspaceId::named("consul"), get))
+    else {
+        panic!("not Consul's response")
+    };
     assert!(
-        !folder(version).exists(),
-        "{version} is there; golden directories are never rewritten"
+        matches!(&found.rows[0].value, consul::Value::Pair(it) if it.value == key),
+        "{found:?}"
     );
-    let mut cluster = Cluster::new();
-    revision(&cluster.put(0, "first", "1"));
-    for value in ["old", "new"] {
-        let leader = cluster.leader();
-        cluster.kill(leader);
-        revision(&cluster.put((leader + 1) % 3, "second", value));
-        cluster.start(leader);
-        assert_eq!(cluster.get(leader, "second").as_deref(), Some(value.as_bytes()));
+    let reads = vec![zookeeper::Read::Data { path: key.into(), watch: false }];
+    let get = zookeeper::Query::Read { session: None, credentials: [].into(), reads };
+    let found = ask_zookeeper(cluster, at, Body::Read(get.into())).outcomes;
+    assert!(matches!(&found[0], Outcome::Data { data: Some(it), .. } if it == key), "{found:?}");
+}
+
+/// Runs a cluster through changes of leader, and saves its directories and its traffic.
+fn make(folder: &Path) {
+    let mut cluster = Cluster::started(|name, seed| BootOptions {
+        protocol: Some(ProtocolKind::Raft),
+        checkpoint_bytes: 128,
+        ..options(name, seed)
+    });
+    cluster.traffic = Some(Vec::new());
+    for (name, service, protocol) in [
+        ("zookeeper", ServiceKind::ZooKeeper, ProtocolKind::Zab),
+        ("consul", ServiceKind::Consul, ProtocolKind::Paxos),
+    ] {
+        let (name, partition, protocol) = (name.into(), Partition::default(), Some(protocol));
+        let new = NewKeyspace { name, service, shards: 1, replicas: Some(3), partition, protocol };
+        let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+        assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
     }
-    revision(&cluster.put(2, "third", "3"));
-    for (disk, name) in cluster.disks.iter_mut().zip(["a", "b", "c"]) {
-        save(&folder(version).join(name), disk);
+    let pause = |cluster: &mut Cluster| {
+        let end = cluster.now + Duration::from_secs(2);
+        cluster.run(|it| it.now >= end);
+    };
+    pause(&mut cluster);
+    let (last, others) = KEYS.split_last().unwrap();
+    for (number, key) in others.iter().enumerate() {
+        cluster.kill(number % 3);
+        pause(&mut cluster);
+        write_to_all_apis(&mut cluster, (number + 1) % 3, key);
+        cluster.start(number % 3);
+        pause(&mut cluster);
     }
+    let traffic = cluster.traffic.take().unwrap();
+    // With the usual options no further checkpoint is due.
+    let mut cluster = open(cluster.disks);
+    pause(&mut cluster);
+    write_to_all_apis(&mut cluster, 0, last);
+    pause(&mut cluster);
+    for (disk, name) in cluster.disks.iter_mut().zip(NODES) {
+        let _ = std::fs::remove_dir_all(folder.join(name));
+        save(&folder.join(name), disk);
+    }
+    fixtures::write(folder, "traffic", &one_of_each_kind(&traffic));
+}
+
+/// The longest message of each kind and group, each in a frame of its own. Groups and eras must be below 128.
+fn one_of_each_kind(frames: &[Bytes]) -> Vec<Vec<u8>> {
+    let mut longest: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
+    for frame in frames {
+        let (version, mut rest) = frame.split_at(2);
+        while let [kind, a, b, c, d, group, ..] = *rest {
+            let message;
+            (message, rest) = rest.split_at(5 + u32::from_le_bytes([a, b, c, d]) as usize);
+            // The message of a protocol begins with the protocol, a version and its own kind.
+            let inner = if kind == 1 { &message[15..18] } else { &[][..] };
+            let kept = longest.entry([&[kind, group][..], inner].concat()).or_default();
+            if kept.len() < message.len() {
+                *kept = [version, message].concat();
+            }
+        }
+    }
+    longest.into_values().collect()
+}
+
+/// The directories name their protocol.
+fn open(disks: Vec<MemoryDisk>) -> Cluster {
+    Cluster::with(disks, |name, seed| BootOptions { protocol: None, ..options(name, seed) })
 }
 
 #[test]
 fn golden_directories_open_and_hold_what_was_acknowledged() {
-    if std::env::var("MAKE_GOLDEN").is_ok() {
-        make(CURRENT);
+    if let Some(folder) = fixtures::folder_to_write() {
+        make(&folder);
     }
-    let disks = ["a", "b", "c"].iter().map(|name| load(&folder(CURRENT).join(name))).collect();
-    // The directories name their protocol.
-    let mut cluster =
-        Cluster::with(disks, |name, seed| BootOptions { protocol: None, ..options(name, seed) });
-    for at in 0..3 {
-        for (key, value) in [("first", "1"), ("second", "new"), ("third", "3")] {
-            assert_eq!(cluster.get(at, key).as_deref(), Some(value.as_bytes()));
+    for release in RELEASES {
+        let mut cluster = open(NODES.map(|name| load(&folder(release).join(name))).into());
+        for node in cluster.nodes.iter().flatten() {
+            for group in (0..4).map(GroupId) {
+                let report = &node.report;
+                assert!(report.contains(&format!("{group} from a checkpoint")), "{report}");
+                assert!(!report.contains("damaged"), "{report}");
+            }
         }
+        for at in 0..3 {
+            KEYS.into_iter().for_each(|key| assert_in_all_apis(&mut cluster, at, key));
+        }
+        assert_eq!(revision(&cluster.put(1, "after", "4")).0, KEYS.len() as u64 + 2);
     }
-    assert_eq!(revision(&cluster.put(1, "after", "4")), Revision(6));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use node::event::{
     Body, Caller, Event, Events, Filter, Request, RequestError, Response, ServiceResponse,
     WatchEvent, WatchOpen,
 };
-use service::counter::Command as Add;
+use service::counter::Command::Add;
 
 const VISITS: &str = "visits";
 

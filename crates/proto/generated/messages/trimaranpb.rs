@@ -109,6 +109,9 @@ pub struct KeyspacesResponse {
     /// The keyspace that this call is about, by its metadata or its listener; empty if it does not exist.
     #[prost(string, tag = "10")]
     pub current: ::prost::alloc::string::String,
+    /// The node that answers is new, and has not taken its place yet: it has no leader, or a vote is free for it.
+    #[prost(bool, tag = "11")]
+    pub joining: bool,
 }
 /// How the responding member listens beyond loopback.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -223,3 +226,33 @@ pub struct Quorums {
     #[prost(uint32, repeated, tag = "4")]
     pub weights: ::prost::alloc::vec::Vec<u32>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpgradeStatusRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpgradeStatusResponse {
+    #[prost(uint32, tag = "1")]
+    pub cluster_version: u32,
+    /// All members, and removed ones that still hold shards.
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<MemberVersions>,
+}
+/// The cluster versions that a member has reported last. Both are 0 if it has never started or was removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemberVersions {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub oldest: u32,
+    #[prost(uint32, tag = "4")]
+    pub newest: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishUpgradeRequest {
+    /// Nothing changes if the cluster has this version already, or a higher one.
+    #[prost(uint32, tag = "1")]
+    pub cluster_version: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishUpgradeResponse {}

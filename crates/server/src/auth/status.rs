@@ -29,6 +29,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Load(_)
         | Response::Watches(_)
         | Response::Drained(_)
+        | Response::Versions(_)
         | Response::Changes(_)
         | Response::Status(_)
         | Response::Snapshot(_)
@@ -66,6 +67,7 @@ pub(crate) const fn member_status(why: MemberError) -> Status {
         MemberError::TooFewHolders => Status::TOO_FEW_HOLDERS,
         MemberError::CalledOff => Status::REMOVAL_CALLED_OFF,
         MemberError::NoMajority => Status::NO_MAJORITY,
+        MemberError::NotUpgraded => Status::NOT_UPGRADED,
     }
 }
 

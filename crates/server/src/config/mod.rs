@@ -21,7 +21,7 @@ pub use listen::{Address, Listen};
 pub use metadata::bootstrap::QuorumSpec;
 pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;
-pub use node::event::Member;
+pub use node::event::{Member, Supported, Version};
 pub use node::lane::boot::{Joining, ProtocolKind, RepairPolicy, Site};
 use proto::trimaranpb::OpenPorts;
 use std::io;

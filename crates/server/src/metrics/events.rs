@@ -170,6 +170,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::CheckpointDamaged { file } => ("damaged", format!("{file} cannot be read")),
         Note::Healed => ("healed", "the log was repaired from peers".into()),
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
+        Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),
         Note::Ready => ("ready", "ready to serve".into()),
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }

@@ -7,7 +7,7 @@ use api::etcd::VERSION;
 use api::zookeeper::Figure;
 use base::NodeId;
 use base::limits::{REQUEST_BYTES_IN_FLIGHT_MAX, REQUESTS_MAX, WATCHES_MAX};
-use node::event::{Class, KeyspaceLoad, Queues, Status};
+use node::event::{Class, KeyspaceLoad, Queues, Status, VersionStatus};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -37,6 +37,7 @@ impl Scrape {
         // The etcd API reports the same version for all releases.
         let version = [([("version", env!("CARGO_PKG_VERSION"))], 1)];
         self.labelled("trimaran_version", "The version of Trimaran: 1", version);
+        self.add_cluster_version(status.version);
         self.labelled(
             "etcd_server_version",
             "The version of etcd's API: 1",
@@ -75,6 +76,16 @@ impl Scrape {
         ]);
         let wait = ConstGauge::new(status.disk_wait.as_secs_f64());
         self.0.register("trimaran_disk_wait_seconds", "Age of the unfinished log write", wait);
+    }
+
+    fn add_cluster_version(&mut self, status: VersionStatus) {
+        let (cluster, newest) = (status.cluster.0.into(), status.supported.newest.0.into());
+        let behind = status.members_behind as u64;
+        self.numbers([
+            ("trimaran_cluster_version", "The version of the formats in use", cluster),
+            ("trimaran_cluster_version_supported", "The newest that this node supports", newest),
+            ("trimaran_members_not_upgraded", "Members that do not support that one", behind),
+        ]);
     }
 
     pub(super) fn add_process(&mut self, process: ProcessStats, disk: DiskUsage) {

@@ -12,7 +12,7 @@ use super::admission;
 use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
 use super::peers::{HELLO_TIMEOUT, PeerConnections};
 use crate::auth::probe::Probe;
-use crate::config::{Joining, Member, ProtocolKind, ServerConfig};
+use crate::config::{Joining, Member, ProtocolKind, ServerConfig, Supported, Version};
 use crate::error::ServerError;
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use base::NodeId;
@@ -53,6 +53,8 @@ struct JoinResponse {
     protocol: String,
     #[prost(message, repeated, tag = "4")]
     members: Vec<proto::etcdserverpb::Member>,
+    #[prost(uint32, tag = "5")]
+    cluster_version: u32,
 }
 
 /// Asks the other members of `config.initial_cluster` under which id this node was added.
@@ -119,9 +121,11 @@ async fn ask(
         .map_err(HandshakeError::Certificate)?;
     send(&mut connection, JOINING.encode(), request).await?;
     let cluster = read_hello(&mut connection).await?.cluster;
-    let JoinResponse { refusal, id, protocol, members } =
+    let JoinResponse { refusal, id, protocol, members, cluster_version } =
         receive(&mut connection, RESPONSE_BYTES_MAX).await?;
     let protocol = ProtocolKind::named(&protocol).ok_or(HandshakeError::Join(refusal))?;
+    let version = Version(u16::try_from(cluster_version).unwrap_or(u16::MAX));
+    Supported::BUILD.check(version).map_err(|why| HandshakeError::Join(why.to_string()))?;
     let members = members.into_iter().map(|it| Member::new(NodeId(it.id), it.name, it.peer_urls));
     Ok(Joining { cluster, me: NodeId(id), protocol, members: members.collect() })
 }
@@ -144,7 +148,8 @@ pub(super) async fn answer(
     let outcome = match admission::check(connection.peer(), &peers.options.tls, targets.iter()) {
         Ok(()) => {
             let (protocol, members) = probe.members().await.map_err(io::Error::other)?;
-            admit(&own_urls, protocol, members)
+            let version = probe.node_status().await.map_err(io::Error::other)?.version.cluster;
+            admit(&own_urls, (protocol, version), members)
         }
         Err(why) => Err(why),
     };
@@ -162,7 +167,7 @@ pub(super) async fn answer(
 /// A member that has run before has made promises that a node without data does not know.
 fn admit(
     urls: &[&str],
-    protocol: ProtocolKind,
+    (protocol, version): (ProtocolKind, Version),
     members: Vec<Member>,
 ) -> Result<JoinResponse, String> {
     let added = members
@@ -188,5 +193,6 @@ fn admit(
         ..Default::default()
     };
     let members = members.into_iter().map(to_wire).collect();
-    Ok(JoinResponse { refusal: String::new(), id, protocol: protocol.name().into(), members })
+    let (protocol, cluster_version) = (protocol.name().into(), version.0.into());
+    Ok(JoinResponse { refusal: String::new(), id, protocol, members, cluster_version })
 }

@@ -221,6 +221,7 @@ impl Driver {
                 info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
             }
             Note::DefaultLeader(_) => {}
+            Note::VersionRaised(version) => info!(%version, "the cluster version has risen"),
             Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
             Note::Repair(step) => {
                 let (code, step) = describe_repair(*step);
@@ -245,7 +246,9 @@ impl Driver {
             Note::Installed { group, index, bytes } => {
                 info!(%group, %index, bytes, "installed a checkpoint");
             }
-            Note::Unreadable { group, why } => warn!(%group, why, "cannot install a checkpoint"),
+            Note::Unreadable { group, why } => {
+                warn!(%group, why, "cannot install a checkpoint: a newer release may have written it");
+            }
             Note::DiskFull { why } => {
                 warn!(%why, "the disk is full: this node stores no new entries until space is freed");
             }

@@ -34,7 +34,7 @@ use base::{KeyspaceId, Time};
 use metadata::bootstrap::MemberSpec;
 use node::event::Event;
 use node::lane::Lane;
-use node::lane::boot::{BootOptions, Booted, Timing, boot};
+use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
 use std::io;
 use std::sync::Arc;
 use std::thread;
@@ -322,6 +322,7 @@ fn boot_options(config: &ServerConfig) -> BootOptions {
         quorums: config.quorums.clone(),
         joining: config.joining.clone(),
         client_urls: config.published_urls(),
+        supported: Supported::BUILD,
         timing: Timing { heartbeat: config.heartbeat, election: config.election },
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,

@@ -249,6 +249,8 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
             frame(&wire::DowngradeRequest::default()),
         ),
         ("trimaranpb.Events/Recent", For::Users, frame(&own::RecentEventsRequest {})),
+        ("trimaranpb.Upgrades/Status", For::Users, frame(&own::UpgradeStatusRequest {})),
+        ("trimaranpb.Upgrades/Finish", For::Root, frame(&own::FinishUpgradeRequest::default())),
         ("trimaranpb.Keyspaces/List", For::Users, frame(&own::ListKeyspacesRequest::default())),
         (
             "trimaranpb.Keyspaces/Create",

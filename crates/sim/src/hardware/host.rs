@@ -13,7 +13,7 @@ use metadata::bootstrap::{MemberSpec, QuorumSpec};
 use metadata::member::Role;
 use node::event::{Action, Event, Member};
 use node::job::Job;
-use node::lane::boot::{BootOptions, Joining, Site, Timing};
+use node::lane::boot::{BootOptions, Joining, Site, Supported, Timing};
 use node::lane::{Lane, boot};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -285,6 +285,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         quorums: Some(quorums(params)),
         joining: None,
         client_urls: vec![format!("http://n{node}:2379")],
+        supported: Supported::BUILD,
         timing: Timing { heartbeat: params.heartbeat, election: params.election },
         request_timeout: params.request_timeout,
         quota: params.quota,

@@ -9,3 +9,4 @@ pub(crate) mod removal;
 pub(crate) mod settle;
 pub(crate) mod shards;
 pub(crate) mod status;
+pub(crate) mod upgrade;

@@ -16,6 +16,7 @@ use diagnosis::health::{
     ClusterHealth, FLEXIBLE_PROTOCOL, HealthState, NodeHealth, may_have_quorum,
 };
 use diagnosis::summary::sort_members;
+use diagnosis::upgrade::Upgrade;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -30,13 +31,17 @@ pub(crate) async fn run(
     if health.state > HealthState::Degraded { Err(Failure::unhealthy()) } else { Ok(()) }
 }
 
-/// Polls until the cluster is healthy, without a time limit, and prints the remaining problems.
+/// Polls until the cluster is healthy and new members vote, without a time limit, and prints the remaining problems.
 async fn healthy(context: &ClientContext) -> ClusterHealth {
     let mut printed = String::new();
     loop {
         let heard = match collect_facts(context).await {
             Ok(health) if health.state == HealthState::Healthy => {
-                return health;
+                let awaiting = health.awaiting_vote();
+                if awaiting.is_empty() {
+                    return health;
+                }
+                format!("still joining: {}", awaiting.join(", "))
             }
             Ok(health) => print::headline(&health),
             Err(failure) => failure.words(),
@@ -84,12 +89,16 @@ pub(crate) async fn collect_facts(context: &ClientContext) -> Result<ClusterHeal
     } else {
         None
     };
-    let has_users = if cluster_status.is_some() { has_users(&context.client).await } else { None };
+    let (has_users, upgrade) = if cluster_status.is_some() {
+        tokio::join!(has_users(&context.client), upgrade(&context.client, time_limit))
+    } else {
+        (None, None)
+    };
     let protocol = protocol.as_deref().unwrap_or("unknown");
     let health = ClusterHealth::new(nodes, protocol, cluster_status)
         .with_member_list_from(source)
         .with_clusters(clusters);
-    Ok(ClusterHealth { has_users, ..health })
+    Ok(ClusterHealth { has_users, upgrade, ..health })
 }
 
 /// A member's report of its replica of `default`, if its protocol allows quorums other than majorities.
@@ -147,6 +156,10 @@ async fn members(context: &ClientContext) -> Result<(Vec<Member>, u64), Failure>
         }
     }
     Ok((members, source))
+}
+
+async fn upgrade(client: &Client, time_limit: Duration) -> Option<Upgrade> {
+    Some(Upgrade::new(&timeout(time_limit, client.upgrade_status()).await.ok()?.ok()?))
 }
 
 async fn has_users(client: &Client) -> Option<bool> {

@@ -104,7 +104,13 @@ fn config(args: &ServerArgs, settings: &Settings<'_>) -> Result<ServerConfig, St
     let mut config = ServerConfig::new(&name, data_dir);
     config.advertise_client_urls =
         settings.advertise(&args.advertise_client_urls, "advertise-client-urls", &clients)?;
-    config.initial_advertise_peer_urls = peers.urls;
+    // `begin` is stricter. A node with data uses these only for its banner and its generated certificates.
+    let advertised = settings.advertise(
+        &args.initial_advertise_peer_urls,
+        "initial-advertise-peer-urls",
+        &peers,
+    );
+    config.initial_advertise_peer_urls = advertised.unwrap_or(peers.urls);
     config.listen_client = clients.places;
     config.listen_peer = peers.places;
     keyspaces::resolve(&mut config, args, settings)?;

@@ -46,6 +46,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("hot-shard", shards::hot),
     ("clocks", skew::clocks),
     ("versions", skew::versions),
+    ("upgrade", skew::upgrade),
     ("certificates", access::certificates),
     ("access", access::open),
     ("roles", access::without_roles),

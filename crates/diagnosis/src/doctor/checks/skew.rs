@@ -3,6 +3,7 @@
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::doctor::metrics::Clock;
+use crate::upgrade::FINISH;
 use std::collections::BTreeMap;
 
 /// Synchronized clocks differ by milliseconds.
@@ -47,10 +48,25 @@ pub(super) fn versions(cluster: &ClusterFacts) -> Found {
     Some(vec![Finding::new(Severity::Notice, problem, impact, remedy)])
 }
 
+/// An upgrade that was begun and not finished.
+pub(super) fn upgrade(cluster: &ClusterFacts) -> Found {
+    let upgrade = cluster.health.upgrade.as_ref()?;
+    let finding = upgrade.is_under_way().then(|| {
+        let impact = "what the new release adds is refused, and the members can still go back to the old one";
+        let remedy = match upgrade.awaited.as_slice() {
+            [] => FINISH.to_owned(),
+            names => format!("upgrade or remove {}, then: {FINISH}", names.join(", ")),
+        };
+        Finding::new(Severity::Notice, upgrade.to_string(), impact, remedy)
+    });
+    Some(finding.into_iter().collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::doctor::facts::tests::{cluster, nodes};
+    use crate::upgrade::Upgrade;
 
     fn with(reported: &[(f64, f64)]) -> Found {
         let mut cluster = cluster(nodes(reported.len() as u64));
@@ -67,6 +83,16 @@ mod tests {
         let found = with(&[(0.3, 0.0), (0.0, 0.0), (-9.0, 0.0)]).unwrap();
         assert_eq!(found[0].problem, "the clock of n1 is 9 s ahead of that of n3");
         assert_eq!(clocks(&cluster(nodes(3))), None, "nobody says what time it is");
+    }
+
+    #[test]
+    fn an_unfinished_upgrade_names_the_next_step() {
+        let mut cluster = cluster(nodes(3));
+        assert_eq!(upgrade(&cluster), Some(Vec::new()));
+        cluster.health.upgrade =
+            Some(Upgrade { current: 1, target: 2, awaited: vec!["n2".into()] });
+        let remedy = "upgrade or remove n2, then: trimaran upgrade finish";
+        assert_eq!(upgrade(&cluster).unwrap()[0].remedy, remedy);
     }
 
     #[test]

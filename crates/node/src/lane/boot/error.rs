@@ -1,5 +1,6 @@
 //! Errors that prevent a node from starting.
 
+use crate::disk::restore::RestoreError;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::{GroupId, Index};
@@ -26,6 +27,8 @@ pub enum BootError {
     Disk(DiskError),
     /// The checkpoints cannot be used.
     Checkpoint(CheckpointError),
+    /// A checkpoint is intact, and this build cannot decode it. The text names the file and the field.
+    NewerCheckpoint(String),
     /// The data directory was made for another protocol.
     Protocol {
         /// The name of the protocol that it was made for, or its number if this
@@ -61,6 +64,15 @@ pub enum BootError {
     },
 }
 
+impl From<RestoreError> for BootError {
+    fn from(error: RestoreError) -> Self {
+        match error {
+            RestoreError::Disk(error) => Self::Disk(error),
+            RestoreError::Newer(why) => Self::NewerCheckpoint(why),
+        }
+    }
+}
+
 impl BootError {
     /// Whether startup failed because the disk is full. Nothing is lost, and the node starts once there is space.
     #[must_use]
@@ -91,6 +103,11 @@ impl BootError {
             Self::Recover(error) => error.fmt(f),
             Self::Disk(error) => error.fmt(f),
             Self::Checkpoint(error) => error.fmt(f),
+            Self::NewerCheckpoint(why) => write!(
+                f,
+                "a checkpoint is intact, but this release of Trimaran cannot read it ({why}); nothing was \
+                 changed\n  try: the release that the other members run"
+            ),
             Self::Protocol { is, given: Some(given) } => write!(
                 f,
                 "the data directory was made for {is}, this node was started for {}; leave \

@@ -47,6 +47,7 @@ pub const IDENTITY_FILE: &str = journal::identity::FILE;
 pub use crate::control::RepairPolicy;
 pub use journal::names::is_own as is_own_file;
 pub use metadata::member::Site;
+pub use metadata::version::Supported;
 
 /// Returns the node's original name from the content of [`IDENTITY_FILE`], or `None` if that cannot be decoded
 /// ([`boot`] reports why).
@@ -84,6 +85,8 @@ pub struct BootOptions {
     pub joining: Option<Joining>,
     /// Where clients reach this node.
     pub client_urls: Vec<String>,
+    /// The cluster versions that this node supports: [`Supported::BUILD`], except in the tests of upgrades.
+    pub supported: Supported,
     /// How often to tick and how long to wait for a leader.
     pub timing: Timing,
     /// How long a request may take.
@@ -215,7 +218,7 @@ fn restore_all(
     found.entry(GroupId::METADATA).or_default();
     found.entry(GroupId::DEFAULT).or_default();
     for (group, found) in found {
-        states.insert(group, restore(disk, owner, group, found).map_err(BootError::Disk)?);
+        states.insert(group, restore(disk, owner, group, found)?);
     }
     Ok(states)
 }
@@ -364,6 +367,7 @@ fn assemble(
         site: options.site.clone(),
         owner,
         client_urls,
+        supported: options.supported,
         bootstrap,
     };
     let groups = Groups::new(groups);

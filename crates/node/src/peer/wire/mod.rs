@@ -580,6 +580,40 @@ mod tests {
         assert_eq!(decode_frame(bytes.into()), Ok(envelopes));
     }
 
+    fn encode(envelope: &GroupMessage) -> Vec<u8> {
+        let mut frame = begin_frame();
+        put_envelope(&mut frame, envelope);
+        frame
+    }
+
+    #[test]
+    fn golden_messages_are_unchanged() {
+        crate::fixtures::assert_unchanged(
+            "messages",
+            &Vec::from_iter(frame().1.iter().map(encode)),
+        );
+    }
+
+    /// The suite records this traffic of a cluster with all three protocols, after this test has run.
+    #[test]
+    fn golden_traffic_is_decoded_without_loss() {
+        if crate::fixtures::folder_to_write().is_none() {
+            for frame in crate::fixtures::read("traffic") {
+                let envelopes = decode_frame(frame.clone().into()).unwrap();
+                assert_eq!(Vec::from_iter(envelopes.iter().map(encode)), [frame]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_of_a_later_release_is_skipped() {
+        let (whole, envelopes) = frame();
+        let mut bytes = encode(&envelopes[0]);
+        bytes[2] = u8::MAX;
+        bytes.extend_from_slice(&whole[2..]);
+        assert_eq!(decode_frame(bytes.into()), Ok(envelopes));
+    }
+
     #[test]
     fn a_damaged_frame_never_panics() {
         let (whole, envelopes) = frame();

@@ -19,6 +19,7 @@ use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::Refusal;
 use consensus::entry::{Entry, EntryKind};
+use model::BadRequest;
 
 /// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
@@ -65,6 +66,12 @@ impl WritePath {
         owner: WriteOrigin,
         body: Bytes,
     ) {
+        // The pipeline has checked a client's command for a service, before it was encoded.
+        let is_checked = matches!(owner, WriteOrigin::Client(_)) && machine.metadata().is_none();
+        if !is_checked && machine.since(&body) > Some(turn.version) {
+            let result = Err(BadRequest::NeedsUpgrade.into());
+            return self.outcomes.push(WriteOutcome { owner, result });
+        }
         match log.leader() {
             Some(leader) if leader == log.me => match self.propose(turn, log, machine, &body) {
                 Ok((index, ballot)) => self.pending.place(owner, index, ballot, body),

@@ -251,7 +251,10 @@ fn each_need_of_read(
             need(Need::User);
             query.each_need(need);
         }
-        StateQuery::Members | StateQuery::Keyspaces | StateQuery::Drained => need(Need::User),
+        StateQuery::Members
+        | StateQuery::Keyspaces
+        | StateQuery::Drained
+        | StateQuery::Versions => need(Need::User),
         StateQuery::Users(query) => need(of_query(users, caller, query)),
         StateQuery::Snapshot { .. } => need(Need::Root),
     }

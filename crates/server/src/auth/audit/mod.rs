@@ -429,6 +429,7 @@ fn describe_member_change(change: &MemberChange) -> String {
         MemberChange::Add { peer_urls, learner: false } => format!("AddMember {}", urls(peer_urls)),
         MemberChange::Add { peer_urls, learner: true } => format!("AddLearner {}", urls(peer_urls)),
         MemberChange::Promote(node) => format!("PromoteMember {:x}", node.0),
+        MemberChange::RaiseVersion(version) => format!("RaiseVersion {version}"),
         MemberChange::Remove(node) => format!("RemoveMember {:x}", node.0),
         MemberChange::Update { node, peer_urls } => {
             format!("UpdateMember {:x} {}", node.0, urls(peer_urls))

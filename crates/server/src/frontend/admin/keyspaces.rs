@@ -112,7 +112,15 @@ impl KeyspacesService {
         let names = || keyspaces.iter().map(|it| it.name.as_str()).chain(["default"]);
         let current = names().find(|it| KeyspaceId::named(it) == call.keyspace);
         let current = current.unwrap_or_default().to_owned();
-        Ok(Response::new(wire::KeyspacesResponse { keyspaces, held, drained, open_ports, current }))
+        let joining = self.dispatcher.is_joining();
+        Ok(Response::new(wire::KeyspacesResponse {
+            keyspaces,
+            held,
+            drained,
+            open_ports,
+            current,
+            joining,
+        }))
     }
 }
 

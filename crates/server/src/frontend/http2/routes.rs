@@ -4,6 +4,7 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::frontend::admin::events::EventsService;
 use crate::frontend::admin::health::HealthService;
 use crate::frontend::admin::keyspaces::KeyspacesService;
+use crate::frontend::admin::upgrades::UpgradesService;
 use crate::frontend::etcd::auth::AuthService;
 use crate::frontend::etcd::cluster::ClusterService;
 use crate::frontend::etcd::kv::KvService;
@@ -23,6 +24,7 @@ use proto::server::kv_server::KvServer;
 use proto::server::lease_server::LeaseServer;
 use proto::server::lock_server::LockServer;
 use proto::server::maintenance_server::MaintenanceServer;
+use proto::server::upgrades_server::UpgradesServer;
 use tonic::service::Routes;
 
 /// All services except Watch. `relay` has limited and decompressed their requests.
@@ -39,5 +41,6 @@ pub(crate) fn routes(dispatcher: &Dispatcher) -> Routes {
         .add_service(EventsServer::new(EventsService { dispatcher: dispatcher() }))
         .add_service(KeyspacesServer::new(KeyspacesService { dispatcher: dispatcher() }))
         .add_service(MaintenanceServer::new(MaintenanceService { dispatcher: dispatcher() }))
+        .add_service(UpgradesServer::new(UpgradesService { dispatcher: dispatcher() }))
         .prepare()
 }

@@ -23,7 +23,7 @@ use metadata::keyspace::{
 use model::{BadRequest, RequestError};
 use node::event;
 use node::event::{Body, Request, Response, ServiceResponse, StateQuery};
-use service::counter::Command as Add;
+use service::counter::Command::Add;
 use std::collections::BTreeSet;
 
 /// How the names of these keyspaces begin.

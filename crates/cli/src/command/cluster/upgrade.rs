@@ -1,0 +1,26 @@
+//! `upgrade`: shows and raises the cluster version.
+
+use crate::args::UpgradeCommand;
+use crate::command::context::ClientContext;
+use crate::failure::Failure;
+use crate::output::{Out, write};
+use crate::print;
+use diagnosis::upgrade::Upgrade;
+
+pub(crate) async fn run(
+    command: &UpgradeCommand,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    let mut status = context.client.upgrade_status().await?;
+    let upgrade = Upgrade::new(&status);
+    if matches!(command, UpgradeCommand::Finish) && upgrade.is_under_way() {
+        if !upgrade.awaited.is_empty() {
+            let names = upgrade.awaited.join(", ");
+            return Err(Failure::error(format!("{upgrade}\n  try: upgrade or remove {names}")));
+        }
+        context.client.finish_upgrade(upgrade.target).await?;
+        status = context.client.upgrade_status().await?;
+    }
+    write(out, print::status::upgrade(context.format, &status))
+}

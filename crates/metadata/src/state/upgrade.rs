@@ -1,0 +1,65 @@
+//! Keeps the cluster version. It never falls, and rises only to a version that every node supports.
+
+use super::{LocalNode, Metadata};
+use crate::member::MemberError;
+use crate::version::{NodeVersions, Supported, Unsupported, Version, VersionReport};
+use alloc::string::String;
+use base::NodeId;
+
+impl Metadata {
+    /// The cluster version as of the applied entries. The true one is never lower.
+    pub fn version(&self) -> Version {
+        self.version.unwrap_or(Version::V1)
+    }
+
+    /// The cluster version, and what each node supports.
+    pub fn version_report(&self) -> VersionReport {
+        let node = |id| NodeVersions {
+            id,
+            name: self.member(id).map_or_else(String::new, |it| it.name.clone()),
+            supported: self.supported.get(&id).copied(),
+        };
+        VersionReport { cluster: self.version(), nodes: self.readers().map(node).collect() }
+    }
+
+    /// How many nodes keep the cluster from rising to this version.
+    pub fn count_unsupporting(&self, version: Version) -> usize {
+        let supports = |node| self.supported.get(&node).is_some_and(|it| it.check(version).is_ok());
+        self.readers().filter(|node| !supports(*node)).count()
+    }
+
+    /// Fails if this node must stop, because its build does not support the cluster version.
+    pub fn check_version(&self, own: &LocalNode) -> Result<(), Unsupported> {
+        // A new node applies the log from its start, through versions that the cluster has long left.
+        let is_registered = || self.incarnation(own.me) == Some(own.owner.incarnation);
+        match self.version {
+            Some(version) if version > own.supported.newest || is_registered() => {
+                own.supported.check(version)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Records what a member supports. A new cluster gets the newest version of the first member that reports.
+    pub(super) fn on_supported(&mut self, node: NodeId, supported: Supported) {
+        self.supported.insert(node, supported);
+        self.version.get_or_insert(supported.newest);
+    }
+
+    /// Does nothing if the cluster has this version already, or a higher one.
+    pub(super) fn raise_version(&mut self, version: Version) -> Result<(), MemberError> {
+        if version > self.version() {
+            if self.count_unsupporting(version) > 0 {
+                return Err(MemberError::NotUpgraded);
+            }
+            self.version = Some(version);
+        }
+        Ok(())
+    }
+
+    /// The nodes that get entries, now or when they return.
+    fn readers(&self) -> impl Iterator<Item = NodeId> {
+        let leaving = self.gone.keys().filter(|node| self.keyspaces.has_holder(**node));
+        self.members.keys().chain(leaving).copied()
+    }
+}

@@ -1,0 +1,24 @@
+//! The cluster version, which decides what kinds of entries and requests the members may send each other.
+
+use core::fmt;
+
+/// A set of formats. Each version has all the kinds of entries and requests of the one before it, and more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Version(pub u16);
+
+impl Version {
+    /// The formats of release 0.1.
+    pub const V1: Self = Self(1);
+    /// The oldest version at which this build runs: the newest one of the previous release.
+    pub const OLDEST: Self = Self::V1;
+    /// The newest version that this build knows.
+    pub const NEWEST: Self = Self::V1;
+    /// The version after that, which only the tests of upgrades reach.
+    pub const NEXT: Self = Self(Self::NEWEST.0 + 1);
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

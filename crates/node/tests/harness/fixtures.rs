@@ -1,0 +1,51 @@
+//! The bytes that each release has written, in `tests/golden/RELEASE`. The unit tests use this file too.
+//!
+//! `MAKE_GOLDEN=1 cargo test -p node golden` rewrites the folder of the last release in [`RELEASES`]. That of a
+//! published release never changes.
+
+#![allow(dead_code, reason = "the unit tests and the suite each use a part")]
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+/// The releases whose formats this build must know, oldest first.
+pub(crate) const RELEASES: [&str; 1] = ["0.1"];
+
+pub(crate) fn folder(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(release)
+}
+
+/// The folder to rewrite, if that was asked for.
+pub(crate) fn folder_to_write() -> Option<PathBuf> {
+    std::env::var_os("MAKE_GOLDEN").and(RELEASES.last()).map(|release| folder(release))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+/// Writes a file with one line in hex for each sample.
+pub(crate) fn write(folder: &Path, name: &str, samples: &[impl AsRef<[u8]>]) {
+    let lines: Vec<_> = samples.iter().map(|sample| hex(sample.as_ref())).collect();
+    std::fs::create_dir_all(folder).unwrap();
+    std::fs::write(folder.join(format!("{name}.hex")), lines.join("\n") + "\n").unwrap();
+}
+
+/// The samples in the files of this name, of all releases.
+pub(crate) fn read(name: &str) -> Vec<Vec<u8>> {
+    let text = |release| std::fs::read_to_string(folder(release).join(format!("{name}.hex")));
+    let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
+    let lines = RELEASES.map(|release| text(release).unwrap()).concat();
+    lines.lines().map(|line| line.as_bytes().chunks(2).map(byte).collect()).collect()
+}
+
+/// Asserts that this build encodes its samples as every release did. It may have more samples.
+pub(crate) fn assert_unchanged(name: &str, samples: &[impl AsRef<[u8]>]) {
+    if let Some(folder) = folder_to_write() {
+        write(&folder, name, samples);
+    }
+    let samples: BTreeSet<&[u8]> = samples.iter().map(AsRef::as_ref).collect();
+    for stored in read(name) {
+        assert!(samples.contains(&stored[..]), "{name}.hex: no sample gives {}", hex(&stored));
+    }
+}

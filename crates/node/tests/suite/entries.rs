@@ -1,0 +1,209 @@
+//! Every kind of entry keeps the bytes with which it was released. A new kind gets a sample here.
+
+use crate::harness::fixtures::assert_unchanged;
+use crate::harness::pair;
+use base::{GroupId, Incarnation, Index, KeyspaceId, NodeId, Revision};
+use bytes::Bytes;
+use consensus::kind::ProtocolKind;
+use metadata::bootstrap::{Bootstrap, MemberSpec};
+use metadata::keyspace::{Keyspace, Partition, ServiceKind, Shard};
+use metadata::member::{Member, Site};
+use metadata::state::change::Change;
+use metadata::users::{Caller, UsersChange};
+use metadata::version::{Supported, Version};
+use model::contract::DataModel;
+use model::machine::entry::{self, Payload};
+use model::{Alarm, AlarmKind, Envelope, KeyRange};
+
+fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M::Command>) {
+    let envelope = Envelope {
+        keyspace: KeyspaceId(5),
+        caller: "ann".into(),
+        auth_revision: 3,
+        wall_ms: 9,
+        sequence: Some((7, 8)),
+        user_since: 2,
+        session_keys: Some(4),
+    };
+    let encode = |command| {
+        let body = entry::encode::<M>(&envelope, &command);
+        assert_eq!(entry::decode::<M>(body.clone()).unwrap().1, Payload::Command(command));
+        body
+    };
+    let mut bodies: Vec<Bytes> = commands.into_iter().map(encode).collect();
+    bodies.push(entry::encode_fence(&envelope, 6));
+    assert_unchanged(name, &bodies);
+}
+
+#[test]
+fn golden_entries_of_etcd_are_unchanged() {
+    use etcd::{Command, Compare, CompareHow, CompareWith, DeleteRange, RangeQuery, Txn, TxnOp};
+    let range = KeyRange::Span { start: "a".into(), end: "b".into() };
+    let delete = DeleteRange { range: range.clone(), want_previous: true };
+    let compare = |with| Compare { range: range.clone(), how: CompareHow::Less, with };
+    let compare = [
+        CompareWith::Version(1),
+        CompareWith::Create(2),
+        CompareWith::Modified(3),
+        CompareWith::Value("v".into()),
+        CompareWith::Lease(4),
+    ]
+    .map(compare);
+    let success = vec![TxnOp::Put(pair("k", "v")), TxnOp::Range(RangeQuery::of(range.clone()))];
+    let failure = vec![TxnOp::DeleteRange(delete.clone())];
+    let alarm = Alarm { member: 7, kind: AlarmKind::Corrupt };
+    let commands = vec![
+        Command::Put(pair("k", "v")),
+        Command::DeleteRange(delete),
+        Command::Txn(Txn { compare: compare.into(), success, failure }),
+        Command::Compact(etcd::Compact { revision: Revision(3), physical: true }),
+        Command::LeaseGrant(etcd::LeaseGrant { id: 4, ttl_s: 60 }),
+        Command::LeaseRevoke { id: 4 },
+        Command::LeaseExpire { ids: vec![4, 5] },
+        Command::LeaseRenew { new_leader: true, ids: vec![4] },
+        Command::Alarm(etcd::AlarmChange { alarm, raise: true }),
+    ];
+    assert_commands::<etcd::Data>("entries-etcd", commands);
+}
+
+#[test]
+fn golden_entries_of_zookeeper_are_unchanged() {
+    use zookeeper::{Acl, Attachment, Code, Command, Mode, Op, permission};
+    let session = Attachment { id: 4, owner: Revision(2) };
+    let acls = || [Acl::world(permission::ALL)].into();
+    let create = |mode| Op::Create {
+        path: "/a".into(),
+        data: Some("v".into()),
+        acls: acls(),
+        mode,
+        is_sequential: true,
+    };
+    let modes = [Mode::Persistent, Mode::Ephemeral, Mode::Container, Mode::Ttl { ms: 9 }];
+    let others = vec![
+        Op::Delete { path: "/a".into(), version: 1 },
+        Op::SetData { path: "/a".into(), data: None, version: -1 },
+        Op::SetAcl { path: "/a".into(), acls: acls(), version: 2 },
+        Op::Check { path: "/a".into(), version: 3 },
+        Op::Fail { code: Code::NoAuth },
+    ];
+    let transactions = vec![modes.map(create).into(), others];
+    let commands = vec![
+        Command::Connect { id: 4, secret: "secret".into(), timeout_ms: 6000, seen: 3, source: 2 },
+        Command::Close { session },
+        Command::Write { session, credentials: [].into(), time_ms: 9, transactions },
+        Command::Expire { ids: vec![4, 5] },
+        Command::Renew { new_leader: true, ids: vec![4] },
+        Command::Clean,
+        Command::Configure { text: "server.1".into() },
+    ];
+    assert_commands::<zookeeper::Data>("entries-zookeeper", commands);
+}
+
+#[test]
+fn golden_entries_of_consul_are_unchanged() {
+    use consul::{AclPolicy, Action, Check, Command, Event, Health, Node, Op, Report, Secret};
+    use consul::{Service, Session, Target, Token, Uuid, Verb};
+    let (id, name) = (Uuid(7), || "n".to_owned());
+    let node = Node { name: name(), address: "10.0.0.1".into(), ..Node::default() };
+    let service = Service { node: name(), id: "s".into(), port: 80, ..Service::default() };
+    let check = Check { node: name(), id: "c".into(), output: "o".into(), ..Check::default() };
+    let pair = Target::Pair { key: "k".into(), value: "v".into(), flags: 3, session: Some(id) };
+    let ops = vec![
+        Op { verb: Verb::Cas, index: 5, target: pair },
+        Op::new(Verb::Register, Target::Node(node.clone().into())),
+        Op::new(Verb::Set, Target::Service(service.into())),
+        Op::new(Verb::Heartbeat, Target::Check(check.into())),
+    ];
+    let token = Box::new(Token { accessor: id, policies: vec![name()], ..Token::default() });
+    let policy = Box::new(AclPolicy { id, name: name(), ..AclPolicy::default() });
+    let (status, output) = (Health::Warning, "o".into());
+    let reports = vec![Report { node: name(), id: "c".into(), probe: 2, status, output }];
+    let actions = [
+        Action::CreateSession(Session { id, node: name(), ..Session::default() }.into()),
+        Action::DestroySession(id),
+        Action::Fire(Event { id, name: name(), ..Event::default() }.into()),
+        Action::Bootstrap(token.clone()),
+        Action::SetToken { token, is_update: true },
+        Action::DeleteToken(id),
+        Action::SetPolicy { policy, is_update: false },
+        Action::DeletePolicy(id),
+        Action::Members(vec![(node.clone(), 2)]),
+        Action::Join(2),
+        Action::Reports { member: 2, reports },
+        Action::Expire { ids: vec![4, 5] },
+        Action::Renew { new_leader: true, ids: vec![4] },
+    ];
+    let action = Action::Txn { ops, wants_rows: true };
+    let txn = Command { token: Some(Secret([1; 32])), agent: Some(node.into()), action };
+    let commands = actions.into_iter().map(Command::from).chain([txn]).collect();
+    assert_commands::<consul::Data>("entries-consul", commands);
+}
+
+fn changes_of_users() -> Vec<UsersChange> {
+    let (name, role) = (|| Bytes::from("ann"), || Bytes::from("r"));
+    let (password, secret) = (|| Bytes::from("hash"), || Bytes::from("secret"));
+    let permission = crate::users::permission(KeyspaceId(5));
+    vec![
+        UsersChange::Enable { secret: secret() },
+        UsersChange::Begin { password: password(), secret: secret() },
+        UsersChange::SetSecret(secret()),
+        UsersChange::Disable,
+        UsersChange::AddUser { name: name(), password: Some(password()) },
+        UsersChange::DeleteUser(name()),
+        UsersChange::ChangePassword { name: name(), password: password() },
+        UsersChange::GrantRole { user: name(), role: role() },
+        UsersChange::RevokeRole { user: name(), role: role() },
+        UsersChange::AddRole(role()),
+        UsersChange::DeleteRole(role()),
+        UsersChange::RevokePermission { role: role(), scope: permission.scope.clone() },
+        UsersChange::GrantPermission { role: role(), permission },
+    ]
+}
+
+#[test]
+fn golden_entries_of_the_metadata_are_unchanged() {
+    let (node, group, urls) = (NodeId(9), GroupId(2), || vec!["http://a:1".to_owned()]);
+    let spec = MemberSpec { name: "a".into(), peer_urls: urls() };
+    let keyspace = Keyspace {
+        id: KeyspaceId::named("orders"),
+        name: "orders".into(),
+        partition: Partition::default(),
+        service: ServiceKind::Etcd,
+        protocol: ProtocolKind::Zab,
+        replicas: 1,
+        shards: vec![Shard::new(vec![node], node)],
+    };
+    let supported = Supported { oldest: Version(1), newest: Version(2) };
+    let changes = [
+        Change::Bootstrap(Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap()),
+        Change::Publish { node, client_urls: urls(), supported },
+        Change::RaiseVersion(Version(2)),
+        Change::Incarnation { node, incarnation: Incarnation(3) },
+        Change::Join(Member::new(node, "a".into(), urls())),
+        Change::Promote(node),
+        Change::Vote { from: None, to: Some(node), after: Index(3) },
+        Change::LimitVoters(5),
+        Change::Offline { node, on: true },
+        Change::Dead { node, on: true },
+        Change::Remove { node, dead: true },
+        Change::Move { node, peer_urls: urls() },
+        Change::Describe { node, name: "a".into(), site: Site { zone: "east".into(), weight: 3 } },
+        Change::CreateKeyspace(keyspace),
+        Change::DeleteKeyspace(KeyspaceId(7)),
+        Change::Cleared { node, until: Index(4) },
+        Change::Assign { group, nodes: vec![node], leader: node },
+        Change::Settled { group, assigned: Index(4) },
+        Change::Drain { node, on: true },
+        Change::Replicate { keyspace: KeyspaceId(7), replicas: 3 },
+        Change::Place { group, nodes: vec![node] },
+    ];
+    let user = Caller::User { name: "ann".into(), since: 5 };
+    let of_users = changes_of_users().into_iter().map(|it| (user.clone(), Change::Users(it)));
+    let encode = |(caller, change): (Caller, Change)| {
+        let body = change.encode_for(&caller);
+        assert_eq!(Change::decode_authorized(&body), Ok((caller, change)));
+        body
+    };
+    let all = changes.into_iter().map(|it| (Caller::Node, it)).chain(of_users);
+    assert_unchanged("entries-metadata", &Vec::from_iter(all.map(encode)));
+}

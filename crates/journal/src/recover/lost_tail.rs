@@ -133,10 +133,11 @@ fn each_valid_link(
     mut visit: impl FnMut(RecordLink),
 ) -> Result<(), DiskError> {
     let mut at = offset;
-    loop {
-        let (begin, window) = (at, file.from(at)?);
+    while let Some(begin) = next_candidate(&mut file, seal, at)? {
+        at = begin;
+        let window = file.from(at)?;
         if window.is_empty() {
-            return Ok(());
+            break;
         }
         while at < file.reach() {
             let here = at - begin;
@@ -155,6 +156,25 @@ fn each_valid_link(
             if link.durable < link.lsn {
                 visit(link);
             }
+        }
+    }
+    Ok(())
+}
+
+/// The first aligned offset from `at` on where a header may begin. Most of what follows the log has none.
+fn next_candidate(
+    file: &mut WindowReader<'_>,
+    seal: &Seal,
+    mut at: usize,
+) -> Result<Option<usize>, DiskError> {
+    loop {
+        let some = file.read_some(at)?;
+        let mut beginnings = some.windows(2 * ALIGN).step_by(ALIGN);
+        let count = beginnings.len();
+        match beginnings.position(|bytes| may_begin(bytes, seal)) {
+            Some(found) => return Ok(Some(at + found * ALIGN)),
+            None if count == 0 => return Ok(None),
+            None => at += count * ALIGN,
         }
     }
 }

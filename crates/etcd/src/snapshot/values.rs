@@ -39,6 +39,9 @@ pub(super) struct ValueReference {
     pub(super) digest: u64,
 }
 
+/// The revision and the key of a version.
+type VersionName = (Revision, Vec<u8>);
+
 fn read_item(items: &mut Reader) -> Read<(Bytes, Revision, Bytes)> {
     Ok((items.bytes()?, Revision(items.varint()?), items.bytes()?))
 }
@@ -47,7 +50,7 @@ fn read_item(items: &mut Reader) -> Read<(Bytes, Revision, Bytes)> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ValueWriter {
     /// The versions whose values are in kept chunks.
-    stored: BTreeSet<(Revision, Vec<u8>)>,
+    stored: BTreeSet<VersionName>,
     /// The bytes in kept chunks that are not needed.
     garbage_bytes: u64,
     small_chunks: usize,
@@ -74,11 +77,7 @@ impl ValueWriter {
     }
 
     /// The retained versions in a chunk, and the bytes of their items. `None` if the chunk does not fit the store.
-    fn needed_of(
-        &self,
-        store: &Store,
-        mut items: Reader,
-    ) -> Option<(Vec<(Revision, Vec<u8>)>, usize)> {
+    fn needed_of(&self, store: &Store, mut items: Reader) -> Option<(Vec<VersionName>, usize)> {
         let (mut needed, mut bytes) = (Vec::new(), 0);
         while let left @ 1.. = items.left() {
             let (key, revision, value) = read_item(&mut items).ok()?;

@@ -18,6 +18,7 @@ use service::{ServiceKind, State};
 
 /// The state machine of one group.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a node has one for each group, and seldom moves it")]
 pub enum GroupMachine {
     /// Group 0.
     Metadata(Metadata),

@@ -160,6 +160,10 @@ impl LiveMetrics {
         to.register("trimaran_messages_dropped", dropped, self.dropped.clone());
         let refused = "Requests that the node refused";
         to.register("trimaran_requests_refused", refused, self.refused.clone());
+        self.register_peers(to);
+    }
+
+    fn register_peers(&self, to: &mut Registry) {
         let queue = "Bytes that wait for a connection to a peer";
         to.register("trimaran_peer_queue_bytes", queue, self.peer_queue.clone());
         let lost = "Frames dropped because the queue was full or there was no connection";

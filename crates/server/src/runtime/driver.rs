@@ -213,6 +213,7 @@ impl Driver {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
     fn log_note(note: &Note) {
         match note {
             Note::Lead { group, term, leader: Some(leader) } => {

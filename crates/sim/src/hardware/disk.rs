@@ -1,11 +1,14 @@
 //! Simulates a node's disk: latency, failures, torn writes and, optionally, false sync acknowledgements.
 
 use crate::params::DiskParams;
+use base::checksum::hash64;
 use base::prng::Prng;
 use base::{GroupId, Time};
 use core::time::Duration;
+use journal::checkpoint::{self, CHUNK_HEAD_BYTES, Contents, Slot};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::{CrashLosses, MemoryDisk, OpId};
+use model::chunk::holds_values;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The groups that still have data on a node's disk.
@@ -176,6 +179,24 @@ impl SimDisk {
     #[must_use]
     pub fn switched(&self, group: GroupId) -> Option<&CheckpointSwitch> {
         self.switched.get(&format!("state-{}", group.0))
+    }
+
+    /// The hash of the stored checkpoint whose contents have the hash `whole`, without its chunks of values. Those
+    /// differ between replicas, and the chunks of keys have the digest of each value.
+    #[must_use]
+    pub fn canonical_hash(&self, group: GroupId, whole: u64) -> Option<u64> {
+        Slot::ALL.into_iter().find_map(|slot| {
+            let manifest = self.memory.content(&checkpoint::manifest_name(group, slot))?;
+            // A manifest has a header like a chunk's, and ends in a checksum.
+            let encoded = manifest.get(CHUNK_HEAD_BYTES..)?.split_last_chunk::<4>()?.0;
+            let encoded = Some(encoded).filter(|it| hash64(it) == whole)?;
+            let mut contents = Contents::decode(encoded.to_vec().into()).ok()?;
+            contents.chunks.retain(|chunk| {
+                let file = self.memory.content(&checkpoint::chunk_name(group, slot, chunk.id));
+                !file.and_then(|it| it.get(CHUNK_HEAD_BYTES..)).is_some_and(holds_values)
+            });
+            Some(hash64(&contents.encode()))
+        })
     }
 
     /// Corrupts a file with the given name prefix, by a bit flip or a misdirected write. Returns which file.

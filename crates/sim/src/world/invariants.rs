@@ -78,7 +78,9 @@ impl Invariants {
                 self.agreement.leader(node, *group, *term, *nodes.get(leader).filter(|_| !shared)?)
             }
             Note::Checkpoint { group, .. } | Note::Installed { group, .. } => {
-                self.agreement.checkpoint(node, *group, lane.checkpoint_hash(*group)?)
+                let (index, whole) = lane.checkpoint_hash(*group)?;
+                let hash = host.disk.canonical_hash(*group, whole).unwrap_or(whole);
+                self.agreement.checkpoint(node, *group, (index, hash))
             }
             Note::GivenUp { node } => {
                 self.replicas.on_given_up(*node);

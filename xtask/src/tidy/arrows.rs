@@ -116,8 +116,8 @@ const NARROW: &[(&str, &str, &[&str], &str)] = &[
     (
         "sim",
         "journal",
-        &["disk", "memory"],
-        "the simulated disk performs operations, it does not read logs",
+        &["checkpoint", "disk", "memory"],
+        "the simulated disk performs operations and compares checkpoints, it does not read logs",
     ),
 ];
 

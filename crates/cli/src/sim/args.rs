@@ -165,6 +165,8 @@ pub(super) enum ThemeName {
     Zookeeper,
     /// Consul's sessions, locks, checks and blocking queries
     Consul,
+    /// The clients of etcd, ZooKeeper and Consul at once
+    Apis,
 }
 
 impl From<ThemeName> for Theme {
@@ -182,6 +184,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Repair => Self::Repair,
             ThemeName::Zookeeper => Self::ZooKeeper,
             ThemeName::Consul => Self::Consul,
+            ThemeName::Apis => Self::Apis,
         }
     }
 }

@@ -4,7 +4,8 @@
 //! `TRIMARAN_SOAK_NODES=30` lets it grow to so many nodes, of which seven vote.
 
 use crate::harness::{self, Output, command, directory, ports, text, wait_until};
-use crate::load::{Load, NAME, Shared};
+use crate::load::{Load, Shared};
+use crate::stores::{NAME, Targets};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::PathBuf;
@@ -19,6 +20,8 @@ const ZONES: [&str; 3] = ["a", "b", "c"];
 struct Server {
     process: Child,
     endpoint: String,
+    zookeeper: u16,
+    consul: u16,
 }
 
 impl Drop for Server {
@@ -48,12 +51,7 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     let load = Load::start(&fleet.shared);
     let report = |fleet: &Fleet, what: &str| {
         fleet.shared.go_on();
-        let done: u64 = fleet.shared.done.iter().map(|it| it.load(Ordering::Relaxed)).sum();
-        let unknown = fleet.shared.unknown.load(Ordering::Relaxed);
-        println!(
-            "{:.0?}: {what}; {done} operations, {unknown} of unknown outcome",
-            begun.elapsed()
-        );
+        println!("{:.0?}: {what}{}", begun.elapsed(), fleet.shared);
     };
 
     (3..count).for_each(|number| fleet.start(number));
@@ -90,12 +88,14 @@ fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
 impl Fleet {
     /// Starts a node. All but the first join that one.
     fn start(&mut self, number: usize) {
-        let (name, [client, peer]) = (format!("n{number}"), ports());
+        let (name, [client, peer, zookeeper, consul]) = (format!("n{number}"), ports());
         let endpoint = format!("127.0.0.1:{client}");
         let mut server = command();
         server.args(["server", "--name", &name, "--data-dir", text(&self.dir.join(&name))]);
         server.args(["--listen-client-urls", &format!("http://{endpoint}")]);
         server.args(["--listen-peer-urls", &format!("http://127.0.0.1:{peer}")]);
+        server.args(["--listen-zookeeper-urls", &format!("tcp://127.0.0.1:{zookeeper}")]);
+        server.args(["--listen-consul-urls", &format!("http://127.0.0.1:{consul}")]);
         server.args(["--zone", ZONES[number % 3], "--voters", &self.voters.to_string()]);
         server.args([
             "--replace-after",
@@ -108,15 +108,18 @@ impl Fleet {
         server.args(self.servers.get(&0).iter().flat_map(|first| ["--join", &first.endpoint]));
         let log = File::create(self.dir.join(format!("{name}.log"))).expect("a log");
         server.stdout(log.try_clone().expect("the same log")).stderr(log);
-        self.servers.insert(
-            number,
-            Server { process: server.spawn().expect("the program runs"), endpoint },
-        );
+        let process = server.spawn().expect("the program runs");
+        self.servers.insert(number, Server { process, endpoint, zookeeper, consul });
     }
 
     fn tell_clients(&self) {
-        let endpoints = self.servers.values().map(|it| it.endpoint.clone()).collect();
-        *self.shared.endpoints.write().expect("nobody panics here") = endpoints;
+        let servers = || self.servers.values();
+        *self.shared.targets.write().expect("nobody panics here") = Targets {
+            etcd: servers().map(|it| it.endpoint.clone()).collect(),
+            zookeeper: servers().map(|it| it.zookeeper).collect(),
+            consul: servers().map(|it| it.consul).collect(),
+            ..Targets::default()
+        };
     }
 
     fn output(&self, words: &[&str]) -> Output {

@@ -5,43 +5,57 @@
 //! take effect at any time, so its key is left alone until the end, and another one taken.
 
 use crate::harness::{PATIENCE, wait_until};
-use client::Client;
-use client::wire::{PutRequest, RangeRequest};
+use crate::stores::{self, STORES, Store, Targets};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use std::{fmt, mem};
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
-use tokio::time::sleep;
 
-pub(crate) const NAME: &str = "orders";
-const CLIENTS: u64 = 12;
-const KEYS: u64 = 32;
+/// Clients of each store.
+const CLIENTS: usize = 4;
+const KEYS: usize = 64;
 /// What a client does at once between two pauses.
-const BURST: u64 = 48;
+const BURST: usize = 48;
 /// Long runs are paced: it is the faults that are to be hard.
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// What clients did, and where they find the nodes of the moment.
+/// What clients did in each of [`STORES`], and where they find the nodes of the moment.
 #[derive(Default)]
 pub(crate) struct Shared {
-    pub(crate) stop: AtomicBool,
-    /// Operations that ended well, in `default` and in the other keyspace.
-    pub(crate) done: [AtomicU64; 2],
-    pub(crate) unknown: AtomicU64,
+    stop: AtomicBool,
+    done: [AtomicU64; STORES.len()],
+    /// Operations without an answer.
+    pub(crate) unknown: [AtomicU64; STORES.len()],
     /// Not yet: nobody fails because the machine is slow.
     pub(crate) hurried: AtomicBool,
-    pub(crate) endpoints: RwLock<Vec<String>>,
+    pub(crate) targets: RwLock<Targets>,
 }
 
 impl Shared {
-    /// Waits until clients get on with both keyspaces.
+    /// Waits until clients get on with every store.
     pub(crate) fn go_on(&self) {
-        for done in &self.done {
-            let enough = done.load(Ordering::Relaxed) + 200;
-            wait_until("clients get on", || done.load(Ordering::Relaxed) >= enough);
+        for (done, name) in self.done.iter().zip(STORES) {
+            let (enough, what) = (done.load(Ordering::Relaxed) + 200, format!("{name} is served"));
+            wait_until(&what, || done.load(Ordering::Relaxed) >= enough);
         }
+    }
+
+    fn targets(&self) -> Targets {
+        let is_hurried = self.hurried.load(Ordering::Relaxed);
+        let timeout = if is_hurried { Duration::from_secs(5) } else { PATIENCE };
+        Targets { timeout, ..self.targets.read().expect("nobody panics here").clone() }
+    }
+}
+
+impl fmt::Display for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, (done, unknown)) in STORES.iter().zip(self.done.iter().zip(&self.unknown)) {
+            write!(f, "\n  {name}: {done:?} operations, and {unknown:?} without an answer")?;
+        }
+        Ok(())
     }
 }
 
@@ -49,23 +63,41 @@ impl Shared {
 pub(crate) struct Load {
     shared: Arc<Shared>,
     clients: Vec<JoinHandle<()>>,
-    runtime: Runtime,
+    _runtime: Runtime,
 }
 
 impl Load {
     pub(crate) fn start(shared: &Arc<Shared>) -> Self {
         let runtime = Runtime::new().expect("a runtime");
-        let clients =
-            (0..CLIENTS).map(|number| runtime.spawn(count(number, Arc::clone(shared)))).collect();
-        Self { shared: Arc::clone(shared), clients, runtime }
+        let start = |number: usize| {
+            let (shared, runtime) = (Arc::clone(shared), runtime.handle().clone());
+            thread::spawn(move || {
+                let kind = number % STORES.len();
+                count(number, kind, &mut *stores::open(&runtime)[kind], &shared);
+            })
+        };
+        let clients = (0..CLIENTS * STORES.len()).map(start).collect();
+        Self { shared: Arc::clone(shared), clients, _runtime: runtime }
+    }
+
+    /// Fails if a client has seen something wrong.
+    pub(crate) fn check(&self) {
+        assert!(!self.clients.iter().any(JoinHandle::is_finished), "a client has failed");
     }
 
     /// Stops the clients, each of which reads all its keys once more.
-    pub(crate) fn finish(self) {
+    pub(crate) fn finish(mut self) {
         self.shared.stop.store(true, Ordering::Relaxed);
-        for client in self.clients {
-            self.runtime.block_on(client).expect("no client saw anything wrong");
+        for client in mem::take(&mut self.clients) {
+            client.join().expect("no client saw anything wrong");
         }
+    }
+}
+
+/// Stops the clients of a test that has failed.
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.shared.stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -78,73 +110,59 @@ struct Known {
     value: u64,
 }
 
-/// Counts in its keys, and looks at them.
-async fn count(number: u64, shared: Arc<Shared>) {
-    let mut known = BTreeMap::<(usize, u64), Known>::new();
+/// Counts in its keys, and reads them. After a burst or a failure it pauses and moves to another node.
+fn count(number: usize, kind: usize, store: &mut dyn Store, shared: &Shared) {
+    let mut known = [Known::default(); KEYS];
     // The last acknowledged number of every key that was ever used.
-    let mut acknowledged = BTreeMap::<(usize, String), u64>::new();
-    for turn in 0u64.. {
-        let endpoints = shared.endpoints.read().expect("nobody panics here").clone();
-        let hurried = shared.hurried.load(Ordering::Relaxed);
-        let timeout = if hurried { Duration::from_secs(5) } else { PATIENCE };
-        let client =
-            Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine");
-        let clients = [client.clone(), client.in_keyspace(NAME).expect("a name")];
-        for step in turn * BURST..(turn + 1) * BURST {
-            if shared.stop.load(Ordering::Relaxed) {
-                return verify(&clients, acknowledged).await;
-            }
-            let (keyspace, key) = ((step % 2) as usize, step / 2 * 7 % KEYS);
-            let it = known.entry((keyspace, key)).or_default();
-            let name = format!("{number}/{key}/{}", it.generation);
-            let done = if step % 5 < 2 {
-                look(&clients[keyspace], &name, it).await
-            } else {
-                add(&clients[keyspace], &name, it).await
-            };
-            if done {
-                acknowledged.insert((keyspace, name), it.value);
-            }
-            let counter = if done { &shared.done[keyspace] } else { &shared.unknown };
-            counter.fetch_add(1, Ordering::Relaxed);
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-/// Every key has its last acknowledged number, or the next one if the outcome of that write was unknown.
-async fn verify(clients: &[Client; 2], acknowledged: BTreeMap<(usize, String), u64>) {
-    for ((keyspace, name), value) in acknowledged {
-        let seen = read(&clients[keyspace], &name).await.expect("the cluster is whole again");
-        assert!(
-            (value..=value + 1).contains(&seen),
-            "{name} is {seen}, and {value} was acknowledged"
-        );
-    }
-}
-
-async fn add(client: &Client, name: &str, known: &mut Known) -> bool {
-    let value = known.value + 1;
-    let put = PutRequest {
-        key: name.to_owned().into(),
-        value: value.to_string().into(),
-        ..PutRequest::default()
+    let mut acknowledged = BTreeMap::<String, u64>::new();
+    let (mut steps, mut turns) = (0usize.., number / STORES.len()..);
+    let mut connect = |store: &mut dyn Store| {
+        store.connect(&shared.targets(), turns.next().expect("it has no end"));
     };
-    let done = client.send_put(put).await.is_ok();
+    while !shared.stop.load(Ordering::Relaxed) {
+        connect(store);
+        for step in steps.by_ref().take(BURST) {
+            let key = step * 7 % KEYS;
+            let it = &mut known[key];
+            let name = format!("{number}-{key}-{}", it.generation);
+            let done = if step % 5 < 2 { look(store, &name, it) } else { add(store, &name, it) };
+            if !done {
+                shared.unknown[kind].fetch_add(1, Ordering::Relaxed);
+                break;
+            }
+            acknowledged.insert(name, it.value);
+            shared.done[kind].fetch_add(1, Ordering::Relaxed);
+        }
+        thread::sleep(PAUSE);
+    }
+    // Every key has its last acknowledged number, or the next one if the outcome of that write was unknown.
+    for (name, value) in acknowledged {
+        wait_until("the cluster is whole again", || {
+            let Some(seen) = read(store, &name) else {
+                connect(store);
+                return false;
+            };
+            assert!((value..=value + 1).contains(&seen), "{name} is {seen}, and was {value}");
+            true
+        });
+    }
+}
+
+fn add(store: &mut dyn Store, name: &str, known: &mut Known) -> bool {
+    let value = known.value + 1;
+    let done = store.write(name, &value.to_string()).is_some();
     let generation = known.generation + u64::from(!done);
     *known = Known { generation, value: if done { value } else { 0 } };
     done
 }
 
-async fn look(client: &Client, name: &str, known: &Known) -> bool {
-    let Some(seen) = read(client, name).await else { return false };
+fn look(store: &mut dyn Store, name: &str, known: &Known) -> bool {
+    let Some(seen) = read(store, name) else { return false };
     assert_eq!(seen, known.value, "{name} is not what was written last");
     true
 }
 
-async fn read(client: &Client, name: &str) -> Option<u64> {
-    let request = RangeRequest { key: name.to_owned().into(), ..RangeRequest::default() };
-    let answer = client.send_range(request).await.ok()?;
-    let seen = answer.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
-    Some(seen.map_or(0, |text| text.parse().expect("a number that was written")))
+fn read(store: &mut dyn Store, name: &str) -> Option<u64> {
+    let text = store.read(name)?;
+    Some(if text.is_empty() { 0 } else { text.parse().expect("a number that was written") })
 }

@@ -1,8 +1,9 @@
 //! Everything that happens to a cluster in its life, in an order that chance decides: nodes are
 //! killed, frozen, restarted, drained, replaced and added, while clients write and read a keyspace
-//! of twelve shards and `default`.
+//! of twelve shards, `default`, ZooKeeper's tree and Consul's keys.
 //!
-//! At first nodes only come, are drained and go as people have them do it, and then no call may fail.
+//! At first nodes only come, are drained and go as people have them do it, and then no call of etcd's API
+//! may fail. The other two clients do not retry, so they notice when their node leaves.
 //!
 //! `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, `TRIMARAN_SOAK_SEED` decides what happens.
 #![expect(clippy::indexing_slicing, reason = "in a test a panic is the message")]
@@ -11,14 +12,16 @@ mod growth;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod load;
+mod stores;
 
 use harness::{Cluster, Node, command, send, wait_until};
-use load::{Load, NAME, Shared};
+use load::{Load, Shared};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use stores::{NAME, Targets};
 
 /// Faults of a short run, and how many of them are in good order. Of a long run that is a sixth.
 const FAULTS: u64 = 8;
@@ -32,11 +35,12 @@ fn a_cluster_lives_through_everything() {
     let (begun, length) = (Instant::now(), Duration::from_secs(60 * minutes.unwrap_or_default()));
     let mut life = Life::begin(seed);
     let load = Load::start(&life.shared);
-    life.live(ORDERLY, begun + length / 6);
-    assert_eq!(life.shared.unknown.load(Ordering::Relaxed), 0, "after {:?}", life.faults);
-    println!("{} operations, and none failed: {:?}", life.done().iter().sum::<u64>(), life.faults);
+    life.live(&load, ORDERLY, begun + length / 6);
+    let failed = life.shared.unknown.each_ref().map(|it| it.load(Ordering::Relaxed));
+    assert_eq!(failed[..2], [0, 0], "after {:?}", life.faults);
+    println!("after {:?}:{}", life.faults, life.shared);
     life.shared.hurried.store(true, Ordering::Relaxed);
-    life.live(FAULTS, begun + length);
+    life.live(&load, FAULTS, begun + length);
     load.finish();
 }
 
@@ -59,7 +63,9 @@ impl Life {
     }
 
     fn tell_clients(&self) {
-        *self.shared.endpoints.write().expect("nobody panics here") = self.cluster.endpoints();
+        let [zookeeper, consul] = ["zookeeper", "consul"].map(|api| self.cluster.ports(api));
+        *self.shared.targets.write().expect("nobody panics here") =
+            Targets { etcd: self.cluster.endpoints(), zookeeper, consul, ..Targets::default() };
     }
 
     /// A verb, at all nodes; it may take its time.
@@ -77,17 +83,13 @@ impl Life {
     }
 
     /// So many things happen, and more until then.
-    fn live(&mut self, faults: u64, until: Instant) {
+    fn live(&mut self, load: &Load, faults: u64, until: Instant) {
         self.shared.go_on();
         while self.faults.values().sum::<u64>() < faults || Instant::now() < until {
             self.disturb();
             self.shared.go_on();
+            load.check();
         }
-    }
-
-    /// Operations that ended well so far.
-    fn done(&self) -> [u64; 2] {
-        self.shared.done.each_ref().map(|done| done.load(Ordering::Relaxed))
     }
 
     /// One thing happens to one node, and is over when this returns.
@@ -159,11 +161,6 @@ impl Life {
 /// Prints the counts, also after a failure.
 impl Drop for Life {
     fn drop(&mut self) {
-        let [default, sharded] = self.done();
-        let unknown = self.shared.unknown.load(Ordering::Relaxed);
-        println!(
-            "{default} operations in default, {sharded} in {NAME}, {unknown} of unknown outcome; faults: {:?}",
-            self.faults
-        );
+        println!("after {:?}:{}", self.faults, self.shared);
     }
 }

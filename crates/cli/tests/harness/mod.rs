@@ -2,8 +2,10 @@
 
 #![allow(dead_code, reason = "no test uses all of it")]
 
+pub(crate) mod consul;
 pub(crate) mod disk;
 pub(crate) mod network;
+pub(crate) mod zookeeper;
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -220,6 +222,16 @@ impl Cluster {
 
     pub(crate) fn endpoints(&self) -> Vec<String> {
         self.ps().into_iter().map(|node| node.endpoint).collect()
+    }
+
+    /// Each node's port for an API: `zookeeper`, `consul` or `dns`.
+    pub(crate) fn ports(&self, api: &str) -> Vec<u16> {
+        let state = std::fs::read(self.dir.join("cluster")).expect("the cluster's state");
+        let state: serde_json::Value = serde_json::from_slice(&state).expect("JSON");
+        let nodes = state.get("nodes").and_then(|it| it.as_array()).expect("a list of nodes");
+        let path = format!("/node/{api}_port");
+        let port = |it: &serde_json::Value| u16::try_from(it.pointer(&path)?.as_u64()?).ok();
+        nodes.iter().map(|it| port(it).expect("a port")).collect()
     }
 
     /// The node that leads, once there is one.

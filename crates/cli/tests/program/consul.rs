@@ -1,5 +1,6 @@
 //! Consul's API through the program: `dev`, `service`, `import`, `proxy` and backups.
 
+use crate::harness::consul::{Response, count_instances, send};
 use crate::harness::{
     Cluster, Output, PATIENCE, Running, command, directory, output, ports, run, text, wait_until,
 };
@@ -7,44 +8,17 @@ use crate::proxy::proxy;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;
 
-#[derive(Debug)]
-struct Response {
-    status: u16,
-    head: String,
-    body: String,
-}
-
-impl Response {
-    fn of(mut socket: TcpStream) -> Self {
-        let mut text = String::new();
-        socket.read_to_string(&mut text).expect("a response");
-        let (head, body) = text.split_once("\r\n\r\n").expect("headers");
-        let status = head.split(' ').nth(1).and_then(|it| it.parse().ok()).expect("a status");
-        Self { status, head: head.to_lowercase(), body: body.to_owned() }
-    }
-
-    fn json(self) -> Value {
-        assert_eq!(self.status, 200, "{self:?}");
-        serde_json::from_str(&self.body).expect("JSON")
-    }
-}
-
-/// Sends `request`, such as `GET /v1/kv/k`.
 fn begin(at: &str, request: &str, body: &str) -> TcpStream {
-    let mut socket = TcpStream::connect(at.trim_start_matches("http://")).expect("it listens");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}", body.len());
-    write!(socket, "{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").expect("it reads");
-    socket
+    send(at, request, body, PATIENCE).expect("it listens")
 }
 
 fn http(at: &str, request: &str, body: &str) -> Response {
-    Response::of(begin(at, request, body))
+    Response::read(begin(at, request, body)).expect("a response")
 }
 
 /// Repeats a request until the cluster has a leader for it.
@@ -87,14 +61,9 @@ fn dev_prints_the_addresses_at_which_it_serves_consul_and_dns() {
     let at = after("export CONSUL_HTTP_ADDR=").expect(&banner);
     assert_eq!(served(at, "PUT /v1/kv/k", "v").json(), true);
 
-    let port = after("dig @127.0.0.1 -p ").expect(&banner);
-    let question = b"\x06consul\x07service\x06consul\0\0\x21\0\x01";
-    let query = [&[0, 39, 0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], &question[..]].concat();
+    let port = after("dig @127.0.0.1 -p ").and_then(|it| it.parse().ok()).expect(&banner);
     wait_until("the query of the banner has an answer", || {
-        let mut socket = TcpStream::connect(format!("127.0.0.1:{port}")).expect("it listens");
-        let mut start = [0; 10];
-        socket.write_all(&query).and_then(|()| socket.read_exact(&mut start)).expect("a response");
-        start[8..] == [0, 1]
+        count_instances(port, "consul", PATIENCE).expect("a response") == 1
     });
 }
 
@@ -195,7 +164,7 @@ fn a_blocking_query_and_a_session_outlive_every_member_behind_the_proxy() {
         served(&node.endpoint, "GET /v1/kv/lock?consistent", "").json();
     }
     assert_eq!(http(&url, "PUT /v1/kv/lock", "new").json(), true);
-    let response = Response::of(query);
+    let response = Response::read(query).expect("a response");
     assert!(response.head.contains("x-consul-index: "), "{response:?}");
     let entry = &response.json()[0];
     assert_eq!((&entry["Value"], &entry["Session"]), (&json!("bmV3"), &json!(session)));
@@ -210,7 +179,7 @@ fn a_repeated_number_creates_no_second_session() {
         let mut socket = TcpStream::connect(&at).expect("it listens");
         let number = format!("trimaran-number: 7.{sequence}\r\nContent-Length: {}", body.len());
         write!(socket, "PUT /v1/{path} HTTP/1.0\r\n{number}\r\n\r\n{body}").expect("it reads");
-        Response::of(socket)
+        Response::read(socket).expect("a response")
     };
     served(&at, "PUT /v1/kv/k", "").json();
     // It needs no entry in the log, so its number stays free, and the response must not say otherwise.

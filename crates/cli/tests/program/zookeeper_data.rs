@@ -7,22 +7,17 @@
 )]
 
 use crate::as_etcd::{called, words};
-use crate::harness::{Output, PATIENCE, Running, directory, output, ports, wait_until};
+use crate::harness::zookeeper::{
+    Client, EPHEMERAL, NO_AUTH, NO_NODE, PERSISTENT, SEQUENTIAL, string,
+};
+use crate::harness::{Output, Running, directory, output, ports, wait_until};
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 /// The tests of `recovery::zk` say what it holds. Its last zxid is 42.
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/zookeeper/version-2");
 const FIRST_ZXID: i64 = 1 << 32;
-
-const NO_NODE: i32 = -101;
-const NO_AUTH: i32 = -102;
-const PERSISTENT: i32 = 0;
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 
 fn trimaran(dir: &Path, line: &str) -> Output {
     output(called("trimaran", dir), &words(line))
@@ -46,76 +41,6 @@ fn install(dir: &Path, id: usize, lines: &str) {
     let common =
         "dataDir=data\ndataLogDir=logs\nclientPortAddress=127.0.0.1\nmaxSessionTimeout=600000";
     fs::write(dir.join("zoo.cfg"), format!("{common}\n{lines}")).unwrap();
-}
-
-fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
-    [&(bytes.as_ref().len() as i32).to_be_bytes(), bytes.as_ref()].concat()
-}
-
-fn number(bytes: &[u8]) -> i64 {
-    bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
-}
-
-struct Client {
-    socket: TcpStream,
-    /// The id and the password, as a connect request has them. The id of an expired session is zero.
-    session: Vec<u8>,
-    zxid: i64,
-}
-
-impl Client {
-    fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
-        let new = [vec![0; 8], string([0; 16])].concat();
-        let timeout = 600_000_i32.to_be_bytes();
-        let request =
-            [&[0; 4], &zxid.to_be_bytes()[..], &timeout, session.unwrap_or(&new)].concat();
-        let mut client = None;
-        wait_until("the node takes a client", || {
-            client = TcpStream::connect(("127.0.0.1", port)).ok().and_then(|mut socket| {
-                let session = exchange(&mut socket, &request).ok()?.split_off(8);
-                Some(Self { socket, session, zxid })
-            });
-            client.is_some()
-        });
-        client.unwrap()
-    }
-
-    /// The body of the reply, or its error.
-    fn call(&mut self, opcode: i32, fields: &[&[u8]]) -> Result<Vec<u8>, i32> {
-        let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), &fields.concat()[..]].concat();
-        let mut reply = exchange(&mut self.socket, &request).unwrap();
-        self.zxid = self.zxid.max(number(&reply[4..12]));
-        match number(&reply[12..16]) as i32 {
-            0 => Ok(reply.split_off(16)),
-            error => Err(error),
-        }
-    }
-
-    fn create(&mut self, path: &str, flags: i32) -> String {
-        let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();
-        let reply = self.call(1, &[&string(path), &string(""), &acl, &flags.to_be_bytes()]);
-        String::from_utf8(reply.unwrap().split_off(4)).unwrap()
-    }
-
-    /// The data with its length, and then the `Stat`.
-    fn get(&mut self, path: &str) -> Result<Vec<u8>, i32> {
-        self.call(4, &[&string(path), &[0]])
-    }
-
-    fn stat(&mut self, path: &str) -> [i64; 11] {
-        let reply = self.call(3, &[&string(path), &[0]]).unwrap();
-        let mut rest = &reply[..];
-        [8, 8, 8, 8, 4, 4, 4, 8, 4, 4, 8].map(|bytes| number(rest.split_off(..bytes).unwrap()))
-    }
-}
-
-fn exchange(socket: &mut TcpStream, request: &[u8]) -> std::io::Result<Vec<u8>> {
-    socket.set_read_timeout(Some(PATIENCE))?;
-    socket.write_all(&string(request))?;
-    let mut length = [0; 4];
-    socket.read_exact(&mut length)?;
-    let mut reply = vec![0; number(&length) as usize];
-    socket.read_exact(&mut reply).map(|()| reply)
 }
 
 #[test]
@@ -156,7 +81,7 @@ fn three_members_go_on_with_a_zookeepers_tree() {
         assert!(client.get("/old/secret").unwrap().starts_with(&string("hidden")));
     }
     let mut client = Client::connect(clients[0], 42, None);
-    let created = client.create("/old/queue/item-", SEQUENTIAL);
+    let created = client.create("/old/queue/item-", "", SEQUENTIAL).unwrap();
     assert_eq!(created, "/old/queue/item-0000000004");
     assert!(client.stat(&created)[0] > FIRST_ZXID);
 }
@@ -195,12 +120,12 @@ fn a_restore_keeps_the_tree_and_with_a_bump_takes_clients_that_have_seen_more() 
     };
     let node = start("first");
     let mut old = Client::connect(port, 0, None);
-    old.create("/kept", PERSISTENT);
-    old.create("/lock", EPHEMERAL);
+    old.create("/kept", "", PERSISTENT).unwrap();
+    old.create("/lock", "", EPHEMERAL).unwrap();
     let kept = old.get("/kept");
     trimaran(&dir, &format!("--endpoints 127.0.0.1:{etcd} snapshot save backup.snap")).ok();
     let saved_at = old.zxid;
-    (0..10).for_each(|_| drop(old.create("/lost-", SEQUENTIAL)));
+    (0..10).for_each(|_| drop(old.create("/lost-", "", SEQUENTIAL).unwrap()));
     drop(node);
 
     trimaran(&dir, "snapshot restore backup.snap --data-dir plain").ok();

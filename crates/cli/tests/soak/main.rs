@@ -10,6 +10,7 @@ mod growth;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod mix;
+mod other_apis;
 mod probe;
 
 use growth::{Series, median};
@@ -35,7 +36,7 @@ fn ordinary_work_leaves_everything_as_it_was() {
         std::env::var("TRIMARAN_SOAK_MINUTES").map_or(1.0, |it| it.parse().expect("minutes"));
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up_with("soak", 3, &SMALL);
-    let (mix, tasks) = Mix::start(&runtime, cluster.endpoints());
+    let (mix, tasks) = Mix::start(&runtime, &cluster);
     let mut measured = Measured::new(&cluster);
     let begun = Instant::now();
     for number in 1usize.. {

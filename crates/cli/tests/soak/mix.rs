@@ -1,6 +1,9 @@
 //! An ordinary mix of work: puts, reads, watches, leases, locks, transactions, compactions, snapshots,
-//! and keyspaces that come and go. Every client goes on after an error, because nodes are killed.
+//! keyspaces that come and go, ZooKeeper's sessions and Consul's services. Every client goes on after an error, because nodes
+//! are killed.
 
+use crate::harness::Cluster;
+use crate::other_apis;
 use client::own::CreateKeyspaceRequest;
 use client::wire::request_op::Request;
 use client::wire::{
@@ -13,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 500;
@@ -23,7 +26,7 @@ const OPERATIONS_EACH: u64 = 100;
 const PASSING: &str = "passing-";
 
 /// What there is to do, with the pause after each.
-const WORK: [(&str, u64); 9] = [
+const WORK: [(&str, u64); 11] = [
     ("put", 5),
     ("read", 5),
     ("watch", 100),
@@ -33,12 +36,16 @@ const WORK: [(&str, u64); 9] = [
     ("compaction", 1000),
     ("snapshot", 1000),
     ("keyspace", 500),
+    ("session", 50),
+    ("service", 50),
 ];
 
 /// What all clients share.
 #[derive(Debug, Default)]
 pub(crate) struct Mix {
     endpoints: Vec<String>,
+    /// The ports of all nodes for ZooKeeper's API, Consul's and DNS.
+    ports: [Vec<u16>; 3],
     stop: AtomicBool,
     done: Mutex<BTreeMap<&'static str, u64>>,
     /// How long puts took since that was asked last, in milliseconds.
@@ -47,11 +54,9 @@ pub(crate) struct Mix {
 
 impl Mix {
     /// Begins to work.
-    pub(crate) fn start(
-        runtime: &Runtime,
-        endpoints: Vec<String>,
-    ) -> (Arc<Self>, Vec<JoinHandle<()>>) {
-        let mix = Arc::new(Self { endpoints, ..Self::default() });
+    pub(crate) fn start(runtime: &Runtime, cluster: &Cluster) -> (Arc<Self>, Vec<JoinHandle<()>>) {
+        let ports = ["zookeeper", "consul", "dns"].map(|api| cluster.ports(api));
+        let mix = Arc::new(Self { endpoints: cluster.endpoints(), ports, ..Self::default() });
         let tasks = WORK.iter().map(|(name, pause_ms)| {
             runtime.spawn(work(Arc::clone(&mix), name, Duration::from_millis(*pause_ms)))
         });
@@ -85,7 +90,15 @@ async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
             client = connect();
         }
         let begun = Instant::now();
-        if operate(&client, name, number).await.is_ok() {
+        let [zookeeper, consul, dns] = mix.ports.each_ref().map(|ports| {
+            ports.get(number as usize % ports.len()).copied().expect("a port for each node")
+        });
+        let is_done = match name {
+            "session" => block_in_place(|| other_apis::session(zookeeper, number)).is_some(),
+            "service" => block_in_place(|| other_apis::service(consul, dns, number)).is_some(),
+            _ => operate(&client, name, number).await.is_ok(),
+        };
+        if is_done {
             *mix.done.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default() += 1;
             if name == "put" {
                 let took = begun.elapsed().as_secs_f64() * 1000.0;

@@ -4,7 +4,6 @@ use super::item::{Edit, Item};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
-use core::hint::black_box;
 
 /// Items in a leaf. A write moves half of them, a write under a snapshot
 /// copies all of them.
@@ -94,7 +93,6 @@ impl<T: Item> TreeNode<T> {
     /// The index of the branch that covers `key`.
     pub(super) fn child(branches: &[Branch<T>], key: &T::Key) -> usize {
         let above = branches.get(1..).unwrap_or_default();
-        prefetch(above, |branch| branch.weight);
         above.partition_point(|branch| branch.fence.borrow() <= key)
     }
 
@@ -229,16 +227,7 @@ impl<T: Item> TreeNode<T> {
 
 /// The place of `key` in a leaf, or where it belongs.
 fn search<T: Item>(items: &[T], key: &T::Key) -> Result<usize, usize> {
-    prefetch(items, T::key);
     items.binary_search_by(|item| item.key().cmp(key))
-}
-
-/// Brings a node into the processor's cache. These reads overlap, while each step of a binary search waits for the one
-/// before.
-fn prefetch<'a, E, R>(elements: &'a [E], read: impl Fn(&'a E) -> R) {
-    for element in elements.iter().step_by(2) {
-        black_box(read(element));
-    }
 }
 
 fn alter_leaf<T: Item, R>(

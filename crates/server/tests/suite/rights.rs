@@ -373,9 +373,10 @@ fn pages_are_for_everybody_and_have_no_keys() {
     for page in ["/health", "/livez", "/readyz", "/version", "/metrics"] {
         let (head, body) = world.get_page(page);
         assert!(head.contains("200"), "{page}: {head}");
-        for secret in ["b1", "leased", "few"] {
-            assert!(!body.contains(secret), "{page} has {secret}: {body}");
-        }
+        // Whole words, because an id or a commit's hash may contain the key.
+        let mut words = body.split(|it: char| !it.is_ascii_alphanumeric());
+        let secret = words.find(|word| ["b1", "leased", "few"].contains(word));
+        assert_eq!(secret, None, "{page}: {body}");
     }
     for page in ["/", "/v2/keys", "/debug/pprof/"] {
         assert!(world.get_page(page).0.contains("404"), "{page}");

@@ -47,6 +47,8 @@ pub enum Theme {
     ZooKeeper,
     /// Consul's callers renew sessions and TTL checks, contend for locks and hold blocking queries.
     Consul,
+    /// The clients of etcd, ZooKeeper and Consul at once.
+    Apis,
 }
 
 impl Theme {
@@ -64,6 +66,7 @@ impl Theme {
         Self::Repair,
         Self::ZooKeeper,
         Self::Consul,
+        Self::Apis,
     ];
 
     /// Its display name.
@@ -82,6 +85,7 @@ impl Theme {
             Self::Repair => "repair",
             Self::ZooKeeper => "zookeeper",
             Self::Consul => "consul",
+            Self::Apis => "apis",
         }
     }
 }
@@ -321,7 +325,8 @@ impl Params {
     /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node, and those
     /// of ZooKeeper's and Consul's sessions, which are to have most of the load.
     pub(crate) fn draw_pipelining(&mut self, seed: u64) {
-        let is_excluded = self.is_far() || matches!(self.theme, Theme::ZooKeeper | Theme::Consul);
+        let is_excluded =
+            self.is_far() || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis);
         let mut prng = Prng::new(seed ^ PIPELINING_STREAM);
         if prng.chance(1, 4) && self.tcp.is_some() && !is_excluded {
             let depth = one_of(&mut prng, &[2, 4, 8]);

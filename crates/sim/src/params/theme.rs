@@ -23,7 +23,9 @@ impl Params {
                 self.draw_high_latency(prng);
                 return self.shorten(prng);
             }
-            Theme::ZooKeeper | Theme::Consul => return self.prepare_for_sessions(prng),
+            Theme::ZooKeeper | Theme::Consul | Theme::Apis => {
+                return self.prepare_for_sessions(prng);
+            }
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
                 self.fill_disks(prng);

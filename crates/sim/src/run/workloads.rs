@@ -68,10 +68,10 @@ pub(super) fn create(
     if matches!(params.theme, Theme::Shards | Theme::Repair) {
         all.push(Box::new(ShardWatchWorkload::new(prng.fork(), world)));
     }
-    if params.theme == Theme::ZooKeeper {
+    if matches!(params.theme, Theme::ZooKeeper | Theme::Apis) {
         all.push(Box::new(ZooKeeperWorkload::new(prng.fork(), world)));
     }
-    if params.theme == Theme::Consul {
+    if matches!(params.theme, Theme::Consul | Theme::Apis) {
         all.push(Box::new(ConsulWorkload::new(prng.fork(), world)));
     }
     if let Some(steps) = script {

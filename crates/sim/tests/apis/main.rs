@@ -2,3 +2,16 @@
 
 mod consul;
 mod zookeeper;
+
+use sim::params::{ProtocolKind, Theme};
+use sim::{Options, run};
+
+#[test]
+fn the_clients_of_all_three_apis_share_a_cluster() {
+    for (seed, protocol) in (0..).zip(ProtocolKind::ALL.iter().copied()) {
+        let report =
+            run(Options { seed, theme: Some(Theme::Apis), protocol, ..Options::default() });
+        assert!(report.passed(), "{report}");
+        assert!(report.counts.sessions_moved > 0 && report.counts.checks_expired > 0, "{report}");
+    }
+}

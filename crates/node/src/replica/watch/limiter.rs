@@ -1,7 +1,7 @@
 //! A token bucket that limits the lane time spent on watches, so that they do not slow down writes. The burst
-//! allowance lets an idle node notify many watches of one write at once.
+//! allowance lets an idle node notify many watches of one write at once, and work that has delayed no write is refunded.
 
-use base::Time;
+use base::{Revision, Time};
 
 /// The work limit per turn, which bounds the delay for a write. One unit is a notification or an equally expensive
 /// history read.
@@ -17,6 +17,8 @@ const BURST_MAX: u64 = 16_384;
 pub(super) struct RateLimiter {
     /// When the bucket was or will be full. Work moves this time forward.
     full: Time,
+    /// The revision at which a turn first left work for the next one.
+    behind_since: Option<Revision>,
 }
 
 impl RateLimiter {
@@ -29,6 +31,15 @@ impl RateLimiter {
         let work = u64::try_from(work).unwrap_or(u64::MAX);
         let nanos = work.saturating_mul(NANOS_PER_WORK);
         self.full = Time(self.full.max(now).0.saturating_add(nanos));
+    }
+
+    /// Fills the bucket when work of several turns ends at the revision at which it began: the lane had time for it.
+    pub(super) fn end_turn(&mut self, revision: Revision, has_work_left: bool) {
+        if has_work_left {
+            self.behind_since.get_or_insert(revision);
+        } else if self.behind_since.take() == Some(revision) {
+            self.full = Time::ZERO;
+        }
     }
 
     /// When the budget for a full turn is available.
@@ -65,6 +76,20 @@ mod tests {
         let income = usize::try_from(second / NANOS_PER_WORK).unwrap();
         assert!(then.abs_diff(income) <= WORK_PER_TURN, "{then} of {income}");
         assert_eq!(done(&mut limiter, 20 * second, 0), saved, "it fills again");
+    }
+
+    #[test]
+    fn work_between_two_writes_is_refunded() {
+        let now = Time(1_000_000_000);
+        for (last, budget) in [(7, WORK_PER_TURN), (8, 0)] {
+            let mut limiter = RateLimiter::default();
+            done(&mut limiter, now.0, 0);
+            limiter.end_turn(Revision(7), true);
+            limiter.end_turn(Revision(last), true);
+            assert_eq!(limiter.budget(now), 0);
+            limiter.end_turn(Revision(last), false);
+            assert_eq!(limiter.budget(now), budget, "it ends at revision {last}");
+        }
     }
 
     #[test]

@@ -281,6 +281,7 @@ impl Watches {
             }
         }
         self.limiter.spend(now, budget - work);
+        self.limiter.end_turn(revision, self.cohorts.any_due());
         self.notify_progress(revision, term, out);
         core::mem::take(&mut self.ended)
     }

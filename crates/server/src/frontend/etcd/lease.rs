@@ -2,34 +2,22 @@
 
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
-use crate::auth::status::{mismatch, refusal, refused};
-use crate::config::bounds::CALL_BYTES;
+use crate::auth::status::{mismatch, refusal};
 use crate::frontend::grpc::call_of;
-use crate::transport::budget::share::Share;
 use api::etcd::error;
 use api::etcd::header::{Header, signed};
 use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
 use bytes::Bytes;
 use etcd::{KvError, LeaseQuery, LeaseStatus, OpResult, Query};
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesOrdered, Stream};
-use futures_util::{FutureExt, StreamExt};
-use model::UnknownOutcome;
+use futures_util::stream::Empty;
 use node::event;
-use node::event::{RequestError, StateQuery};
+use node::event::StateQuery;
 use proto::etcdserverpb as wire;
 use proto::server::lease_server::Lease;
-use std::future::pending;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
-
-/// Renewals of one stream that are under way at once.
-const RENEWALS_MAX: usize = 64;
 
 /// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
@@ -41,14 +29,14 @@ const SEARCH_TIME: Duration = Duration::from_millis(500);
 const NO_FLOOR_S: u64 = 0;
 
 pub(crate) struct LeaseService {
-    pub(crate) dispatcher: Arc<Dispatcher>,
+    pub(crate) dispatcher: Dispatcher,
 }
 
-type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
+pub(super) type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
 
 #[tonic::async_trait]
 impl Lease for LeaseService {
-    type LeaseKeepAliveStream = KeepAlive;
+    type LeaseKeepAliveStream = Empty<Renewed>;
 
     async fn lease_grant(
         &self,
@@ -74,21 +62,12 @@ impl Lease for LeaseService {
         etcd_api::revoked(response, header).map(Response::new).map_err(refusal)
     }
 
+    /// `keep_alive` serves this call, without tonic.
     async fn lease_keep_alive(
         &self,
-        request: Request<Streaming<wire::LeaseKeepAliveRequest>>,
+        _: Request<Streaming<wire::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let call = call_of(&request)?;
-        let share = request.extensions().get::<Arc<Share>>().cloned().ok_or_else(mismatch)?;
-        Ok(Response::new(KeepAlive {
-            closing: self.dispatcher.closing().boxed(),
-            dispatcher: Arc::clone(&self.dispatcher),
-            call,
-            share,
-            requests: Some(request.into_inner()),
-            renewals: FuturesOrdered::new(),
-            failure: None,
-        }))
+        Err(mismatch())
     }
 
     async fn lease_time_to_live(
@@ -116,66 +95,7 @@ impl Lease for LeaseService {
     }
 }
 
-/// The responses of a keep-alive stream, in request order. It ends when the client has ended its side and received all
-/// responses, or when a renewal fails.
-pub(crate) struct KeepAlive {
-    dispatcher: Arc<Dispatcher>,
-    call: Call,
-    share: Arc<Share>,
-    /// `None` once no more are read.
-    requests: Option<Streaming<wire::LeaseKeepAliveRequest>>,
-    /// They run concurrently, because each needs a round to confirm leadership.
-    renewals: FuturesOrdered<BoxFuture<'static, Renewed>>,
-    /// It ends the stream, so the renewals that have already started are answered first.
-    failure: Option<Status>,
-    closing: BoxFuture<'static, ()>,
-}
-
-impl KeepAlive {
-    fn begin_renewals(&mut self, context: &mut Context<'_>) {
-        while self.renewals.len() < RENEWALS_MAX
-            && let Some(requests) = &mut self.requests
-            && let Poll::Ready(request) = requests.poll_next_unpin(context)
-        {
-            let Some(Ok(request)) = request else {
-                self.requests = None;
-                return;
-            };
-            let (dispatcher, call) = (Arc::clone(&self.dispatcher), self.call.clone());
-            let charge = self.share.calls.try_charge(CALL_BYTES);
-            self.renewals.push_back(Box::pin(async move {
-                let _charge = charge.map_err(refusal)?;
-                renew(&dispatcher, &call, request.id).await
-            }));
-        }
-    }
-}
-
-impl Stream for KeepAlive {
-    type Item = Renewed;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Renewed>> {
-        if self.closing.poll_unpin(context).is_ready() {
-            self.closing = pending().boxed();
-            (self.requests, self.renewals) = (None, FuturesOrdered::new());
-            self.failure = Some(refused(RequestError::Unknown(UnknownOutcome::Stopped)));
-        }
-        self.begin_renewals(context);
-        loop {
-            match ready!(self.renewals.poll_next_unpin(context)) {
-                Some(Ok(renewed)) => return Poll::Ready(Some(Ok(renewed))),
-                Some(Err(why)) => {
-                    self.requests = None;
-                    self.failure.get_or_insert(why);
-                }
-                None if self.requests.is_some() => return Poll::Pending,
-                None => return Poll::Ready(self.failure.take().map(Err)),
-            }
-        }
-    }
-}
-
-async fn renew(dispatcher: &Dispatcher, call: &Call, id: i64) -> Renewed {
+pub(super) async fn renew(dispatcher: &Dispatcher, call: &Call, id: i64) -> Renewed {
     let (status, _, header) = ask(dispatcher, call, LeaseQuery { id, renew: true }).await?;
     Ok(etcd_api::kept_alive(id, signed(status.ttl_s), header))
 }

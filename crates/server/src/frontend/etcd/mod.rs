@@ -2,6 +2,7 @@
 
 pub(crate) mod auth;
 pub(crate) mod cluster;
+pub(crate) mod keep_alive;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod maintenance;

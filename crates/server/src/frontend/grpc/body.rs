@@ -3,13 +3,11 @@
 //! Data is moved out of the HTTP/2 library as soon as it arrives, so that all of it is charged to the caller. The
 //! flow-control window is reopened only when the service has taken every whole message.
 
-use super::frame::{self, MessageRules};
-use crate::auth::status::refusal;
+use super::frame::MessageRules;
 use crate::transport::budget::pool::Charge;
 use api::etcd::error::Status;
 use bytes::Bytes;
 use h2::RecvStream;
-use http_body::{Body, Frame};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -126,19 +124,5 @@ impl Input {
     fn close(&mut self) {
         (self.source, self.buffer, self.taken) = (None, Vec::new(), 0);
         self.charge.resize(0);
-    }
-}
-
-/// tonic reads the messages without compression.
-impl Body for MessageStream {
-    type Data = Bytes;
-    type Error = tonic::Status;
-
-    fn poll_frame(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
-        let framed = |message: Result<Bytes, Status>| frame::framed(&message?).map(Frame::data);
-        self.poll_message(context).map(|next| next.map(|it| framed(it).map_err(refusal)))
     }
 }

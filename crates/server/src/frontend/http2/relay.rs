@@ -7,7 +7,7 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
 use crate::config::bounds::{CALL_BYTES, STREAM_BYTES, TRANSFER_TIMEOUT};
-use crate::frontend::etcd::watch;
+use crate::frontend::etcd::{keep_alive, watch};
 use crate::frontend::grpc::body::MessageStream;
 use crate::frontend::grpc::content::ENCODING;
 use crate::frontend::grpc::deadline;
@@ -52,10 +52,6 @@ const LARGE: [&str; 7] = [
 
 /// Unary calls that wait for other clients.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
-
-/// Its messages are a few bytes each way. tonic never shrinks a stream's buffer, so larger ones are refused.
-const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-const KEEP_ALIVE_BYTES_MAX: usize = 1 << 10;
 
 /// The memory of a header, in addition to its name and value.
 const HEADER_BYTES: usize = 96;
@@ -138,13 +134,13 @@ impl Relay {
         call: Call,
         request: Request<RecvStream>,
     ) -> Result<i32, Status> {
-        let (mut parts, body) = request.into_parts();
+        let (parts, body) = request.into_parts();
         let path = parts.uri.path();
         let deadline = deadline::deadline(&parts.headers)?;
         let kind = self.dispatcher.metrics().calls.of(path).kind().ok_or_else(|| unknown(path))?;
         let mut rules = MessageRules::of(&parts.headers, self.share.message_bytes_max)?;
-        if path == KEEP_ALIVE {
-            rules.bytes_max = KEEP_ALIVE_BYTES_MAX;
+        if path == keep_alive::PATH {
+            rules.bytes_max = keep_alive::MESSAGE_BYTES_MAX;
         }
         let shape = shape(path, kind);
         let is_stream = kind != "unary" || WAITING.contains(&path);
@@ -153,23 +149,16 @@ impl Relay {
         let call = if path == watch::PATH { call.in_shard(&parts.headers)? } else { call };
         // A deadline ends no stream, and a lock must leave its queue even after it.
         let call = call.until(deadline.filter(|_| !is_stream));
-        parts.extensions.insert(call.clone());
-        parts.headers.remove(ENCODING);
-        parts.extensions.insert(Arc::clone(&self.share));
-        let (dispatcher, mut routes) = (Arc::clone(&self.dispatcher), self.routes.clone());
-        let route = move |request: Request<Body>| async move {
-            let Ok(response) = routes.call(request).await;
-            response
-        };
         let demands = Demands::of(&parts, deadline);
         if kind == "bidi_stream" {
             let messages = MessageStream::new(body, rules, input);
-            let request = Request::from_parts(parts, messages.clone());
-            let watches = Arc::clone(&self.share.watches);
+            let (dispatcher, share) = (Arc::clone(&self.dispatcher), Arc::clone(&self.share));
+            let requests = messages.clone();
             let response = pin!(async {
+                // No other call streams its requests.
                 match demands.watches {
-                    true => watch::serve(&dispatcher, call, &watches, request.into_body()),
-                    false => route(request.map(Body::new)).await,
+                    true => watch::serve(&dispatcher, call, &share.watches, requests),
+                    false => keep_alive::serve(dispatcher, call, share, requests),
                 }
             });
             return messages.fill_during(pin!(self.serve(response, shape, demands))).await;
@@ -179,12 +168,12 @@ impl Relay {
             return Ok(Code::Canceled as i32);
         };
         if let (Err(why), Some(from)) = (&message, call.address()) {
-            dispatcher.audit_stranger(parts.uri.path(), from, why);
+            self.dispatcher.audit_stranger(parts.uri.path(), from, why);
         }
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
         let body = Body::new(Full::new(frame::framed(&message)?));
-        let response = pin!(route(Request::from_parts(parts, body)));
+        let response = pin!(route(self.routes.clone(), call, parts, body));
         self.serve(response, shape, demands).await
     }
 
@@ -193,7 +182,7 @@ impl Relay {
         &mut self,
         response: Responding<'_>,
         shape: Shape,
-        Demands { deadline, wants_leader, watches, goes_on }: Demands,
+        Demands { deadline, wants_leader, watches, is_endless, goes_on }: Demands,
     ) -> Result<i32, Status> {
         let dispatcher = Arc::clone(&self.dispatcher);
         // A watch begins without a leader, so that it misses nothing that is written once there is one.
@@ -203,7 +192,7 @@ impl Relay {
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let cut_off = pin!(cut_off(&dispatcher, wants_leader && !goes_on, watches));
+        let cut_off = pin!(cut_off(&dispatcher, wants_leader && !goes_on, watches, is_endless));
         self.respond(response, shape, deadline, cut_off).await
     }
 
@@ -273,12 +262,22 @@ impl Relay {
     }
 }
 
+/// Passes a call to its service in tonic.
+async fn route(mut routes: Routes, call: Call, mut parts: Parts, body: Body) -> Response<Body> {
+    parts.extensions.insert(call);
+    parts.headers.remove(ENCODING);
+    let Ok(response) = routes.call(Request::from_parts(parts, body)).await;
+    response
+}
+
 /// What a call's path and headers ask for.
 #[derive(Clone, Copy, Debug)]
 struct Demands {
     deadline: Option<Instant>,
     wants_leader: bool,
     watches: bool,
+    /// Only its client would end the call, so a server that stops must not wait for it.
+    is_endless: bool,
     /// A write that has started must not be reported as having had no effect.
     goes_on: bool,
 }
@@ -286,7 +285,9 @@ struct Demands {
 impl Demands {
     fn of(parts: &Parts, deadline: Option<Instant>) -> Self {
         let (path, wants_leader) = (parts.uri.path(), leader::is_wanted(&parts.headers));
-        Self { deadline, wants_leader, watches: path == watch::PATH, goes_on: path.starts_with(KV) }
+        let watches = path == watch::PATH;
+        let is_endless = watches || path == keep_alive::PATH;
+        Self { deadline, wants_leader, watches, is_endless, goes_on: path.starts_with(KV) }
     }
 }
 
@@ -294,7 +295,7 @@ fn shape(path: &str, kind: &str) -> Shape {
     match kind {
         "unary" if LARGE.contains(&path) => Shape::Large,
         "unary" => Shape::Small,
-        _ if path == KEEP_ALIVE => Shape::Small,
+        _ if path == keep_alive::PATH => Shape::Small,
         _ => Shape::Stream,
     }
 }
@@ -356,12 +357,17 @@ async fn next_frame(
     Some(Ok(frame.map_data(|data| guarded(data, charge))))
 }
 
-/// Completes when a call must be aborted: it requires a leader and the leaderless timeout has passed, or it is a
-/// watch and the server is stopping.
-async fn cut_off(dispatcher: &Dispatcher, wants_leader: bool, watches: bool) -> Status {
+/// Completes when a call must be aborted: it requires a leader and the leaderless timeout has passed, or it is
+/// endless and the server is stopping.
+async fn cut_off(
+    dispatcher: &Dispatcher,
+    wants_leader: bool,
+    watches: bool,
+    is_endless: bool,
+) -> Status {
     tokio::select! {
         () = dispatcher.leader_lost(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
-        () = dispatcher.closing(), if watches => RequestError::Unknown(UnknownOutcome::Stopped).into(),
+        () = dispatcher.closing(), if is_endless => RequestError::Unknown(UnknownOutcome::Stopped).into(),
         else => pending().await,
     }
 }

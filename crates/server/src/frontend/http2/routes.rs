@@ -31,7 +31,7 @@ use tonic::service::Routes;
 pub(crate) fn routes(dispatcher: &Dispatcher) -> Routes {
     let dispatcher = || dispatcher.clone();
     Routes::new(KvServer::new(KvService { dispatcher: dispatcher() }))
-        .add_service(LeaseServer::new(LeaseService { dispatcher: dispatcher().into() }))
+        .add_service(LeaseServer::new(LeaseService { dispatcher: dispatcher() }))
         .add_service(AuthServer::new(AuthService { dispatcher: dispatcher() }))
         .add_service(BackupsServer::new(BackupsService { dispatcher: dispatcher() }))
         .add_service(LockServer::new(LockService { dispatcher: dispatcher() }))

@@ -1,0 +1,135 @@
+//! A small client of ZooKeeper's protocol, with one request at a time.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
+
+use super::{PATIENCE, wait_until};
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+pub(crate) const CONNECTION_LOSS: i32 = -4;
+pub(crate) const NO_NODE: i32 = -101;
+pub(crate) const NO_AUTH: i32 = -102;
+pub(crate) const PERSISTENT: i32 = 0;
+pub(crate) const EPHEMERAL: i32 = 1;
+pub(crate) const SEQUENTIAL: i32 = 2;
+
+/// The bytes with their length.
+pub(crate) fn string(bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    [&(bytes.as_ref().len() as i32).to_be_bytes(), bytes.as_ref()].concat()
+}
+
+fn number(bytes: &[u8]) -> i64 {
+    bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte))
+}
+
+pub(crate) struct Client {
+    socket: TcpStream,
+    /// The id and the password, as a connect request has them. The id of an expired session is zero.
+    pub(crate) session: Vec<u8>,
+    /// The highest zxid that it has seen.
+    pub(crate) zxid: i64,
+}
+
+impl Client {
+    /// Waits until the node takes the client. Without `session` it gets a new one.
+    pub(crate) fn connect(port: u16, zxid: i64, session: Option<&[u8]>) -> Self {
+        let mut client = None;
+        wait_until("the node takes a client", || {
+            client = Self::try_connect(port, zxid, session, PATIENCE * 5).ok();
+            client.is_some()
+        });
+        client.unwrap()
+    }
+
+    /// One attempt. `timeout` is that of the session and of each reply.
+    pub(crate) fn try_connect(
+        port: u16,
+        zxid: i64,
+        session: Option<&[u8]>,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let new = [vec![0; 8], string([0; 16])].concat();
+        let millis = (timeout.as_millis() as i32).to_be_bytes();
+        let request = [&[0; 4], &zxid.to_be_bytes()[..], &millis, session.unwrap_or(&new)].concat();
+        let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+        socket.set_read_timeout(Some(timeout.min(PATIENCE)))?;
+        let session = exchange(&mut socket, &request)?.split_off(8);
+        Ok(Self { socket, session, zxid })
+    }
+
+    /// The body of the reply, or its error. After `CONNECTION_LOSS` the client is of no use.
+    pub(crate) fn call(&mut self, opcode: i32, fields: &[&[u8]]) -> Result<Vec<u8>, i32> {
+        let request = [&[0, 0, 0, 1], &opcode.to_be_bytes(), &fields.concat()[..]].concat();
+        let mut reply = exchange(&mut self.socket, &request).map_err(|_| CONNECTION_LOSS)?;
+        self.zxid = self.zxid.max(number(&reply[4..12]));
+        match number(&reply[12..16]) as i32 {
+            0 => Ok(reply.split_off(16)),
+            error => Err(error),
+        }
+    }
+
+    /// Returns the path of the new znode.
+    pub(crate) fn create(&mut self, path: &str, data: &str, flags: i32) -> Result<String, i32> {
+        let acl = [vec![0, 0, 0, 1, 0, 0, 0, 31], string("world"), string("anyone")].concat();
+        let mut reply =
+            self.call(1, &[&string(path), &string(data), &acl, &flags.to_be_bytes()])?;
+        Ok(String::from_utf8(reply.split_off(4)).unwrap())
+    }
+
+    /// Sets the data of a znode, which is created if it is missing.
+    pub(crate) fn set(&mut self, path: &str, data: &str) -> Result<(), i32> {
+        match self.call(5, &[&string(path), &string(data), &[0xff; 4]]) {
+            Err(NO_NODE) => self.create(path, data, PERSISTENT).map(drop),
+            result => result.map(drop),
+        }
+    }
+
+    /// The data with its length, and then the `Stat`.
+    pub(crate) fn get(&mut self, path: &str) -> Result<Vec<u8>, i32> {
+        self.call(4, &[&string(path), &[0]])
+    }
+
+    /// The data alone.
+    pub(crate) fn text(&mut self, path: &str) -> Result<String, i32> {
+        let reply = self.get(path)?;
+        Ok(String::from_utf8(reply[4..][..number(&reply[..4]) as usize].to_vec()).unwrap())
+    }
+
+    /// Leaves a watch on a path, whether or not its znode exists.
+    pub(crate) fn watch(&mut self, path: &str) -> Result<(), i32> {
+        match self.call(3, &[&string(path), &[1]]) {
+            Ok(_) | Err(NO_NODE) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) fn stat(&mut self, path: &str) -> [i64; 11] {
+        let reply = self.call(3, &[&string(path), &[0]]).unwrap();
+        let mut rest = &reply[..];
+        [8, 8, 8, 8, 4, 4, 4, 8, 4, 4, 8].map(|bytes| number(rest.split_off(..bytes).unwrap()))
+    }
+
+    /// Ends the session.
+    pub(crate) fn close(mut self) -> Result<(), i32> {
+        self.call(-11, &[]).map(drop)
+    }
+}
+
+/// Sends a request and returns its reply. Watch events, whose xid is -1, are skipped.
+fn exchange(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
+    socket.write_all(&string(request))?;
+    loop {
+        let mut length = [0; 4];
+        socket.read_exact(&mut length)?;
+        let mut reply = vec![0; number(&length) as usize];
+        socket.read_exact(&mut reply)?;
+        if !reply.starts_with(&[0xff; 4]) {
+            return Ok(reply);
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Defines the error of a command: a message and etcdctl's exit code.
 
-use std::io::{Write, stderr};
+use std::io::{ErrorKind, Write, stderr};
 use std::process::ExitCode;
 
 /// The error of a command, printed on stderr.
@@ -63,6 +63,15 @@ impl Failure {
     /// A long-running operation was interrupted.
     pub(crate) fn interrupted(text: impl Into<String>) -> Self {
         Self::new(5, text)
+    }
+
+    /// The output cannot be written. A reader that has left, such as `head`, is not worth a message.
+    pub(crate) fn output(error: &std::io::Error) -> Self {
+        let failure = Self::io("print", error);
+        match error.kind() {
+            ErrorKind::BrokenPipe => Self { text: FailureText::Reported, ..failure },
+            _ => failure,
+        }
     }
 
     /// An I/O error of a file, process or pipe.
@@ -135,6 +144,9 @@ impl From<client::Error> for Failure {
             )),
             client::Error::BadWatchToken { .. } => Self::input(format!(
                 "{text}\n  try: a --resume-file that does not exist yet, to watch from now on"
+            )),
+            _ if text.contains("requested keyspace not found") => Self::error(format!(
+                "{text}\n  try: `trimaran keyspace ls`; only their own APIs serve the keyspaces of ZooKeeper and Consul"
             )),
             client::Error::Scattered => Self::error(format!(
                 "{text}\n  try: a keyspace of one shard, or one created with --partition /"

@@ -29,6 +29,10 @@ fn main() -> ExitCode {
     if words.first().is_some_and(|word| word == "ctl") {
         words.remove(0);
     }
+    if words.first().is_some_and(|word| word == "help") {
+        words.remove(0);
+        words.push("--help".into());
+    }
     let outcome = match Program::current() {
         Program::Trimaran => run(&words),
         Program::Etcd => as_etcd(&words),

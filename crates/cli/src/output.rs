@@ -23,5 +23,5 @@ pub(crate) type Out<'a> = &'a mut (dyn Write + Send);
 /// Writes a complete result and flushes it.
 pub(crate) fn write(out: Out<'_>, text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
-    written.map_err(|error| Failure::io("print", &error))
+    written.map_err(|error| Failure::output(&error))
 }

@@ -26,6 +26,7 @@ pub(crate) struct ServiceArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum ServiceCommand {
     /// List all services, and count their instances by health
+    #[command(alias = "list")]
     Ls,
     /// List the instances of a service, with their addresses and health
     Show {

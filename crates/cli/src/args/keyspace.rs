@@ -8,6 +8,7 @@ pub(crate) enum KeyspaceCommand {
     /// Create a keyspace and wait until it is ready
     Create(KeyspaceCreateArgs),
     /// List all keyspaces other than `default`
+    #[command(alias = "list")]
     Ls,
     /// Show a keyspace and its shards
     Show {
@@ -66,6 +67,7 @@ pub(crate) enum NodeCommand {
         node: String,
     },
     /// List all nodes with their zones, their roles, and the number of shards that they hold and lead
+    #[command(alias = "list")]
     Ls,
     /// Announce maintenance: the node keeps its vote and its shards, however long it is down
     ///
@@ -105,6 +107,7 @@ pub(crate) struct EventsArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum ShardCommand {
     /// List shards with their leaders, replicas and sizes
+    #[command(alias = "list")]
     Ls {
         /// List only the shards of this keyspace
         keyspace: Option<String>,

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 #[derive(Subcommand, Debug)]
 pub(crate) enum AlarmCommand {
     /// List all active alarms
+    #[command(alias = "ls")]
     List,
     /// Disarm all alarms
     Disarm,
@@ -96,6 +97,7 @@ pub(crate) struct DefragArgs {
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberCommand {
     /// List all members
+    #[command(alias = "ls")]
     List(Ignored),
     /// Add a member to the cluster
     ///

@@ -24,6 +24,7 @@ pub(crate) enum UserCommand {
     /// Show the permissions of a role
     Get(UserGetArgs),
     /// List all users
+    #[command(alias = "ls")]
     List,
     /// Delete a user
     Delete(Name),
@@ -43,6 +44,7 @@ pub(crate) enum RoleCommand {
     /// Show what a role permits
     Get(Name),
     /// List all roles
+    #[command(alias = "ls")]
     List,
     /// Delete a role
     Delete(Name),

@@ -119,8 +119,11 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
     let lock = home.lock()?;
     let mut state = home.load_existing()?;
     let member = state.member(name)?.clone();
-    if member.alive().is_some() {
-        return Err(Failure::error(format!("{name} is already running")));
+    if let Some(process) = member.alive() {
+        return Err(Failure::error(match process.condition() {
+            Condition::Paused => format!("{name} is paused\n  try: resume {name}"),
+            _ => format!("{name} is already running"),
+        }));
     }
     // A killed node has left its process behind in the state; a stopped one has not.
     let stopped = state.nodes.iter().all(|member| member.process.is_none());

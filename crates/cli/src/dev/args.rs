@@ -24,8 +24,8 @@ pub(crate) struct DevArgs {
     /// Run without the relays that `slow` and `partition` need, for measurements
     #[arg(long)]
     pub(crate) direct: bool,
-    /// Consensus protocol: raft, paxos or zab [default: raft, or that of the existing cluster]
-    #[arg(long, value_name = "NAME")]
+    /// Consensus protocol [default: raft, or that of the existing cluster]
+    #[arg(long, value_name = "NAME", value_parser = ["raft", "paxos", "zab"])]
     pub(crate) protocol: Option<String>,
     /// Put the nodes in these zones, in turn [default: none, or those of the existing cluster]
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
@@ -39,8 +39,8 @@ pub(crate) struct DevArgs {
     /// Pass a flag of `trimaran server` to every node; may be repeated
     #[arg(long = "with", value_name = "FLAG=VALUE")]
     pub(crate) more: Vec<String>,
-    /// `auto`, or client and peer port of each node: C1,P1,C2,P2,…
-    #[arg(long, hide = true, value_name = "PORTS")]
+    /// `auto` for free ports, or the client and peer port of each node: C1,P1,C2,P2,…
+    #[arg(long, value_name = "PORTS")]
     pub(crate) ports: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Option<DevCommand>,

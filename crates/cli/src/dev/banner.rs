@@ -116,7 +116,7 @@ fn consul(home: &ClusterDir, state: &DevState) -> String {
     let domain = state.more.iter().rev().find_map(|flag| flag.strip_prefix("consul-domain="));
     format!(
         "  Consul     export CONSUL_HTTP_ADDR={address}\n  \
-         DNS        dig @127.0.0.1 -p {port} consul.service.{} SRV\n",
+         DNS        dig @127.0.0.1 -p {port} consul.service.{} SRV   (once Consul's API has been used)\n",
         domain.unwrap_or("consul")
     )
 }

@@ -114,7 +114,8 @@ fn with_groups(root: Command) -> Command {
     let _ = write!(
         text,
         "\n{style}Client options:{style:#}\n{{options}}{{after-help}}\n\n\
-         Run `{PROGRAM} COMMAND --help` for the options and examples of a command."
+         Run `{PROGRAM} COMMAND --help` for the options and examples of a command.\n\
+         `{PROGRAM} ctl` can stand in for `etcdctl`."
     );
     root.help_template(text)
 }

@@ -24,6 +24,7 @@ pub(super) enum SimCommand {
     /// Print the events of one seed
     Replay(ReplayArgs),
     /// List the scenarios
+    #[command(alias = "list")]
     Ls,
     /// Reduce a failing seed to the fewest steps that still fail
     Shrink(ShrinkArgs),

@@ -199,7 +199,7 @@ fn draw(page: Option<Page>, picture: impl FnOnce() -> String) -> Result<(), Fail
 }
 
 fn print(text: &str) -> Result<(), Failure> {
-    writeln!(std::io::stdout(), "{}", text.trim_end()).map_err(|error| Failure::io("print", &error))
+    writeln!(std::io::stdout(), "{}", text.trim_end()).map_err(|error| Failure::output(&error))
 }
 
 /// The result at the end of a trace.

@@ -118,7 +118,8 @@ impl Life {
                 self.cluster.dev(&["start", name]).ok();
                 "restarted"
             }
-            4 => {
+            // The first five nodes each got a replica of ZooKeeper's and Consul's keyspaces, so a drain needs a sixth.
+            4 if nodes.len() > 5 => {
                 self.output(&["node", "drain", name]);
                 self.output(&["node", "undrain", name]);
                 "drained"

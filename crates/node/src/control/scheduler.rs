@@ -45,8 +45,9 @@ impl JobScheduler {
         {
             out.push(Action::Job(Job::maintenance(ops)));
         }
-        self.checkpoint_wanted |=
-            host.groups.touched().any(|it| it.checkpoints.is_due(it.machine()));
+        self.checkpoint_wanted |= (host.groups.touched()).any(|it| {
+            it.checkpoints.is_due(it.machine()) || it.checkpoints.stored.lacks_fallback()
+        });
         if (self.checkpoint_wanted || !self.round.is_empty() || host.space.is_short())
             && !host.groups.awake().any(|it| it.checkpoints.stored.is_writing())
             && host.space.may_checkpoint(now)
@@ -57,13 +58,18 @@ impl JobScheduler {
 
     fn start_checkpoint(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         if self.round.is_empty() {
-            self.checkpoint_wanted =
-                host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
-            if self.checkpoint_wanted {
-                let is_outdated = |it: &Replica| it.checkpoints.is_outdated(it.machine().applied());
-                let outdated = host.groups.iter().filter(|(_, replica)| is_outdated(replica));
-                self.round.extend(outdated.map(|(group, _)| group));
-            } else if host.space.is_short() {
+            // A round includes all groups, so that it releases the log that they share. A missing fallback needs no round.
+            let is_due = host.groups.awake().any(|it| it.checkpoints.is_due(it.machine()));
+            let is_wanted = |it: &Replica| match is_due {
+                true => it.checkpoints.is_outdated(it.machine().applied()),
+                false => it.checkpoints.stored.lacks_fallback() && it.checkpoints.is_idle(),
+            };
+            if is_due || self.checkpoint_wanted {
+                let wanted = host.groups.iter().filter(|(_, replica)| is_wanted(replica));
+                self.round.extend(wanted.map(|(group, _)| group));
+            }
+            self.checkpoint_wanted = is_due || !self.round.is_empty();
+            if !self.checkpoint_wanted && host.space.is_short() {
                 host.space.no_checkpoint_needed();
                 report_free_space(host, out);
             }

@@ -15,6 +15,8 @@ pub(crate) struct StoredCheckpoints {
     older: Option<StoredCheckpoint>,
     /// The slots whose checkpoints were found damaged while the node ran, and are not replaced yet.
     damaged: Vec<Slot>,
+    /// The log does not go back to the older checkpoint, or to the empty state if there is none.
+    lacks_fallback: bool,
     /// The one that is being made.
     writing: Option<CheckpointInProgress>,
     /// Log bytes written since the newest checkpoint.
@@ -36,7 +38,18 @@ impl StoredCheckpoints {
         newest: Option<StoredCheckpoint>,
         older: Option<StoredCheckpoint>,
     ) -> Self {
-        Self { newest, older, damaged: Vec::new(), writing: None, since: 0 }
+        Self { newest, older, damaged: Vec::new(), lacks_fallback: false, writing: None, since: 0 }
+    }
+
+    /// Records, at a start, that the log has no entries up to `base`.
+    pub(crate) fn on_log_opened(&mut self, base: Index) {
+        self.lacks_fallback =
+            base > self.older.as_ref().map_or(Index::ZERO, |it| it.contents.index);
+    }
+
+    /// Whether damage to the newest checkpoint would lose the state, as after a restore, an install or a repair.
+    pub(crate) const fn lacks_fallback(&self) -> bool {
+        self.lacks_fallback
     }
 
     /// Counts an appended entry with `body` bytes. Includes the record overhead, which dominates for small writes.
@@ -121,6 +134,7 @@ impl StoredCheckpoints {
         self.damaged.retain(|slot| *slot != kept.slot);
         if self.newest.as_ref().is_none_or(|newest| newest.contents.index <= kept.contents.index) {
             self.older = self.newest.replace(kept);
+            self.lacks_fallback = false;
         }
         if let (Some(newest), Some(older)) = (&self.newest, &self.older) {
             base::invariant!(I79, newest.contents.index >= older.contents.index);
@@ -132,6 +146,7 @@ impl StoredCheckpoints {
     pub(crate) fn on_installed(&mut self, kept: StoredCheckpoint) {
         (self.newest, self.older) = (Some(kept), None);
         self.damaged.clear();
+        self.lacks_fallback = true;
         self.since = 0;
     }
 

@@ -241,6 +241,30 @@ fn a_damaged_checkpoint_is_passed_over_by_name_and_two_are_lacked() {
     assert!(slots.iter().all(|names| booted.report.contains(&names[0])), "{}", booted.report);
 }
 
+/// The log does not go back beyond a fetched checkpoint, so only a second one can stand in for it.
+#[test]
+fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
+    let mut cluster = Cluster::new();
+    fill(&mut cluster, 0, 3000);
+    cluster.run(in_step);
+    let behind = (cluster.leader() + 1) % 3;
+    cluster.kill(behind);
+    let leader = cluster.leader();
+    fill(&mut cluster, leader, 20_000);
+    cluster.start(behind);
+    cluster.run(in_step);
+    let later = cluster.now + std::time::Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= later && in_step(cluster));
+    cluster.kill(behind);
+    let options = harness::options(["a", "b", "c"][behind], 99);
+    for name in files(&mut cluster.disks[behind], ".chunk") {
+        let mut disk = cluster.disks[behind].clone();
+        assert!(disk.rot(&name, 30, 0x40));
+        let booted = boot(&mut disk, &options, cluster.now).unwrap();
+        assert!(!booted.lane.is_healing(), "{}", booted.report);
+    }
+}
+
 /// Each slot keeps the chunks of values that never change. A damaged one would stay in all later checkpoints if it
 /// were not verified: after a start, and before it is kept.
 #[test]

@@ -66,7 +66,11 @@ impl BestCopies {
         for (group, copies) in copies {
             groups.extend(copy::best(&copies)?.map(|best| (group, best)));
         }
-        Ok(Self { protocol: first.protocol, groups })
+        let best = Self { protocol: first.protocol, groups };
+        match survivors.iter().find_map(Survivor::damage) {
+            Some(damage) if best.metadata().is_err() => Err(RescueError::Damaged(damage.into())),
+            _ => Ok(best),
+        }
     }
 
     pub(super) fn metadata(&self) -> Result<&Metadata, RescueError> {

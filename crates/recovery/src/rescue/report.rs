@@ -77,6 +77,8 @@ pub enum RescueError {
     Unreadable(String),
     /// No copy of the metadata group lists any members.
     NoMetadata,
+    /// The list of members was lost with this damage.
+    Damaged(String),
     /// The new data directory cannot be created.
     Create(ImportError),
 }
@@ -98,6 +100,11 @@ impl fmt::Display for RescueError {
             Self::Unreadable(why) => f.write_str(why),
             Self::NoMetadata => f.write_str(
                 "none of them has read yet who belongs to the cluster: nothing was written in it",
+            ),
+            Self::Damaged(why) => write!(
+                f,
+                "too much is damaged to recover a cluster: {why}\n  try: restore the damaged files or a \
+                 backup, or name another member's data directory"
             ),
             Self::Create(why) => why.fmt(f),
         }

@@ -283,6 +283,9 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
         protocol = booted.protocol.name(),
         found = booted.report, "opened the data directory"
     );
+    for why in &booted.damaged {
+        warn!(why, "a checkpoint is damaged; replace the disk");
+    }
     if booted.lane.is_healing() {
         warn!(
             "this node lost part of its log: it does not vote or count towards a quorum until \

@@ -140,6 +140,7 @@ pub(crate) enum LeaseCommand {
     /// Show the remaining time of a lease
     Timetolive(TimeToLiveArgs),
     /// List all active leases
+    #[command(alias = "ls")]
     List,
     /// Renew a lease until interrupted
     KeepAlive(KeepAliveArgs),

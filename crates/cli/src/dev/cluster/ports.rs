@@ -81,8 +81,8 @@ pub(crate) fn check_free(nodes: &[DevNode]) -> Result<(), Failure> {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 return Err(Failure::error(format!(
                     "port {port}, which {} needs for {what}, is in use: {error}\n  \
-                     try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`); if it is \
-                     another dev cluster, `trimaran dev stop`",
+                     try: stop the process that uses the port (see `ss -ltnp 'sport = :{port}'`), or \
+                     start a new cluster with `--ports auto`",
                     node.name
                 )));
             }

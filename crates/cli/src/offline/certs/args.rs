@@ -46,6 +46,7 @@ pub(crate) enum CertsCommand {
         making: IssueArgs,
     },
     /// List all certificates, with the days until they expire
+    #[command(alias = "list")]
     Ls,
     /// Add all certificates of a name to the revocation list (CRL), crl.pem
     Revoke {

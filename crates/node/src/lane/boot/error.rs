@@ -131,12 +131,8 @@ impl BootError {
                 if damaged.is_empty() {
                     return Ok(());
                 }
-                write!(
-                    f,
-                    "; damaged checkpoints: {}; let this node join again as a new replica with an \
-                     empty data directory",
-                    damaged.join("; ")
-                )
+                let damaged = damaged.join("; ");
+                write!(f, "; damaged checkpoints: {damaged}; restore these files or a backup")
             }
         }
     }

@@ -49,7 +49,7 @@ impl LogOpener {
         self,
         disk: &mut dyn Disk,
         owner: Owner,
-        states: &BTreeMap<GroupId, Restored>,
+        states: &mut BTreeMap<GroupId, Restored>,
     ) -> Result<OpenedLog, BootError> {
         let found = self.read(disk, owner, states);
         let why = match &found {
@@ -68,7 +68,7 @@ impl LogOpener {
         self,
         disk: &mut dyn Disk,
         owner: Owner,
-        states: &BTreeMap<GroupId, Restored>,
+        states: &mut BTreeMap<GroupId, Restored>,
     ) -> Result<OpenedLog, BootError> {
         let held = states.iter().map(|(group, it)| (*group, it.place.index)).collect();
         let (mut recovered, owner) = self.recover(disk, owner, &held)?;
@@ -82,6 +82,7 @@ impl LogOpener {
         let mut stables = BTreeMap::new();
         for (group, state) in states {
             let found = recovered.groups.remove(group);
+            state.stored.on_log_opened(found.as_ref().map_or(state.place.index, base_of));
             let durable = recovered.wal.durable();
             let from = (state.protocol.unwrap_or(self.protocol), *group);
             let stable = stable(from, found, state, durable, healing.is_some())?;
@@ -130,6 +131,11 @@ fn is_damage(why: &BootError) -> bool {
     }
 }
 
+/// The index after which a group's log is complete.
+fn base_of(found: &GroupRecovered) -> Index {
+    found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released)
+}
+
 /// Converts a group's log after its checkpoint into the protocol's stable state.
 fn stable(
     (kind, group): (ProtocolKind, GroupId),
@@ -147,8 +153,7 @@ fn stable(
         return Ok(Stable { stale, ..empty });
     };
     let bad = |index, why| BootError::Log { group, index, why, damaged: state.damaged.clone() };
-    let needed = found.base.map_or(Index::ZERO, |(index, _)| index).max(found.released);
-    if needed > base.index {
+    if base_of(&found) > base.index {
         return Err(bad(base.index.next(), MISSING));
     }
     let vote = found.vote.map(|(_, body)| body);

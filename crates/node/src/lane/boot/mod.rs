@@ -156,6 +156,8 @@ pub struct Booted {
     pub peers: Vec<Peer>,
     /// A one-line recovery report for operators.
     pub report: String,
+    /// The checkpoints that could not be used, and why.
+    pub damaged: Vec<String>,
 }
 
 /// Opens the data directory, initialises it if it is new, and builds the lane.
@@ -173,7 +175,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let has_peers = bootstrap.members.len() > 1;
     let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
     let log = LogOpener { protocol, segment_bytes, must_exist, has_peers };
-    let found = log.open(disk, owner, &states)?;
+    let found = log.open(disk, owner, &mut states)?;
     let OpenedLog { mut recovered, owner, stables, retained_votes, healing } = found;
     let non_voting = if known.is_none() && has_peers {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
@@ -186,6 +188,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
         identity::store(disk, &identity).map_err(BootError::Identity)?;
     }
     let report = report(&recovered, &states, healing.as_deref());
+    let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();
     let peers = addresses::first(&bootstrap, me);
     for (group, state) in &states {
         recovered.wal.release(*group, state.stored.released());
@@ -204,7 +207,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     };
     let lane = assemble(parts, &mut states, bootstrap, options, now)?;
     let incarnation = owner.incarnation;
-    Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report })
+    Ok(Booted { lane, cluster, me, incarnation, protocol, peers, report, damaged })
 }
 
 /// Restores the states of all groups from their checkpoints.
@@ -269,9 +272,9 @@ pub fn read_groups(
     protocol: ProtocolKind,
     segment_bytes: u64,
 ) -> Result<StoredGroups, BootError> {
-    let states = restore_all(disk, &owner)?;
+    let mut states = restore_all(disk, &owner)?;
     let opener = LogOpener { protocol, segment_bytes, must_exist: true, has_peers: true };
-    let mut log = opener.open(disk, owner, &states)?;
+    let mut log = opener.open(disk, owner, &mut states)?;
     let with_log =
         |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
     Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage: log.healing })

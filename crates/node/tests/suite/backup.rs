@@ -301,6 +301,9 @@ fn a_member_whose_state_is_lost_does_not_begin_with_nothing() {
     assert_eq!(new.get(0, "k").as_deref(), Some(b"3".as_slice()));
     new.kill(0);
     new.disks[0].sync(lost()).unwrap();
+    let booted = boot(&mut new.disks[0].clone(), &options("a", 99), new.now).unwrap();
+    assert!(!booted.lane.is_healing(), "it has written a second checkpoint");
+    new.disks[0].sync(DiskOp::remove("state-1-b.manifest")).unwrap();
     new.start(0);
     assert!(new.nodes[0].as_ref().unwrap().lane.is_healing());
     new.run(|cluster| !cluster.nodes[0].as_ref().unwrap().lane.is_healing());

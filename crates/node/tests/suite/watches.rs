@@ -200,7 +200,9 @@ fn spent() -> Cluster {
         let open = open(all(), Some(revision + 1), PLENTY);
         cluster.step(0, Event::Watch { key: WatchKey(key), open });
     }
-    for _ in 0..20 {
+    for _ in 0..10 {
+        // The second write arrives while the watches are served, so their work is not refunded.
+        put_at(&mut cluster, "k");
         put_at(&mut cluster, "k");
         while is_due(&cluster) {
             cluster.step(0, Event::Timeout);

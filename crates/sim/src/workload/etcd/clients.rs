@@ -112,6 +112,7 @@ impl SimClients {
     /// Sends a client's next requests, as many as its connection takes.
     fn send_next(&mut self, client: usize, world: &mut World, history: &mut History) {
         while let Some((model, connection)) = self.clients.get_mut(client) {
+            connection.end_pause();
             let must_wait = connection.is_full() || !connection.is_idle() && model.is_sequential();
             if must_wait || self.stopped && !model.needs_retry() {
                 return;
@@ -271,16 +272,22 @@ impl SimClients {
     }
 
     fn schedule_next(&mut self, client: usize, world: &mut World) {
-        if let Some((model, _)) = self.clients.get(client) {
-            world.set_timer(model.pause(&mut self.common), ClientTimer::Next(client));
-        }
+        self.pause(client, Duration::ZERO, world);
     }
 
     /// Adds a backoff, so that immediate errors do not cause a busy loop.
     fn schedule_with_backoff(&mut self, client: usize, world: &mut World) {
-        if let Some((model, _)) = self.clients.get(client) {
-            let longer = self.common.prng.span(Duration::ZERO, self.timeout / 8);
-            world.set_timer(model.pause(&mut self.common) + longer, ClientTimer::Next(client));
+        if client < self.clients.len() {
+            let backoff = self.common.prng.span(Duration::ZERO, self.timeout / 8);
+            self.pause(client, backoff, world);
+        }
+    }
+
+    fn pause(&mut self, client: usize, backoff: Duration, world: &mut World) {
+        if let Some((model, connection)) = self.clients.get_mut(client)
+            && connection.begin_pause()
+        {
+            world.set_timer(model.pause(&mut self.common) + backoff, ClientTimer::Next(client));
         }
     }
 

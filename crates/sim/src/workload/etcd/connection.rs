@@ -10,11 +10,13 @@ pub(super) struct Connection {
     /// The other end, while the connection is open.
     node: Option<usize>,
     in_flight: usize,
+    /// Whether the client waits for the end of its think time.
+    is_pausing: bool,
 }
 
 impl Connection {
     pub(super) const fn new(pipeline: Option<usize>) -> Self {
-        Self { pipeline, node: None, in_flight: 0 }
+        Self { pipeline, node: None, in_flight: 0, is_pausing: false }
     }
 
     pub(super) const fn is_idle(&self) -> bool {
@@ -39,6 +41,18 @@ impl Connection {
     /// A request was answered or given up.
     pub(super) const fn on_completed(&mut self) {
         self.in_flight = self.in_flight.saturating_sub(1);
+    }
+
+    /// Begins a pause, and returns `false` if one has already begun.
+    ///
+    /// The end of a pause fills the pipeline. With a pause of its own for each response, a node that answers at once
+    /// would multiply the pauses in every round.
+    pub(super) const fn begin_pause(&mut self) -> bool {
+        !core::mem::replace(&mut self.is_pausing, true)
+    }
+
+    pub(super) const fn end_pause(&mut self) {
+        self.is_pausing = false;
     }
 
     /// Closes the connection if it leads to `node`, which has gone down or does not respond.

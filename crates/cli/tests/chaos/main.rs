@@ -128,6 +128,8 @@ impl Life {
                 // Its disk is gone for good, and another machine takes its place.
                 self.wait_until_whole();
                 send(*pid, Signal::KILL);
+                // While its sockets are open it counts as alive, and five replicas need it.
+                wait_until("the node ends", || !harness::lives(*pid));
                 self.cluster.dev(&["leave", name]).ok();
                 self.cluster.dev(&["join"]).ok();
                 "replaced"

@@ -217,8 +217,13 @@ impl<W> SessionLeader<W> {
         log_time: u64,
         now: Time,
     ) -> Vec<(W, SessionQuery)> {
-        let Some(Proposal::Renew(requests)) = self.proposed.remove(&number) else {
-            return Vec::new();
+        let requests = match self.proposed.remove(&number) {
+            Some(Proposal::Renew(requests)) => requests,
+            Some(Proposal::End(ids)) => {
+                self.tenure.iter_mut().for_each(|tenure| tenure.timers.on_expiry_done(&ids));
+                return Vec::new();
+            }
+            None => return Vec::new(),
         };
         if self.tenure.is_none() {
             self.begin(table, log_time, now);
@@ -230,7 +235,7 @@ impl<W> SessionLeader<W> {
     pub fn on_dropped(&mut self, number: u64, again: Time) {
         match self.proposed.remove(&number) {
             Some(Proposal::End(ids)) => {
-                self.tenure.iter_mut().for_each(|tenure| tenure.timers.withdrawn(&ids));
+                self.tenure.iter_mut().for_each(|tenure| tenure.timers.on_expiry_done(&ids));
             }
             Some(Proposal::Renew(requests)) => self.unlogged.extend(requests),
             None => return,
@@ -287,5 +292,39 @@ mod tests {
         table.begin_entry();
         table.end(7);
         assert_eq!(deadline_after(&table), None);
+    }
+
+    /// An entry that waited long for its commit restarts the session at an old log time, so the expiry behind it still
+    /// ends the session.
+    #[test]
+    fn a_session_is_not_renewed_until_its_proposed_expiry_is_applied() {
+        let earlier_entries: [fn(&mut Sessions); 2] = [
+            |table| table.renew(7, 10),
+            |table| {
+                table.end(7);
+                table.grant(7, 100, 10);
+            },
+        ];
+        for apply in earlier_entries {
+            let (mut table, mut leader) = (Sessions::default(), SessionLeader::<()>::default());
+            assert_eq!(leader.next(&table, 0, LAG, Time::ZERO), None);
+            table.grant(7, 100, 0);
+            leader.on_applied(&table, 0, Time::ZERO);
+            let now = Time::ZERO + Duration::from_millis(200);
+            let (expiry, _) = leader.next(&table, 0, LAG, now).expect("an expiry");
+
+            table.begin_entry();
+            apply(&mut table);
+            leader.on_applied(&table, 10, now);
+            assert!(table.is_over(7, 200));
+            let renewal = SessionQuery { id: 7, renew: true };
+            assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Ending);
+
+            // This expiry spares it, as one with an earlier log time does.
+            leader.on_committed(expiry, &table, 50, now);
+            let status = SessionStatus { ttl_ms: 100, remaining_ms: 100 };
+            assert_eq!(leader.answer(renewal, &table, now), SessionOutcome::Status(status));
+            assert_eq!(leader.deadline(&table, LAG), Some(now + Duration::from_millis(100)));
+        }
     }
 }

@@ -16,8 +16,6 @@ use core::time::Duration;
 struct Timer {
     ttl: Duration,
     deadline: Time,
-    /// The expiry has been proposed, so the session can no longer be renewed.
-    ending: bool,
 }
 
 /// The deadlines of a keyspace's sessions.
@@ -26,6 +24,9 @@ pub(super) struct Timers {
     sessions: BTreeMap<i64, Timer>,
     /// The sessions that are not `ending`, earliest deadline first.
     queue: BTreeSet<(Time, i64)>,
+    /// The ids in proposed expiries, which cannot be renewed. An earlier entry may restart such a session or grant its
+    /// id anew, and the expiry may still end it.
+    ending: BTreeSet<i64>,
 }
 
 impl Timers {
@@ -34,8 +35,10 @@ impl Timers {
         self.revoked(session.id);
         let left = Duration::from_millis(session.end().saturating_sub(log_time));
         let ttl = Duration::from_millis(session.ttl_ms);
-        let timer = Timer { ttl, deadline: now + left, ending: false };
-        self.queue.insert((timer.deadline, session.id));
+        let timer = Timer { ttl, deadline: now + left };
+        if !self.ending.contains(&session.id) {
+            self.queue.insert((timer.deadline, session.id));
+        }
         self.sessions.insert(session.id, timer);
     }
 
@@ -53,7 +56,7 @@ impl Timers {
         let timer = self
             .sessions
             .get_mut(&id)
-            .filter(|timer| base::mutant!(RenewedWhileExpiring, !timer.ending, true))?;
+            .filter(|_| base::mutant!(RenewedWhileExpiring, !self.ending.contains(&id), true))?;
         self.queue.remove(&(timer.deadline, id));
         base::sometimes!(LeaseRenewed);
         // A delayed renewal must not move the deadline backwards.
@@ -63,29 +66,28 @@ impl Timers {
     }
 
     /// Returns expired sessions, most overdue first: at most `max`, and no more than fit in one entry. The caller must
-    /// propose their expiry at once and report the outcome with [`Timers::revoked`] or [`Timers::withdrawn`]; until
-    /// then they are not returned again.
+    /// propose their expiry at once and call [`Timers::on_expiry_done`] later; until then they are not returned again.
     pub(super) fn due(&mut self, now: Time, max: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max.min(SESSIONS_PER_ENTRY_MAX)
             && let Some(next) = self.queue.first().copied().filter(|(deadline, _)| *deadline <= now)
         {
             self.queue.remove(&next);
-            let timer = self.sessions.get_mut(&next.1);
-            base::invariant!(I64, timer.as_ref().is_some_and(|it| it.deadline == next.0));
-            if let Some(timer) = timer {
-                timer.ending = true;
-            }
+            base::invariant!(
+                I64,
+                self.sessions.get(&next.1).is_some_and(|it| it.deadline == next.0)
+            );
+            self.ending.insert(next.1);
             ids.push(next.1);
         }
         ids
     }
 
-    /// Requeues sessions whose proposed expiry will never be committed.
-    pub(super) fn withdrawn(&mut self, ids: &[i64]) {
+    /// Requeues the sessions that are left after their expiry was applied or dropped.
+    pub(super) fn on_expiry_done(&mut self, ids: &[i64]) {
         for id in ids {
-            if let Some(timer) = self.sessions.get_mut(id) {
-                timer.ending = false;
+            self.ending.remove(id);
+            if let Some(timer) = self.sessions.get(id) {
                 self.queue.insert((timer.deadline, *id));
             }
         }
@@ -96,7 +98,7 @@ impl Timers {
         self.queue.first().map(|(deadline, _)| *deadline)
     }
 
-    /// The time that a session has left; zero if it is ending.
+    /// The time that a session has left.
     pub(super) fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
         self.sessions.get(&id).map(|timer| timer.deadline.since(now))
     }
@@ -154,13 +156,13 @@ mod tests {
         let mut timers = sample();
         assert_eq!(timers.due(at(105), 10), [2]);
         assert_eq!(timers.renewed(2, at(105)), None);
-        timers.withdrawn(&[2, 9]);
+        timers.on_expiry_done(&[2, 9]);
         assert_eq!(timers.renewed(2, at(105)), Some(Duration::from_secs(5)));
         assert_eq!(timers.due(at(109), 10), []);
         assert_eq!(timers.due(at(110), 1), [1]);
         assert_eq!(timers.due(at(110), 10), [2]);
         timers.revoked(2);
-        timers.withdrawn(&[2]);
+        timers.on_expiry_done(&[2]);
         assert_eq!(timers.remaining(2, at(110)), None);
     }
 
@@ -180,6 +182,7 @@ mod tests {
         (1..=600).for_each(|id| grant(&mut timers, id, 1, at(0)));
         assert_eq!(timers.due(at(1), usize::MAX).len(), SESSIONS_PER_ENTRY_MAX);
         assert_eq!(timers.due(at(1), usize::MAX).len(), 600 - SESSIONS_PER_ENTRY_MAX);
+        timers.on_expiry_done(&[1]);
         grant(&mut timers, 1, 1, at(1));
         assert_eq!(timers.due(at(2), 5), [1], "granted anew");
     }

@@ -26,14 +26,16 @@ impl World {
 
     /// Kills a node and puts that copy back; returns whether it did.
     ///
-    /// The node votes until a leader notices, so what it forgets must be safe without it: it is a follower, and all
-    /// other nodes have the same ballot and the same log on their disks.
+    /// The node votes until a leader notices, so what it forgets must be safe without it: in each of its groups it is
+    /// a follower, and all other replicas have the same ballot and the same log on their disks.
     pub(crate) fn roll_back(&mut self, node: usize) -> bool {
         let is_settled = |group| self.is_settled(group, node);
-        let allowed = [GroupId::METADATA, GroupId::DEFAULT].into_iter().all(is_settled)
-            && !self.params.faults.excess_corruption
-            && !self.host(node).disk.is_limited()
-            && self.may_lose_data(node);
+        let shards = self.host(node).lane.iter().flat_map(|lane| lane.shards_here());
+        let allowed =
+            [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards).all(is_settled)
+                && !self.params.faults.excess_corruption
+                && !self.host(node).disk.is_limited()
+                && self.may_lose_data(node);
         let Some(copy) = self.host_mut(node).copy.take_if(|_| allowed) else { return false };
         self.record_step(|| ScriptAction::Intervention(Intervention::RollBack { node }));
         self.counts.rollbacks += 1;
@@ -49,7 +51,7 @@ impl World {
         true
     }
 
-    /// Whether every node votes in the group and has all of the log of its leader, which is not `follower`.
+    /// Whether every replica votes in the group and has all of the log of its leader, which is not `follower`.
     fn is_settled(&self, group: GroupId, follower: usize) -> bool {
         let status = |node| self.host(node).lane.as_ref()?.protocol_status(group);
         let leader =
@@ -60,7 +62,9 @@ impl World {
                     && !it.synchronizing
                     && (it.ballot, it.confirmed) == (leader.ballot, leader.last)
             };
-            (0..self.size()).all(|node| status(node).is_some_and(has_all))
+            // All nodes run, or the metadata group is not settled. Not all have a shard.
+            let is_shard = group > GroupId::DEFAULT;
+            (0..self.size()).all(|node| status(node).map_or(is_shard, has_all))
         })
     }
 }

@@ -166,6 +166,22 @@ fn a_long_list_of_watches_is_set_in_parts_and_has_one_reply() {
 }
 
 #[test]
+fn a_client_learns_no_zxid_before_its_watches_are_set() {
+    let (mut old, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
+    call(&mut old, &mut machine, connect(0)).1.unwrap();
+    let log_in = body(|out| _ = out.int(-4).int(100).int(0).string(b"digest").string(b"a:b"));
+    let (reply, _) = call(&mut old, &mut machine, log_in);
+    assert_eq!(reply.get(4..).unwrap(), body(|out| _ = out.int(-4).long(0).int(0)));
+
+    let resume = body(|out| _ = out.int(0).long(0).int(1).long(1).string(&[7; 16]));
+    call(&mut connection(), &mut machine, resume).1.unwrap();
+    let set_watches = body(|out| _ = out.int(5).int(101).long(0).int(1).string(b"/").int(0).int(0));
+    let (reply, _) = call(&mut old, &mut machine, set_watches);
+    let moved = body(|out| _ = out.int(5).long(0).int(Code::SessionMoved as i32));
+    assert_eq!(reply.get(4..).unwrap(), moved);
+}
+
+#[test]
 fn a_session_counts_for_the_network_of_its_client_and_its_refusal_has_a_reason() {
     let source = |address: &str| {
         let peer = Peer { address: address.parse().unwrap(), subject: None, random: [[7; 16]; 2] };

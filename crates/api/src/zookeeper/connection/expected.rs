@@ -68,7 +68,7 @@ impl Expected {
     /// Appends the events that were missed, and the reply with this xid and zxid. Fails if the connection ends with it.
     pub(super) fn answer(
         &self,
-        header: (i32, i64),
+        (xid, zxid): (i32, i64),
         (outcomes, error): (&[Outcome], Option<Code>),
         out: &mut Vec<u8>,
     ) -> Result<(), Disconnect> {
@@ -81,7 +81,8 @@ impl Expected {
         if matches!(self, Self::Watches { is_last: false }) && end.is_none() {
             return Ok(());
         }
-        reply(out, header, error, |out| match self {
+        let zxid = if self.may_precede_watches(error) { 0 } else { zxid };
+        reply(out, (xid, zxid), error, |out| match self {
             Self::One { opcode } => outcomes.iter().for_each(|it| reply::outcome(out, *opcode, it)),
             Self::Multi { opcode, parts } => reply::multi(out, *opcode, parts, outcomes),
             Self::Sync { path } => _ = out.string(path),
@@ -94,6 +95,17 @@ impl Expected {
             _ => {}
         });
         end.map_or(Ok(()), Err)
+    }
+
+    /// Whether the client may get this reply before its watches are set again. It must then learn no zxid: its next
+    /// connection would ask only for the events after that one.
+    const fn may_precede_watches(&self, error: Option<Code>) -> bool {
+        matches!(
+            (error, self),
+            (Some(Code::SessionExpired | Code::SessionMoved), _)
+                | (Some(_), Self::Watches { .. })
+                | (_, Self::Known { result: Ok(_), is_list: false })
+        )
     }
 
     fn end(&self, error: Option<Code>) -> Option<Disconnect> {

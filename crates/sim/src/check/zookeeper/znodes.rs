@@ -80,10 +80,11 @@ fn deletes(log: &Log, zxid: Revision, znode: &Bytes) -> bool {
     ops.any(|op| matches!(op, Op::Delete { path, .. } if path.bytes() == znode))
 }
 
-/// The numbers of a znode's sequential children rise. The clients never delete such a parent.
+/// The numbers of a znode's sequential children rise. They begin again if it is created anew.
 pub(super) fn check_sequence_numbers(_: &History, log: &Log) -> Result<(), String> {
     let mut last: BTreeMap<&[u8], &[u8]> = BTreeMap::new();
     for (_, op, path) in log.creations() {
+        last.remove(&path[..]);
         if matches!(op, Op::Create { is_sequential: true, .. }) {
             let parent = path.split_at(path.iter().rposition(|it| *it == b'/').unwrap_or(0)).0;
             let number = path.split_at(path.len().saturating_sub(DIGITS)).1;

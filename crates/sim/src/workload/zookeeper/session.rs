@@ -9,7 +9,7 @@ use base::{KeyspaceId, Revision, Time};
 use core::time::Duration;
 use model::Consistency;
 use node::event::{Body, ClientInput};
-use zookeeper::{Attachment, Change, Command, Outcome, Query, Read, Reply};
+use zookeeper::{Attachment, Change, Code, Command, Outcome, Query, Read, Reply};
 
 pub(super) const KEYSPACE: &str = "zookeeper";
 
@@ -167,6 +167,11 @@ impl Session {
             Some((owner, Some(&Outcome::Connected { id, .. }))) => {
                 (self.id, history.session) = (id, Some(Attachment { id, owner }));
             }
+            // Neither does a refusal of the session.
+            Some((
+                _,
+                Some(Outcome::Failed { code: Code::SessionExpired | Code::SessionMoved }),
+            )) => {}
             Some((zxid, _)) => self.seen = self.seen.max(zxid),
             None => {}
         }

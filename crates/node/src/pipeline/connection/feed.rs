@@ -66,6 +66,11 @@ impl Feed {
         revision < self.passed
     }
 
+    /// Goes on after changes that were lost. No watch can be set before them any more.
+    pub(super) const fn skip_lost_changes(&mut self) {
+        self.passed = self.known;
+    }
+
     /// Holds the feed back for a read that must be repeated. Returns its place, and the index that it must wait for.
     pub(super) fn hold(&mut self, id: ConnectionId) -> (Revision, Index) {
         self.waiting.insert((self.known, id), None);

@@ -391,10 +391,19 @@ impl Clients {
         self.close_if(out, CloseReason::Stopped, |_, _, _| true);
     }
 
-    /// Closes the connections that have watches in a keyspace whose changes were lost. Their clients set them again.
+    /// Closes the connections that have watches in a keyspace whose changes were lost, or whose next response would set
+    /// some before the gap. Their clients set them again.
     fn close_watchers(&mut self, out: &mut Vec<Action>, keyspace: KeyspaceId) {
-        self.close_if(out, CloseReason::EventsLost, |all, id, _| {
-            all.feeds.get(&keyspace).is_some_and(|feed| feed.subscriptions.has(id))
+        let Some(feed) = self.feeds.get_mut(&keyspace) else { return };
+        feed.skip_lost_changes();
+        self.close_if(out, CloseReason::EventsLost, |all, id, client| {
+            let Some(feed) = all.feeds.get(&keyspace).filter(|_| client.keyspace == keyspace)
+            else {
+                return false;
+            };
+            let is_before_gap = client.place.is_some_and(|place| feed.has_passed(place));
+            feed.subscriptions.has(id)
+                || is_before_gap && client.queue.query().is_some_and(service::Query::sets_watches)
         });
     }
 

@@ -99,9 +99,14 @@ impl Life {
         let Some(Node { name, pid: Some(pid), .. }) = nodes.get(at) else { return };
         let pause = Duration::from_millis(500 + 100 * self.roll(30) as u64);
         let orderly = !self.shared.hurried.load(Ordering::Relaxed);
+        // A killed process keeps its sockets and files until its last sync has returned.
+        let end = |signal| {
+            send(*pid, signal);
+            wait_until("the node ends", || !harness::lives(*pid));
+        };
         let what = match if orderly { 4 + 2 * self.roll(2) } else { self.roll(7) } {
             0 | 1 => {
-                send(*pid, Signal::KILL);
+                end(Signal::KILL);
                 std::thread::sleep(pause);
                 self.cluster.dev(&["start", name]).ok();
                 "killed"
@@ -113,8 +118,7 @@ impl Life {
                 "frozen"
             }
             3 => {
-                send(*pid, Signal::TERM);
-                wait_until("the node ends", || !harness::lives(*pid));
+                end(Signal::TERM);
                 self.cluster.dev(&["start", name]).ok();
                 "restarted"
             }
@@ -127,9 +131,7 @@ impl Life {
             5 => {
                 // Its disk is gone for good, and another machine takes its place.
                 self.wait_until_whole();
-                send(*pid, Signal::KILL);
-                // While its sockets are open it counts as alive, and five replicas need it.
-                wait_until("the node ends", || !harness::lives(*pid));
+                end(Signal::KILL);
                 self.cluster.dev(&["leave", name]).ok();
                 self.cluster.dev(&["join"]).ok();
                 "replaced"

@@ -352,12 +352,9 @@ impl Replica {
         }
     }
 
-    /// Proposes the incarnation of this node's disk to the metadata, unless a write is under way.
+    /// Proposes the incarnation of this node's disk to the metadata. That is its first housekeeping command.
     pub(crate) fn register_disk(&mut self, turn: &mut TurnContext<'_>) {
-        let is_ready = self.log.leader().is_some() && self.writes.is_idle();
-        if let Some(body) = self.machine().housekeeping(turn.own, false).filter(|_| is_ready) {
-            self.write(turn, WriteOrigin::Housekeeping, body);
-        }
+        self.writes.housekeeping(turn, &mut self.log, &mut self.state);
     }
 
     /// Makes this replica an ordinary voter: the node has established that it has lost no vote.

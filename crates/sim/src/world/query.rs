@@ -96,7 +96,7 @@ impl World {
         })
     }
 
-    /// Describes every shard on every node, for diagnostics.
+    /// Describes the groups and members that each node knows, for diagnostics.
     pub(crate) fn shards(&self) -> String {
         let mut text = String::new();
         for (node, host) in self.hosts.iter().enumerate() {
@@ -108,6 +108,10 @@ impl World {
                     .protocol_status(group)
                     .map(|it| (it.ballot, it.leader, it.commit, it.last));
                 text += &format!("\n  {} {group}: {members}; {how:?}", name(node));
+            }
+            for it in lane.metadata().into_iter().flat_map(|it| it.all()) {
+                let facts = (it.role, it.presence, it.has_started());
+                text += &format!("\n  {} knows {}: {facts:?}", name(node), it.id);
             }
         }
         text

@@ -47,7 +47,7 @@ struct RemoteCall {
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     is_write: bool,
-    /// It is a write that a node has got and not answered, so it may take effect even if another node refuses it.
+    /// It is a write that a node has got and not answered, so it may take effect even if another copy is refused.
     is_uncertain: bool,
     /// How often it may outlast the request timeout.
     extensions: u32,
@@ -170,8 +170,10 @@ impl RemoteCalls {
     }
 
     /// Sends the calls to a peer again under their old ids, after a connection was replaced.
-    pub(crate) fn resend(&self, host: &mut ReplicaHost, peer: NodeId) {
-        for (call_id, call) in self.sent.iter().filter(|(_, call)| call.to == Some(peer)) {
+    pub(crate) fn resend(&mut self, host: &mut ReplicaHost, peer: NodeId) {
+        for (call_id, call) in self.sent.iter_mut().filter(|(_, call)| call.to == Some(peer)) {
+            // The peer executes a numbered write again, also if its refusal of the first copy is on the way.
+            call.is_uncertain |= call.is_write && call.idempotent;
             match self.parts.wanted((peer, *call_id)) {
                 Some(part) => request_part(host, (peer, *call_id), call.group, part),
                 None => call.send(host, peer, *call_id),

@@ -146,10 +146,14 @@ pub const CHUNK_BYTES_AIM: usize = 1 << 20;
 pub const CHECKPOINT_BYTES: u64 = 64 << 20;
 
 /// Changes that one turn of a lane takes out of a compacted keyspace.
-pub const SWEEP_PER_TURN: usize = 2048;
+pub const SWEEP_PER_TURN: usize = 256;
+
+/// The pause between two such slices, unless a client waits for the sweep. Without it, all replicas of a group use a
+/// whole processor at the same moment.
+pub const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
 /// The upper limit of a sweep per turn, for write loads that a smaller one would not keep up with.
-pub const SWEEP_SLICE_MAX: usize = 8 * SWEEP_PER_TURN;
+pub const SWEEP_SLICE_MAX: usize = 16_384;
 
 /// Chunks that are read for other nodes at one time: with [`CHUNK_BYTES_MAX`] the
 /// bound on the memory that stragglers cost.

@@ -255,7 +255,7 @@ impl Store {
         base::invariant!(I53, !changes.is_empty());
         base::invariant!(I50, self.newest == revision);
         base::invariant!(I91, changes.len() == self.drafted as usize);
-        self.sweep.add_debt(changes.len());
+        self.sweep.add_debt(&changes);
         self.sampled.on_revision(revision, changes.len(), self.sums);
         self.drafted = 0;
         self.revision = revision;

@@ -5,17 +5,19 @@
 //! not to the live data. The sweep removes history records as it passes them, except that of the compacted revision,
 //! where a watch may still start.
 //!
-//! The sweep keeps up with writers however small its budget is: each new change adds two changes to its debt. It
-//! therefore finishes before writers have added half as much as it removes.
+//! The sweep keeps up with writers however small its budget is: each new change adds at least two changes to its debt,
+//! and a large one more. It therefore finishes before writers have added about half as much as it removes, in changes
+//! and in accounted bytes.
 
+use super::cost;
 use super::key_versions::{KeyVersions, keep_if};
 use super::record::{Change, RevisionRecord};
 use base::Revision;
 use base::limits::SWEEP_SLICE_MAX;
 use model::tree::{Edit, Tree};
 
-/// The debt, in changes to sweep, that each new change adds.
-const DEBT_PER_CHANGE: usize = 2;
+/// A new change adds one change to the debt for this many of its accounted bytes: half the smallest change.
+const BYTES_PER_DEBT: u64 = (cost::VERSION + cost::CHANGE) / 2;
 
 /// The progress of the sweep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -41,8 +43,9 @@ impl Sweep {
     }
 
     /// Adds the debt for newly written changes.
-    pub(super) const fn add_debt(&mut self, changes: usize) {
-        self.debt = self.debt.saturating_add(changes.saturating_mul(DEBT_PER_CHANGE));
+    pub(super) fn add_debt(&mut self, changes: &[Change]) {
+        let bytes: u64 = changes.iter().map(|it| cost::of_version(&it.kv) + cost::CHANGE).sum();
+        self.debt = self.debt.saturating_add((bytes / BYTES_PER_DEBT) as usize);
     }
 
     /// Called when there is no garbage.

@@ -218,3 +218,14 @@ fn the_middle_of_the_history_is_that_of_its_bytes() {
     compact(&mut keyspace, newest.0);
     assert_eq!((keyspace.0.store.bytes_of_history(), keyspace.0.store.middle()), (0, newest));
 }
+
+/// The next compaction for space waits for the sweep, so a few large values must not fill the quota meanwhile.
+#[test]
+fn a_large_write_makes_the_sweep_free_many_small_changes() {
+    let mut keyspace = Keyspace::with(&[("a", "1"); 200]);
+    compact(&mut keyspace, 201);
+    keyspace.put(put("b", "small"));
+    assert!(keyspace.0.sweep(0));
+    keyspace.put(put("b", "v".repeat(50_000).leak()));
+    assert!(!keyspace.0.sweep(0));
+}

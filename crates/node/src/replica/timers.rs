@@ -25,7 +25,7 @@ impl Replica {
         let deadlines = [
             service
                 .and_then(|it| self.state.sessions.deadline(it.sessions()?, self.log_time_lag())),
-            (!self.state.is_swept()).then_some(Time::ZERO),
+            (!self.state.is_swept()).then_some(self.writes.next_sweep()),
             self.writes.pending.deadline(),
             self.reads.deadline(),
             service.and_then(|_| self.watches.deadline()),

@@ -3,6 +3,7 @@
 use crate::harness;
 use etcd::OpResult;
 
+use base::limits::SWEEP_PAUSE;
 use base::{Revision, WatchKey};
 use bytes::Bytes;
 use etcd::{
@@ -13,6 +14,7 @@ use node::event::{
     Body, Caller, Consistency, Event, Filter, Request, Response, ServiceResponse, WatchEvent,
     WatchOpen,
 };
+use node::lane::boot::BootOptions;
 use std::time::Duration;
 
 fn write(command: Command) -> Request {
@@ -210,4 +212,18 @@ fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
     assert_eq!(result(&cluster.put(0, "k", "v".repeat(12_000).leak())), Ok(()));
     let kept = etcd::Put { value: None, ..harness::pair("k", "") };
     assert_eq!(result(&cluster.answer(0, write(Command::Put(kept)))), Err(KvError::NoSpace));
+}
+
+/// After a compaction all replicas swept without a pause, and left few processors for requests.
+#[test]
+fn a_sweep_pauses_between_slices_unless_a_client_waits_for_it() {
+    let mut cluster =
+        Cluster::started(|name, seed| BootOptions { sweep_per_turn: 1, ..options(name, seed) });
+    let leader = cluster.leader();
+    (0..100).for_each(|_| _ = revision(&cluster.put(leader, "k", "v")));
+    assert_eq!(result(&cluster.answer(leader, compact(50, false))), Ok(()));
+    let (begun, next) = (cluster.now, cluster.nodes[leader].as_ref().unwrap().lane.deadline());
+    assert!(next > Some(begun) && next <= Some(begun + SWEEP_PAUSE), "{next:?} at {begun:?}");
+    assert_eq!(result(&cluster.answer(leader, compact(100, true))), Ok(()));
+    assert!(cluster.now < begun + SWEEP_PAUSE);
 }

@@ -15,6 +15,7 @@ use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
 use crate::state::machine::GroupMachine;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use base::limits::SWEEP_PAUSE;
 use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::Refusal;
@@ -41,6 +42,8 @@ pub(crate) struct WritePath {
     unswept: Vec<(RequestId, Index, Response)>,
     /// How many discarded changes one turn frees.
     sweep_per_turn: usize,
+    /// Before this time, a turn frees only enough to keep up with its writes.
+    sweep_after: Time,
 }
 
 impl WritePath {
@@ -54,6 +57,7 @@ impl WritePath {
             wait_for_sweep: BTreeSet::new(),
             unswept: Vec::new(),
             sweep_per_turn,
+            sweep_after: Time::ZERO,
         }
     }
 
@@ -293,6 +297,11 @@ impl WritePath {
         turn.requests.fail(id, why);
     }
 
+    /// When the next slice of discarded history is due, if there is any.
+    pub(super) const fn next_sweep(&self) -> Time {
+        if self.unswept.is_empty() { self.sweep_after } else { Time::ZERO }
+    }
+
     /// Frees a bounded part of the discarded history.
     pub(super) fn sweep(
         &mut self,
@@ -301,8 +310,11 @@ impl WritePath {
         machine: &mut GroupMachine,
     ) {
         let Some(state) = machine.service_mut() else { return };
-        if !state.is_swept() && state.sweep(self.sweep_per_turn) {
+        let is_due = self.next_sweep() <= turn.group_time;
+        let budget = if is_due { self.sweep_per_turn } else { 0 };
+        if !state.is_swept() && state.sweep(budget) && is_due {
             base::sometimes!(SweepSliced);
+            self.sweep_after = turn.group_time + SWEEP_PAUSE;
         }
         if state.is_swept() {
             self.unswept

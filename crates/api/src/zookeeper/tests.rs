@@ -161,7 +161,7 @@ fn a_long_list_of_watches_is_set_in_parts_and_has_one_reply() {
     assert_eq!(sizes, [1024, 1024, 1024, 1024, 905]);
     let mut expected = Vec::new();
     frame(&mut expected, |out| _ = out.int(-1).long(-1).int(0).int(2).int(3).string(b"/gone"));
-    frame(&mut expected, |out| _ = out.int(5).long(1).int(0));
+    frame(&mut expected, |out| _ = out.int(5).long(0).int(0));
     assert!(out == expected && connection.is_reading());
 }
 

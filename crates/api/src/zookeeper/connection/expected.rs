@@ -98,13 +98,12 @@ impl Expected {
     }
 
     /// Whether the client may get this reply before its watches are set again. It must then learn no zxid: its next
-    /// connection would ask only for the events after that one.
+    /// connection would ask only for the events after that one. Clients send many watches in several requests.
     const fn may_precede_watches(&self, error: Option<Code>) -> bool {
         matches!(
             (error, self),
             (Some(Code::SessionExpired | Code::SessionMoved), _)
-                | (Some(_), Self::Watches { .. })
-                | (_, Self::Known { result: Ok(_), is_list: false })
+                | (_, Self::Watches { .. } | Self::Known { result: Ok(_), is_list: false })
         )
     }
 

@@ -162,6 +162,8 @@ impl Session {
         let Connection { history, answered, .. } = self.connection.as_mut()?;
         let call = history.calls.get_mut(*answered)?;
         *answered += 1;
+        let sets_watches = *answered == 2
+            && matches!(&call.asked, Asked::Read(all) if matches!(all.first(), Some(Read::Watch { .. })));
         match reply.as_ref().map(|it| (it.zxid, it.outcomes.first())) {
             // The response to a connect request tells the client no zxid.
             Some((owner, Some(&Outcome::Connected { id, .. }))) => {
@@ -172,6 +174,8 @@ impl Session {
                 _,
                 Some(Outcome::Failed { code: Code::SessionExpired | Code::SessionMoved }),
             )) => {}
+            // Nor does `setWatches`, which a client may send in several requests.
+            Some(_) if sets_watches => {}
             Some((zxid, _)) => self.seen = self.seen.max(zxid),
             None => {}
         }

@@ -14,6 +14,7 @@ use node::event::{
     WatchEvent, WatchOpen,
 };
 use node::lane::boot::{BootOptions, ProtocolKind, boot};
+use recovery::rescue;
 use std::time::Duration;
 
 const GROUPS: [GroupId; 2] = [GroupId::METADATA, GroupId::DEFAULT];
@@ -453,6 +454,27 @@ fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
         cluster.run(|cluster| is_reported || cluster.notes.contains(&found));
         cluster.kill(0);
     }
+}
+
+/// A rescue dropped the log of every group when one of them had no usable checkpoint.
+#[test]
+fn a_group_without_a_checkpoint_costs_a_rescue_no_write_of_another() {
+    let mut cluster = Cluster::new();
+    fill(&mut cluster, 0, 1500);
+    wait(&mut cluster, 2);
+    cluster.kill(2);
+    let last = revision(&cluster.put(0, "owner", "somebody"));
+    wait(&mut cluster, 1);
+    let files = cluster.disks[0].list().unwrap();
+    for (chunk, _) in
+        files.iter().filter(|(it, _)| it.starts_with("state-0-") && it.ends_with(".chunk"))
+    {
+        assert!(cluster.disks[0].rot(chunk, 70, 0x40));
+    }
+    let survivors = [0, 2].map(|at| rescue::look(&mut cluster.disks[at], 1 << 15).unwrap());
+    assert!(survivors[0].damage().is_some());
+    assert_eq!(rescue::choose(&survivors).unwrap()[0].held.as_ref().unwrap().revision, last);
+    assert!(matches!(rescue::choose(&survivors[..1]), Err(rescue::RescueError::Damaged(_))));
 }
 
 /// The leader offered the same damaged checkpoint for ever.

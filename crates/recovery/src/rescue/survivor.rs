@@ -35,7 +35,7 @@ impl Survivor {
         self.cluster
     }
 
-    /// The corruption in its log, if any. In that case only its checkpoints are used.
+    /// What is damaged, if anything. Of a group whose log is affected, only the checkpoint is used.
     #[must_use]
     pub fn damage(&self) -> Option<&str> {
         self.damage.as_deref()

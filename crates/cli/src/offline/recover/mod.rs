@@ -78,7 +78,7 @@ fn warn(survivors: &[Survivor], chosen: &[Chosen]) {
     for survivor in survivors {
         if let Some(damage) = survivor.damage() {
             note!(
-                "{}: its data is damaged, so only its intact checkpoints are used: {damage}",
+                "{}: its data is damaged, so the affected shards have only their intact checkpoints: {damage}",
                 survivor.name()
             );
         }

@@ -30,6 +30,9 @@ pub(super) struct LogOpener {
     /// Whether the data directory had a log before.
     pub(super) must_exist: bool,
     pub(super) has_peers: bool,
+    /// A group whose log does not continue its checkpoint is left out, and the other groups keep their logs. Only for
+    /// a node that will not vote again.
+    pub(super) skips_damaged_groups: bool,
 }
 
 pub(super) struct OpenedLog {
@@ -40,6 +43,8 @@ pub(super) struct OpenedLog {
     pub(super) retained_votes: BTreeMap<GroupId, RetainedVote>,
     /// The corruption of an earlier log, which stays quarantined until the node is repaired.
     pub(super) healing: Option<String>,
+    /// Why groups were left out.
+    pub(super) skipped: Vec<String>,
 }
 
 impl LogOpener {
@@ -79,16 +84,21 @@ impl LogOpener {
         };
         let retained_votes =
             recovered.groups.iter().map(|(group, found)| (*group, retained(found))).collect();
-        let mut stables = BTreeMap::new();
+        let (mut stables, mut skipped) = (BTreeMap::new(), Vec::new());
         for (group, state) in states {
             let found = recovered.groups.remove(group);
             state.stored.on_log_opened(found.as_ref().map_or(state.place.index, base_of));
             let durable = recovered.wal.durable();
             let from = (state.protocol.unwrap_or(self.protocol), *group);
-            let stable = stable(from, found, state, durable, healing.is_some())?;
-            stables.insert(*group, stable);
+            match stable(from, found, state, durable, healing.is_some()) {
+                Ok(stable) => _ = stables.insert(*group, stable),
+                Err(why) if self.skips_damaged_groups && is_damage(&why) => {
+                    skipped.push(brief(&why.to_string()).into());
+                }
+                Err(why) => return Err(why),
+            }
         }
-        Ok(OpenedLog { recovered, owner, stables, retained_votes, healing })
+        Ok(OpenedLog { recovered, owner, stables, retained_votes, healing, skipped })
     }
 
     /// Recovers the log. A log without an identity file comes from a first start that crashed before it participated

@@ -174,9 +174,10 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let mut states = restore_all(disk, &owner)?;
     let has_peers = bootstrap.members.len() > 1;
     let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
-    let log = LogOpener { protocol, segment_bytes, must_exist, has_peers };
+    let log =
+        LogOpener { protocol, segment_bytes, must_exist, has_peers, skips_damaged_groups: false };
     let found = log.open(disk, owner, &mut states)?;
-    let OpenedLog { mut recovered, owner, stables, retained_votes, healing } = found;
+    let OpenedLog { mut recovered, owner, stables, retained_votes, healing, .. } = found;
     let non_voting = if known.is_none() && has_peers {
         identity::mark_non_voting(disk, &owner).map_err(BootError::Identity)?;
         true
@@ -261,7 +262,7 @@ fn report(
 pub struct StoredGroups {
     /// Each group's checkpointed state, and its log after that.
     pub groups: BTreeMap<GroupId, (Restored, Stable)>,
-    /// The corruption in the log, if any. In that case only the checkpoints count.
+    /// What is damaged, if anything. A group whose log is affected has only its checkpoint.
     pub damage: Option<String>,
 }
 
@@ -273,11 +274,19 @@ pub fn read_groups(
     segment_bytes: u64,
 ) -> Result<StoredGroups, BootError> {
     let mut states = restore_all(disk, &owner)?;
-    let opener = LogOpener { protocol, segment_bytes, must_exist: true, has_peers: true };
+    let opener = LogOpener {
+        protocol,
+        segment_bytes,
+        must_exist: true,
+        has_peers: true,
+        skips_damaged_groups: true,
+    };
     let mut log = opener.open(disk, owner, &mut states)?;
     let with_log =
         |(group, state)| (group, (state, log.stables.remove(&group).unwrap_or_default()));
-    Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage: log.healing })
+    let damage =
+        log.healing.into_iter().chain(log.skipped).reduce(|all, it| format!("{all}; {it}"));
+    Ok(StoredGroups { groups: states.into_iter().map(with_log).collect(), damage })
 }
 
 /// The content of the identity file of a new data directory.

@@ -161,6 +161,7 @@ fn refusal(words: &[String]) -> String {
     let mut second = command();
     let output = second.args(words).stdin(Stdio::null()).output().expect("the program runs");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(output.stdout.is_empty(), "it prints no banner: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 

@@ -154,8 +154,13 @@ pub enum KeyspaceError {
     TooMany,
     /// The shards cannot be placed.
     Plan(PlanError),
-    /// The node does not exist, or the other nodes are too few to hold all replicas.
-    Drain,
+    /// Without the node, fewer nodes could hold shards than a shard has replicas.
+    TooFewHolders {
+        /// The largest replication factor of any keyspace.
+        replicas: usize,
+    },
+    /// The node is a learner, which holds no shards.
+    Learner,
     /// There is no such member.
     NoMember,
     /// The replication factor is above [`base::limits::VOTERS_MAX`].
@@ -197,18 +202,25 @@ impl fmt::Display for KeyspaceError {
                 )
             }
             Self::Plan(why) => why.fmt(f),
-            Self::Drain => f.write_str(
-                "there is no such member, it is a learner, or the others are too few to hold all replicas",
+            Self::TooFewHolders { replicas } => write!(
+                f,
+                "a keyspace has {replicas} replicas, and the other nodes are too few to hold them: add or \
+                 undrain a node first"
             ),
+            Self::Learner => f.write_str("this member is a learner, which holds no shards"),
             Self::NoMember => f.write_str("there is no such member"),
-            Self::Replicas => write!(f, "a shard has at most {} replicas", base::limits::VOTERS_MAX),
+            Self::Replicas => {
+                write!(f, "a shard has at most {} replicas", base::limits::VOTERS_MAX)
+            }
             Self::NoShard => f.write_str("there is no such shard"),
             Self::Nodes => f.write_str(
                 "a shard is held by as many members as its keyspace has replicas, each named once, \
                  and neither a learner nor drained",
             ),
             Self::Moving => f.write_str("the shard is moving already: wait until it is there"),
-            Self::Away(node) => write!(f, "{node} has not been heard lately: it could take nothing"),
+            Self::Away(node) => {
+                write!(f, "{node} has not been heard lately: it could take nothing")
+            }
             Self::Changed => f.write_str("members came or went meanwhile: try again"),
         }
     }

@@ -11,7 +11,7 @@ use diagnosis::upgrade::{self, FINISH, Upgrade};
 use std::fmt::Write;
 
 const NODE_TITLES: [&str; 6] = ["Node", "Address", "State", "Shards", "Leads", "Behind"];
-const VERSION_TITLES: [&str; 3] = ["Node", "Oldest", "Newest"];
+const VERSION_TITLES: [&str; 4] = ["Node", "Oldest", "Newest", "Responds"];
 const KEYSPACE_TITLES: [&str; 7] =
     ["Keyspace", "Protocol", "Shards", "Led", "Moving", "Spare", "Data"];
 
@@ -33,10 +33,14 @@ pub(crate) fn headline(health: &ClusterHealth) -> String {
     out
 }
 
-/// The cluster version and what holds it back, then a line for each member.
-pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse) -> Vec<u8> {
+/// The cluster version and what holds it back, then a line for each member. Those that were not `reached` show what
+/// they last reported.
+pub(crate) fn upgrade(format: Format, status: &UpgradeStatusResponse, reached: &[u64]) -> Vec<u8> {
     let cell = |version: u32| if version == 0 { "-".to_owned() } else { version.to_string() };
-    let row = |it: &MemberVersions| [upgrade::name(it), cell(it.oldest), cell(it.newest)];
+    let responds = |id| if reached.contains(&id) { "yes" } else { "no" }.to_owned();
+    let row = |it: &MemberVersions| {
+        [upgrade::name(it), cell(it.oldest), cell(it.newest), responds(it.id)]
+    };
     let mut nodes: Vec<_> = status.members.iter().map(row).collect();
     nodes.sort_unstable();
     let upgrade = Upgrade::new(status);

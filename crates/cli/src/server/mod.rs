@@ -20,7 +20,6 @@ use diagnosis::address::is_loopback;
 use flags::ServerArgs;
 use server::config::ServerConfig;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::Path;
 
 /// `start_relay` gets the value of `--dev-relay` and the node's name. Its result is dropped when the node has stopped.
@@ -69,11 +68,10 @@ pub(crate) fn run<R>(
         tracing::info!(keys, "ignored settings of zoo.cfg that only tune ZooKeeper");
     }
     // Those who run etcd parse every line of its output.
-    if settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout") {
-        // A closed stdout must not stop the node.
-        let _ =
-            std::io::stdout().write_all(banner::of(&resolved.config, resolved.joins).as_bytes());
-    }
+    let has_banner =
+        settings.program == Program::Trimaran && !outputs.iter().any(|it| it == "stdout");
+    let banner =
+        if has_banner { banner::of(&resolved.config, resolved.joins) } else { String::new() };
     let mut config = resolved.config;
     warn_of_loopback(&config);
     warn_of_unused(&config);
@@ -82,7 +80,7 @@ pub(crate) fn run<R>(
     if resolved.joins {
         join::prepare(resolved.join.as_deref(), &mut config)?;
     }
-    serve::serve(config, || reload(&args, &log))
+    serve::serve(config, &banner, || reload(&args, &log))
 }
 
 fn check_data_dir(data_dir: &Path, is_default: bool) -> Result<(), Failure> {

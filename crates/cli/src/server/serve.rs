@@ -7,6 +7,7 @@ use server::Server;
 use server::config::ServerConfig;
 use server::error::ServerError;
 use std::convert::Infallible;
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -14,8 +15,9 @@ use tokio::time::timeout;
 
 const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// Runs the node. SIGTERM and SIGINT stop it cleanly, and SIGHUP calls `reload`.
-pub(super) fn serve(config: ServerConfig, reload: impl Fn()) -> Result<(), Failure> {
+/// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
+/// SIGHUP calls `reload`.
+pub(super) fn serve(config: ServerConfig, banner: &str, reload: impl Fn()) -> Result<(), Failure> {
     crate::os::block_on(async {
         // Before anything runs, so that no signal is missed.
         let mut stop = Stop::listen()?;
@@ -23,6 +25,8 @@ pub(super) fn serve(config: ServerConfig, reload: impl Fn()) -> Result<(), Failu
             .map_err(|why| Failure::io("install signal handlers", &why))?;
         let data_dir = config.data_dir.clone();
         let supervise = async |server: &Server| {
+            // A closed stdout must not stop the node.
+            let _ = std::io::stdout().write_all(banner.as_bytes());
             notify(&[NotifyState::Status("waiting for a quorum")]);
             tokio::select! {
                 () = stop.asked() => tracing::info!("stopping"),

@@ -17,6 +17,8 @@ struct Servers {
     /// The client ports, then the peer ports.
     ports: [u16; 6],
     running: [Option<Running>; 3],
+    /// Further flags for the next starts.
+    flags: &'static [&'static str],
 }
 
 impl Servers {
@@ -24,7 +26,8 @@ impl Servers {
     fn up(name: &str, protocol: &'static str) -> (Self, [usize; 3]) {
         let home = directory(&format!("{name}-{protocol}"));
         fs::create_dir_all(&home).expect("a directory");
-        let mut servers = Self { home, protocol, ports: ports(), running: [None, None, None] };
+        let mut servers =
+            Self { home, protocol, ports: ports(), running: [None, None, None], flags: &[] };
         (0..3).for_each(|node| servers.start(node));
         servers.put(0, "owner", "nobody");
         (0..3).for_each(|node| servers.await_owner(node, "nobody"));
@@ -62,7 +65,7 @@ impl Servers {
             "--listen-peer-urls",
             &self.url(3 + node),
         ]);
-        server.args(["--initial-cluster", &all, "--protocol", self.protocol]);
+        server.args(["--initial-cluster", &all, "--protocol", self.protocol]).args(self.flags);
         server.stderr(File::create(self.dir(node).with_extension("log")).expect("a log"));
         self.running[node] = Some(Running::start(server));
     }
@@ -251,4 +254,26 @@ fn a_member_whose_writes_are_contradicted_stops_and_keeps_them() {
         servers.running[leader] = Some(Running::start(alone));
         servers.await_owner(leader, "alice");
     }
+}
+
+/// Only the node's log said so.
+#[test]
+fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
+    let (mut servers, [leader, victim, _]) = Servers::up("damaged-checkpoint", "raft");
+    let doctor = |servers: &Servers| servers.ask_all(&["doctor"]).out;
+    servers.flags = &["--checkpoint-bytes", "65536"];
+    servers.stop(victim, Signal::TERM);
+    servers.start(victim);
+    wait_until("it has written checkpoints", || {
+        servers.put(leader, "large", &"v".repeat(70_000));
+        servers.log(victim).matches("wrote a checkpoint").count() >= 2
+    });
+    assert!(!doctor(&servers).contains("damaged"));
+    servers.stop(victim, Signal::TERM);
+    for chunk in files(&servers.dir(victim)).filter(|it| text(it).ends_with(".chunk")) {
+        fs::write(chunk, "damaged").expect("it is written");
+    }
+    servers.start(victim);
+    let finding = format!("n{victim} has found a damaged checkpoint");
+    wait_until(&finding, || doctor(&servers).contains(&finding));
 }

@@ -50,6 +50,8 @@ fn shards_outlive_the_nodes_that_held_them() {
     let output = at(&cluster, &["node", "drain", "n1"]).ok();
     assert!(output.ends_with("n1 is drained\n"), "{output}");
     assert!(!holders(&cluster).contains("n1"));
+    let second = at(&cluster, &["node", "drain", "n2"]);
+    assert!(second.err.contains("a keyspace has 3 replicas"), "{second:?}");
     some(50);
     at(&cluster, &["node", "undrain", "n1"]).ok();
     // One that dies is replaced when it stays away.

@@ -23,6 +23,8 @@ pub struct MemberMetrics {
     pub memory: Option<f64>,
     /// The free and the total bytes of its disk.
     pub disk: Option<(f64, f64)>,
+    /// How many damaged checkpoints it has found at or since its start.
+    pub damaged_checkpoints: Option<f64>,
     /// The days until its client or peer certificate expires, whichever is first.
     pub certificate: Option<i64>,
     /// The TLS files that it cannot reload: the port, and which file.
@@ -60,6 +62,7 @@ impl MemberMetrics {
             memory_limit: number("trimaran_memory_limit_bytes").filter(|bytes| *bytes > 0.0),
             memory: number("process_resident_memory_bytes"),
             disk: number("trimaran_disk_free_bytes").zip(number("trimaran_disk_bytes")),
+            damaged_checkpoints: number("trimaran_damaged_checkpoints_total"),
             certificate: days_left(page),
             unloaded: raised(page, "trimaran_tls_reload_failed{port=")
                 .filter_map(|labels| labels.split_once("\",file=\""))

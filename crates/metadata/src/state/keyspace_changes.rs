@@ -76,9 +76,11 @@ impl Metadata {
 
     /// Fails if the remaining nodes would be too few to hold all replicas.
     fn drain(&mut self, node: NodeId, on: bool) -> Result<(), KeyspaceError> {
-        let holds = self.members.get(&node).is_some_and(|it| it.role != Role::Learner);
-        if !holds || on && !self.can_drain(node) {
-            return Err(KeyspaceError::Drain);
+        if self.members.get(&node).ok_or(KeyspaceError::NoMember)?.role == Role::Learner {
+            return Err(KeyspaceError::Learner);
+        }
+        if on && !self.can_drain(node) {
+            return Err(KeyspaceError::TooFewHolders { replicas: self.keyspaces.replicas() });
         }
         self.keyspaces.drain(node, on);
         Ok(())

@@ -106,7 +106,8 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         | KeyspaceError::Default
         | KeyspaceError::Deleted(_)
         | KeyspaceError::Plan(_)
-        | KeyspaceError::Drain
+        | KeyspaceError::TooFewHolders { .. }
+        | KeyspaceError::Learner
         | KeyspaceError::Moving => error::Code::FailedPrecondition,
     };
     Status { code, text: why.to_string().into() }

@@ -61,6 +61,7 @@ pub(crate) struct LiveMetrics {
     /// Writes that ended without a result, for lack of a leader, time or room in a queue.
     pub(crate) proposals_failed: Counter,
     pub(crate) slow_applies: Counter,
+    pub(crate) damaged_checkpoints: Counter,
     /// The operations that this member has served, also inside transactions.
     pub(crate) ranges: Counter,
     pub(crate) puts: Counter,
@@ -114,6 +115,11 @@ impl LiveMetrics {
                 "etcd_server_slow_apply",
                 "Turns longer than --warning-apply-duration",
                 &self.slow_applies,
+            ),
+            (
+                "trimaran_damaged_checkpoints",
+                "Checkpoints that were found damaged",
+                &self.damaged_checkpoints,
             ),
             ("etcd_mvcc_range", "Ranges that this member has served", &self.ranges),
             ("etcd_mvcc_put", "Puts that this member has served", &self.puts),

@@ -204,6 +204,7 @@ impl Driver {
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
+            Note::CheckpointDamaged { .. } => _ = self.metrics.counted.damaged_checkpoints.inc(),
             Note::Left => self.left.send_modify(|left| *left = true),
             Note::Ready => {
                 self.node_view.is_joining.store(false, std::sync::atomic::Ordering::Relaxed);

@@ -111,11 +111,12 @@ impl Server {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
         let (disk, booted) = open(config)?;
-        let Booted { lane, cluster, me, incarnation, peers, .. } = booted;
+        let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
         let identity = LocalIdentity { cluster, me, incarnation };
         let metrics = Arc::new(Metrics::new(me, config, transport.shown()));
+        metrics.counted.damaged_checkpoints.inc_by(damaged.len() as u64);
         let silence = socket::peer_silence(config.election);
         let options = PeerOptions { silence, tls: transport.peer.clone() };
         let (peers, new_peers) =

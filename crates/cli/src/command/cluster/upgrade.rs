@@ -1,5 +1,6 @@
 //! `upgrade`: shows and raises the cluster version.
 
+use super::fan_out::{Reached, query_members};
 use crate::args::UpgradeCommand;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
@@ -22,5 +23,9 @@ pub(crate) async fn run(
         context.client.finish_upgrade(upgrade.target).await?;
         status = context.client.upgrade_status().await?;
     }
-    write(out, print::status::upgrade(context.format, &status))
+    let members = context.client.known_members().await?.members;
+    let id = |it: Reached| async move { Some(it.status.header?.member_id) };
+    let reached: Vec<u64> =
+        query_members(context, &members, id).await.into_iter().flatten().collect();
+    write(out, print::status::upgrade(context.format, &status, &reached))
 }

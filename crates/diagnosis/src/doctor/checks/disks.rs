@@ -1,4 +1,4 @@
-//! Checks sync latency, free disk space and file descriptor usage.
+//! Checks sync latency, damaged checkpoints, free disk space and file descriptor usage.
 
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
@@ -48,6 +48,21 @@ fn hundredth(syncs: &[(f64, f64)]) -> Option<f64> {
     let all = syncs.last().map(|(_, count)| *count).filter(|all| *all >= SYNCS_MIN)?;
     let slower = syncs.iter().filter(|(_, count)| all - count > all / 100.0);
     slower.map(|(bound, _)| *bound).reduce(f64::max)
+}
+
+/// Members that have found a damaged checkpoint. They replace it, but its cause may remain.
+pub(super) fn checkpoints(cluster: &ClusterFacts) -> Found {
+    let known =
+        cluster.with_metrics().filter_map(|(node, it)| Some((node, it.damaged_checkpoints?)));
+    let mut known = known.peekable();
+    known.peek()?;
+    let findings = known.filter(|(_, count)| *count > 0.0).map(|(node, _)| {
+        let problem = format!("{} has found a damaged checkpoint since it started", node.name());
+        let impact = "it writes a new one, but its disk may lose more data";
+        let remedy = "check or replace that disk; the node's log names the file, and a restart clears this finding";
+        Finding::new(Severity::Warning, problem, impact, remedy)
+    });
+    Some(findings.collect())
 }
 
 /// Members that are close to their limit of open files.

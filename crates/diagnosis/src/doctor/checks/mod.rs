@@ -33,6 +33,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("history", quota::history),
     ("lag", members::lag),
     ("disks", disks::syncs),
+    ("checkpoints", disks::checkpoints),
     ("space", disks::space),
     ("files", disks::files),
     ("replicas", shards::copies),

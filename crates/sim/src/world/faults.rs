@@ -380,7 +380,8 @@ impl World {
         self.net.heal();
         self.params.faults.notice = 10_000;
         self.healed_at = Some(now);
-        if self.tcp.is_some() {
+        if let Some(tcp) = &mut self.tcp {
+            tcp.heal();
             self.close_dead(|_| true);
             self.resume_all();
         }

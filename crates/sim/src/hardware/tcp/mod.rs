@@ -190,6 +190,11 @@ impl Tcp {
         Self { params, prng, nodes, links, connections, peer_status, standby, attempts: 0 }
     }
 
+    /// Ends the loss of packets. Two retransmissions on a long link can take more than an election timeout.
+    pub(crate) const fn heal(&mut self) {
+        self.params.late = 0;
+    }
+
     const fn place(&self, (from, to, class): ConnectionKey) -> usize {
         (from * self.nodes + to) * Class::COUNT + class as usize
     }

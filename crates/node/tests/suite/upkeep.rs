@@ -219,8 +219,8 @@ fn a_put_that_keeps_its_value_does_not_overshoot_the_quota() {
 fn a_sweep_pauses_between_slices_unless_a_client_waits_for_it() {
     let mut cluster =
         Cluster::started(|name, seed| BootOptions { sweep_per_turn: 1, ..options(name, seed) });
+    (0..100).for_each(|_| _ = revision(&cluster.put(0, "k", "v")));
     let leader = cluster.leader();
-    (0..100).for_each(|_| _ = revision(&cluster.put(leader, "k", "v")));
     assert_eq!(result(&cluster.answer(leader, compact(50, false))), Ok(()));
     let (begun, next) = (cluster.now, cluster.nodes[leader].as_ref().unwrap().lane.deadline());
     assert!(next > Some(begun) && next <= Some(begun + SWEEP_PAUSE), "{next:?} at {begun:?}");

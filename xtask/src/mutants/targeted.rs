@@ -51,11 +51,6 @@ const fn flips(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/journal/tests/suite/damage.rs", protocol: "" }
 }
 
-/// etcd's command semantics, rule by rule.
-const fn rules(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/etcd/tests/suite/main.rs", protocol: "" }
-}
-
 /// Nodes that come and go, and shards that follow.
 const fn turnover(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/turnover.rs", protocol: "" }
@@ -120,8 +115,16 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
     crash_points("RecoveryDoesNotSync"),
     crash_points("RestoreReleasesKeptLog"),
     flips("CorruptionTakenForTornWrite"),
-    rules("ExpiryHitsRegrantedLease"),
-    rules("TruncatedResponseCached"),
+    TargetedMutant {
+        name: "ExpiryHitsRegrantedLease",
+        test: "crates/etcd/tests/suite/leases.rs",
+        protocol: "",
+    },
+    TargetedMutant {
+        name: "TruncatedResponseCached",
+        test: "crates/etcd/tests/suite/budget.rs",
+        protocol: "",
+    },
     lost("RequestToOldProcessExecuted"),
     turnover("OldReplicaVoteForgotten"),
     turnover("ReplicaRemovedBeforeMove"),
@@ -182,6 +185,14 @@ fn last_panic(output: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Only the tests of the file itself are run.
+    #[test]
+    fn every_named_file_has_tests() {
+        for TargetedMutant { test, .. } in MUTANTS {
+            assert!(xtask::shell::read(test).is_ok_and(|text| text.contains("#[test]")), "{test}");
+        }
+    }
 
     #[test]
     fn the_last_panic_is_the_reason() {

@@ -121,22 +121,28 @@ fn a_leader_with_stale_metadata_does_not_undo_a_move() {
         cluster.cut = None;
     }
     let nodes = vec![id(&cluster, stale), id(&cluster, new)];
-    let is_added =
-        |cluster: &Cluster| lane(cluster, stale).members(group).unwrap().learns(id(cluster, new));
-    // The new node stays a learner, because it gets no entries.
-    let lost = [(stale, GroupId::METADATA), (new, group)];
+    let old = id(&cluster, leader);
+    let is_moved = |cluster: &Cluster| {
+        let members = lane(cluster, stale).members(group).unwrap();
+        !members.is_joint() && !members.votes(old) && !members.learns(old)
+    };
+    let has_leader =
+        |cluster: &Cluster| lane(cluster, stale).leads(group) || lane(cluster, new).leads(group);
+    let lost = [(stale, GroupId::METADATA)];
     cluster.ask(leader, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
-    run_losing(&mut cluster, &lost, is_added);
+    run_losing(&mut cluster, &lost, |cluster| is_moved(cluster) && has_leader(cluster));
     // After a restart it compares every group with its metadata again.
     cluster.kill(stale);
     cluster.start(stale);
     let end = cluster.now + Duration::from_millis(200);
     run_losing(&mut cluster, &lost, |cluster| cluster.now >= end);
-    cluster.step(leader, Event::Leave);
+    run_losing(&mut cluster, &lost, has_leader);
+    cluster.step(new, Event::Leave);
     run_losing(&mut cluster, &lost, |cluster| lane(cluster, stale).leads(group));
+    // Its metadata still assigns the shard to the old node.
     let end = cluster.now + Duration::from_secs(3);
     run_losing(&mut cluster, &lost, |cluster| {
-        assert!(is_added(cluster), "{}", cluster.summary());
+        assert!(is_moved(cluster), "{}", cluster.summary());
         cluster.now >= end
     });
 }

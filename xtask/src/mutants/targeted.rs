@@ -125,6 +125,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/etcd/tests/suite/budget.rs",
         protocol: "",
     },
+    TargetedMutant {
+        name: "CheckpointBeforeLog",
+        test: "crates/node/tests/suite/checkpoints.rs",
+        protocol: "",
+    },
     lost("RequestToOldProcessExecuted"),
     turnover("OldReplicaVoteForgotten"),
     turnover("ReplicaRemovedBeforeMove"),

@@ -70,6 +70,24 @@ fn the_log_is_dropped_behind_the_older_checkpoint_and_a_restart_needs_no_more() 
     assert_ne!(before, [], "there was something to compare");
 }
 
+/// A leader applies what the disks of its followers hold, also while its own disk is behind.
+#[test]
+fn a_checkpoint_waits_until_the_local_log_is_durable() {
+    let mut cluster = Cluster::new();
+    fill(&mut cluster, 0, 1);
+    let leader = cluster.leader();
+    let written = |cluster: &mut Cluster| files(&mut cluster.disks[leader], "state-1-").len();
+    cluster.stalled.insert(leader);
+    fill(&mut cluster, leader, 500);
+    let end = cluster.now + std::time::Duration::from_millis(100);
+    cluster.run(|cluster| cluster.now >= end);
+    assert_eq!(written(&mut cluster), 0);
+    cluster.unstall();
+    let end = cluster.now + std::time::Duration::from_secs(1);
+    cluster.run(|cluster| cluster.now >= end);
+    assert_ne!(written(&mut cluster), 0, "a checkpoint was due");
+}
+
 /// Their bodies alone were counted once, so that an empty store had a log that was many times as
 /// large as it should be, and each start read it.
 #[test]

@@ -130,6 +130,11 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         test: "crates/node/tests/suite/checkpoints.rs",
         protocol: "",
     },
+    TargetedMutant {
+        name: "RenewedAfterRevoke",
+        test: "crates/node/tests/suite/leases.rs",
+        protocol: "",
+    },
     lost("RequestToOldProcessExecuted"),
     turnover("OldReplicaVoteForgotten"),
     turnover("ReplicaRemovedBeforeMove"),

@@ -196,7 +196,7 @@ fn last_panic(output: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Only the tests of the file itself are run.
+    /// A mutant that is assigned to a file without tests always survives.
     #[test]
     fn every_named_file_has_tests() {
         for TargetedMutant { test, .. } in MUTANTS {

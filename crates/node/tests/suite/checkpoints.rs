@@ -70,7 +70,7 @@ fn the_log_is_dropped_behind_the_older_checkpoint_and_a_restart_needs_no_more() 
     assert_ne!(before, [], "there was something to compare");
 }
 
-/// A leader applies what the disks of its followers hold, also while its own disk is behind.
+/// A leader can commit and apply entries that only its followers have synced.
 #[test]
 fn a_checkpoint_waits_until_the_local_log_is_durable() {
     let mut cluster = Cluster::new();

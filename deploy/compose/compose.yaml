@@ -1,4 +1,4 @@
-# Three nodes on one machine, and two more that can join. See docs/guides/install.md.
+# Three nodes on one machine, and two more that can join. See docs/start/install.md.
 name: trimaran
 
 x-node: &node

@@ -1,4 +1,4 @@
-# A cluster of three pods. Its first start also needs first-start.yaml. See docs/guides/install.md.
+# A cluster of three pods. Its first start also needs first-start.yaml. See docs/start/install.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-"""Packages the program with `cargo xtask dist`, and uses the packages as `docs/guides/install.md` says.
+"""Packages the program with `cargo xtask dist`, and uses the packages as `docs/start/install.md` says.
 
 Everything runs in the namespaces of `tests/machines.sh`, without systemd, a container runtime or a kubelet.
 """

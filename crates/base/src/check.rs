@@ -5,7 +5,7 @@
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
-/// Panics if our own computation broke rule `$name` of docs/reference/invariants.md. Never use it on input from a peer, a
+/// Panics if our own computation broke rule `$name` of docs/internals/invariants.md. Never use it on input from a peer, a
 /// client or a disk.
 #[macro_export]
 macro_rules! invariant {

@@ -2,7 +2,7 @@
 //!
 //! `mutant!(AckBeforeSync, right, wrong)` is `right` in every build but that of `cargo xtask mutants`, which enables
 //! this crate's feature `mutants` and selects one bug at run time. `wrong` is an expression in place: no function or
-//! state exists only for a mutant. P1 to P9 are the guarantees of docs/reliability.md.
+//! state exists only for a mutant. P1 to P9 are the guarantees of docs/evidence/reliability.md.
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 

@@ -10,7 +10,7 @@ pub const KEYSPACE: &str = "trimaran-keyspace";
 pub const NUMBER: &str = "trimaran-number";
 
 /// The metadata key for the consistency levels that a `Range` or a read-only `Txn` accepts, such as
-/// `linearizable<20ms,eventual` (docs/consistency.md). In the response it names the level that was served.
+/// `linearizable<20ms,eventual` (docs/reference/consistency.md). In the response it names the level that was served.
 pub const CONSISTENCY: &str = "trimaran-consistency";
 
 /// The metadata key, in the response to a read that named its [`CONSISTENCY`], for how old the data may be: whole

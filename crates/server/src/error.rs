@@ -128,7 +128,7 @@ pub enum ServerError {
 fn way_in(store: &str, path: &std::path::Path) -> String {
     match store {
         "etcd" => format!(
-            "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/guides/move-from-etcd.md)",
+            "trimaran import {} --data-dir DIR with --name, --initial-cluster and --initial-advertise-peer-urls, and start there (docs/etcd/move.md)",
             path.display()
         ),
         _ => {

@@ -1,4 +1,4 @@
-"""Moves a Kafka cluster from three real ZooKeepers to this server, by the steps of docs/guides/zookeeper.md."""
+"""Moves a Kafka cluster from three real ZooKeepers to this server, by the steps of docs/zookeeper/try.md."""
 
 from __future__ import annotations
 

@@ -180,7 +180,7 @@ async fn elections(mut client: Client) {
     assert_eq!(refused(client.leader("boss").await), (2, "election: no leader".into()));
 }
 
-/// What docs/etcdctl.md names: whether one leads whose lease ended while he waited, how often a leader
+/// What docs/etcd/differences.md names: whether one leads whose lease ended while he waited, how often a leader
 /// has said what he said twice, and whether the lease stays of somebody who had none and waits no longer.
 async fn differences(mut client: Client) -> (bool, i64, bool) {
     let (one, two) = (lease(&client).await, lease(&client).await);

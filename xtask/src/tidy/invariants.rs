@@ -1,10 +1,10 @@
-//! Checks that the numbered invariants in the code match those in `docs/reference/invariants.md`.
+//! Checks that the numbered invariants in the code match those in `docs/internals/invariants.md`.
 
 use super::Diagnostic;
 use super::tree::RepoTree;
 use std::collections::BTreeMap;
 
-const CATALOG: &str = "docs/reference/invariants.md";
+const CATALOG: &str = "docs/internals/invariants.md";
 
 /// One row of the catalog: `| I7 | what holds | files that check it | its test |`.
 struct Row {

@@ -249,7 +249,7 @@ impl Status {
         Self::new(Code::Unknown, "bcrypt: password length exceeds 72 bytes");
 }
 
-/// Errors of consistency levels and session tokens, which etcd does not have (docs/consistency.md).
+/// Errors of consistency levels and session tokens, which etcd does not have (docs/reference/consistency.md).
 impl Status {
     /// No level of the read could be met in time.
     pub const CONSISTENCY_NOT_MET: Self = Self::new(

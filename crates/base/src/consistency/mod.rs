@@ -1,4 +1,4 @@
-//! The consistency levels of reads, and session tokens (docs/consistency.md). Uses only the identifiers of this crate.
+//! The consistency levels of reads, and session tokens (docs/reference/consistency.md). Uses only the identifiers of this crate.
 
 mod level;
 mod token;

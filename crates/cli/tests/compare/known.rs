@@ -1,4 +1,4 @@
-//! Where we differ from etcd; docs/etcdctl.md has the reasons.
+//! Where we differ from etcd; docs/etcd/differences.md has the reasons.
 
 /// Whose program asks, and whose server answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,7 +25,7 @@ pub const RULES: &[&str] = &[
     "a question whether a claim would be supported changes no promise",
     "a read is answered with nothing older than what was acknowledged before it began",
     "a node starts again from what its disk holds",
-    "no invariant of docs/reference/invariants.md breaks",
+    "no invariant of docs/internals/invariants.md breaks",
 ];
 
 /// The rules of this protocol, as they are printed: first those of its paper.

@@ -1,4 +1,4 @@
-//! The bytes of the log's files, and the header that all other files share (docs/reference/formats.md). Uses no other folder.
+//! The bytes of the log's files, and the header that all other files share (docs/internals/formats.md). Uses no other folder.
 
 pub(crate) mod log_start;
 pub mod record;

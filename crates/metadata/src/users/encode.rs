@@ -1,4 +1,4 @@
-//! Encodes users, roles and their changes (docs/reference/formats.md).
+//! Encodes users, roles and their changes (docs/internals/formats.md).
 
 use super::{Access, Permission, ROOT, Scope, User, Users, UsersChange};
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! The part of a log entry that is the same for all data models (docs/reference/formats.md).
+//! The part of a log entry that is the same for all data models (docs/internals/formats.md).
 //!
 //! ```text
 //! envelope  keyspace v | caller b | auth revision v | wall ms v | flags u8

@@ -1,4 +1,4 @@
-//! Encodes and checks the handshake of a peer connection. See docs/reference/formats.md.
+//! Encodes and checks the handshake of a peer connection. See docs/internals/formats.md.
 
 use crate::event::Class;
 use alloc::vec::Vec;

@@ -1,5 +1,5 @@
 //! The backup format: a keyspace's whole state at one log position as one file, from which a new cluster can be
-//! restored. See docs/reference/formats.md.
+//! restored. See docs/internals/formats.md.
 //!
 //! The file is written and read sequentially, and neither side holds more than one chunk. Like an etcd snapshot, it
 //! is padded to a multiple of 512 bytes and ends with the SHA-256 of all preceding bytes, so that etcd's tools can

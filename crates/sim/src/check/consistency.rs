@@ -1,4 +1,4 @@
-//! Judges each read by the definition of the level that it was told it got (docs/consistency.md).
+//! Judges each read by the definition of the level that it was told it got (docs/reference/consistency.md).
 //!
 //! It uses only what clients saw: the version of each key, which rises with every write. Log indexes and tokens are
 //! what is being tested, so they play no part. Times are the world's, whatever the nodes' clocks show.

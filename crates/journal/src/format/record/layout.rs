@@ -1,4 +1,4 @@
-//! The record format: a fixed-size header, then the body, each with a checksum. See docs/reference/formats.md.
+//! The record format: a fixed-size header, then the body, each with a checksum. See docs/internals/formats.md.
 
 use super::types::{Record, RecordKind, RecordLink, Seal};
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Encodes and decodes the frames of a peer connection. See docs/reference/formats.md.
+//! Encodes and decodes the frames of a peer connection. See docs/internals/formats.md.
 
 mod message;
 

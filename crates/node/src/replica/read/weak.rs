@@ -1,4 +1,4 @@
-//! Reads that accept a weak consistency level, or that limit how long they wait for one (docs/consistency.md).
+//! Reads that accept a weak consistency level, or that limit how long they wait for one (docs/reference/consistency.md).
 //!
 //! A replica proves each level from what it knows locally:
 //!

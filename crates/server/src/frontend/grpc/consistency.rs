@@ -1,4 +1,4 @@
-//! The metadata by which a call names its consistency levels and carries its session (docs/consistency.md).
+//! The metadata by which a call names its consistency levels and carries its session (docs/reference/consistency.md).
 
 use api::etcd::error::Status;
 use base::consistency::{Consistency, ConsistencyError, Level, Positions, SessionToken};

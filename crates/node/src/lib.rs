@@ -13,7 +13,7 @@ mod control;
 pub mod disk;
 pub mod event;
 #[cfg(test)]
-#[path = "../tests/harness/fixtures.rs"]
+#[path = "../tests/suite/harness/fixtures.rs"]
 mod fixtures;
 mod host;
 pub mod job;

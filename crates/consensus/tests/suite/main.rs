@@ -1,11 +1,6 @@
 //! The integration tests of `consensus`, in one program so that they are compiled and linked once.
-//!
-//! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
 
 #![allow(clippy::unwrap_used, reason = "in a test a panic is the message")]
-
-#[path = "../world/mod.rs"]
-mod world;
 
 mod checkpoints;
 mod far;
@@ -18,11 +13,13 @@ mod paxos;
 mod paxos_messages;
 mod paxos_paper;
 mod pull;
+mod random;
 mod reads;
 mod recover;
 mod slow_disks;
 mod transcripts;
 mod transfer;
+mod world;
 mod zab;
 mod zab_messages;
 mod zab_paper;

@@ -1,6 +1,4 @@
 //! The integration tests of `journal`, in one program so that they are compiled and linked once.
-//!
-//! Tests that read the counters of `sometimes!` are programs of their own, because the counters belong to the process.
 
 #![allow(
     clippy::indexing_slicing,
@@ -8,11 +6,10 @@
     reason = "in a test a panic is the message"
 )]
 
-#[path = "../kit/mod.rs"]
-mod kit;
-
 mod checkpoint;
+mod crash_points;
 mod damage;
 mod garbage;
+mod kit;
 mod log;
 mod retire;

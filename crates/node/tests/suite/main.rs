@@ -6,9 +6,6 @@
     reason = "in a test a panic is the message"
 )]
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod alike;
 mod backup;
 mod backup_all;
@@ -23,6 +20,7 @@ mod far;
 mod fetch;
 mod full;
 mod golden;
+mod harness;
 mod healing;
 mod hung;
 mod isolation;

@@ -6,9 +6,6 @@
     reason = "in a test a panic is the message"
 )]
 
-#[path = "../world/mod.rs"]
-mod world;
-
 mod backup;
 mod budgets;
 mod callers;
@@ -28,5 +25,7 @@ mod rights;
 mod service;
 mod three;
 mod upkeep;
+mod world;
+mod zookeeper;
 mod zookeeper;
 mod zookeeper_access;

@@ -1,0 +1,169 @@
+//! Everything that happens to a cluster in its life, in an order that chance decides: nodes are
+//! killed, frozen, restarted, drained, replaced and added, while clients write and read a keyspace
+//! of twelve shards, `default`, ZooKeeper's tree and Consul's keys.
+//!
+//! At first nodes only come, are drained and go as people have them do it, and then no call of etcd's API
+//! may fail. The other two clients do not retry, so they notice when their node leaves.
+//!
+//! `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, `TRIMARAN_SOAK_SEED` decides what happens.
+#![expect(clippy::indexing_slicing, reason = "in a test a panic is the message")]
+
+mod growth;
+mod load;
+mod stores;
+
+use crate::harness::{Cluster, Node, command, send, wait_until};
+use load::{Load, Shared};
+use rustix::process::Signal;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use stores::{NAME, Targets};
+
+/// Faults of a short run, and how many of them are in good order. Of a long run that is a sixth.
+const FAULTS: u64 = 8;
+const ORDERLY: u64 = 3;
+
+#[test]
+fn a_cluster_lives_through_everything() {
+    let minutes = std::env::var("TRIMARAN_SOAK_CHAOS").ok();
+    let minutes = minutes.map(|it| it.parse::<u64>().expect("minutes"));
+    let seed = std::env::var("TRIMARAN_SOAK_SEED").map_or(7, |it| it.parse().expect("a number"));
+    let (begun, length) = (Instant::now(), Duration::from_secs(60 * minutes.unwrap_or_default()));
+    let mut life = Life::begin(seed);
+    let load = Load::start(&life.shared);
+    life.live(&load, ORDERLY, begun + length / 6);
+    let failed = life.shared.unknown.each_ref().map(|it| it.load(Ordering::Relaxed));
+    assert_eq!(failed[..2], [0, 0], "after {:?}", life.faults);
+    println!("after {:?}:{}", life.faults, life.shared);
+    life.shared.hurried.store(true, Ordering::Relaxed);
+    life.live(&load, FAULTS, begun + length);
+    load.finish();
+}
+
+/// A cluster, and what befell it so far.
+struct Life {
+    cluster: Cluster,
+    shared: Arc<Shared>,
+    dice: u64,
+    faults: BTreeMap<&'static str, u64>,
+}
+
+impl Life {
+    fn begin(seed: u64) -> Self {
+        let cluster = Cluster::up_with("chaos", 5, &["--with", "replace-after=10s"]);
+        let (shared, faults) = (Arc::new(Shared::default()), BTreeMap::new());
+        let life = Self { cluster, shared, dice: seed, faults };
+        life.tell_clients();
+        life.output(&["keyspace", "create", NAME, "--shards", "12"]);
+        life
+    }
+
+    fn tell_clients(&self) {
+        let [zookeeper, consul] = ["zookeeper", "consul"].map(|api| self.cluster.ports(api));
+        *self.shared.targets.write().expect("nobody panics here") =
+            Targets { etcd: self.cluster.endpoints(), zookeeper, consul, ..Targets::default() };
+    }
+
+    /// A verb, at all nodes; it may take its time.
+    fn output(&self, words: &[&str]) -> String {
+        let endpoints = self.cluster.endpoints().join(",");
+        let mut command = command();
+        command.args(["--endpoints", &endpoints, "--command-timeout", "60s"]).args(words);
+        crate::harness::Output::from(command.output().expect("the program runs")).ok()
+    }
+
+    /// Knuth's generator: what happens depends on the seed, when it happens does not.
+    fn roll(&mut self, sides: usize) -> usize {
+        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        usize::try_from(self.dice >> 33).unwrap_or_default() % sides
+    }
+
+    /// So many things happen, and more until then.
+    fn live(&mut self, load: &Load, faults: u64, until: Instant) {
+        self.shared.go_on();
+        while self.faults.values().sum::<u64>() < faults || Instant::now() < until {
+            self.disturb();
+            self.shared.go_on();
+            load.check();
+        }
+    }
+
+    /// One thing happens to one node, and is over when this returns.
+    fn disturb(&mut self) {
+        let nodes = self.cluster.ps();
+        let at = self.roll(nodes.len());
+        let Some(Node { name, pid: Some(pid), .. }) = nodes.get(at) else { return };
+        let pause = Duration::from_millis(500 + 100 * self.roll(30) as u64);
+        let orderly = !self.shared.hurried.load(Ordering::Relaxed);
+        // A killed process keeps its sockets and files until its last sync has returned.
+        let end = |signal| {
+            send(*pid, signal);
+            wait_until("the node ends", || !crate::harness::lives(*pid));
+        };
+        let what = match if orderly { 4 + 2 * self.roll(2) } else { self.roll(7) } {
+            0 | 1 => {
+                end(Signal::KILL);
+                std::thread::sleep(pause);
+                self.cluster.dev(&["start", name]).ok();
+                "killed"
+            }
+            2 => {
+                send(*pid, Signal::STOP);
+                std::thread::sleep(pause);
+                send(*pid, Signal::CONT);
+                "frozen"
+            }
+            3 => {
+                end(Signal::TERM);
+                self.cluster.dev(&["start", name]).ok();
+                "restarted"
+            }
+            // The first five nodes each got a replica of ZooKeeper's and Consul's keyspaces, so a drain needs a sixth.
+            4 if nodes.len() > 5 => {
+                self.output(&["node", "drain", name]);
+                self.output(&["node", "undrain", name]);
+                "drained"
+            }
+            5 => {
+                // Its disk is gone for good, and another machine takes its place.
+                self.wait_until_whole();
+                end(Signal::KILL);
+                self.cluster.dev(&["leave", name]).ok();
+                self.cluster.dev(&["join"]).ok();
+                "replaced"
+            }
+            _ if nodes.len() < 6 => {
+                self.cluster.dev(&["join"]).ok();
+                "added"
+            }
+            _ => {
+                self.wait_until_whole();
+                self.cluster.dev(&["leave", name]).ok();
+                "removed"
+            }
+        };
+        println!("{name} {what}");
+        *self.faults.entry(what).or_default() += 1;
+        self.tell_clients();
+    }
+
+    /// Three nodes hold each shard, and one of them leads it: of two disks that are lost before
+    /// that, a shard may need both.
+    fn wait_until_whole(&self) {
+        let whole = |line: &str| {
+            let nodes = line.split_whitespace().filter(|word| word.starts_with('n')).count();
+            nodes == 4 && !line.contains("(moving)")
+        };
+        let all = || self.output(&["shard", "ls", NAME]);
+        wait_until("all shards are whole", || all().lines().skip(1).all(whole));
+    }
+}
+
+/// Prints the counts, also after a failure.
+impl Drop for Life {
+    fn drop(&mut self) {
+        println!("after {:?}:{}", self.faults, self.shared);
+    }
+}

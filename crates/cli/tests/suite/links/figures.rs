@@ -1,0 +1,134 @@
+//! The scenes with their figures, for `bench links`.
+
+use crate::harness::network::{Shape, alone};
+use super::members::{Make, Members};
+use super::scenes::{self, FAST, USUAL, link};
+use std::time::Duration;
+
+/// A scene's name, and what prints its figures.
+type Scene = (&'static str, fn(&str, Make));
+
+/// Each runs on fresh members.
+const SCENES: &[Scene] = &[
+    ("narrow", |name, make| writes(name, make, link(100, FAST), (300, 30), 0)),
+    ("narrow-stall", |name, make| writes(name, make, link(100, FAST), (300, 30), 1)),
+    ("thin-stall", |name, make| writes(name, make, link(30, 1_000_000), (40, 40), 2)),
+    ("lost-200", |name, make| lost(name, make, 200)),
+    ("lost-500", |name, make| lost(name, make, 500)),
+    ("lost-1000", |name, make| lost(name, make, 1000)),
+    ("lost-1500", |name, make| lost(name, make, 1500)),
+    ("jump", jump),
+    ("bytes-2", |name, make| bytes(name, make, 2)),
+    ("bytes-100", |name, make| bytes(name, make, 100)),
+    ("bytes-300", |name, make| bytes(name, make, 300)),
+    ("reads-30", |name, make| reads(name, make, 30, 0)),
+    ("reads-100", |name, make| reads(name, make, 100, 0)),
+    ("reads-300", |name, make| reads(name, make, 300, 0)),
+    ("reads-500", |name, make| reads(name, make, 500, 0)),
+    ("reads-jitter", |name, make| reads(name, make, 30, 500)),
+    ("catch-up", |name, make| catch_up(name, make, 130, 0)),
+    ("catch-up-load", |name, make| catch_up(name, make, 30, 10)),
+    ("forgotten", forgotten),
+    ("cut", cut),
+    ("hung-disk", hung_disk),
+];
+
+const MAKES: [Make; 4] =
+    [Make::Trimaran("raft"), Make::Trimaran("paxos"), Make::Trimaran("zab"), Make::Etcd];
+
+/// Runs the scenes that are asked for with the makes that are: `narrow,reads raft,etcd`. `all` are all scenes.
+pub(crate) fn run(test: &str, asked: &str) {
+    let (scenes, makes) = asked.split_once(' ').unwrap_or((asked, "raft,etcd"));
+    let named = |list: &str, name: &str| list.split(',').any(|it| it == name || it == "all");
+    for (name, _) in SCENES.iter().filter(|(name, _)| named(scenes, name)) {
+        for make in MAKES.iter().filter(|make| named(makes, make.name())) {
+            let what = format!("{name} {}", make.name());
+            alone(test, &what, |what| {
+                let (name, make) = what.split_once(' ').expect("two words");
+                let scene = SCENES.iter().find(|(it, _)| *it == name).expect("it was asked for");
+                let make = MAKES.iter().find(|it| it.name() == make).expect("it was asked for");
+                scene.1(name, *make);
+            });
+        }
+    }
+}
+
+fn tell(members: &Members, what: &str, figures: impl std::fmt::Display) {
+    println!("{:<9} {what:<28} {figures}", members.make.name());
+}
+
+fn writes(name: &str, make: Make, shape: Shape, load: (u32, usize), stall: u64) {
+    let members = Members::up(make, shape);
+    let results = scenes::writes(&members, load, Duration::from_secs(stall), USUAL);
+    tell(&members, name, results);
+}
+
+fn lost(name: &str, make: Make, sync_ms: u64) {
+    let mut members = Members::up(make, Shape::default());
+    let sync = Duration::from_millis(sync_ms);
+    let back = scenes::leader_lost_on_slow_disks(&mut members, sync);
+    let syncs = back.map(|back| back.as_secs_f64() / sync.as_secs_f64());
+    tell(&members, name, format_args!("{}, {syncs:.1?} syncs", after(back)));
+}
+
+/// From links of no length to 400 ms, and back, under writes.
+fn jump(name: &str, make: Make) {
+    let members = Members::up(make, Shape::default());
+    for round_trip in [400, 1] {
+        members.network.shape(members.network.members(), link(round_trip, 0));
+        let (results, _) = scenes::bytes_for_a_put(&members);
+        tell(&members, &format!("{name}, {round_trip} ms"), results);
+    }
+}
+
+fn bytes(name: &str, make: Make, round_trip: u64) {
+    let members = Members::up(make, link(round_trip, 0));
+    let (results, bytes) = scenes::bytes_for_a_put(&members);
+    tell(&members, name, format_args!("{bytes} bytes a put to a follower; {results}"));
+}
+
+fn reads(name: &str, make: Make, round_trip: u64, jitter_ms: u64) {
+    let jitter = Duration::from_millis(jitter_ms);
+    let members = Members::up(make, Shape { jitter, ..link(round_trip, 0) });
+    for (clients, each) in [(1, 10), (16, 5)] {
+        let results = scenes::reads(&members, (clients, each), USUAL);
+        let trips = results.took(50).as_secs_f64() * 1e3 / round_trip as f64;
+        let what = format!("{name}, {clients} clients");
+        tell(&members, &what, format_args!("{trips:.2} round trips; {results}"));
+    }
+}
+
+fn catch_up(name: &str, make: Make, megabytes: usize, rate: u32) {
+    let mut members = Members::up(make, Shape::default());
+    let done = scenes::catch_up(&mut members, megabytes, rate);
+    let share = |bytes: f64| bytes / done.lacked as f64;
+    let (took, received) = (done.took.as_secs_f64(), done.received as f64);
+    let (time, bytes) = (share(took * 1e6), share(received));
+    let text =
+        format!("{took:.1} s, {time:.2} times the time and {bytes:.2} times the bytes needed");
+    tell(&members, name, text);
+}
+
+fn forgotten(name: &str, make: Make) {
+    let members = Members::up(make, Shape::default());
+    let (whole, results) = scenes::forgotten(&members, 60);
+    tell(&members, name, format_args!("all is well after {:.1} s; {results}", whole.as_secs_f64()));
+}
+
+fn cut(name: &str, make: Make) {
+    let members = Members::up(make, Shape::default());
+    let back = scenes::cut(&members, Duration::from_secs(20));
+    tell(&members, name, after(back));
+}
+
+fn hung_disk(name: &str, make: Make) {
+    let members = Members::up(make, Shape::default());
+    tell(&members, name, scenes::leader_with_a_hung_disk(&members, 30));
+}
+
+fn after(back: Option<Duration>) -> String {
+    back.map_or_else(
+        || "no write in a minute".to_owned(),
+        |back| format!("writes after {} ms", back.as_millis()),
+    )
+}

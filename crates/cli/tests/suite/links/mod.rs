@@ -1,0 +1,108 @@
+//! Real processes on the links and disks that companies have: far, narrow, stalled, forgotten, slow.
+//!
+//! The tests here demand facts: that requests are answered and that there is a leader. How fast, beside etcd, says
+//! `bench links`, which runs the same scenes with the usual time limits.
+
+mod figures;
+mod load;
+mod members;
+mod scenes;
+
+use crate::harness::network::{Network, Shape, alone};
+use crate::harness::{run, wait_until};
+use members::{MEMBERS, Make, Members};
+use scenes::{FAST, link};
+use std::time::Duration;
+
+/// Longer than any answer takes, so that these are facts: here it does not matter how fast.
+const PATIENT: Duration = Duration::from_secs(60);
+
+/// Only if `TRIMARAN_LINKS` says which: see [`figures::run`].
+#[test]
+fn figures() {
+    if let Ok(asked) = std::env::var("TRIMARAN_LINKS") {
+        figures::run("figures", &asked);
+    }
+}
+
+/// After ten seconds no write ended any more, until the load stopped: what a follower had not confirmed within a fixed
+/// time was sent again, behind its own copies.
+#[test]
+fn ordinary_writes_over_a_narrow_link_are_all_answered() {
+    alone("ordinary_writes_over_a_narrow_link_are_all_answered", "", |_| {
+        let members = Members::up(Make::usual(), link(100, FAST));
+        // Shorter than the election timeout: after a longer one another member may lead, and say so.
+        let stall = Duration::from_millis(500);
+        let results = scenes::writes(&members, (300, 25), stall, PATIENT);
+        assert!(results.failures().is_empty(), "{results}");
+        // Copies do not always end in a collapse. A write of 10 kB needs 27 kB: two of three are forwarded.
+        let links = members.network.members().into_iter();
+        let bytes = links.map(|pair| members.network.bytes(pair)).sum::<u64>() / (300 * 25);
+        assert!(bytes < 36_000, "{bytes} bytes between members for each write");
+    });
+}
+
+/// A candidate gave up before two syncs could end, each time.
+#[test]
+fn a_lost_leader_is_replaced_on_slow_disks() {
+    alone("a_lost_leader_is_replaced_on_slow_disks", "", |_| {
+        let mut members = Members::up(Make::usual(), Shape::default());
+        let back = scenes::leader_lost_on_slow_disks(&mut members, Duration::from_millis(500));
+        assert!(back.is_some(), "no write was taken for a minute");
+    });
+}
+
+/// The question was renamed before its answer could arrive.
+#[test]
+fn linearizable_reads_far_from_the_leader_are_all_answered() {
+    alone("linearizable_reads_far_from_the_leader_are_all_answered", "", |_| {
+        let members = Members::up(Make::usual(), link(500, 0));
+        let results = scenes::reads(&members, (16, 3), PATIENT);
+        assert!(results.failures().is_empty(), "{results}");
+    });
+}
+
+/// Whatever the distance: a write goes to each follower once.
+#[test]
+fn a_write_is_sent_once() {
+    alone("a_write_is_sent_once", "", |_| {
+        let members = Members::up(Make::usual(), link(300, 0));
+        let (results, bytes) = scenes::bytes_for_a_put(&members);
+        assert!(
+            results.failures().is_empty() && bytes < 2000,
+            "{bytes} bytes for 1,000; {results}"
+        );
+    });
+}
+
+/// The kernel gave up the old connection after a quarter of an hour, and nobody else did.
+#[test]
+fn a_connection_that_was_forgotten_on_the_way_is_replaced() {
+    alone("a_connection_that_was_forgotten_on_the_way_is_replaced", "", |_| {
+        let members = Members::up(Make::usual(), Shape::default());
+        let leader = members.leader();
+        let [follower, _] = Members::others(leader);
+        members.network.forget(vec![(leader, follower), (follower, leader)]);
+        wait_until("both take writes again", || members.writes(leader) && members.writes(follower));
+    });
+}
+
+/// `trimaran status` waited for the follower, which has no leader to ask, and then called everything unknown.
+#[test]
+fn a_follower_that_is_cut_off_hides_nothing_from_status() {
+    alone("a_follower_that_is_cut_off_hides_nothing_from_status", "", |_| {
+        let members = Members::up(Make::usual(), Shape::default());
+        let [follower, _] = Members::others(members.leader());
+        let cut = Shape { cut: true, ..Shape::default() };
+        members.network.shape(members.network.around(follower), cut);
+        wait_until("the follower has no leader", || {
+            members.status(follower).is_some_and(|(_, leader)| leader == 0)
+        });
+        let endpoints = (1..=MEMBERS).map(|member| format!("{}:2379", Network::address(member)));
+        let endpoints = endpoints.collect::<Vec<_>>().join(",");
+        wait_until("the cluster is degraded, and not unknown", || {
+            let output = run(&["--endpoints", &endpoints, "status"]);
+            output.code == Some(0) && output.out.starts_with("degraded: no node can be lost")
+        });
+    });
+}

@@ -1,0 +1,139 @@
+//! How long shards are out when a node goes that leads a third of them, and whether nodes that only
+//! stutter are left alone.
+//!
+//! `TRIMARAN_SOAK_OUTAGE=30` does it so many times and prints the times; `TRIMARAN_SOAK_STUTTER=10` freezes
+//! processes for 80 ms at a time, for so many minutes.
+#![expect(clippy::indexing_slicing, reason = "in a test a panic is the message")]
+
+
+use client::Client;
+use client::wire::PutRequest;
+use cluster::partition::shard;
+use crate::harness::{Cluster, Node, command, send, wait_until};
+use rustix::process::Signal;
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+
+const NAME: &str = "orders";
+const SHARDS: usize = 12;
+const STALL: Duration = Duration::from_millis(80);
+
+fn setting(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|it| it.parse().expect("a number"))
+}
+
+fn output(cluster: &Cluster, words: &[&str]) -> String {
+    let running = cluster.ps().into_iter().filter(|node| node.state == "running");
+    let endpoints: Vec<String> = running.map(|node| node.endpoint).collect();
+    let mut command = command();
+    command.args(["--endpoints", &endpoints.join(",")]).args(words);
+    crate::harness::Output::from(command.output().expect("the program runs")).ok()
+}
+
+/// Three nodes that lead four shards each.
+fn sharded(name: &str) -> Cluster {
+    let cluster = Cluster::up(name, 3);
+    output(&cluster, &["keyspace", "create", NAME, "--shards", "12"]);
+    wait_until("each leads its third", || leads_third(&cluster));
+    cluster
+}
+
+fn leads_third(cluster: &Cluster) -> bool {
+    let table = output(cluster, &["shard", "ls", "-w", "json"]);
+    let led = |node: &str| table.matches(&format!("\"leader\":\"{node}\"")).count();
+    ["n1", "n2", "n3"].into_iter().all(|node| led(node) == SHARDS / 3)
+}
+
+/// A key of each shard.
+fn keys() -> Vec<String> {
+    let of = |wanted| {
+        let mut names = (0..).map(|number: u64| format!("k{number}"));
+        names.find(|name| shard(name.as_bytes(), SHARDS) == wanted).expect("there is one")
+    };
+    (0..SHARDS).map(of).collect()
+}
+
+/// How long it takes from `since` on until a write is acknowledged that is sent after that.
+async fn written(endpoints: Vec<String>, key: String, since: Instant) -> Duration {
+    let timeout = Duration::from_secs(5);
+    let client =
+        Client::builder(&endpoints).timeout(timeout).build().expect("endpoints are fine").plain();
+    let client = client.in_keyspace(NAME).expect("a name");
+    let put = PutRequest { key: key.into(), value: b"v".to_vec().into(), ..PutRequest::default() };
+    while client.send_put(put.clone()).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    since.elapsed()
+}
+
+/// What `signal` to a node means for each shard.
+fn outage(runtime: &Runtime, cluster: &Cluster, victim: &Node, signal: Signal) -> Vec<Duration> {
+    let others = cluster.ps().into_iter().filter(|node| node.name != victim.name);
+    let endpoints: Vec<String> = others.map(|node| node.endpoint).collect();
+    let since = Instant::now();
+    send(victim.pid.expect("it runs"), signal);
+    let tasks: Vec<_> = { keys().into_iter() }
+        .map(|key| runtime.spawn(written(endpoints.clone(), key, since)))
+        .collect();
+    tasks.into_iter().map(|task| runtime.block_on(task).expect("it is written")).collect()
+}
+
+fn tell(what: &str, mut took: Vec<Duration>) {
+    took.sort_unstable();
+    let at = |part: usize| took[(took.len() * part / 100).min(took.len() - 1)].as_millis();
+    println!(
+        "{what}: {} shards writable again after {} ms in the median, {} p99, {} at the most",
+        took.len(),
+        at(50),
+        at(99),
+        at(100)
+    );
+}
+
+#[test]
+fn every_shard_outlives_whoever_leads_it() {
+    let rounds = setting("TRIMARAN_SOAK_OUTAGE");
+    let (runtime, cluster) = (Runtime::new().expect("a runtime"), sharded("outage"));
+    for (signal, what) in [(Signal::KILL, "killed"), (Signal::STOP, "frozen")] {
+        let mut took = Vec::new();
+        for round in 0..rounds.unwrap_or(1) {
+            let victim = cluster.node(["n1", "n2", "n3"][(round % 3) as usize]);
+            took.extend(outage(&runtime, &cluster, &victim, signal));
+            if signal == Signal::KILL {
+                cluster.dev(&["start", &victim.name]).ok();
+            } else {
+                send(victim.pid.expect("it runs"), Signal::CONT);
+            }
+            wait_until("each leads its third again", || leads_third(&cluster));
+        }
+        tell(what, took);
+    }
+}
+
+/// Nobody takes shards from a node that stutters. That nobody even leads in its place depends on the
+/// machine, so only long runs demand it.
+#[test]
+fn who_only_stutters_is_left_alone() {
+    let minutes = setting("TRIMARAN_SOAK_STUTTER");
+    let cluster = sharded("stutter");
+    let told = |code| output(&cluster, &["events", "--code", code, "--limit", "0"]).lines().count();
+    let before = (told("leader"), told("assigned"));
+    let (pids, mut stalls) = (cluster.pids(), 0);
+    let until = Instant::now() + Duration::from_secs(60 * minutes.unwrap_or(0));
+    while stalls < 4 * pids.len() || Instant::now() < until {
+        for pid in &pids {
+            send(*pid, Signal::STOP);
+            std::thread::sleep(STALL);
+            send(*pid, Signal::CONT);
+            std::thread::sleep(STALL * 3);
+            stalls += 1;
+        }
+    }
+    let after = (told("leader"), told("assigned"));
+    assert_eq!(after.1, before.1, "after {stalls} stalls");
+    if minutes.is_some() {
+        assert_eq!(after.0, before.0, "after {stalls} stalls");
+    }
+    let (long, led) = (STALL.as_millis(), after.0 - before.0);
+    println!("{stalls} stalls of {long} ms: nobody else held a shard, {led} changes of leaders");
+}

@@ -1,0 +1,204 @@
+//! An ordinary mix of work: puts, reads, watches, leases, locks, transactions, compactions, snapshots,
+//! keyspaces that come and go, ZooKeeper's sessions and Consul's services. Every client goes on after an error, because nodes
+//! are killed.
+
+use crate::harness::Cluster;
+use super::other_apis;
+use client::own::CreateKeyspaceRequest;
+use client::wire::request_op::Request;
+use client::wire::{
+    CompactionRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    WatchCreateRequest,
+};
+use client::{Client, Error};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+use tokio::task::{JoinHandle, block_in_place};
+use tokio::time::{sleep, timeout};
+
+const KEYS: u64 = 500;
+/// After so many operations a client closes its connections, and another one comes.
+const OPERATIONS_EACH: u64 = 100;
+/// Keyspaces that this test makes are named so.
+const PASSING: &str = "passing-";
+
+/// What there is to do, with the pause after each.
+const WORK: [(&str, u64); 11] = [
+    ("put", 5),
+    ("read", 5),
+    ("watch", 100),
+    ("lease", 50),
+    ("lock", 50),
+    ("transaction", 20),
+    ("compaction", 1000),
+    ("snapshot", 1000),
+    ("keyspace", 500),
+    ("session", 50),
+    ("service", 50),
+];
+
+/// What all clients share.
+#[derive(Debug, Default)]
+pub(crate) struct Mix {
+    endpoints: Vec<String>,
+    /// The ports of all nodes for ZooKeeper's API, Consul's and DNS.
+    ports: [Vec<u16>; 3],
+    stop: AtomicBool,
+    done: Mutex<BTreeMap<&'static str, u64>>,
+    /// How long puts took since that was asked last, in milliseconds.
+    latencies: Mutex<Vec<f64>>,
+}
+
+impl Mix {
+    /// Begins to work.
+    pub(crate) fn start(runtime: &Runtime, cluster: &Cluster) -> (Arc<Self>, Vec<JoinHandle<()>>) {
+        let ports = ["zookeeper", "consul", "dns"].map(|api| cluster.ports(api));
+        let mix = Arc::new(Self { endpoints: cluster.endpoints(), ports, ..Self::default() });
+        let tasks = WORK.iter().map(|(name, pause_ms)| {
+            runtime.spawn(work(Arc::clone(&mix), name, Duration::from_millis(*pause_ms)))
+        });
+        let tasks = tasks.collect();
+        (mix, tasks)
+    }
+
+    pub(crate) fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
+    /// How often each kind of work succeeded.
+    pub(crate) fn done(&self) -> Vec<(&'static str, u64)> {
+        let done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
+        WORK.iter().map(|(name, _)| (*name, done.get(name).copied().unwrap_or_default())).collect()
+    }
+
+    pub(crate) fn take_latencies(&self) -> Vec<f64> {
+        std::mem::take(&mut *self.latencies.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+async fn work(mix: Arc<Mix>, name: &'static str, pause: Duration) {
+    let connect = || Client::new(&mix.endpoints).expect("plain endpoints");
+    let mut client = connect();
+    for number in 0u64.. {
+        if mix.stop.load(Ordering::Relaxed) {
+            return;
+        }
+        if number % OPERATIONS_EACH == OPERATIONS_EACH - 1 {
+            client = connect();
+        }
+        let begun = Instant::now();
+        let [zookeeper, consul, dns] = mix.ports.each_ref().map(|ports| {
+            ports.get(number as usize % ports.len()).copied().expect("a port for each node")
+        });
+        let is_done = match name {
+            "session" => block_in_place(|| other_apis::session(zookeeper, number)).is_some(),
+            "service" => block_in_place(|| other_apis::service(consul, dns, number)).is_some(),
+            _ => operate(&client, name, number).await.is_ok(),
+        };
+        if is_done {
+            *mix.done.lock().unwrap_or_else(PoisonError::into_inner).entry(name).or_default() += 1;
+            if name == "put" {
+                let took = begun.elapsed().as_secs_f64() * 1000.0;
+                mix.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(took);
+            }
+        }
+        sleep(pause).await;
+    }
+}
+
+async fn operate(client: &Client, name: &str, number: u64) -> Result<(), Error> {
+    match name {
+        "put" => client.send_put(put(number, 0)).await.map(drop),
+        "read" => read(client, number).await,
+        "watch" => watch(client).await,
+        "lease" => lease(client, number).await,
+        "lock" => lock(client).await,
+        "transaction" => transaction(client, number).await,
+        "compaction" => compact(client).await,
+        "snapshot" => snapshot(client).await,
+        _ => keyspace(client, number).await,
+    }
+}
+
+fn put(number: u64, lease: i64) -> PutRequest {
+    let key = format!("key/{}", number * 7 % KEYS).into();
+    let value = vec![b'v'; 100 + (number % 20) as usize * 100].into();
+    PutRequest { key, value, lease, ..PutRequest::default() }
+}
+
+async fn read(client: &Client, number: u64) -> Result<(), Error> {
+    let (key, range_end) = ("key/".into(), "key0".into());
+    let serializable = number.is_multiple_of(2);
+    let request =
+        RangeRequest { key, range_end, limit: 20, serializable, ..RangeRequest::default() };
+    client.send_range(request).await.map(drop)
+}
+
+async fn watch(client: &Client) -> Result<(), Error> {
+    let (key, range_end) = ("key/".into(), "key0".into());
+    let mut watch = client.send_watch(WatchCreateRequest { key, range_end, ..Default::default() });
+    for _ in 0..50 {
+        match timeout(Duration::from_secs(2), watch.next()).await {
+            Ok(answer) => drop(answer?),
+            Err(_) => break,
+        }
+    }
+    Ok(())
+}
+
+/// Half of the leases are given back, and half of them end.
+async fn lease(client: &Client, number: u64) -> Result<(), Error> {
+    let id = client.lease_grant(LeaseGrantRequest { ttl: 2, id: 0 }).await?.id;
+    client.send_put(PutRequest { key: format!("lease/{id}").into(), ..put(number, id) }).await?;
+    client.lease_keep_alive(id).await?;
+    if number.is_multiple_of(2) {
+        client.lease_revoke(id).await?;
+    }
+    Ok(())
+}
+
+async fn lock(client: &Client) -> Result<(), Error> {
+    client.lock("lock").ttl(Duration::from_secs(2)).await?.release().await
+}
+
+async fn transaction(client: &Client, number: u64) -> Result<(), Error> {
+    let put = |number| RequestOp { request: Some(Request::RequestPut(put(number, 0))) };
+    let success = vec![put(number), put(number + 1)];
+    client.send_txn(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
+}
+
+/// Keeps the history of the last second or so.
+async fn compact(client: &Client) -> Result<(), Error> {
+    let found =
+        client.send_range(RangeRequest { key: "key/0".into(), ..Default::default() }).await?;
+    sleep(Duration::from_secs(1)).await;
+    let revision = found.header.map_or(0, |header| header.revision);
+    client.compact(CompactionRequest { revision, physical: false }).await.map(drop)
+}
+
+async fn snapshot(client: &Client) -> Result<(), Error> {
+    let mut snapshot = client.snapshot(1, true).await?;
+    while snapshot.next().await?.is_some() {}
+    Ok(())
+}
+
+/// Makes a keyspace, uses it, and deletes all that there are: one may be left of an attempt whose
+/// outcome was unknown.
+async fn keyspace(client: &Client, number: u64) -> Result<(), Error> {
+    let name = format!("{PASSING}{number}");
+    let request = CreateKeyspaceRequest { name: name.clone(), shards: 8, ..Default::default() };
+    let made = client.create_keyspace(request).await;
+    let used = match &made {
+        Ok(_) => client.in_keyspace(&name)?.send_put(put(number, 0)).await.map(drop),
+        Err(_) => Ok(()),
+    };
+    for keyspace in client.keyspaces().await?.keyspaces {
+        if keyspace.name.starts_with(PASSING) {
+            client.remove_keyspace(&keyspace.name).await?;
+        }
+    }
+    made.map(drop).and(used)
+}

@@ -1,0 +1,129 @@
+//! Tokens: the keys that may sign them, and nodes whose clocks differ.
+
+use crate::certificates::openssl;
+use crate::connections::page;
+use crate::harness::{Running, command, directory, ports, run, text, wait_until};
+use crate::readers::{answer, call, connect};
+use crate::secure::alone;
+use client::wire::{AuthenticateRequest, AuthenticateResponse, RangeRequest};
+use prost::Message;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tokio::runtime::Runtime;
+
+/// A directory, and the flag that gives `root` the password `secret`.
+fn with_password(name: &str) -> (PathBuf, String) {
+    let dir = directory(name);
+    fs::create_dir_all(&dir).expect("a directory");
+    fs::write(dir.join("password"), "secret").expect("room for a file");
+    let flag = format!("--root-password-file={}", text(&dir.join("password")));
+    (dir, flag)
+}
+
+fn serves(at: &str) -> bool {
+    run(&["--endpoints", at, "--user", "root:secret", "put", "k", "v"]).code == Some(0)
+}
+
+fn jwt(dir: &Path, options: &str) -> String {
+    format!("--auth-token=jwt,{}", options.replace("-key=", &format!("-key={}/", text(dir))))
+}
+
+#[test]
+fn a_private_key_in_any_form_of_openssl_is_enough() {
+    let (dir, password) = with_password("jwt-keys");
+    for (name, method, make) in [
+        ("sec1", "ES256", "ecparam -genkey -name prime256v1 -out sec1.key"),
+        ("p384", "ES384", "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out p384.key"),
+        ("pkcs1", "RS256", "genrsa -traditional -out pkcs1.key 2048"),
+        ("pkcs8", "PS512", "genpkey -algorithm RSA -out pkcs8.key"),
+        ("ed", "EdDSA", "genpkey -algorithm ED25519 -out ed.key"),
+        ("hmac", "HS256", "rand -hex -out hmac.key 32"),
+    ] {
+        openssl(&dir, make);
+        let mut options = vec![format!("priv-key={name}.key,sign-method={method}")];
+        if ["sec1", "pkcs1"].contains(&name) {
+            // etcd's documentation gives a certificate as the public key.
+            openssl(&dir, &format!("req -x509 -key {name}.key -subj /CN=jwt -out {name}.crt"));
+            options.push(format!("pub-key={name}.crt,priv-key={name}.key,sign-method={method}"));
+        }
+        for options in options {
+            let (mut server, at) = alone(&dir, name, &[&password, &jwt(&dir, &options)]);
+            wait_until(&options, || {
+                assert!(matches!(server.child.try_wait(), Ok(None)), "{options}: it has ended");
+                serves(&at)
+            });
+        }
+    }
+}
+
+/// With HS256, whoever knew the public key could sign a token for `root`.
+#[test]
+fn keys_that_are_no_secret_or_do_not_fit_stop_the_start() {
+    let dir = directory("jwt-refused");
+    for name in ["a", "b"] {
+        openssl(&dir, &format!("ecparam -genkey -name prime256v1 -out {name}.key"));
+        openssl(&dir, &format!("pkey -in {name}.key -pubout -out {name}.pub"));
+    }
+    fs::write(dir.join("empty"), "\n").expect("room for a file");
+    for (options, part) in [
+        ("pub-key=a.pub,sign-method=HS256", "not a public key"),
+        ("priv-key=a.pub,sign-method=HS256", "is empty or public"),
+        ("priv-key=empty,sign-method=HS512", "is empty or public"),
+        ("priv-key=a.key,pub-key=b.pub,sign-method=ES256", "does not belong to priv-key"),
+        ("priv-key=a.key,sign-method=ES384", "ec_paramgen_curve:P-384"),
+        ("priv-key=a.key,sign-method=RS256", "openssl genpkey -algorithm RSA"),
+        ("priv-key=a.key,sign-method=none", "use one of RS256"),
+    ] {
+        let (mut server, at) = alone(&dir, "node", &[&jwt(&dir, options)]);
+        wait_until("it has ended", || {
+            assert_ne!(run(&["--endpoints", &at, "get", "k"]).code, Some(0), "{options}");
+            matches!(server.child.try_wait(), Ok(Some(_)))
+        });
+        let log = fs::read_to_string(dir.join("node.log")).expect("a log");
+        assert!(log.contains(part), "{options}: {log}");
+    }
+}
+
+/// A token of a node whose clock was ten minutes behind had expired everywhere else.
+#[test]
+fn a_fresh_token_is_valid_on_all_nodes_whatever_their_clocks_show() {
+    let (dir, password) = with_password("token-clocks");
+    let (source, library) = ("tests/suite/harness/clock.c", dir.join("clock.so"));
+    let mut cc = Command::new("cc");
+    cc.current_dir(env!("CARGO_MANIFEST_DIR")).args(["-shared", "-fPIC", source, "-o"]);
+    assert!(cc.arg(&library).status().expect("there is a C compiler").success());
+    let [a, b, c, d, e, f] = ports().map(|port| format!("127.0.0.1:{port}"));
+    let all = format!("--initial-cluster=n0=http://{d},n-600=http://{e},n600=http://{f}");
+    let _nodes = [(0, &a, d), (-600, &b, e), (600, &c, f)].map(|(ahead, client, peer)| {
+        let mut program = command();
+        program.env("LD_PRELOAD", &library).env("CLOCK_AHEAD_SECONDS", ahead.to_string());
+        program.args(["server", &all, &password, "--bcrypt-cost=4", &format!("--name=n{ahead}")]);
+        program.arg("--data-dir").arg(dir.join(format!("n{ahead}"))).stderr(Stdio::null());
+        program.arg(format!("--listen-client-urls=http://{client}"));
+        program.arg(format!("--listen-peer-urls=http://{peer}"));
+        Running::start(program)
+    });
+    let clients = [&a, &b, &c];
+    clients.iter().for_each(|at| wait_until("it serves", || serves(at)));
+    let clock = |at: &str| -> f64 {
+        let page = page(at, "/metrics");
+        let time = page.lines().find_map(|line| line.strip_prefix("trimaran_clock_seconds "));
+        time.expect("a clock").parse().expect("a number")
+    };
+    assert!(clock(&c) - clock(&b) > 1000.0, "the clocks differ");
+    let runtime = Runtime::new().expect("a runtime");
+    let ask = async |issuer: &str, verifier: &str| {
+        let login = AuthenticateRequest { name: "root".into(), password: "secret".into() };
+        let path = "/etcdserverpb.Auth/Authenticate";
+        let (_, message) = answer(call(&mut connect(issuer).await, path, &[], &login)).await;
+        let token = AuthenticateResponse::decode(&message[..]).expect("a response").token;
+        let (path, get) =
+            ("/etcdserverpb.KV/Range", RangeRequest { key: "k".into(), ..Default::default() });
+        answer(call(&mut connect(verifier).await, path, &[("token", &token)], &get)).await.0
+    };
+    for (issuer, verifier) in clients.iter().flat_map(|one| clients.map(|other| (one, other))) {
+        // Two followers may still be connecting to each other.
+        wait_until("the token is valid", || runtime.block_on(ask(issuer, verifier)) == "0");
+    }
+}

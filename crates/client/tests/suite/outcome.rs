@@ -1,0 +1,220 @@
+//! What a caller is told when members are dead, silent or hang up: whether its
+//! write can have happened.
+
+
+use crate::member::{Member, Then, told};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use trimaran_client::wire::{
+    self, MemberListResponse, PutRequest, PutResponse, RangeRequest, RangeResponse, StatusResponse,
+    TxnResponse, WatchCreateRequest,
+};
+use trimaran_client::{Client, Consistency, Error, Policy};
+
+/// Silence is waited for to its end; a slow machine must have connected before.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Whoever hangs up is not waited for.
+const PATIENT: Duration = Duration::from_secs(60);
+
+/// A member that nobody listens for.
+async fn dead() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    listener.local_addr().expect("its number").to_string()
+}
+
+fn put() -> PutRequest {
+    PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() }
+}
+
+#[tokio::test]
+async fn a_write_to_nobody_was_never_sent() {
+    let client =
+        Client::builder([dead().await, dead().await]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("nobody is there");
+    assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
+    let error = client.send_range(RangeRequest::default()).await.expect_err("nobody is there");
+    assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
+    let error = client.send_watch(WatchCreateRequest::default()).next().await.expect_err("nobody");
+    assert!(matches!(error, Error::Unreachable { .. }), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_write_that_is_not_answered_has_an_unknown_outcome() {
+    let deaf = |method: &str, _| match method {
+        "Txn" => told(&TxnResponse::default()),
+        _ => Then::Silence,
+    };
+    let member = Member::new(deaf).await;
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is silent");
+    assert!(
+        matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == member.address)
+    );
+    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+}
+
+/// As when a firewall has forgotten it.
+#[tokio::test]
+async fn a_connection_that_is_dead_is_not_used_again() {
+    let heals = Arc::new(AtomicBool::new(false));
+    let healed = Arc::clone(&heals);
+    let deaf_at_first = move |_: &str, _| match healed.load(Ordering::SeqCst) {
+        false => Then::Deafness,
+        true => told(&RangeResponse::default()),
+    };
+    let member = Member::new(deaf_at_first).await;
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_range(RangeRequest::default()).await.expect_err("it is silent");
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    heals.store(true, Ordering::SeqCst);
+    client.send_range(RangeRequest::default()).await.expect("the next connection is heard");
+}
+
+/// Nobody has heard of the write itself before somebody counts it.
+#[tokio::test]
+async fn a_write_that_nobody_would_count_was_not_sent() {
+    let member = Member::new(|_, _| Then::Silence).await;
+    let client = Client::builder([&member.address]).timeout(TIMEOUT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is silent");
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+    assert!(member.heard("Put").is_empty());
+}
+
+/// The first member hangs up when it has heard the write, the second one answers: it is the same
+/// write to both, and the next one has the next number.
+#[tokio::test]
+async fn a_write_that_was_cut_off_is_sent_again_under_its_number() {
+    let hangs_up = |method: &str, _| match method {
+        "Txn" => told(&TxnResponse::default()),
+        _ => Then::HangUp,
+    };
+    let first = Member::new(hangs_up).await;
+    let second = Member::new(|_, _| told(&PutResponse::default())).await;
+    let endpoints = [first.address.clone(), dead().await, second.address.clone()];
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
+    client.send_put(put()).await.expect("the second one answers");
+    client.send_put(put()).await.expect("and again");
+    let (cut, numbers) = (first.heard("Put"), second.heard("Put"));
+    let parts = |number: &Option<String>| {
+        let number = number.as_ref().expect("it has a number");
+        let (client, sequence) = number.split_once('.').expect("two parts");
+        (client.to_owned(), sequence.to_owned())
+    };
+    assert_eq!(cut[..], numbers[..1]);
+    let (one, two) = (parts(&numbers[0]), parts(&numbers[1]));
+    assert_eq!((one.0, &*one.1, &*two.1), (two.0, "2", "3"));
+}
+
+/// etcd's servers do not count: what was cut off there is not sent again.
+#[tokio::test]
+async fn where_nobody_counts_a_write_is_sent_once() {
+    let plain = |method: &str, _| match method {
+        "Txn" => Then::Respond(Vec::new(), false),
+        _ => Then::HangUp,
+    };
+    let first = Member::new(plain).await;
+    let second = Member::new(plain).await;
+    let endpoints = [first.address.clone(), dead().await, second.address.clone()];
+    let client = Client::builder(&endpoints).timeout(PATIENT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it hung up");
+    assert!(matches!(&error, Error::UnknownOutcome { endpoint, .. } if *endpoint == first.address));
+    assert_eq!((first.heard("Put"), second.heard("Put").len()), (vec![None], 0));
+}
+
+/// What the second try is refused does not say that the first one changed nothing.
+#[tokio::test]
+async fn a_refusal_after_a_silence_leaves_the_outcome_unknown() {
+    let full = "etcdserver: mvcc: database space exceeded";
+    let script = move |method: &str, nth| match (method, nth) {
+        ("Txn", _) => told(&TxnResponse::default()),
+        (_, 0) => Then::HangUp,
+        _ => Then::Refuse(8, full),
+    };
+    let member = Member::new(script).await;
+    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
+    let error = client.send_put(put()).await.expect_err("it is refused");
+    assert!(matches!(&error, Error::UnknownOutcome { text, .. } if text == full), "{error:?}");
+    let error = client.send_put(put()).await.expect_err("it is refused");
+    assert!(matches!(&error, Error::Rejected { text, .. } if text == full), "{error:?}");
+}
+
+/// A cluster remembers so many writers: who was idle for long begins anew.
+#[tokio::test]
+async fn who_was_forgotten_begins_anew() {
+    let script = |method: &str, nth| match (method, nth) {
+        ("Txn", _) => told(&TxnResponse::default()),
+        (_, 1) => Then::Refuse(9, "etcdserver: sequence number has a gap"),
+        _ => told(&PutResponse::default()),
+    };
+    let member = Member::new(script).await;
+    let client = Client::builder([&member.address]).timeout(PATIENT).build().expect("a client");
+    client.send_put(put()).await.expect("it is answered");
+    client.send_put(put()).await.expect("it is answered");
+    let numbers = member.heard("Put");
+    assert_eq!((member.heard("Txn").len(), numbers.len()), (2, 3));
+    assert_ne!(numbers[0], numbers[2], "another writer");
+}
+
+/// The member that was given says who leads; from then on that one is asked, though nobody gave
+/// its address.
+#[tokio::test]
+async fn calls_go_straight_to_the_leader_once_it_is_known() {
+    let header = wire::ResponseHeader { member_id: 7, ..Default::default() };
+    let status = StatusResponse { header: Some(header), ..Default::default() };
+    let leader = Member::new(move |method, _| match method {
+        "Status" => told(&status),
+        _ => told(&RangeResponse::default()),
+    });
+    let leader = leader.await;
+    let url = format!("http://{}", leader.address);
+    let given = Member::new(move |method, _| match method {
+        "MemberList" => {
+            let member =
+                wire::Member { id: 7, client_urls: vec![url.clone()], ..Default::default() };
+            told(&MemberListResponse { members: vec![member], ..Default::default() })
+        }
+        "Status" => told(&StatusResponse { leader: 7, ..Default::default() }),
+        _ => told(&RangeResponse::default()),
+    });
+    let client = Client::builder([given.await.address]).timeout(PATIENT).build().expect("a client");
+    while leader.heard("Range").is_empty() {
+        client.send_range(RangeRequest::default()).await.expect("it is answered");
+    }
+}
+
+/// The first member is paused.
+#[tokio::test]
+async fn a_weak_read_is_hedged_and_a_silent_member_is_ejected() {
+    let paused = Member::new(|_, _| Then::Silence).await;
+    let live = Member::new(|_, _| told(&RangeResponse::default())).await;
+    let client = Client::builder([&paused.address, &live.address])
+        .timeout(PATIENT)
+        .policy(Policy::RoundRobin)
+        .build()
+        .expect("a client");
+    for _ in 0..12 {
+        let read = client.send_range_at(RangeRequest::default(), Consistency::EVENTUAL).await;
+        assert_eq!(read.expect("the live one answers").1.endpoint, live.address);
+    }
+    assert!((3..6).contains(&paused.heard("Range").len()), "{:?}", paused.heard("Range"));
+}
+
+#[tokio::test]
+async fn a_watch_opens_at_the_next_member_if_the_first_is_paused() {
+    let paused = Member::new(|_, _| Then::Silence).await;
+    let created = wire::WatchResponse { created: true, ..Default::default() };
+    let live = Member::new(move |_, _| told(&created)).await;
+    let builder = Client::builder([&paused.address, &live.address]).timeout(PATIENT);
+    let client = builder.connect_timeout(Duration::from_secs(2)).build().expect("a client");
+    client.watch("k").await.expect("the live one opens it");
+}
+
+#[test]
+fn no_endpoint_is_no_client() {
+    let none: [&str; 0] = [];
+    let error = Client::builder(none).timeout(TIMEOUT).build().expect_err("nobody was named");
+    assert!(matches!(error, Error::BadEndpoint { .. }), "{error:?}");
+}

@@ -1,0 +1,20 @@
+//! Checks that the code of the README is that of the examples `hello` and `tour`, which the tests of `cli` run.
+
+/// The code without its imports and its layout.
+fn essence(code: &str) -> String {
+    let lines = code.lines().filter(|line| !line.starts_with("use "));
+    lines.flat_map(str::split_whitespace).collect()
+}
+
+#[test]
+fn every_block_of_the_readme_is_in_an_example() {
+    let examples = [include_str!("../../examples/hello.rs"), include_str!("../../examples/tour.rs")];
+    let examples = essence(&examples.concat());
+    let blocks = include_str!("../../README.md").split("```rust").skip(1);
+    let blocks: Vec<_> =
+        blocks.filter_map(|it| it.split_once('\n')?.1.split("```").next()).collect();
+    assert!(blocks.len() > 1);
+    for block in blocks {
+        assert!(examples.contains(&essence(block)), "no example has this code:\n{block}");
+    }
+}

@@ -1,0 +1,4 @@
+//! The integration tests of `explore`, in one program so that they are compiled and linked once.
+
+mod mutants;
+mod short;

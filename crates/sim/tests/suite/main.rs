@@ -1,0 +1,13 @@
+//! The integration tests of `sim`, in one program so that they are compiled and linked once.
+
+mod apis;
+mod bad_histories;
+mod damage;
+mod mutants;
+mod partitions;
+mod paxos;
+mod run_id;
+mod seeds;
+mod shards;
+mod swarm;
+mod zab;

@@ -6,17 +6,22 @@
 #   on n1 COMMAND            runs a command on a machine
 #   terminal n1 'COMMANDS'   types into the terminal of a machine, which keeps its variables and jobs
 #
+# With MACHINE_COUNT=0 there are no machines, and the command has only a loopback interface of its own.
+#
 # It needs root or user namespaces, and `ip`.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
+count=${MACHINE_COUNT:-4}
 
 if [ "${1:-}" != --inside ]; then
   user=()
   [ "$(id -u)" = 0 ] || user=(--user --map-root-user)
   world=(unshare "${user[@]}" --mount --net --pid --fork --kill-child --mount-proc)
   command -v ip > /dev/null || { echo "$0: \`ip\` is missing: install iproute2" >&2; exit 1; }
-  "${world[@]}" ip link add wire type bridge ||
-    { echo "$0: no network can be made here: run it as root, with the right to make network namespaces" >&2; exit 1; }
+  probe=(ip link add wire type bridge)
+  ((count > 0)) || probe=(ip link set lo up)
+  "${world[@]}" "${probe[@]}" ||
+    { echo "$0: no network can be made here: it needs user namespaces, or root with the right to make namespaces" >&2; exit 1; }
   files=$(mktemp -d -p /var/tmp machines.XXXXXX)
   trap 'rm -rf "$files"' EXIT
   "${world[@]}" "$0" --inside "$files" "$@"
@@ -25,11 +30,13 @@ fi
 
 export MACHINES=$2
 shift 2
-mount -t tmpfs tmpfs /run
-ip link add wire type bridge
 ip link set lo up
-ip link set wire up
-for number in 1 2 3 4; do
+if ((count > 0)); then
+  mount -t tmpfs tmpfs /run
+  ip link add wire type bridge
+  ip link set wire up
+fi
+for ((number = 1; number <= count; number++)); do
   name=n$number
   mkdir -p "$MACHINES/$name"/{lib,log}
   ip netns add $name

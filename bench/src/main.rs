@@ -1,4 +1,4 @@
-//! Benchmarks of Trimaran beside etcd, ZooKeeper and Consul. See `bench/README.md`.
+//! Benchmarks that compare Trimaran with etcd, ZooKeeper and Consul. See `bench/README.md`.
 
 mod harness;
 mod load;
@@ -11,7 +11,7 @@ use scenario::{
 };
 use std::process::ExitCode;
 
-/// Benchmark Trimaran beside etcd, ZooKeeper and Consul. Use an otherwise idle machine.
+/// Compare Trimaran with etcd, ZooKeeper and Consul. Use an otherwise idle machine.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -22,7 +22,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Measure every workload beside etcd, ZooKeeper and Consul: print a table and draw a chart
+    /// Compare every workload with etcd, ZooKeeper and Consul: print tables and draw a chart
     Workloads(workloads::Args),
     /// Measure the write outage after the leader is killed or frozen
     Failover(failover::Args),

@@ -5,6 +5,10 @@ pub mod shell;
 
 use std::process::ExitCode;
 
+/// Builds the program as it is installed and measured.
+pub const BUILD_DIST: &str =
+    "cargo build --locked --profile dist --features jemalloc --bin trimaran";
+
 /// The result of a task. Its error is only ever printed.
 pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 

@@ -16,18 +16,18 @@ Development tasks for this repository.
 Usage: cargo xtask <COMMAND>
 
 Before a commit:
-  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, tests
-  fix                    Apply formatting and automatic lint fixes, and update the transcripts
+  verify [STEP]...       Run the read-only checks: format, tidy, deny, clippy, quick tests
+  fix                    Apply formatting and automatic lint fixes, and update transcripts and references
   tidy                   Check the repository's rules: imports, layout, invariants, links
   protos                 Generate the Rust code for the .proto files
 
 Further checks:
+  test [FILTER]...       Run every test, also the long ones and those that need tools; see `test --help`
   docs [FILE]...         Run the `console` blocks of the documentation and compare their output
-  protocols [CRATE]...   Run the tests of node, server and cli under Multi-Paxos and Zab
-  traces                 Check that a seed gives the same run in debug and release builds
+  book                   Build the documentation in target/book with mdbook, and check its links
   upgrade                Upgrade real processes to a build that knows one more kind of entry
   interop [NAME [FLAG]...]
-                         Install other people's programs and run them against Trimaran: clients
+                         Install third-party programs and run them against Trimaran: clients
                          (the default), dashboard, etcd, zookeeper, or, as root, consul, kubernetes,
                          packages, patroni, prometheus or systemd
   mutants [--write] [NAME]...
@@ -38,6 +38,7 @@ For a release:
   dist [FLAGS]           Build a static program, an archive, a deb and an image; see `dist --help`
 
 Long runs:
+  prove                  Run every test at full size, then `upgrade`, `explore` and `mutants`
   explore [WORLD]...     Model-check three replicas, for example `paxos` or `paxos/parted`
   swarm <FLAGS>          Run many simulator seeds; see `swarm --help`
   partitions [FLAGS]     Simulate partial network partitions; see `partitions --help`
@@ -65,8 +66,13 @@ fn run(args: &[&str]) -> Result {
         ["tidy"] => tidy::run(),
         ["protos"] => tidy::protos::generate(),
         ["docs", files @ ..] => check::docs::run(files),
-        ["protocols", crates @ ..] => check::protocols::run(crates),
-        ["traces"] => check::traces::run(),
+        ["book"] => check::book::build(),
+        ["book", "preprocess", args @ ..] => check::book::preprocess(args),
+        ["test", args @ ..] => check::tiers::run(args),
+        ["prove"] => {
+            check::tiers::run_full_size()?;
+            ["upgrade", "explore", "mutants"].into_iter().try_for_each(|task| run(&[task]))
+        }
         ["upgrade"] => check::upgrade::run(),
         ["interop"] | ["interop", "clients"] => check::interop::clients(),
         ["interop", name, flags @ ..] => check::interop::program(name, flags),

@@ -1,4 +1,4 @@
-//! Long runs of the simulator, and of tests that `cargo test` runs briefly.
+//! Long runs of the simulator, and of tests that `cargo xtask test` runs briefly.
 
 use crate::test_binaries::PROTOCOL;
 use std::collections::BTreeMap;
@@ -54,16 +54,16 @@ Usage: cargo xtask partitions [--seeds A..B] [--protocol raft|paxos|zab]
   table. The default is seeds 0..1000 under Raft.
 ";
 
-/// Name, the variable that sets its length, the default length, and the test program with a filter.
+/// Name, the variable that sets its length, the default length, and the filter that selects the test.
 const TESTS: &[(&str, &str, &str, &str)] = &[
-    ("--minutes", "TRIMARAN_SOAK_MINUTES", "1", "soak"),
-    ("failover", "TRIMARAN_SOAK_TIMES", "20", "failover"),
-    ("stop", "TRIMARAN_SOAK_STOP", "20", "torture frozen_leader"),
-    ("torture", "TRIMARAN_SOAK_TORTURE", "200", "torture promised"),
-    ("chaos", "TRIMARAN_SOAK_CHAOS", "60", "chaos everything"),
-    ("growth", "TRIMARAN_SOAK_NODES", "30", "chaos growth"),
-    ("outage", "TRIMARAN_SOAK_OUTAGE", "30", "outage every_shard"),
-    ("stutter", "TRIMARAN_SOAK_STUTTER", "10", "outage stutters"),
+    ("--minutes", "TRIMARAN_SOAK_MINUTES", "1", "soak::steady"),
+    ("failover", "TRIMARAN_SOAK_TIMES", "20", "failover::"),
+    ("stop", "TRIMARAN_SOAK_STOP", "20", "torture::writes_resume"),
+    ("torture", "TRIMARAN_SOAK_TORTURE", "200", "torture::client_history"),
+    ("chaos", "TRIMARAN_SOAK_CHAOS", "60", "chaos::cluster_under_load"),
+    ("growth", "TRIMARAN_SOAK_NODES", "30", "chaos::growth::"),
+    ("outage", "TRIMARAN_SOAK_OUTAGE", "30", "outage::every_shard"),
+    ("stutter", "TRIMARAN_SOAK_STUTTER", "10", "outage::short_pauses"),
 ];
 
 pub(crate) fn run(args: &[&str]) -> Result {
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
     let length = flags.get(length).unwrap_or(default);
     length.parse::<u64>().map_err(|_| SOAK_HELP)?;
     let env = [(*variable, *length), (PROTOCOL, flags.get("--protocol").unwrap_or(&"raft"))];
-    shell::run(&env, &format!("cargo test --release -p cli --test {test} -- --nocapture"))
+    run_test(&env, "-p cli --features jemalloc", test)
 }
 
 pub(crate) fn swarm(args: &[&str]) -> Result {
@@ -82,7 +82,7 @@ pub(crate) fn swarm(args: &[&str]) -> Result {
     parse(args, known).filter(|flags| !flags.is_empty()).ok_or(SWARM_HELP)?;
     let commit =
         shell::output("git rev-parse --short=12 HEAD").unwrap_or_else(|_| "unknown".into());
-    let mut sim = shell::command("cargo run --profile=dist --quiet -p sim --");
+    let mut sim = shell::command("cargo run --profile=dist --quiet -p sim --features jemalloc --");
     shell::execute(sim.args(args).args(["--commit", commit.trim()]))
 }
 
@@ -92,7 +92,17 @@ pub(crate) fn partitions(args: &[&str]) -> Result {
     seeds.split_once("..").ok_or(PARTITIONS_HELP)?;
     let protocol = flags.get("--protocol").unwrap_or(&"raft");
     let env = [("TRIMARAN_SEEDS", *seeds), ("TRIMARAN_PROTOCOL", *protocol)];
-    shell::run(&env, "cargo test -p sim --test partitions -- --nocapture")
+    run_test(&env, "-p sim", "partitions::")
+}
+
+/// Runs the integration tests of a package that match `filter`, optimised. Fails if there is none.
+fn run_test(env: &[(&str, &str)], package: &str, filter: &str) -> Result {
+    let test = format!("cargo test --release {package} --test suite {filter} -- --include-ignored");
+    shell::run(&[], &format!("cargo test --release {package} --test suite --no-run"))?;
+    if !shell::output(&format!("{test} --list"))?.contains(": test") {
+        return Err(format!("no test matches `{filter}`").into());
+    }
+    shell::run(env, &format!("{test} --nocapture"))
 }
 
 /// Parses flags with one value each: `--protocol` and those in `known`.

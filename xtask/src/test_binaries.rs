@@ -7,6 +7,9 @@ use xtask::{Result, shell};
 /// The environment variable that selects the protocol of test clusters.
 pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
 
+/// The environment variable, with its value, that makes tests run all their seeds and schedules.
+pub(crate) const FULL_SIZE: (&str, &str) = ("TRIMARAN_FULL_SIZE", "1");
+
 /// Builds what a `cargo test` command line would run. Returns each binary's root source file and path.
 pub(crate) fn build(line: &str) -> Result<Vec<(PathBuf, PathBuf)>> {
     let messages = format!("{line} --no-run --message-format json-render-diagnostics");

@@ -1,6 +1,7 @@
 //! What the scenarios share: the programs under test, their clusters, and tables and charts of results. It may use `load`.
 
 pub(crate) mod cluster;
+pub(crate) mod compaction;
 pub(crate) mod consul;
 pub(crate) mod dev;
 pub(crate) mod results;

@@ -13,24 +13,6 @@ const CLIENT_CPU: Metric = ("client CPU", |run| run.client_cpu_us);
 const ERRORS: Metric = ("errors", |run| run.errors as f64);
 const METRICS: [Metric; 6] = [THROUGHPUT, P50, P99, CPU, CLIENT_CPU, ERRORS];
 
-/// A bound on a measured value.
-#[derive(Clone, Copy)]
-pub(crate) enum Target {
-    AtMost(f64),
-}
-
-impl Target {
-    pub(crate) fn verdict(self, value: f64) -> String {
-        let Self::AtMost(limit) = self;
-        let verdict = match value <= limit {
-            _ if value.is_nan() => "not measured",
-            true => "met",
-            false => "NOT MET",
-        };
-        format!("{value:.2}, target at most {limit}: {verdict}")
-    }
-}
-
 struct Run {
     /// What is compared, such as a program or a protocol.
     subject: &'static str,
@@ -112,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn ratios_of_medians_are_judged_against_their_target() {
+    fn a_ratio_divides_medians_and_is_nan_without_runs() {
         let (plan, now) = (Plan::from_args("put").unwrap(), Instant::now());
         let mut results = Results::default();
         for (subject, rate) in [("a", 90.0), ("b", 10.0), ("a", 60.0), ("b", 20.0), ("a", 1.0)] {
@@ -122,8 +104,7 @@ mod tests {
             results.add(subject, "put", report);
         }
         let ratio = |load| results.ratio("a", "b", load, THROUGHPUT);
-        assert_eq!(Target::AtMost(4.0).verdict(ratio("put")), "4.00, target at most 4: met");
-        assert!(Target::AtMost(3.0).verdict(ratio("put")).ends_with("NOT MET"));
-        assert!(Target::AtMost(3.0).verdict(ratio("get")).ends_with("not measured"));
+        assert_eq!(ratio("put"), 4.0);
+        assert!(ratio("get").is_nan());
     }
 }

@@ -32,7 +32,7 @@ impl Setup {
             return Ok(path::absolute(program)?);
         }
         if self.built.set(()).is_ok() {
-            shell::run(&[], "cargo build --profile=dist --locked --bin trimaran")?;
+            shell::run(&[], xtask::BUILD_DIST)?;
         }
         Ok(shell::target()?.join("dist/trimaran"))
     }

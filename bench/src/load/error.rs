@@ -73,7 +73,7 @@ mod tests {
     use super::CallError;
 
     #[test]
-    fn codes_have_names() {
+    fn grpc_status_codes_are_displayed_by_name() {
         assert_eq!(CallError::Status(14).to_string(), "unavailable");
         assert_eq!(CallError::Status(16).to_string(), "unauthenticated");
         assert_eq!(CallError::Status(99).to_string(), "grpc-status 99");

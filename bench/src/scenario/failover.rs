@@ -4,17 +4,14 @@
 //! members are back and up to date.
 
 use crate::harness::cluster::{Cluster, System};
-use crate::harness::results::{Target, median};
+use crate::harness::compaction::with_compactions;
+use crate::harness::results::median;
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::gap;
-use crate::load::stats::report::Report;
 use rustix::process::Signal;
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
 use std::time::Duration;
 use xtask::Result;
 
-/// Without compactions, minutes of full load would exceed the quota.
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
@@ -34,36 +31,18 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let Some(seconds) = args.steady else { return Ok(()) };
     let cluster = Cluster::start(setup, System::Trimaran)?;
     let (term, changes) = leadership(&cluster)?;
-    let report =
-        load_and_compact(&cluster, &format!("{} --seconds {seconds}", args.load.over("put")))?;
+    let load = format!("{} --seconds {seconds}", args.load.over("put"));
+    let (report, compacted) =
+        with_compactions(&cluster, COMPACTION_INTERVAL, || cluster.load(&load));
+    let report = report?;
     print!("{report}");
     let (last_term, last_changes) = leadership(&cluster)?;
-    println!("new terms: {}", Target::AtMost(0.0).verdict((last_term - term) as f64));
-    println!("leader changes: {}", Target::AtMost(0.0).verdict(last_changes - changes));
+    println!("new terms: {}", last_term - term);
+    println!("leader changes: {}", last_changes - changes);
     if last_term > term || last_changes > changes || report.errors > 0 {
         return Err(format!("the cluster was not steady\n{}", cluster.log_tails()).into());
     }
-    Ok(())
-}
-
-fn load_and_compact(cluster: &Cluster, load: &str) -> Result<Report> {
-    let (sender, report) = mpsc::channel();
-    thread::scope(|scope| {
-        scope.spawn(move || drop(sender.send(cluster.load(load))));
-        loop {
-            match report.recv_timeout(COMPACTION_INTERVAL) {
-                // A compaction fails during an election, which the caller reports.
-                Err(RecvTimeoutError::Timeout) => {
-                    compact(cluster).unwrap_or_else(|error| eprintln!("cannot compact: {error}"));
-                }
-                report => return report?,
-            }
-        }
-    })
-}
-
-fn compact(cluster: &Cluster) -> Result {
-    cluster.client(&format!("compaction {}", cluster.revision()?)).map(drop)
+    compacted
 }
 
 /// The term, and the most leader changes that a member has seen.

@@ -1,4 +1,4 @@
-//! Measures the effect of slow links and disks, by running the scenes of `crates/cli/tests/links` with both systems.
+//! Measures the effect of slow links and disks, by running the scenes of `crates/cli/tests/suite/links` with both systems.
 
 use crate::harness::setup::Setup;
 use xtask::{Result, shell};
@@ -22,5 +22,5 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         ("TRIMARAN_PROGRAM", &trimaran.to_string_lossy()),
         ("TRIMARAN_ETCD", &etcd.to_string_lossy()),
     ];
-    shell::run(&env, "cargo test --locked --test links figures -- --exact --nocapture")
+    shell::run(&env, "cargo test --locked --test suite links::benchmark -- --ignored --nocapture")
 }

@@ -2,7 +2,7 @@
 
 use super::failover;
 use crate::harness::cluster::{Cluster, System};
-use crate::harness::results::{CPU, Results, Target, rotated};
+use crate::harness::results::{CPU, Results, rotated};
 use crate::harness::setup::{LoadFlags, Setup};
 use xtask::Result;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     results.print("raft");
     for protocol in ["paxos", "zab"] {
         let ratio = results.ratio(protocol, "raft", "put", CPU);
-        println!("CPU, {protocol} / raft: {}", Target::AtMost(1.1).verdict(ratio));
+        println!("CPU, {protocol} / raft: {ratio:.2}");
     }
     failover::compare(setup, args.times, &systems)
 }

@@ -2,7 +2,7 @@
 
 use crate::harness::cluster;
 use crate::harness::dev::Dev;
-use crate::harness::results::{Target, median, rotated};
+use crate::harness::results::{median, rotated};
 use crate::harness::setup::Setup;
 use crate::load::plan::Plan;
 use crate::load::run::block_on;
@@ -77,7 +77,7 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
         println!(
             "median {name}: leader {leader:.2} ms, follower {follower:.2} ms, relay {relay:.2} ms"
         );
-        println!("  relay / leader: {}", Target::AtMost(2.0).verdict(relay / leader));
+        println!("  relay / leader: {:.2}", relay / leader);
     }
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use crate::harness::cluster::client;
 use crate::harness::dev::{Dev, DevNode};
-use crate::harness::results::Target;
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::gap::send_signal;
 use crate::load::plan::Plan;
@@ -50,9 +49,9 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     let during = during.map_err(|_| "the load generator panicked")??;
     print!("during the replacement:\n{during}");
     let seconds = restored?.duration_since(killed + GRACE).as_secs_f64();
-    println!("seconds after the grace period: {}", Target::AtMost(60.0).verdict(seconds));
+    println!("seconds after the grace period: {seconds:.2}");
     let ratio = during.latency_us.p99 / before.latency_us.p99;
-    println!("p99, during / before: {}", Target::AtMost(2.0).verdict(ratio));
+    println!("p99, during / before: {ratio:.2}");
     Ok(())
 }
 

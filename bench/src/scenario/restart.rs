@@ -1,4 +1,4 @@
-//! Measures a large store beside etcd: its memory, the time from a start to serving, and the bytes that updates write.
+//! Compares a large store with etcd's: its memory, the time from a start to serving, and the bytes that updates write.
 //!
 //! The systems run one after the other. Each is filled and restarted, then updated at random and restarted again.
 

@@ -232,7 +232,7 @@ mod tests {
     use super::Mark;
 
     #[test]
-    fn marks_count() {
+    fn reaching_a_mark_increments_its_counter() {
         let before = Mark::TornTail.count();
         sometimes!(TornTail);
         assert!(Mark::TornTail.count() > before);
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "invariant I1 broken: two leaders in 4")]
-    fn a_broken_invariant_says_its_name() {
+    fn a_broken_invariant_panics_with_its_name() {
         invariant!(I1, 1 + 1 == 3, "two leaders in {}", 4);
     }
 }

@@ -38,7 +38,7 @@ mod tests {
 
     /// Stored data depends on these: RFC 3720's vector, XXH3's and BLAKE3's for no input.
     #[test]
-    fn agree_with_the_published_vectors() {
+    fn checksums_match_the_published_test_vectors() {
         assert_eq!(crc32c(&[0; 32]), 0x8a91_36aa);
         assert_eq!(crc32c_append(crc32c(b"1234"), b"56789"), 0xe306_9283);
         assert_eq!(hash64(b""), 0x2d06_8005_38d3_94c2);

@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn integers_and_byte_strings_round_trip() {
         let numbers = [0, 1, 127, 128, 300, 1 << 20, u64::MAX >> 1, u64::MAX];
         let mut bytes = Vec::new();
         for number in numbers {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn one_number_has_one_encoding() {
+    fn overlong_and_overflowing_varints_are_rejected() {
         for bad in [&[0x80, 0x00][..], &[0xff; 10][..], &[0x80; 11][..]] {
             let read = Reader::new(Bytes::copy_from_slice(bad)).varint();
             assert!(matches!(read, Err(CodecError::Invalid { .. })), "{bad:x?}: {read:?}");

@@ -160,7 +160,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn a_member_is_shown_as_etcd_shows_it() {
+    fn node_and_cluster_ids_are_displayed_in_hex_like_etcd() {
         let id = 0x8e9e_05c5_2164_694d;
         assert_eq!(NodeId(id).to_string(), "8e9e05c52164694d");
         assert_eq!(ClusterId(id).to_string(), "8e9e05c52164694d");

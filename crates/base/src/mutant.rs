@@ -360,3 +360,16 @@ impl Mutant {
         CHOSEN.store(self as usize, Ordering::Relaxed);
     }
 }
+
+#[cfg(all(test, not(feature = "mutants")))]
+mod tests {
+    use super::Mutant;
+
+    #[test]
+    fn no_mutant_can_be_switched_on_in_an_ordinary_build() {
+        for mutant in Mutant::ALL {
+            mutant.choose();
+            assert!(!mutant.on(), "{mutant:?}");
+        }
+    }
+}

@@ -23,7 +23,7 @@ mod tests {
 
     /// Clients compute it too.
     #[test]
-    fn a_name_has_the_same_id_for_ever() {
+    fn the_ids_of_known_keyspace_names_are_unchanged() {
         assert_eq!(KeyspaceId::named("default"), KeyspaceId(1));
         assert_eq!(KeyspaceId::named("orders"), KeyspaceId(12_145_308_562_482_623_739));
     }

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_is_one_stream() {
+    fn the_seed_determines_the_random_sequence() {
         let draw = |seed| {
             let mut prng = Prng::new(seed);
             [prng.next(), prng.next(), prng.below(10), prng.between(5, 9)]
@@ -89,7 +89,7 @@ mod tests {
 
     /// The published first outputs for the state 1, 2, 3, 4.
     #[test]
-    fn agrees_with_the_reference() {
+    fn output_matches_the_reference_implementation() {
         let mut prng = Prng { state: [1, 2, 3, 4] };
         assert_eq!(
             [prng.next(), prng.next(), prng.next(), prng.next()],
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold_and_are_reached() {
+    fn random_values_stay_within_their_bounds_and_reach_them() {
         let mut prng = Prng::new(1);
         let seen: std::collections::BTreeSet<u64> = (0..1000).map(|_| prng.between(3, 6)).collect();
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [3, 4, 5, 6]);

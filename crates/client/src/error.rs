@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_final_and_a_silence_is_not() {
+    fn rejections_are_final_and_transport_or_leader_errors_are_retried() {
         let rejection = Status::invalid_argument("etcdserver: key is not provided");
         assert!(is_rejection(&rejection) && !try_elsewhere(&rejection));
         assert!(is_rejection(&Status::unavailable("etcdserver: unhealthy cluster")));

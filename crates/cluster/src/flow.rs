@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cheap_way_first_and_a_detour_when_it_is_full() {
+    fn flow_fills_the_cheapest_paths_before_costlier_ones() {
         let mut net = FlowNetwork::default();
         let [s, a, b, t] = [(); 4].map(|()| net.add_vertex());
         let cheap = net.add_edge(s, a, 2, 0);
@@ -206,7 +206,7 @@ mod tests {
 
     /// The second needs the vertex that the first took: the first gives way.
     #[test]
-    fn what_was_decided_is_taken_back_where_it_pays() {
+    fn earlier_flow_is_rerouted_to_reach_the_maximum() {
         let mut net = FlowNetwork::default();
         let [s, a, b, x, y, t] = [(); 6].map(|()| net.add_vertex());
         for from in [a, b] {

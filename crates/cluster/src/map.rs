@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_dealt_out_evenly_and_in_order() {
+    fn slots_are_assigned_to_shards_evenly_and_in_order() {
         for count in [1, 3, 12, 100, SHARDS_MAX] {
             let map = ShardMap::new(vec![Placed::default(); count]).unwrap();
             let sizes = map.sizes();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_keeps_every_slot() {
+    fn moving_replicas_does_not_change_the_shard_of_a_slot() {
         let map = ShardMap::new(vec![Placed::default(); 12]).unwrap();
         let there = Placed { replicas: vec![base::NodeId(7)], leader: None };
         let moved = map.moved(vec![there.clone(); 12]);
@@ -116,7 +116,7 @@ mod tests {
 
     /// What is stored depends on this: a key that changed its slot would be lost.
     #[test]
-    fn a_key_is_in_the_same_slot_for_ever() {
+    fn the_slots_of_known_keys_are_unchanged() {
         assert_eq!(
             [slot(b""), slot(b"greeting"), slot(b"/registry/pods/a")],
             [5_314, 1_857, 2_160]

@@ -62,7 +62,7 @@ mod tests {
     const TWO: Partition = Partition { delimiter: b'/', depth: 2 };
 
     #[test]
-    fn so_many_parts_of_a_key_are_hashed() {
+    fn the_depth_selects_the_key_prefix_that_is_hashed() {
         let key = b"orders/7/line";
         assert_eq!(WHOLE.part(key), key);
         assert_eq!(ONE.part(key), b"orders/");
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_those_of_the_first_map() {
+    fn the_shard_function_agrees_with_the_initial_shard_map() {
         for count in [1, 3, 12, 100] {
             let map = ShardMap::new(vec![Placed::default(); count]).unwrap();
             for key in ["a", "b", "greeting", "/registry/pods/a"] {

@@ -62,12 +62,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_is_small_even_without_compression() {
+    fn dashboard_files_total_less_than_300_kb() {
         assert!(FILES.iter().map(|file| file.text.len()).sum::<usize>() < 300_000);
     }
 
     #[test]
-    fn a_browser_keeps_only_the_files_of_this_version() {
+    fn only_files_of_the_current_version_are_cached_as_immutable() {
         let response = |path: &str| get(path, &HeaderMap::new(), false).unwrap();
         let (page, script) = (response(""), format!("v/{VERSION}/main.js"));
         assert!(String::from_utf8_lossy(page.body()).contains(script.as_str()));

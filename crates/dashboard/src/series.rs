@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_added_up_by_the_clock_of_the_node_that_asks() {
+    fn member_samples_are_summed_after_correcting_clock_offsets() {
         let sample = |second, micros: &[u64], bytes| Sample {
             second,
             requests: counts(micros),

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_an_attacker_could_rebind_is_refused_without_tls() {
+    fn unlisted_host_is_rejected_without_tls_to_prevent_dns_rebinding() {
         let site = Site { hosts: vec!["db.example".into(), "*".into()], ..Site::default() };
         for (host, expected) in [
             ("127.0.0.1:2379", "200"),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn another_site_can_make_no_call() {
+    fn cross_site_api_requests_are_rejected() {
         let site = Site { is_dev: true, ..Site::default() };
         for line in [
             "GET /ui/api/session",
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_calls_of_the_page_exist_and_read_only_has_no_writes() {
+    fn only_dashboard_calls_are_routed_and_read_only_rejects_writes() {
         let site = Site { is_read_only: true, ..Site::default() };
         let call =
             |path: &str| route(&site, &format!("POST /ui/api{path}"), &[(CALL_HEADER, "1")], true);

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_quota_that_is_advised_fits() {
+    fn recommended_quota_fits_the_available_memory() {
         assert_eq!((needed_for(2 << 30), quota_for(5376 << 20)), (5376 << 20, 2 << 30));
         for memory in [300 << 20, 768 << 20, 1_000_000_000] {
             assert!(needed_for(quota_for(memory)) <= memory, "{memory}");

@@ -32,7 +32,7 @@ mod tests {
     use super::size;
 
     #[test]
-    fn sizes_in_steps_of_a_thousand() {
+    fn sizes_are_formatted_in_decimal_units() {
         for (bytes, text) in [
             (0, "0 B"),
             (999, "999 B"),

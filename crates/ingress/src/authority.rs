@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_authority_is_overwritten_and_nothing_else_whatever_the_pieces() {
+    fn only_an_invalid_authority_is_rewritten_for_any_read_size() {
         let long = [b"\x41\x7f\x03", &[b'/'; 130][..]].concat();
         let long_after = [b"\x41\x7f\x03", &[FILLER; 130][..]].concat();
         let table: [(&[u8], &[u8]); 12] = [

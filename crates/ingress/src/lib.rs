@@ -5,3 +5,4 @@ pub mod authority;
 pub mod forwarded;
 pub mod gateway;
 pub mod sniff;
+pub mod task;

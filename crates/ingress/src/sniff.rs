@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_byte_that_differs_decides() {
+    fn protocol_is_detected_at_the_first_distinguishing_byte() {
         let table: [(&[u8], Option<WireProtocol>); 7] = [
             (b"\x16\x03\x01", Some(WireProtocol::Tls)),
             (b"", None),
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_is_given_back_in_pieces_and_once() {
+    fn sniffed_bytes_are_replayed_once_across_short_reads() {
         let mut start = start(b"GET /");
         let mut buffer = [0; 3];
         let mut buffer = ReadBuf::new(&mut buffer);

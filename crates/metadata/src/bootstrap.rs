@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_computes_the_same_record() {
+    fn the_bootstrap_record_does_not_depend_on_member_order() {
         let one = Bootstrap::new("t", RAFT, &[spec_of("a"), spec_of("b"), spec_of("c")]).unwrap();
         let two = Bootstrap::new("t", RAFT, &[spec_of("c"), spec_of("a"), spec_of("b")]).unwrap();
         assert_eq!(one, two);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_sets_clusters_apart() {
+    fn the_cluster_id_depends_on_the_protocol() {
         let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();
         let two = Bootstrap::new("t", ProtocolKind::Paxos, &[spec_of("a")]).unwrap();
         assert_ne!(one.cluster(), two.cluster());
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn quorums_set_clusters_apart_and_only_paxos_has_them() {
+    fn flexible_quorums_change_the_cluster_id_and_require_paxos() {
         let of = |protocol, spec: &QuorumSpec| {
             let members = [spec_of("a"), spec_of("b"), spec_of("c")];
             Bootstrap::new("t", protocol, &members).unwrap().with_quorums(spec)
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_sets_clusters_apart() {
+    fn the_cluster_id_and_member_ids_depend_on_the_token() {
         let one = Bootstrap::new("t", RAFT, &[spec_of("a")]).unwrap();
         let two = Bootstrap::new("u", RAFT, &[spec_of("a")]).unwrap();
         assert_ne!(one.cluster(), two.cluster());
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_cluster_is_refused() {
+    fn invalid_member_lists_are_rejected() {
         assert_eq!(Bootstrap::new("t", RAFT, &[]), Err(BootstrapError::Empty));
         let twice = Bootstrap::new("t", RAFT, &[spec_of("a"), spec_of("a")]);
         assert_eq!(twice, Err(BootstrapError::NameTwice("a".into())));

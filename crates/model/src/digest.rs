@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_numbers_counts() {
+    fn the_digest_depends_on_the_order_of_its_inputs() {
         assert_ne!(digest(&[1, 0]), digest(&[0, 1]));
     }
 }

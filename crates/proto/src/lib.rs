@@ -1,11 +1,15 @@
 //! The gRPC messages and stubs of etcd's v3 API and of Trimaran's extensions.
 //!
-//! `cargo xtask protos` generates `generated/` from `proto/`. The messages need no `std`; the features `client` and
-//! `server` add the stubs, and `json` adds the JSON form of etcd's messages.
+//! `cargo xtask protos` generates `generated/` from `proto/`. The messages need no `std`; the feature `codec` adds
+//! the gRPC codec, `client` the stubs, and `json` the JSON form of etcd's messages.
 //! A `Bytes` of a decoded message points into the whole receive buffer, so copy what outlives
 //! the request.
-#![cfg_attr(not(any(test, feature = "json", feature = "client", feature = "server")), no_std)]
+#![cfg_attr(not(any(test, feature = "json", feature = "codec")), no_std)]
 
+#[cfg(feature = "client")]
+pub mod client;
+#[cfg(feature = "codec")]
+pub mod codec;
 pub mod metadata;
 
 /// Every call: its service, its method, and `unary`, `client_stream`, `server_stream` or `bidi_stream`.
@@ -61,26 +65,4 @@ pub mod health {
 #[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
 pub mod trimaranpb {
     include!("../generated/messages/trimaranpb.rs");
-}
-
-/// The client stubs of all services.
-#[cfg(feature = "client")]
-#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
-pub mod client {
-    include!("../generated/client/etcdserverpb.rs");
-    include!("../generated/client/v3lockpb.rs");
-    include!("../generated/client/v3electionpb.rs");
-    include!("../generated/client/grpc.health.v1.rs");
-    include!("../generated/client/trimaranpb.rs");
-}
-
-/// The server stubs of all services.
-#[cfg(feature = "server")]
-#[allow(missing_docs, clippy::all, clippy::too_many_lines, reason = "generated")]
-pub mod server {
-    include!("../generated/server/etcdserverpb.rs");
-    include!("../generated/server/v3lockpb.rs");
-    include!("../generated/server/v3electionpb.rs");
-    include!("../generated/server/grpc.health.v1.rs");
-    include!("../generated/server/trimaranpb.rs");
 }

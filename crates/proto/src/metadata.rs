@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_read_as_it_was_written() {
+    fn write_number_round_trips_and_malformed_text_is_rejected() {
         for number in [Number { client: 7, sequence: 1 }, Number { client: u64::MAX, sequence: 0 }]
         {
             assert_eq!(Number::read(&number.to_string()), Some(number));

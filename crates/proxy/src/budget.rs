@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_gets_a_fifth_and_an_address_seven_eighths() {
+    fn buffer_budget_caps_a_connection_at_a_fifth_and_an_address_at_seven_eighths() {
         let budget = Budget::new(8_000, 0);
         let account = |address: u8| budget.account([10, 0, 0, address].into());
         let one = account(1);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_connections_of_one_address_leave_room_for_others() {
+    fn small_connections_of_one_address_cannot_exhaust_the_budget() {
         let budget = Budget::new(16_000, 10);
         let account = |address: u8| budget.account([10, 0, 0, address].into());
         let held: Vec<_> = std::iter::from_fn(|| account(1).charge(10).ok()).collect();

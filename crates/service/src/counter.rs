@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_of_a_counter_goes_on_from_where_there_is_nothing_yet() {
+    fn a_watch_of_an_empty_counter_advances_past_revision_zero() {
         let page = Data::default().changes(&WatchFilter, Revision::ZERO, 9).unwrap();
         assert!(page.events.is_empty() && page.next > Revision::ZERO);
     }

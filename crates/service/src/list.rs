@@ -128,7 +128,7 @@ mod tests {
 
     /// A keyspace of a kind that cannot be read back would stop every node.
     #[test]
-    fn every_kind_of_service_is_read_back() {
+    fn every_service_kind_round_trips_through_its_byte() {
         for kind in
             [ServiceKind::Etcd, ServiceKind::Counter, ServiceKind::ZooKeeper, ServiceKind::Consul]
         {

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_waits_only_for_the_fastest_majority() {
+    fn round_trips_per_write_count_only_the_fastest_majority() {
         let timeline = [
             event(EventKind::Lead, 1, 0),
             message(5, 12, (0, 1)), // was under way before
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn time_without_a_leader_and_without_writes() {
+    fn figures_measure_time_without_a_leader_and_without_writes() {
         let timeline = [
             event(EventKind::Lead, 10, 0),
             event(EventKind::Crash, 20, 0),

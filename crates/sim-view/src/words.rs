@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_message_has_two_meanings() {
+    fn glossary_lists_each_message_name_once_per_protocol() {
         for protocol in ProtocolKind::ALL {
             let mut seen: Vec<&str> = Vec::new();
             for word in GLOSSARY.iter().flat_map(|row| row.of(*protocol).0) {

@@ -4,37 +4,40 @@
 #   discovery.sh checked|unchecked SVG
 set -euo pipefail
 source "$(dirname "$0")/timeline.sh"
-MODE=$1 DIR=target/tour-discovery LOG=target/tour-discovery.log
-dev() { trimaran dev --dir $DIR "$@"; }
+MODE=$1
+dev() { trimaran dev --dir "$EXPERIMENT/cluster" "$@"; }
 declare -A pid
 
-# Any program that listens will do as an instance.
+call() { curl --silent --output /dev/null "http://127.0.0.1:$1/metrics"; }
+
+# Any web server will do as an instance.
 start_instance() {
   local check=()
   trimaran proxy --listen "127.0.0.1:$2" --endpoints "$ETCDCTL_ENDPOINTS" > /dev/null 2>&1 &
   pid[$1]=$!
-  until (: < "/dev/tcp/127.0.0.1/$2") 2> /dev/null; do kill -0 $!; sleep 0.05; done
+  until call "$2"; do kill -0 $!; sleep 0.05; done
   [ "$MODE" = unchecked ] || check=(--check-tcp "localhost:$2" --check-interval 1s)
   trimaran service register web --id "$1" --port "$2" "${check[@]}" > /dev/null
 }
 
-# The id and the address of each healthy instance.
-healthy() { trimaran service show web | awk '/ passing/ { match($0, /127[0-9.]+:[0-9]+/); print $1, substr($0, RSTART, RLENGTH) }'; }
+# The port of each healthy instance, from its SRV record.
+healthy() { dig @127.0.0.1 -p "$dns_port" +short web.service.consul SRV | cut -d ' ' -f 3 | sort; }
 
 # Calls each healthy instance once.
 round() {
-  healthy | while read -r id address; do
-    (: < "/dev/tcp/${address/://}") 2> /dev/null && record "$id" accepted || record "$id" refused
+  for port in $(healthy); do
+    call "$port" && record "web-${port: -1}" accepted || record "web-${port: -1}" refused
   done
   sleep 0.1
 }
 
 finish() {
   kill "${pid[@]}" 2> /dev/null || true
-  dev stop > /dev/null && dev rm > /dev/null
+  dev stop > /dev/null && rm -r "$EXPERIMENT"
 }
-: > $LOG
-ETCDCTL_ENDPOINTS=$(dev -d --ports auto | sed -n 's/.*ETCDCTL_ENDPOINTS=//p')
+banner=$(dev -d --ports auto)
+dns_port=$(sed -n 's/.* dig .* -p \([0-9]*\) .*/\1/p' <<< "$banner")
+ETCDCTL_ENDPOINTS=$(sed -n 's/.*ETCDCTL_ENDPOINTS=//p' <<< "$banner")
 export ETCDCTL_ENDPOINTS
 trap finish EXIT
 start_instance web-1 18081

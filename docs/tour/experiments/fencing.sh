@@ -4,8 +4,8 @@
 #   fencing.sh fenced|unfenced SVG
 set -euo pipefail
 source "$(dirname "$0")/timeline.sh"
-MODE=$1 DIR=target/tour-locks LOG=target/tour-locks.log
-dev() { trimaran dev --dir $DIR "$@"; }
+MODE=$1
+dev() { trimaran dev --dir "$EXPERIMENT/cluster" "$@"; }
 
 # Writes the key `report`. With fencing, the write is refused if the key `token` holds a higher token than the job's.
 write() {
@@ -21,7 +21,7 @@ write() {
 job_a() {
   event "A gets the lock, token $TRIMARAN_FENCE"
   for _ in 1 2 3 4; do write 'job A'; done
-  echo $$ $PPID > $DIR/frozen
+  echo $$ $PPID > "$EXPERIMENT/frozen"
   event 'A freezes'
   kill -STOP $PPID $$
   event 'A wakes up'
@@ -30,20 +30,18 @@ job_a() {
 
 job_b() {
   event "B gets the lock, token $TRIMARAN_FENCE"
-  until [ -e $DIR/end ]; do write 'job B'; done
+  until [ -e "$EXPERIMENT/end" ]; do write 'job B'; done
 }
 
 # `trimaran lock` runs this script again, as one of the jobs.
 case $2 in job_a | job_b) "$2"; exit ;; esac
 
 finish() {
-  touch $DIR/end
+  touch "$EXPERIMENT/end"
   [ -z "${renewer:-}" ] || kill -CONT "$renewer"
   wait
-  rm -f $DIR/end $DIR/frozen
-  dev stop > /dev/null && dev rm > /dev/null
+  dev stop > /dev/null && rm -r "$EXPERIMENT"
 }
-: > $LOG
 ETCDCTL_ENDPOINTS=$(dev -d --nodes 1 --ports auto | sed -n 's/.*ETCDCTL_ENDPOINTS=//p')
 export ETCDCTL_ENDPOINTS
 trap finish EXIT
@@ -53,10 +51,10 @@ trimaran lock --ttl 2 writer -- bash "$0" "$MODE" job_a 2> /dev/null &
 await 1 'job A' accepted
 trimaran lock --ttl 60 writer -- bash "$0" "$MODE" job_b &
 await 4 'job B' accepted
-read -r job renewer < $DIR/frozen
+read -r job renewer < "$EXPERIMENT/frozen"
 kill -CONT "$job"
 await 8 'job A' '.*'
-touch $DIR/end
+touch "$EXPERIMENT/end"
 wait $!
 draw "A frozen holder of a lock, $MODE" "$2"
 echo "late writes of A: $(($(count 'job A' accepted) - 4)) accepted, $(count 'job A' refused) refused"

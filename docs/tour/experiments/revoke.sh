@@ -4,10 +4,8 @@
 #   revoke.sh SVG
 set -euo pipefail
 source "$(dirname "$0")/timeline.sh"
-DIR=target/tour-security LOG=target/tour-security.log
-dev() { trimaran dev --dir $DIR "$@"; }
-url() { dev ps | awk -v node="$1" '$1 == node { print "https://" $4 }'; }
-n1=$(url n1) n3=$(url n3)
+certs=$(dirname "$ETCDCTL_CACERT")
+IFS=, read -r n1 _ n3 <<< "$ETCDCTL_ENDPOINTS"
 unset ETCDCTL_ENDPOINTS
 
 # Each row's timeout. It starts short, because n3's refusal is retried until it ends, and grows on a busy machine.
@@ -16,11 +14,11 @@ declare -A timeouts_ms
 # request ROW URL COMMAND…: sends a command to one node as ann. A failure for another reason than rights is not drawn.
 request() {
   local output timeout_ms=${timeouts_ms[$1]:-500}
-  if output=$(ETCDCTL_CERT=$DIR/certs/ann.crt ETCDCTL_KEY=$DIR/certs/ann.key \
+  if output=$(ETCDCTL_CERT=$certs/ann.crt ETCDCTL_KEY=$certs/ann.key \
     trimaran --command-timeout ${timeout_ms}ms --endpoints "${@:2}" 2>&1); then
     record "$1" accepted
   elif [[ $output == *permission* ]]; then
-    echo "$1: $output" >> $LOG.refusals
+    echo "$1: $output" >> "$EXPERIMENT/refusals"
     record "$1" refused
   else
     timeouts_ms[$1]=$((timeout_ms < 8000 ? 2 * timeout_ms : timeout_ms))
@@ -29,7 +27,7 @@ request() {
 }
 
 requests() {
-  while [ -e $DIR/running ]; do
+  while [ -e "$EXPERIMENT/running" ]; do
     request 'write at n1' "$n1" put orders/1 open
     request 'eventual read at n1' "$n1" get orders/1 --consistency eventual
     request 'eventual read at n3' "$n3" get orders/1 --consistency eventual
@@ -37,17 +35,16 @@ requests() {
   done
 }
 
-: > $LOG > $LOG.refusals
-touch $DIR/running
-trap 'rm $DIR/running; wait' EXIT
+touch "$EXPERIMENT/running"
+trap 'rm "$EXPERIMENT/running"; wait; rm -r "$EXPERIMENT"' EXIT
 requests &
 await 2 'eventual read at n3' accepted
 event 'n3 is cut off'
-dev partition n3 > /dev/null
+trimaran dev partition n3 > /dev/null
 await $(($(count 'write at n1' accepted) + 2)) 'write at n1' accepted
 trimaran --command-timeout 60s --endpoints "$n1" user revoke-role ann orders > /dev/null
 event "ann's role is revoked"
 await 1 'write at n1' refused
 await 1 'eventual read at n3' refused
 draw 'A revocation, and a node that cannot hear of it' "$1"
-sort -u $LOG.refusals
+sort -u "$EXPERIMENT/refusals"

@@ -1,6 +1,11 @@
-# Records what happens to requests, and draws it. The experiments include this file and set LOG.
+# Records what happens to requests, and draws it. The experiments include this file.
 
 export LC_ALL=C
+
+# The experiment's files, which it deletes at its end. Scripts that it starts use the same ones.
+export EXPERIMENT=${EXPERIMENT:-$(mktemp -d -t trimaran-tour.XXXXXX)}
+LOG=$EXPERIMENT/requests
+touch "$LOG"
 
 # record ROW RESULT: a request has ended as `accepted` or `refused`.
 record() { echo "$EPOCHREALTIME|$1|$2" >> "$LOG"; }

@@ -1,4 +1,4 @@
-"""Moves a Kafka cluster from three real ZooKeepers to this server, by the steps of docs/zookeeper/try.md."""
+"""Moves a Kafka cluster from three real ZooKeepers to this server, by the steps of docs/zookeeper/move.md."""
 
 from __future__ import annotations
 

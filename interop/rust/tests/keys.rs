@@ -17,7 +17,7 @@ fn keys(answer: &etcd_client::GetResponse) -> String {
 }
 
 #[tokio::test]
-async fn every_option_of_a_put_a_get_and_a_delete() {
+async fn put_get_and_delete_options_work_with_etcd_client() {
     let cluster = Cluster::up("keys", 1);
     let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
     assert!(client.put("a", "1", None).await.expect("put").prev_key().is_none());
@@ -81,7 +81,7 @@ async fn every_option_of_a_put_a_get_and_a_delete() {
 }
 
 #[tokio::test]
-async fn a_transaction_and_one_inside_it() {
+async fn nested_transaction_commits_at_one_revision() {
     let cluster = Cluster::up("txn", 3);
     let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
     client.put("k", "v", None).await.expect("put");

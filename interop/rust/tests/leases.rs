@@ -7,7 +7,7 @@ use etcd_client::{
 use interop::{Cluster, soon, wait_until};
 
 #[tokio::test]
-async fn a_lease_is_granted_kept_told_revoked_and_ends() {
+async fn lease_is_granted_renewed_inspected_revoked_and_expires() {
     let cluster = Cluster::up("leases", 3);
     let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
     let granted = client.lease_grant(60, Some(LeaseGrantOptions::new().with_id(77))).await;
@@ -80,7 +80,7 @@ async fn owner(client: &mut Client) -> i64 {
 }
 
 #[tokio::test]
-async fn a_lock_by_hand_passes_on_in_order_and_across_a_kill() {
+async fn lock_built_from_leases_passes_on_in_order_across_a_node_crash() {
     let cluster = Cluster::up("lock", 3);
     let endpoints = cluster.endpoints();
     let mut client = Client::connect(&endpoints[1..], None).await.expect("a client");

@@ -10,7 +10,7 @@ use std::process::Command;
 use tokio::task::JoinHandle;
 
 #[tokio::test]
-async fn etcd_tells_it_so() {
+async fn lock_and_election_scenarios_pass_against_etcd() {
     let etcd = Etcd::up("locks-etcd");
     let client = Client::connect([&etcd.endpoint], None).await.expect("a client");
     wait_until("etcd serves", async || client.clone().get("a", None).await.is_ok()).await;
@@ -20,7 +20,7 @@ async fn etcd_tells_it_so() {
 }
 
 #[tokio::test]
-async fn and_so_do_we() {
+async fn lock_and_election_scenarios_pass_against_trimaran() {
     let cluster = Cluster::up("locks", 3);
     let client = Client::connect(cluster.endpoints(), None).await.expect("a client");
     locks(client.clone()).await;
@@ -29,7 +29,7 @@ async fn and_so_do_we() {
 }
 
 #[tokio::test]
-async fn our_own_commands_stand_in_the_same_queue() {
+async fn cli_lock_and_lock_service_share_one_queue() {
     let cluster = Cluster::up("locks-queue", 1);
     let endpoints = cluster.endpoints();
     let mut client = Client::connect(&endpoints, None).await.expect("a client");

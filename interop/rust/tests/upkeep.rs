@@ -4,7 +4,7 @@ use etcd_client::{AlarmAction, AlarmType, Client};
 use interop::{Cluster, wait_until};
 
 #[tokio::test]
-async fn members_say_who_and_how_they_are() {
+async fn member_list_status_hash_and_alarms_work_with_etcd_client() {
     let cluster = Cluster::up("upkeep", 3);
     let endpoints = cluster.endpoints();
     let mut client = Client::connect(&endpoints, None).await.expect("a client");

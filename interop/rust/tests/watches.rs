@@ -30,7 +30,7 @@ async fn events(stream: &mut WatchStream, count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn prefixes_revisions_filters_progress_and_cancels() {
+async fn watch_supports_prefixes_revisions_filters_progress_and_cancel() {
     let cluster = Cluster::up("watches", 1);
     let mut client = Client::connect(cluster.endpoints(), None).await.expect("a client");
     client.put("p/a", "1", None).await.expect("put");
@@ -76,7 +76,7 @@ async fn prefixes_revisions_filters_progress_and_cancels() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_at_another_node_where_it_was() {
+async fn watch_resumes_at_another_node_from_its_last_revision() {
     let cluster = Cluster::up("watch-kill", 3);
     let endpoints = cluster.endpoints();
     let [first, rest @ ..] = endpoints.as_slice() else { panic!("three nodes") };

@@ -1,11 +1,11 @@
 //! Generates the Rust code of the .proto files, without protoc. `cargo xtask protos` runs it.
 
-use protox::prost_reflect::prost_types::FileDescriptorSet;
+use heck::{ToSnakeCase, ToUpperCamelCase};
+use protox::prost_reflect::prost_types::{FileDescriptorSet, MethodDescriptorProto};
 use std::error::Error;
 use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
-use tonic_prost_build::Builder;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/proto");
@@ -23,8 +23,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .compile_fds(files.clone())?;
     json(files.clone(), folder("json")?)?;
     fs::write(generated.join("calls.rs"), calls(&files)?)?;
-    stubs().build_client(false).out_dir(folder("server")?).compile_fds(files.clone())?;
-    stubs().build_server(false).out_dir(folder("client")?).compile_fds(files)?;
+    fs::write(generated.join("client.rs"), stubs(&files)?)?;
     Ok(())
 }
 
@@ -57,17 +56,40 @@ fn json(files: FileDescriptorSet, folder: PathBuf) -> std::io::Result<()> {
     builder.out_dir(folder).ignore_unknown_fields().build(&packages)
 }
 
-/// Stubs that take their messages from the root of `proto`.
-fn stubs() -> Builder {
-    tonic_prost_build::configure()
-        .build_transport(false)
-        .extern_path(".etcdserverpb", "crate::etcdserverpb")
-        .extern_path(".mvccpb", "crate::mvccpb")
-        .extern_path(".authpb", "crate::authpb")
-        .extern_path(".v3lockpb", "crate::v3lockpb")
-        .extern_path(".v3electionpb", "crate::v3electionpb")
-        .extern_path(".grpc.health.v1", "crate::health")
-        .extern_path(".trimaranpb", "crate::trimaranpb")
+/// One `stub!` for each service: see `crates/proto/src/client.rs`.
+fn stubs(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
+    let mut stubs = String::new();
+    for file in &files.file {
+        for service in &file.service {
+            writeln!(stubs, "stub!({}Client {{", service.name().to_upper_camel_case())?;
+            for method in &service.method {
+                let name = method.name().to_snake_case();
+                let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
+                let [request, response] =
+                    [method.input_type(), method.output_type()].map(rust_type);
+                writeln!(stubs, "    {} {name}({path:?}, {request}) -> {response};", kind(method))?;
+            }
+            writeln!(stubs, "}});")?;
+        }
+    }
+    Ok(stubs)
+}
+
+/// The path in `proto` of a message such as `.etcdserverpb.HashKVRequest`.
+fn rust_type(message: &str) -> String {
+    let (package, name) = message.rsplit_once('.').unwrap_or_default();
+    let module =
+        if package == ".grpc.health.v1" { "health" } else { package.trim_start_matches('.') };
+    format!("crate::{module}::{}", name.to_upper_camel_case())
+}
+
+fn kind(method: &MethodDescriptorProto) -> &'static str {
+    match (method.client_streaming(), method.server_streaming()) {
+        (false, false) => "unary",
+        (true, false) => "client_stream",
+        (false, true) => "server_stream",
+        (true, true) => "bidi_stream",
+    }
 }
 
 /// A list of all calls: service, method and kind.
@@ -77,12 +99,7 @@ fn calls(files: &FileDescriptorSet) -> Result<String, std::fmt::Error> {
     let mut calls = String::from("&[\n");
     for (file, service) in services {
         for method in &service.method {
-            let kind = match (method.client_streaming(), method.server_streaming()) {
-                (false, false) => "unary",
-                (true, false) => "client_stream",
-                (false, true) => "server_stream",
-                (true, true) => "bidi_stream",
-            };
+            let kind = kind(method);
             let service = format!("{}.{}", file.package(), service.name());
             writeln!(calls, "    ({service:?}, {:?}, {kind:?}),", method.name())?;
         }

@@ -1,24 +1,50 @@
 //! Tests the documentation by running the commands in README and the guides.
 //!
 //! Only blocks tagged `console` are run. A line that begins with `$ ` is a command, and `> ` continues it. Other lines
-//! are the expected output, in order. `…` or `...` matches any text, and on a line of its own any lines. All blocks of
-//! a file share one shell at the root of the repository. `console n1 n2` runs a block on the machines n1 and n2, which
-//! `tests/machines.sh` simulates.
+//! are the expected output, in order. `…` or `...` matches any text, and on a line of its own any lines. Every command
+//! must exit with 0. `console n1 n2` runs a block on the machines n1 and n2.
+//!
+//! All blocks of a page share one shell. `tests/machines.sh` gives it its own network, and ends all its processes
+//! afterwards. It starts in an empty home directory, with `trimaran` on the PATH. If a command names a file in `docs/`,
+//! that folder is there too, as in a clone.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
-use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 use xtask::{Result, shell};
 
-/// The time limit for all commands of one file, including builds.
-const LIMIT: Duration = Duration::from_secs(15 * 60);
+/// The time limit for all commands of one page.
+const LIMIT: Duration = Duration::from_secs(5 * 60);
+
+/// A page mostly waits for its cluster.
+const PAGES_PER_CORE: usize = 2;
 
 /// A separator printed before the output of each command. No program prints it.
 const MARK: &str = "\u{1e}xtask";
 
-/// Replaces the `dist` profile by `dev`, so that the pages need only one build.
-const BUILD: &str = r#"cargo() { command cargo "${@/#--profile=dist/--profile=dev}"; }"#;
+/// `zkCli.sh` ends too soon to gain from Java's optimising compiler.
+const JAVA_FLAGS: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
+
+/// The programs that pages may use and that a minimal system lacks.
+const TOOLS: &[Tool] = &[
+    Tool { name: "consul", source: "conda-forge's consul=1.7.3" },
+    Tool { name: "curl", source: "Debian's curl" },
+    Tool { name: "dig", source: "Debian's bind9-dnsutils" },
+    Tool { name: "etcdctl", source: "Debian's etcd-client" },
+    Tool { name: "jq", source: "Debian's jq" },
+    Tool { name: "openssl", source: "Debian's openssl" },
+    Tool { name: "zkCli.sh", source: "Debian's zookeeper, in /usr/share/zookeeper/bin" },
+];
+
+struct Tool {
+    name: &'static str,
+    source: &'static str,
+}
 
 /// A command and what it must print.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,20 +56,168 @@ struct Example {
     output: Vec<String>,
 }
 
+struct Page {
+    name: String,
+    examples: Vec<Example>,
+}
+
+/// What the shell of a page did.
+struct Transcript {
+    printed: String,
+    /// `None` if it timed out.
+    status: Option<ExitStatus>,
+}
+
+/// What all pages share.
+struct Runner {
+    /// Has the log of each page, and the home directory of each page that has failed.
+    folder: PathBuf,
+    /// The PATH of the pages.
+    path: OsString,
+}
+
 /// Runs the named files, or README.md and everything in `docs`.
 pub(crate) fn run(files: &[&str]) -> Result {
-    let all =
-        shell::output("git ls-files --cached --others --exclude-standard README.md docs/*.md")?;
-    let logs = shell::target()?.join("xtask-docs");
-    fs::create_dir_all(&logs)?;
-    for page in if files.is_empty() { all.lines().collect() } else { files.to_vec() } {
-        let (examples, start) = (extract(&shell::read(page)?), Instant::now());
+    let pages = read_pages(files)?;
+    require_tools(&pages, &env::var_os("PATH").unwrap_or_default())?;
+    let runner = Runner::new(&program()?)?;
+    runner.require_namespaces(&pages)?;
+    let start = Instant::now();
+    let failures = runner.run_all(&pages)?;
+    let summary = format!("docs: {} pages in {:.1?}", pages.len(), start.elapsed());
+    if failures.is_empty() {
+        println!("{summary}");
+        return Ok(());
+    }
+    let count = failures.len();
+    let logs = runner.folder.display();
+    Err(format!("\n{}\n\n{summary}, {count} failed; see {logs}", failures.join("\n\n")).into())
+}
+
+/// The pages that have commands, the longest first.
+fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
+    let mut names: Vec<String> = files.iter().map(ToString::to_string).collect();
+    if names.is_empty() {
+        names = super::book::files(shell::root(), "docs", "md")?;
+        names.push("README.md".into());
+    }
+    let mut pages = Vec::new();
+    for name in names {
+        let examples = extract(&shell::read(&name)?);
         if !examples.is_empty() {
-            run_examples(shell::root(), page, &examples, &logs)?;
-            println!("docs: {page}: {} commands ok ({:.1?})", examples.len(), start.elapsed());
+            pages.push(Page { name, examples });
         }
     }
-    Ok(())
+    pages.sort_by_key(|page| std::cmp::Reverse(page.examples.len()));
+    Ok(pages)
+}
+
+/// The program that `TRIMARAN_PROGRAM` names, or else a new build.
+fn program() -> Result<PathBuf> {
+    if let Some(program) = env::var_os("TRIMARAN_PROGRAM") {
+        let found = fs::canonicalize(&program);
+        return Ok(found.map_err(|error| format!("{}: {error}", program.display()))?);
+    }
+    shell::run(&[], "cargo build")?;
+    Ok(shell::target()?.join("debug/trimaran"))
+}
+
+fn require_tools(pages: &[Page], path: &OsString) -> Result {
+    let mut missing = Vec::new();
+    for Tool { name, source } in TOOLS {
+        let is_installed = env::split_paths(path).any(|folder| folder.join(name).is_file());
+        if let Some(page) = pages.iter().find(|page| !is_installed && page.uses(name)) {
+            missing.push(format!("{} needs `{name}` on the PATH: install {source}", page.name));
+        }
+    }
+    if missing.is_empty() { Ok(()) } else { Err(missing.join("\n").into()) }
+}
+
+impl Runner {
+    fn new(program: &Path) -> Result<Self> {
+        let folder = shell::target()?.join("xtask-docs");
+        let bin = folder.join("bin");
+        recreate(&bin)?;
+        symlink(program, bin.join("trimaran"))?;
+        let mut path = bin.into_os_string();
+        path.push(":");
+        path.push(env::var_os("PATH").unwrap_or_default());
+        Ok(Self { folder, path })
+    }
+
+    /// Fails once, and not for each page, if this machine cannot run them.
+    fn require_namespaces(&self, pages: &[Page]) -> Result {
+        shell::execute(self.world(pages.iter().any(Page::needs_machines)).arg("true"))
+    }
+
+    /// A command that runs its arguments in new namespaces, without the caller's variables.
+    fn world(&self, with_machines: bool) -> Command {
+        let mut world = Command::new(shell::root().join("tests/machines.sh"));
+        world.env_clear().env("PATH", &self.path).env("LANG", "C.UTF-8").stdin(Stdio::null());
+        if !with_machines {
+            world.env("MACHINE_COUNT", "0");
+        }
+        world
+    }
+
+    /// Runs several pages at a time, and returns their failures.
+    fn run_all(&self, pages: &[Page]) -> Result<Vec<String>> {
+        let queue = Mutex::new(pages.iter());
+        let next = || queue.lock().ok()?.next();
+        let work = || -> Vec<String> {
+            std::iter::from_fn(next).filter_map(|page| self.run_and_report(page).err()).collect()
+        };
+        let count = PAGES_PER_CORE * thread::available_parallelism()?.get();
+        thread::scope(|scope| {
+            let workers: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
+            let mut failures = Vec::new();
+            for worker in workers {
+                failures.extend(worker.join().map_err(|_| "a thread has panicked")?);
+            }
+            Ok(failures)
+        })
+    }
+
+    fn run_and_report(&self, page: &Page) -> Result<(), String> {
+        let start = Instant::now();
+        let outcome = self.run_page(page).map_err(|error| format!("{}:{error}", page.name));
+        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
+        let seconds = start.elapsed().as_secs_f64();
+        let count = page.examples.len();
+        println!("docs: {verdict:6} {seconds:5.1} s {count:3} commands  {}", page.name);
+        outcome
+    }
+
+    fn run_page(&self, page: &Page) -> Result {
+        let home = self.folder.join(page.name.replace('/', "-")).with_extension("");
+        recreate(&home)?;
+        if page.examples.iter().any(|example| example.command.contains("docs/")) {
+            symlink(shell::root().join("docs"), home.join("docs"))?;
+        }
+        let mut world = self.world(page.needs_machines());
+        world.current_dir(&home).env("HOME", &home).env("CLIENT_JVMFLAGS", JAVA_FLAGS);
+        let transcript = record(world, &page.examples, &home.with_extension("log"), LIMIT)?;
+        judge(&page.examples, &transcript)?;
+        Ok(fs::remove_dir_all(&home)?)
+    }
+}
+
+fn recreate(folder: &Path) -> Result {
+    if folder.exists() {
+        fs::remove_dir_all(folder)?;
+    }
+    Ok(fs::create_dir_all(folder)?)
+}
+
+impl Page {
+    fn needs_machines(&self) -> bool {
+        self.examples.iter().any(|example| example.machine.is_some())
+    }
+
+    fn uses(&self, tool: &str) -> bool {
+        let commands = self.examples.iter().map(|example| &example.command);
+        commands.flat_map(|it| it.split([' ', '\n', '(', ')', ';'])).any(|word| word == tool)
+    }
 }
 
 /// The commands of a page, in order.
@@ -91,40 +265,42 @@ fn add(examples: &mut Vec<Example>, line: usize, text: &str) {
     }
 }
 
-/// Runs a page's commands and compares what they print.
-fn run_examples(root: &Path, name: &str, examples: &[Example], logs: &Path) -> Result {
-    let log = logs.join(format!("{}.log", name.replace('/', "-")));
-    let mut bash = Command::new("bash");
-    if examples.iter().any(|one| one.machine.is_some()) {
-        bash.args(["tests/machines.sh", "bash"]);
-        // The guides expect the program on the PATH of each machine.
-        let built = logs.with_file_name("debug").display().to_string();
-        bash.env("PATH", format!("{built}:{}", std::env::var("PATH").unwrap_or_default()));
-    }
-    bash.args(["-c", &script(examples)]);
-    let ended = run_with_timeout(root, bash, &log, LIMIT)?;
-    let printed = fs::read_to_string(&log)?;
-    let parts: Vec<&str> = printed.split(MARK).skip(1).collect();
-    // A command that timed out is reported as such, not for the output that it lacks.
-    let finished = parts.len().saturating_sub(usize::from(ended.is_none()));
-    for (one, part) in examples.iter().zip(&parts).take(finished) {
-        compare(&one.output, part).map_err(|error| failure_message(name, one, &error, part))?;
-    }
-    let Some(last) = parts.len().checked_sub(1).and_then(|at| examples.get(at)) else {
-        return Err(format!("{name}: no command was run:\n{}", printed.trim()).into());
-    };
-    let part = parts.last().copied().unwrap_or_default();
-    let error = match ended {
-        Some(status) if status.success() => return Ok(()),
-        Some(status) => format!("it ended with {status}"),
-        None => format!("it timed out after {LIMIT:?}"),
-    };
-    Err(failure_message(name, last, &error, part).into())
+/// Runs the commands in one shell, which `wrapper` starts from its further arguments.
+fn record(
+    mut wrapper: Command,
+    examples: &[Example],
+    log: &Path,
+    limit: Duration,
+) -> Result<Transcript> {
+    let file = File::create(log)?;
+    // In the foreground, Ctrl-C reaches the shell.
+    wrapper.args(["timeout", "--foreground", "--signal=KILL", &limit.as_secs_f64().to_string()]);
+    wrapper.args(["bash", "-c", &script(examples)]).stdout(file.try_clone()?).stderr(file);
+    let start = Instant::now();
+    let status = wrapper.status()?;
+    Ok(Transcript {
+        printed: String::from_utf8_lossy(&fs::read(log)?).into_owned(),
+        status: (start.elapsed() < limit).then_some(status),
+    })
 }
 
-fn failure_message(name: &str, example: &Example, error: &str, printed: &str) -> String {
-    let Example { line, command, .. } = example;
-    format!("{name}:{line}: `{command}`: {error}\nit printed:\n{}", printed.trim())
+/// Finds the first command that failed or printed something else. The error begins with its line number.
+fn judge(examples: &[Example], transcript: &Transcript) -> Result<(), String> {
+    let parts: Vec<&str> = transcript.printed.split(MARK).skip(1).collect();
+    for (index, example) in examples.iter().enumerate() {
+        let printed = parts.get(index).copied().unwrap_or(&transcript.printed);
+        let is_last = index + 1 == parts.len();
+        let outcome = match transcript.status {
+            _ if index >= parts.len() => Err("it was not run".into()),
+            None if is_last => Err("it timed out".into()),
+            Some(status) if is_last && !status.success() => Err(format!("it ended with {status}")),
+            _ => compare(&example.output, printed),
+        };
+        let Example { line, command, .. } = example;
+        let printed = printed.trim();
+        outcome.map_err(|error| format!("{line}: `{command}`: {error}\nit printed:\n{printed}"))?;
+    }
+    Ok(())
 }
 
 fn script(examples: &[Example]) -> String {
@@ -135,48 +311,10 @@ fn script(examples: &[Example]) -> String {
                 format!("terminal {machine} '{}'", example.command.replace('\'', r"'\''"))
             }
         };
-        format!("printf '{MARK}\\n'\n{command}\n")
+        // Without the last line, `set -e` would ignore a failure of `a` in `a && b`.
+        format!("printf '{MARK}\\n'\n{command}\n(exit $?)\n")
     };
-    format!("set -e\n{BUILD}\n{}", examples.iter().map(one).collect::<String>())
-}
-
-/// Runs a command in its own process group, then kills the group. Returns `None` on timeout.
-fn run_with_timeout(
-    root: &Path,
-    mut bash: Command,
-    log: &Path,
-    limit: Duration,
-) -> Result<Option<ExitStatus>> {
-    use std::os::unix::process::CommandExt;
-    let file = File::create(log)?;
-    let errors = file.try_clone()?;
-    let mut child = bash
-        .current_dir(root)
-        .stdin(Stdio::null())
-        .stdout(file)
-        .stderr(errors)
-        .process_group(0)
-        .spawn()?;
-    let ended = wait(&mut child, limit);
-    kill_group(child.id());
-    Ok(ended?)
-}
-
-fn wait(child: &mut Child, limit: Duration) -> std::io::Result<Option<ExitStatus>> {
-    let begun = Instant::now();
-    while begun.elapsed() < limit {
-        if let Some(status) = child.try_wait()? {
-            return Ok(Some(status));
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(None)
-}
-
-/// Kills the processes that the script left running. Usually there are none, so errors are ignored.
-fn kill_group(leader: u32) {
-    let kill = format!("kill -KILL -- -{leader}");
-    let _ = Command::new("bash").args(["-c", &kill]).stderr(Stdio::null()).status();
+    format!("set -e\n{}", examples.iter().map(one).collect::<String>())
 }
 
 /// Every expected line must be found in the output, in order.
@@ -207,8 +345,7 @@ fn fits(line: &str, pieces: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Example, compare, extract, run_examples, run_with_timeout, script};
-    use std::path::Path;
+    use super::{Example, LIMIT, Page, compare, extract, judge, record, require_tools, script};
     use std::process::Command;
     use std::time::Duration;
 
@@ -216,7 +353,7 @@ mod tests {
         thr…\n```\n\n```text\n$ false\n```\n\n```\n$ false\n```\n";
 
     #[test]
-    fn only_console_blocks_are_taken() {
+    fn only_console_blocks_are_extracted() {
         let example = |line, command: &str, output: &[&str]| Example {
             line,
             machine: None,
@@ -256,65 +393,51 @@ mod tests {
         assert!(!ok(&["ready in … ms"], "ready in 12 s"));
     }
 
-    fn folder(name: &str) -> std::path::PathBuf {
-        let folder = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        folder
-    }
-
-    fn run_page(name: &str, page: &str) -> Result<(), String> {
-        let folder = folder(name);
-        let outcome = run_examples(Path::new("/"), "docs/page.md", &extract(page), &folder);
-        std::fs::remove_dir_all(&folder).unwrap();
-        outcome.map_err(|error| error.to_string())
+    /// Runs a page without namespaces.
+    fn run_page(name: &str, page: &str, limit: Duration) -> Result<(), String> {
+        let log = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
+        let examples = extract(page);
+        let transcript = record(Command::new("env"), &examples, &log, limit).unwrap();
+        std::fs::remove_file(&log).unwrap();
+        judge(&examples, &transcript)
     }
 
     #[test]
     fn a_correct_page_passes() {
-        assert_eq!(run_page("true", PAGE), Ok(()));
-        assert_eq!(run_page("shell", "```console\n$ A=7\n$ echo $A\n7\n```\n"), Ok(()));
+        assert_eq!(run_page("true", PAGE, LIMIT), Ok(()));
+        assert_eq!(run_page("shell", "```console\n$ A=7\n$ echo $A\n7\n```\n", LIMIT), Ok(()));
     }
 
     #[test]
     fn a_wrong_page_is_reported_with_the_line() {
-        let error = run_page("lie", "```console\n$ echo yes\nno\n```\n").unwrap_err();
-        assert!(error.starts_with("docs/page.md:2: `echo yes`: `no` is not printed"), "{error}");
-        let error = run_page("fail", "```console\n$ true\n$ false\n$ true\n```\n").unwrap_err();
-        assert!(error.starts_with("docs/page.md:3: `false`: it ended with"), "{error}");
-    }
-
-    fn bash(script: &str) -> Command {
-        let mut bash = Command::new("bash");
-        bash.args(["-c", script]);
-        bash
+        for (commands, expected) in [
+            ("$ echo yes\nno", "2: `echo yes`: `no` is not printed"),
+            ("$ true\n$ false\n$ true", "3: `false`: it ended with"),
+            ("$ false && true\n$ true", "2: `false && true`: it ended with"),
+            ("$ exit 0\n$ true", "3: `true`: it was not run"),
+        ] {
+            let page = format!("```console\n{commands}\n```\n");
+            let error = run_page("wrong", &page, LIMIT).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
+        }
     }
 
     #[test]
     fn an_endless_script_is_stopped() {
-        let folder = folder("endless");
-        let limit = Duration::from_millis(50);
-        let ended =
-            run_with_timeout(Path::new("/"), bash("sleep 1000"), &folder.join("log"), limit)
-                .unwrap();
-        assert!(ended.is_none());
-        std::fs::remove_dir_all(&folder).unwrap();
+        let page = "```console\n$ exec sleep 1000\n```\n";
+        let error = run_page("endless", page, Duration::from_millis(50)).unwrap_err();
+        // On a busy machine the shell may be killed before its first command.
+        assert!(error.contains("it timed out") || error.contains("it was not run"), "{error}");
     }
 
     #[test]
-    fn background_processes_are_killed() {
-        let folder = folder("kill");
-        let log = folder.join("log");
-        let script = "sleep 1000 & echo $!";
-        let ended = run_with_timeout(Path::new("/"), bash(script), &log, super::LIMIT).unwrap();
-        assert!(ended.unwrap().success());
-        let child: u32 = std::fs::read_to_string(&log).unwrap().trim().parse().unwrap();
-        let gone = |pid: u32| {
-            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            stat.is_empty() || stat.contains(") Z ")
+    fn a_missing_tool_is_an_error_only_for_a_page_that_uses_it() {
+        let check = |command: &str| {
+            let examples = extract(&format!("```console\n$ {command}\n```\n"));
+            let page = Page { name: "a.md".into(), examples };
+            require_tools(&[page], &"/nonexistent".into()).map_err(|error| error.to_string())
         };
-        while !gone(child) {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        std::fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(check("echo digest"), Ok(()));
+        assert!(check("a=$(dig x)").unwrap_err().starts_with("a.md needs `dig`"));
     }
 }

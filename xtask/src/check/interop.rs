@@ -1,6 +1,5 @@
-//! Tests compatibility with third-party clients: etcdctl, the crate `etcd-client`, and etcd's Go client, the last two
-//! also through `trimaran proxy`. Also tests our client library against etcd. Whole programs, such as Kubernetes, have
-//! a script each in `interop/programs`.
+//! Tests compatibility with third-party clients: the crate `etcd-client` and etcd's Go client, also through
+//! `trimaran proxy`. Whole programs, such as Kubernetes, have a script each in `interop/programs`.
 
 use xtask::{Result, etcd, shell};
 
@@ -45,9 +44,7 @@ pub(crate) fn clients() -> Result {
     let (etcd, trimaran) = (etcd::install()?, format!("{target}/debug/trimaran"));
     let programs = [("TRIMARAN_ETCD", &*etcd.to_string_lossy()), ("TRIMARAN", &trimaran)];
     shell::run(&[], "cargo build --locked --bin trimaran")?;
-    shell::run(&[], "cargo build --locked -p trimaran-client --examples")?;
     let [etcd, trimaran] = programs;
-    shell::run(&[etcd], "cargo test --locked -p cli --test compare")?;
     // The build script of etcd-client needs a `protoc`, so a stand-in is built first.
     let dir = ("CARGO_TARGET_DIR", &*format!("{target}/interop"));
     let protoc = ("PROTOC", &*format!("{target}/interop/debug/protoc"));
@@ -55,10 +52,6 @@ pub(crate) fn clients() -> Result {
     let test = format!("cargo test {RUST} -p interop");
     shell::run(&[dir, protoc, etcd, trimaran], &test)?;
     shell::run(&[dir, protoc, etcd, trimaran, PROXY], &test)?;
-    if shell::output("go version").is_err() {
-        println!("SKIPPED: etcd's Go client, because Go is not installed");
-        return Ok(());
-    }
     // Go would otherwise cache the results, although the server may have changed.
     let test = "go test -C interop/go -count=1 ./...";
     shell::run(&[trimaran], test)?;

@@ -1,8 +1,9 @@
 //! The checks that build or run something. It may use `tidy` and `test_binaries`.
 
+pub(crate) mod book;
 pub(crate) mod docs;
 pub(crate) mod interop;
-pub(crate) mod protocols;
-pub(crate) mod traces;
+pub(crate) mod tiers;
+mod traces;
 pub(crate) mod upgrade;
 pub(crate) mod verify;

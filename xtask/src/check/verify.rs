@@ -33,10 +33,8 @@ pub(crate) fn run(names: &[&str]) -> Result {
 
 /// Checks the dependencies against `deny.toml`, except for advisories, which need the network.
 fn deny() -> Result {
-    if shell::output("cargo deny --version").is_err() {
-        println!("SKIPPED: LICENCES AND BANNED CRATES ARE NOT CHECKED. Install cargo-deny.");
-        return Ok(());
-    }
+    let missing = "cargo-deny is missing\n  try: cargo install --locked cargo-deny";
+    shell::output("cargo deny --version").map_err(|_| missing)?;
     shell::run(&[], "cargo deny --locked check licenses bans sources")
 }
 
@@ -48,7 +46,7 @@ pub(crate) fn fix() -> Result {
         &[("UPDATE_TRANSCRIPTS", "1")],
         "cargo test -p consensus --test suite transcripts::",
     )?;
-    shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test --bin trimaran help")?;
+    shell::run(&[("UPDATE_REFERENCE", "1")], "cargo test -p cli --lib reference")?;
     println!("fix: done; read the diff before you commit it");
     Ok(())
 }

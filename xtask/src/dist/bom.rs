@@ -62,7 +62,7 @@ mod tests {
     use super::{keep_only, parse_crate};
 
     #[test]
-    fn only_the_versions_that_the_program_has_are_listed() {
+    fn bom_lists_only_the_linked_crate_versions() {
         let crates =
             ["a v1.0.0 (proc-macro)|MIT| (*)"].into_iter().filter_map(parse_crate).collect();
         let package = |version| format!("[[package]]\nname = \"a\"\nversion = \"{version}\"\n");

@@ -30,10 +30,12 @@ pub(super) fn install(release: &Release, program: &Program, bom: &Path) -> Resul
         copy(format!("deploy/systemd/{unit}"), &prefix.join("lib/systemd/system").join(unit))?;
     }
     // A test keeps the headings of the reference equal to the program's commands.
-    let reference = shell::read("docs/reference/commands.md")?;
-    let headings = reference.lines().filter_map(|line| line.split_once("## trimaran"));
-    for (_, words) in headings {
-        write_man_page(release, &prefix, words)?;
+    for page in std::fs::read_dir(shell::root().join("docs/reference/commands"))? {
+        let page = std::fs::read_to_string(page?.path())?;
+        let headings = page.lines().filter(|line| line.starts_with('#'));
+        for (_, words) in headings.filter_map(|line| line.split_once("# trimaran")) {
+            write_man_page(release, &prefix, words)?;
+        }
     }
     Ok(prefix)
 }

@@ -19,7 +19,7 @@ impl Program {
         let home = env::var("CARGO_HOME").map(|it| format!(" --remap-path-prefix={it}=/cargo"));
         let flags = format!("-C target-feature=+crt-static{}", home.unwrap_or_default());
         // Without `--target` the flags would also apply to procedural macros, which cannot be static.
-        let build = format!("cargo build --locked --profile dist --bin trimaran --target {target}");
+        let build = format!("{} --target {target}", xtask::BUILD_DIST);
         shell::run(&[("RUSTFLAGS", &flags)], &build)?;
         let built = shell::target()?.join(target).join("dist/trimaran");
         if !is_static(&built)? {
@@ -32,6 +32,9 @@ impl Program {
         let version = shell::capture(Command::new(source).arg("--version"))?;
         if version.split_whitespace().take(2).ne(["trimaran", VERSION]) {
             return Err(format!("{} is not trimaran {VERSION}: {version}", source.display()).into());
+        }
+        if !version.contains("jemalloc") {
+            println!("warning: the program was built without `--features jemalloc`, and is slower");
         }
         let program = Self { path: release.package(""), is_static: is_static(source)? };
         if !program.is_static {

@@ -1,6 +1,6 @@
 //! Builds and runs the test binaries that contain the mutants.
 
-use crate::test_binaries;
+use crate::test_binaries::{self, FULL_SIZE};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
@@ -26,13 +26,10 @@ pub(super) struct TestBinaries(Vec<(PathBuf, PathBuf)>);
 impl TestBinaries {
     /// Builds the test binaries that contain these files.
     pub(super) fn build(files: impl Iterator<Item = &'static str>) -> Result<Self> {
-        let (unit, integration): (Vec<_>, Vec<_>) = files.partition(|file| file.contains("/src/"));
-        let tests: BTreeSet<_> =
-            integration.iter().map(|file| format!("--test {}", name(file))).collect();
-        let mut lines =
-            BTreeSet::from([format!("{BUILD} {CRATES} {}", Vec::from_iter(tests).join(" "))]);
+        let mut lines = BTreeSet::from([format!("{BUILD} {CRATES} --test suite")]);
+        let unit = files.filter(|file| file.contains("/src/"));
         // Separately, because `--lib` applies to every selected crate.
-        let packages = unit.iter().map(|file| folder(file).trim_start_matches("crates/"));
+        let packages = unit.map(|file| folder(file).trim_start_matches("crates/"));
         lines.extend(packages.map(|package| format!("{BUILD} --lib -p {package}")));
         let mut built = Vec::new();
         for line in lines {
@@ -44,11 +41,13 @@ impl TestBinaries {
 
     /// A command that runs the tests of this file as `cargo test` does, with resource limits.
     pub(super) fn command(&self, file: &str) -> Result<Command> {
-        let (root, filter) = root_and_filter(file);
+        let (root, filter) =
+            root_and_filter(file).ok_or(format!("{file} is in no test program"))?;
         let program = self.0.iter().find(|(source, _)| source.ends_with(&root));
         let (_, program) = program.ok_or_else(|| format!("{file} was not built"))?;
         let mut command = Command::new("sh");
-        command.args(["-c", BOUNDS]).arg(program).args(filter);
+        command.args(["-c", BOUNDS]).arg(program).args([&filter, "--include-ignored"]);
+        command.envs([FULL_SIZE]);
         command.env_remove(NAMED).current_dir(shell::root().join(folder(file)));
         Ok(command)
     }
@@ -64,23 +63,14 @@ fn folder(file: &str) -> &str {
     file.split_once("/tests/").or_else(|| file.split_once("/src/")).map_or("", |(folder, _)| folder)
 }
 
-/// The name of the test target that contains this file.
-fn name(file: &str) -> &str {
-    let (_, name) = file.split_once("/tests/").unwrap_or(("", file));
-    name.split(['/', '.']).next().unwrap_or(name)
-}
-
 /// The root file of the program that contains this file, and the filter that selects the file's tests in it.
-fn root_and_filter(file: &str) -> (String, Option<String>) {
+fn root_and_filter(file: &str) -> Option<(String, String)> {
     let within = |folder: &str, root: &str| {
         let (above, module) = file.split_once(folder)?;
-        Some((
-            format!("{above}{folder}{root}"),
-            Some(module.replace("/mod.rs", ".rs").replace(".rs", "/").replace('/', "::")),
-        ))
+        let filter = module.replace("/mod.rs", ".rs").replace(".rs", "/").replace('/', "::");
+        Some((format!("{above}{folder}{root}"), filter))
     };
-    let module = within("/suite/", "main.rs").or_else(|| within("/src/", "lib.rs"));
-    module.unwrap_or_else(|| (file.to_owned(), None))
+    within("/suite/", "main.rs").or_else(|| within("/src/", "lib.rs"))
 }
 
 #[cfg(test)]
@@ -88,16 +78,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_named_after_its_file_or_folder() {
-        assert_eq!(name("crates/consensus/tests/random.rs"), "random");
-        assert_eq!(name("crates/etcd/tests/suite/main.rs"), "suite");
-    }
-
-    #[test]
     fn a_file_of_a_suite_or_library_is_selected_by_its_module() {
-        let selected = ("a/tests/suite/main.rs".into(), Some("far::".into()));
-        assert_eq!(root_and_filter("a/tests/suite/far.rs"), selected);
-        assert_eq!(root_and_filter("a/src/b/c.rs"), ("a/src/lib.rs".into(), Some("b::c::".into())));
-        assert_eq!(root_and_filter("a/tests/lost.rs"), ("a/tests/lost.rs".into(), None));
+        let selected = ("a/tests/suite/main.rs".into(), "far::".into());
+        assert_eq!(root_and_filter("a/tests/suite/far.rs"), Some(selected));
+        let selected = ("a/src/lib.rs".into(), "b::c::".into());
+        assert_eq!(root_and_filter("a/src/b/c.rs"), Some(selected));
+        assert_eq!(root_and_filter("a/tests/lost.rs"), None);
     }
 }

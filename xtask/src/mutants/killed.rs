@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mutant_without_a_killer_survived() {
+    fn mutant_that_no_test_killed_is_listed_as_survived() {
         let source =
             "macro\nmutants! {\n    /// A doc, with words.\n    One,\n    /// Two.\n    Two,\n}\n";
         let all = mutants(source);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_can_be_read() {
+    fn mutant_list_is_parsed_from_the_source() {
         let source = read(SOURCE).expect("the list");
         let all = mutants(&source);
         assert!(all.contains(&"AckBeforeSync") && all.len() > 30, "{all:?}");

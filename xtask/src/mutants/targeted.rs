@@ -18,7 +18,7 @@ pub(super) struct TargetedMutant {
 
 /// The random schedules of consensus.
 const fn schedules(protocol: &'static str, name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/consensus/tests/random.rs", protocol }
+    TargetedMutant { name, test: "crates/consensus/tests/suite/random.rs", protocol }
 }
 
 /// Behaviour specific to Zab.
@@ -43,7 +43,7 @@ const fn writes(name: &'static str) -> TargetedMutant {
 
 /// Every crash point of a log, across restarts.
 const fn crash_points(name: &'static str) -> TargetedMutant {
-    TargetedMutant { name, test: "crates/journal/tests/crash_points.rs", protocol: "" }
+    TargetedMutant { name, test: "crates/journal/tests/suite/crash_points.rs", protocol: "" }
 }
 
 /// Every flipped bit of a log at rest.

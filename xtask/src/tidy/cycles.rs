@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_is_no_cycle() {
+    fn acyclic_imports_are_not_reported() {
         let files = [("lib.rs", "pub use a::A;"), ("a.rs", "use crate::b::B;"), ("b.rs", "")];
         assert_eq!(cycles(&files).len(), 0);
     }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_limited_without_their_tests() {
+    fn file_size_limit_excludes_test_modules() {
         let lines = |count| "// why\n".repeat(count);
         assert_eq!([450, 451].map(|it| count(&[("a/src/b.rs", &lines(it))])), [0, 1]);
         assert_eq!(
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_has_twelve_entries_and_a_mod_rs() {
+    fn folder_needs_a_mod_rs_and_at_most_twelve_entries() {
         let paths: Vec<_> = (0..13).map(|it| format!("a/src/m{it}/mod.rs")).collect();
         let files: Vec<_> = paths.iter().map(|path| (path.as_str(), "")).collect();
         assert_eq!((count(&files[1..]), count(&files)), (0, 1));

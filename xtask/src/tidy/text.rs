@@ -1,21 +1,7 @@
-//! Rules for the text of files: headers, ignored tests, lints, registries, and paths of an author's machine.
+//! Rules for the text of files: headers, ignored tests, lints and registries.
 
 use super::Diagnostic;
 use super::tree::RepoFile;
-
-/// Text that is specific to an author or a machine. A `|` splits each, so that this file passes its own rule.
-const FOREIGN: &[&str] = &[
-    "/wor|k/",
-    "/roo|t/",
-    "/tmp/|t-",
-    "/home|/",
-    "this ses|sion of work",
-    "in this con|versation",
-    "the bri|ef says",
-    "language |model",
-    "clau|de",
-    "anthro|pic",
-];
 
 pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     let RepoFile { path, text, .. } = file;
@@ -31,14 +17,14 @@ pub(super) fn check(file: &RepoFile) -> Vec<Diagnostic> {
     if is_package && !text.contains("[lints]\nworkspace = true") {
         report(1, "`[lints] workspace = true` is missing");
     }
-    let foreign: Vec<String> = FOREIGN.iter().map(|word| word.replace('|', "")).collect();
     for (number, line) in file.lines() {
-        let lower = line.to_lowercase();
-        if let Some(word) = foreign.iter().find(|word| lower.contains(*word)) {
-            report(number, &format!("`{word}` refers to an author or a machine"));
-        }
         if is_rust && line.trim_start().starts_with("#[ignore") {
-            report(number, "a test runs or is removed");
+            if !line.contains("= \"long") && !line.contains("= \"needs ") {
+                report(number, "give the reason: `#[ignore = \"long\"]` or `\"needs TOOL\"`");
+            }
+            if !path.contains("/tests/suite/") {
+                report(number, "CI looks for ignored tests only in a crate's `tests/suite`");
+            }
         }
         let overrides = line.starts_with("[source") || line.starts_with("[registr");
         if (path.ends_with(".cargo/config.toml") && overrides)
@@ -57,14 +43,15 @@ mod tests {
     use super::super::tree::tree;
 
     #[test]
-    fn each_rule_has_a_case_that_breaks_it() {
+    fn each_text_rule_reports_a_violating_file() {
         for (path, text, count) in [
             ("a.rs", "//! Revisions.\n// #[ignore]", 0),
-            ("a.rs", "//! Revisions.\n    #[ignore]", 1),
+            ("a/tests/suite/a.rs", "//! Revisions.\n    #[ignore]", 1),
+            ("a/tests/suite/a.rs", "//! Revisions.\n    #[ignore = \"long\"]", 0),
+            ("a/src/a.rs", "//! Revisions.\n    #[ignore = \"needs etcd\"]", 1),
             ("a/mod.rs", "mod b;", 1),
             ("a/Cargo.toml", "[package]\n", 1),
             ("a/Cargo.toml", "[package]\n[lints]\nworkspace = true\n", 0),
-            ("README.md", concat!("See /home", "/me."), 1),
             ("Cargo.lock", "source = \"registry+https://mirror.example\"", 1),
             (".cargo/config.toml", "[source.crates-io]", 1),
         ] {

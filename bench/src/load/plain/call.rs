@@ -90,7 +90,7 @@ mod tests {
     use super::digits;
 
     #[test]
-    fn digits_are_padded_and_cut() {
+    fn digits_are_zero_padded_and_truncated_to_eight() {
         assert_eq!([0, 1203, 987_654_321].map(digits), [*b"00000000", *b"00001203", *b"87654321"]);
     }
 }

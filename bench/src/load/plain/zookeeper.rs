@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_each_of_its_paths_once() {
+    fn create_batch_contains_each_path_once() {
         let mut out = Vec::new();
         (create_batch("", 16).encode)(3, &mut out);
         assert_eq!(frame(&out), Some(&out[..]));

@@ -35,7 +35,7 @@ mod tests {
     use client::wire::{RangeResponse, ResponseHeader};
 
     #[test]
-    fn a_response_is_one_frame() {
+    fn unframed_accepts_only_a_complete_uncompressed_frame() {
         let response = RangeResponse { count: 3, ..RangeResponse::default() };
         let frame = framed(&response);
         assert_eq!(unframed(&frame).map(<[u8]>::len), Ok(frame.len() - FRAME));
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_found_behind_others() {
+    fn has_field_skips_preceding_fields() {
         let header = Some(ResponseHeader { revision: 300, ..ResponseHeader::default() });
         let none = RangeResponse { header, count: 1, ..RangeResponse::default() };
         let one = RangeResponse { kvs: vec![KeyValue::default()], ..none.clone() };

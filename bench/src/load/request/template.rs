@@ -81,7 +81,7 @@ mod tests {
     use client::wire::PutRequest;
 
     #[test]
-    fn a_filled_template_is_the_message() {
+    fn filled_template_equals_the_encoded_request() {
         let stamp = [0xfe; 8];
         let put = |key: Vec<u8>, value: &[u8]| PutRequest {
             key: key.into(),

@@ -37,7 +37,7 @@ mod tests {
                         100 1000 20 18446744073709551615";
 
     #[test]
-    fn user_and_system_are_added_whatever_the_name() {
+    fn user_and_system_time_are_summed_for_any_process_name() {
         assert_eq!(parse(STAT, 100), Some(Duration::from_millis(2250)));
         assert_eq!(parse(STAT, 1000), Some(Duration::from_millis(225)));
     }
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_read() {
+    fn cpu_time_is_readable_only_for_an_existing_process() {
         assert!(used(&[std::process::id()]).is_ok());
         assert!(used(&[u32::MAX]).is_err());
     }

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_cut_where_they_end() {
+    fn take_returns_a_message_only_when_its_frame_is_complete() {
         let message = WatchResponse { watch_id: 300, ..WatchResponse::default() };
         let frame = framed(&message);
         let mut buffer = BytesMut::new();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_is_a_time() {
+    fn send_time_is_decoded_from_the_value_prefix() {
         let origin = Instant::now();
         let value = Bytes::copy_from_slice(&[&7u64.to_be_bytes()[..], b"rest"].concat());
         assert_eq!(stamped(&value, origin), Some(origin + Duration::from_nanos(7)));

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stream_ids_run_out() {
+    fn no_stream_id_is_allocated_after_the_highest() {
         let info = CallInfo { kind: Kind::Put, key: 0, due: Instant::now() };
         let mut calls = Calls::new();
         calls.first = HIGHEST - 2;
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_call_holds_up_no_other() {
+    fn long_running_call_does_not_block_slot_reuse() {
         let info = CallInfo { kind: Kind::Put, key: 0, due: Instant::now() };
         let mut calls = Calls::new();
         let _ = calls.open(info, Bytes::new(), 0);

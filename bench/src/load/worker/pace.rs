@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_begins_now_and_ends() {
+    fn closed_loop_starts_immediately_and_stops_at_its_deadline_or_count() {
         let start = Instant::now();
         let mut pace = Pace::Closed { end: start + Duration::from_secs(1) };
         assert_eq!(pace.take(start), Next::Begin(start));

@@ -6,7 +6,6 @@ mod reads;
 
 use crate::harness::cluster::{Cluster, System};
 use crate::harness::dev::Dev;
-use crate::harness::results::Target;
 use crate::harness::setup::{Setup, work_dir};
 use crate::load::gap::send_signal;
 use crate::load::stats::cpu;
@@ -94,11 +93,10 @@ fn spread(setup: &Setup, args: &Args) -> Result {
         let per_read = |cpu: Duration| cpu.as_secs_f64() * 1e6 / reads.operations as f64;
         let [all_after, own_after] = used()?;
         let (all, own) = (per_read(all_after - all), per_read(own_after - own));
-        let verdicts = reference.map_or_else(String::new, |(all_strong, own_strong)| {
-            let all = Target::AtMost(1.0).verdict(all / all_strong);
-            format!("all {all}; leader {}", Target::AtMost(0.4).verdict(own / own_strong))
+        let ratios = reference.map_or_else(String::new, |(all_strong, own_strong)| {
+            format!("all {:.2}x, leader {:.2}x", all / all_strong, own / own_strong)
         });
-        println!("{level:<14}{all:>10.1}{own:>8.1}{:>8}  {verdicts}", reads.errors);
+        println!("{level:<14}{all:>10.1}{own:>8.1}{:>8}  {ratios}", reads.errors);
         reference.get_or_insert((all, own));
     }
     Ok(())
@@ -117,9 +115,7 @@ fn far(setup: &Setup, args: &Args) -> Result {
         let flags = format!("--rate 200 --seconds {} --consistency {level}", args.seconds);
         let reads = Reads::measure(&dev.trimaran, &endpoint, &flags)?;
         let (p50, p99) = reads.latency_ms();
-        let verdict = (level != "linearizable").then(|| Target::AtMost(5.0).verdict(p50));
-        let verdict = verdict.map(|it| format!("p50 {it}")).unwrap_or_default();
-        println!("{level:<14}{p50:>8.2}{p99:>8.2}{:>8}  {verdict}", reads.errors);
+        println!("{level:<14}{p50:>8.2}{p99:>8.2}{:>8}", reads.errors);
     }
     Ok(())
 }
@@ -139,20 +135,9 @@ fn slow(setup: &Setup, args: &Args) -> Result {
         let flags = format!("{flags} --seconds {} --policy {policy}", args.seconds);
         let reads = Reads::measure(&dev.trimaran, &endpoints.join(","), &flags)?;
         let shares: Vec<f64> = nodes.iter().map(|node| reads.percent(&node.name)).collect();
-        let ((p50, p99), late) = (reads.latency_ms(), reads.percent(&slow));
-        let verdict = match policy {
-            "two-choices" => format!("slow {}", Target::AtMost(5.0).verdict(late)),
-            "round-robin" => {
-                format!("off a third by {}", Target::AtMost(1.0).verdict((late - 33.33).abs()))
-            }
-            _ => String::new(),
-        };
+        let (p50, p99) = reads.latency_ms();
         let columns: Vec<String> = shares.iter().map(|share| format!("{share:>8.1}")).collect();
-        println!(
-            "{policy:<18}{}{p50:>8.2}{p99:>8.2}{:>8}  {verdict}",
-            columns.concat(),
-            reads.errors
-        );
+        println!("{policy:<18}{}{p50:>8.2}{p99:>8.2}{:>8}", columns.concat(), reads.errors);
         rows.push(chart::Row { policy, shares, p50, p99 });
     }
     let path = args.chart.clone().unwrap_or(work_dir()?.join("load-balancing.svg"));
@@ -194,9 +179,8 @@ fn pause(setup: &Setup, args: &Args) -> Result {
         let measured = measure();
         pauser.join().map_err(|_| "cannot pause the node")??;
         let (p99, errors) = measured.map(|(p99, errors)| (p99, errors + calm_errors))?;
-        let (ratio, failed) = (Target::AtMost(2.0), Target::AtMost(0.0).verdict(errors as f64));
-        let ratio = ratio.verdict(p99 / calm);
-        println!("{name:<14}{calm:>9.2} {p99:>7.2}{errors:>8}  ratio {ratio}; errors {failed}");
+        let ratio = p99 / calm;
+        println!("{name:<14}{calm:>9.2} {p99:>7.2}{errors:>8}  ratio {ratio:.2}");
         cluster.wait_until_converged()?;
     }
     Ok(())

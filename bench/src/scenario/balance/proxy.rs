@@ -1,7 +1,6 @@
 //! Runs `trimaran proxy` and `etcd grpc-proxy` in front of a cluster, and compares their CPU time per call.
 
 use crate::harness::cluster::{Cluster, System, client};
-use crate::harness::results::Target;
 use crate::harness::setup::Setup;
 use crate::load::plan::Plan;
 use crate::load::run::measure;
@@ -81,8 +80,8 @@ pub(super) fn compare(setup: &Setup, seconds: u64) -> Result {
         let etcd = etcd?.load(&load)?;
         let (errors, ours, etcd) =
             (ours.errors + etcd.errors, ours.server_cpu_us, etcd.server_cpu_us);
-        let verdict = Target::AtMost(0.5).verdict(ours / etcd);
-        println!("{name:<14}{ours:>10.1}{etcd:>10.1}{errors:>8}  ratio {verdict}");
+        let ratio = ours / etcd;
+        println!("{name:<14}{ours:>10.1}{etcd:>10.1}{errors:>8}  ratio {ratio:.2}");
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ const MANY: u64 = 4_000;
 /// Instructions, allocations and allocated bytes.
 type Cost = [f64; 3];
 
-/// Prints the counts beside the reference. `keep` then replaces the reference.
+/// Prints the counts next to the reference. `keep` then replaces the reference.
 pub(super) fn run(keep: bool) -> Result {
     shell::output("valgrind --version")?;
     shell::run(&[], "cargo build --profile=dist --locked -p bench --bin lane_cost")?;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reference_has_every_case() {
+    fn reference_file_covers_every_case() {
         let reference = shell::read(REFERENCE).unwrap();
         for (operation, batch) in CASES {
             assert!(find(&reference, &format!("{operation} {batch}")).is_some(), "{operation}");

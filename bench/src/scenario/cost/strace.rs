@@ -64,7 +64,7 @@ fn parse(summary: &str, operations: f64) -> Vec<(String, f64)> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_summary_is_parsed() {
+    fn strace_summary_is_parsed() {
         let summary = "\
 % time     seconds  usecs/call     calls    errors syscall
 ------ ----------- ----------- --------- --------- ----------------

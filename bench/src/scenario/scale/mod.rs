@@ -30,7 +30,7 @@ pub(crate) struct Args {
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq)]
 enum Row {
-    /// CPU time of a put with 64 and 200 active shards, beside one
+    /// CPU time of a put with 64 and 200 active shards, compared with one
     Put,
     /// CPU time of a range with limit 1 over 1,000 shards
     Range,

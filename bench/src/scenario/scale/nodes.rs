@@ -3,7 +3,6 @@
 
 use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
 use crate::harness::cluster::{Cluster, Node, memory};
-use crate::harness::results::Target;
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::run::block_on;
 use std::collections::BTreeSet;
@@ -45,8 +44,8 @@ pub(super) fn run(
         }
     }
     if let [(few, least), .., (many, most)] = idle.as_slice() {
-        let verdict = Target::AtMost(2.0).verdict(most / least);
-        println!("nodes: idle CPU of a node, among {many} / among {few}: {verdict}");
+        let ratio = most / least;
+        println!("nodes: idle CPU of a node, among {many} / among {few}: {ratio:.2}");
     }
     if joins { join(&mut cluster) } else { Ok(()) }
 }
@@ -122,7 +121,7 @@ fn join(cluster: &mut Cluster) -> Result {
         (changed.elapsed() >= CALM_TIME).then_some(())
     })?;
     let (moved, share) = (seen.len() - before.len(), before.len() as f64 / size as f64);
-    let verdict = Target::AtMost(1.1).verdict(moved as f64 / share);
-    println!("join: node {size}: {moved} replicas moved / its share of {share:.1}: {verdict}");
+    let ratio = moved as f64 / share;
+    println!("join: node {size}: {moved} replicas moved / its share of {share:.1}: {ratio:.2}");
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use super::SHARDS;
 use super::observe::{self, CpuClock, KEYSPACE, POLL_INTERVAL};
-use crate::harness::results::Target;
 use crate::harness::setup::Setup;
 use crate::load::gap::send_signal;
 use crate::load::run::block_on;
@@ -58,7 +57,7 @@ pub(super) fn freeze(setup: &Setup) -> Result {
         seconds(50),
         seconds(100)
     );
-    println!("freeze: p99 in seconds: {}", Target::AtMost(1.5).verdict(seconds(99)));
+    println!("freeze: p99 in seconds: {:.2}", seconds(99));
     Ok(())
 }
 
@@ -82,9 +81,9 @@ pub(super) fn create(setup: &Setup) -> Result {
     let cluster = observe::start(setup, NODES, "")?;
     let (start, clock) = (Instant::now(), CpuClock::start(cluster.pids())?);
     cluster.client(&format!("keyspace create {KEYSPACE} --shards {SHARDS}"))?;
-    let verdict = Target::AtMost(3.0).verdict(start.elapsed().as_secs_f64());
+    let seconds = start.elapsed().as_secs_f64();
     let cpu = clock.elapsed()?;
-    println!("create: seconds for {SHARDS} shards ({cpu:.1?} of CPU): {verdict}");
+    println!("create: seconds for {SHARDS} shards ({cpu:.1?} of CPU): {seconds:.2}");
     Ok(())
 }
 
@@ -103,7 +102,7 @@ pub(super) fn rebuild(setup: &Setup) -> Result {
         let shards = observe::shards(&cluster).ok()?;
         shards.iter().all(|it| !it.moving && !is_lost(it)).then_some(())
     })?;
-    let verdict = Target::AtMost(15.0).verdict(start.elapsed().as_secs_f64());
-    println!("rebuild: seconds for {lost} replicas, after --replace-after: {verdict}");
+    let seconds = start.elapsed().as_secs_f64();
+    println!("rebuild: seconds for {lost} replicas, after --replace-after: {seconds:.2}");
     Ok(())
 }

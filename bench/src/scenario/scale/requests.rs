@@ -3,7 +3,7 @@
 use super::SHARDS;
 use super::observe::{self, CpuClock, KEYSPACE};
 use crate::harness::cluster::Cluster;
-use crate::harness::results::{CPU, Results, Target, median, rotated};
+use crate::harness::results::{CPU, Results, median, rotated};
 use crate::harness::setup::{LoadFlags, Setup};
 use crate::load::run::block_on;
 use client::Client;
@@ -32,9 +32,9 @@ pub(super) fn put(setup: &Setup, load: &LoadFlags, rounds: usize) -> Result {
         }
     }
     results.print("1");
-    for (shards, target) in [("64", 1.15), ("200", 1.3)] {
+    for shards in ["64", "200"] {
         let ratio = results.ratio(shards, "1", "put", CPU);
-        println!("put: CPU, {shards} shards / 1 shard: {}", Target::AtMost(target).verdict(ratio));
+        println!("put: CPU, {shards} shards / 1 shard: {ratio:.2}");
     }
     Ok(())
 }
@@ -49,9 +49,9 @@ pub(super) fn range(setup: &Setup, nodes: usize) -> Result {
         for (level, serializable) in [("serializable", true), ("linearizable", false)] {
             let ms =
                 median_cpu_ms(&cluster, async || first_key(&client, serializable).await).await?;
-            let verdict = Target::AtMost(3.0).verdict(ms - idle);
+            let net = ms - idle;
             println!(
-                "range: ms of CPU, limit 1, {SHARDS} shards, {nodes} nodes, {level}: {verdict}"
+                "range: ms of CPU, limit 1, {SHARDS} shards, {nodes} nodes, {level}: {net:.2}"
             );
         }
         Ok(())

@@ -20,7 +20,7 @@ const PEER_WIDTH: f64 = 185.0;
 pub(super) fn draw(sections: &[Section], footer: &[String]) -> String {
     let (mut content, mut y) = (String::new(), TOP);
     for section in sections {
-        content += &text("b", MARGIN, y, &format!("Beside {} (grey)", section.peer));
+        content += &text("b", MARGIN, y, &format!("Compared with {} (grey)", section.peer));
         content.extend(COLUMNS.map(|(x, heading)| text("b", x, y, heading)));
         for row in section.rows.iter().filter(|row| !measures_only_memory(row)) {
             y += LINE;
@@ -70,7 +70,9 @@ mod tests {
         let runs = [200.0, 1000.0].map(|ms| vec![Sample::new("outage", Unit::Millis, ms)]);
         let section = Section { peer: "R&D".into(), rows: vec![Comparison::of("kill", &runs)] };
         let chart = draw(&[section], &[]);
-        for wanted in ["width=\"37.0\"", "width=\"185.0\"", ">0.20<", ">outage<", "R&amp;D"] {
+        for wanted in
+            ["width=\"37.0\"", "width=\"185.0\"", ">0.20<", ">outage<", "Compared with R&amp;D"]
+        {
             assert!(chart.contains(wanted), "{wanted} is not in {chart}");
         }
     }

@@ -1,4 +1,4 @@
-//! The rows beside Consul.
+//! The rows that compare Trimaran with Consul.
 //!
 //! The loads share one cluster of each system. The fault has new ones, in which Consul has shorter timeouts.
 

@@ -36,6 +36,9 @@ pub(super) struct Flags {
     /// Operations per second of `put` and `get` [default: closed loop], `watch-keys` and `consul-blocking` [default: 500]
     #[arg(long)]
     pub(super) rate: Option<u64>,
+    /// Compact the history at this interval during `put`, as a long run needs [default: never]
+    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..))]
+    pub(super) compact_every: Option<u64>,
     #[command(flatten)]
     load: LoadFlags,
     #[command(flatten)]
@@ -45,7 +48,7 @@ pub(super) struct Flags {
 }
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Beside ZooKeeper")]
+#[command(next_help_heading = "Compared with ZooKeeper")]
 pub(super) struct ZookeeperFlags {
     /// Seconds of load in which Java compiles ZooKeeper, before the first row
     #[arg(long, value_name = "SECONDS", default_value_t = 24)]
@@ -68,7 +71,7 @@ pub(super) struct ZookeeperFlags {
 }
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Beside Consul")]
+#[command(next_help_heading = "Compared with Consul")]
 pub(super) struct ConsulFlags {
     /// Queries of `consul-blocking`, each with its own key and connection
     #[arg(long, default_value_t = 10_000)]

@@ -1,6 +1,6 @@
-//! Measures every workload beside etcd, ZooKeeper and Consul, each through its own API, as one table and one chart.
+//! Compares every workload with etcd, ZooKeeper and Consul, each through its own API, in tables and one chart.
 //!
-//! The two systems of a row alternate, so that noise on the machine affects both. Only the table goes to the standard
+//! The two systems of a row alternate, so that noise on the machine affects both. Only the tables go to the standard
 //! output; progress, single runs and errors go to the standard error.
 
 mod chart;
@@ -57,7 +57,9 @@ impl Args {
 
     /// Says what is measured, where, when and by which command.
     fn footer(&self) -> [String; 3] {
-        let Flags { pairs, .. } = self.flags;
+        let Flags { pairs, compact_every, .. } = self.flags;
+        let compactions =
+            compact_every.map(|every| format!(" --compact-every {every}")).unwrap_or_default();
         let (seconds, date) = (self.flags.seconds(), OffsetDateTime::now_utc().date());
         let machine = machine().unwrap_or_else(|| "unknown".into());
         let command = [&["bench workloads".into()], &self.rows[..]].concat().join(" ");
@@ -66,7 +68,9 @@ impl Args {
                 "Medians of {pairs} alternating runs. Three nodes each, every write synced to disk."
             ),
             format!("The nodes and the load generator share one machine: {machine}."),
-            format!("Measured on {date} by: {command} --pairs {pairs} --seconds {seconds}"),
+            format!(
+                "Measured on {date} by: {command} --pairs {pairs} --seconds {seconds}{compactions}"
+            ),
         ]
     }
 }
@@ -77,10 +81,9 @@ pub(crate) fn run(setup: &Setup, args: &Args) -> Result {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
     let rows = SUITES.iter().map(|suite| args.count_rows(suite)).sum();
     let mut runner = Runner { setup, args, start: Instant::now(), row: 0, rows };
-    println!("{}", table::HEADER);
     let suites = SUITES.into_iter().filter(|suite| args.count_rows(suite) > 0);
     let sections = suites.map(|suite| runner.measure_suite(suite)).collect::<Result<Vec<_>>>()?;
-    println!("\n{}\n", args.footer().join(" "));
+    println!("{}\n", args.footer().join(" "));
     sections.iter().for_each(|section| print!("{}", table::worst_rows(section)));
     if args.flags.only.is_none() {
         let path = args.svg.clone().unwrap_or(work_dir()?.join("workloads.svg"));
@@ -112,7 +115,7 @@ impl Runner<'_> {
             Some(_) => format!("the baseline, through {}'s API", suite.name),
             None => (suite.peer)(self.setup)?,
         };
-        println!("{}", table::heading(&peer));
+        println!("{}", table::header(&peer));
         let mut rows = Vec::new();
         for stage in suite.stages {
             let mut sides = Sides::default();
@@ -128,7 +131,9 @@ impl Runner<'_> {
                 rows.push(comparison);
             }
         }
-        Ok(Section { peer, rows })
+        let section = Section { peer, rows };
+        println!("\n{}", table::resources(&section));
+        Ok(section)
     }
 
     fn measure_row(&self, stage: &Stage, row: &Row, sides: &mut Sides) -> Result<[Vec<Sample>; 2]> {

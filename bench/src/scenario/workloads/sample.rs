@@ -11,8 +11,6 @@ pub(super) enum Unit {
     /// CPU time per operation.
     Micros,
     Mebibytes,
-    /// The ratio of two figures of the same system.
-    Factor,
 }
 
 impl Unit {
@@ -25,7 +23,6 @@ impl Unit {
             Self::Micros if value >= 1e3 => number(value / 1e3) + " ms",
             Self::Micros => number(value) + " µs",
             Self::Mebibytes => number(value) + " MiB",
-            Self::Factor => number(value) + "x",
         }
     }
 }
@@ -107,7 +104,6 @@ impl Medians {
     pub(super) fn ratio(self) -> f64 {
         match self.unit {
             Unit::PerSecond => self.theirs / self.ours,
-            Unit::Factor => f64::NAN,
             Unit::Millis | Unit::Micros | Unit::Mebibytes => self.ours / self.theirs,
         }
     }
@@ -144,14 +140,14 @@ impl Comparison {
     }
 }
 
-/// The rows beside one peer.
+/// The rows that compare Trimaran with one peer.
 pub(super) struct Section {
     pub(super) peer: String,
     pub(super) rows: Vec<Comparison>,
 }
 
 /// About three significant digits, or a whole number with separators.
-pub(super) fn number(value: f64) -> String {
+fn number(value: f64) -> String {
     let whole = value.round() as u64;
     match whole {
         ..10 => format!("{value:.2}"),

@@ -1,4 +1,4 @@
-//! Describes the rows beside one peer, and the clusters that they run on.
+//! Describes the rows that compare Trimaran with one peer, and the clusters that they run on.
 
 use super::flags::Flags;
 use super::sample::Sample;
@@ -10,7 +10,7 @@ use xtask::Result;
 /// A row's name on the command line, and one run of it. The run fails if a response is wrong.
 pub(super) type Row = (&'static str, fn(&Flags, &mut Side) -> Result<Sample>);
 
-/// All rows beside one peer.
+/// All rows for one peer.
 pub(super) struct Suite {
     /// The peer's name on the command line.
     pub(super) name: &'static str,

@@ -1,45 +1,49 @@
-//! Formats the comparisons as a Markdown table, and names the worst rows.
+//! Formats the comparisons as Markdown tables with one number in a cell, and names the worst rows.
 
-use super::sample::{Comparison, Medians, Section, Unit, number};
+use super::sample::{Comparison, Medians, Section, Unit};
 
-pub(super) const HEADER: &str = "\
-| row | workload | Trimaran | peer | ratio | CPU per operation | ratio | memory of a node | ratio |
-|---|---|---|---|---|---|---|---|---|";
-
-/// The line above the rows of a peer.
-pub(super) fn heading(peer: &str) -> String {
-    format!("| | **beside {peer}** | | | | | | | |")
+/// The first two lines of the table of throughputs and latencies.
+pub(super) fn header(peer: &str) -> String {
+    format!("| row | workload | Trimaran | {peer} | ratio |\n|---|---|---|---|---|")
 }
 
 /// One line for the workload, and one for each of its details.
 pub(super) fn lines(row: &Comparison) -> String {
     let Some(((workload, first), details)) = row.figures.split_first() else {
-        return format!("| `{}` | **FAILED** | | | | | | | |\n", row.name);
+        return format!("| `{}` | **FAILED** | | | |\n", row.name);
     };
-    let [cpu, memory] = [row.cpu, row.memory].map(|medians| cells(medians, " · "));
-    let first =
-        format!("| `{}` | {workload} | {} | {cpu} | {memory} |\n", row.name, cells(*first, " | "));
-    let detail = |(name, medians): &(String, Medians)| {
-        format!("| | {name} | {} | | | | |\n", cells(*medians, " | "))
-    };
+    let first = format!("| `{}` | {workload} | {} |\n", row.name, cells(*first));
+    let detail =
+        |(name, medians): &(String, Medians)| format!("| | {name} | {} |\n", cells(*medians));
     first + &details.iter().map(detail).collect::<String>()
 }
 
+/// The table of CPU time per operation and memory per node, for the rows that measure them.
+pub(super) fn resources(section: &Section) -> String {
+    let peer = &section.peer;
+    let header = format!(
+        "| row | CPU, Trimaran | CPU, {peer} | ratio | memory, Trimaran | memory, {peer} | ratio |\n\
+         |---|---|---|---|---|---|---|\n"
+    );
+    let is_measured = |row: &&Comparison| !(row.cpu.ours.is_nan() && row.cpu.theirs.is_nan());
+    let line = |row: &Comparison| {
+        format!("| `{}` | {} | {} |\n", row.name, cells(row.cpu), cells(row.memory))
+    };
+    match section.rows.iter().filter(is_measured).map(line).collect::<String>() {
+        body if body.is_empty() => body,
+        body => header + &body,
+    }
+}
+
 /// Both values and their ratio, which is bold if Trimaran is behind.
-fn cells(medians: Medians, separator: &str) -> String {
+fn cells(medians: Medians) -> String {
     let [ours, theirs] = [medians.ours, medians.theirs].map(|value| medians.unit.format(value));
-    let is_one_cell = !separator.contains('|');
-    let separator =
-        if is_one_cell && (ours.is_empty() || theirs.is_empty()) { "" } else { separator };
     let ratio = match medians.ratio() {
         ratio if ratio.is_nan() => String::new(),
         ratio if ratio > 1.0 => format!("**{ratio:.2}**"),
-        ratio if medians.unit == Unit::PerSecond => {
-            format!("{ratio:.2} = 1/{}", number(1.0 / ratio))
-        }
         ratio => format!("{ratio:.2}"),
     };
-    format!("{ours}{separator}{theirs} | {ratio}")
+    format!("{ours} | {theirs} | {ratio}")
 }
 
 /// A list item that names the rows with the highest ratios of time, CPU time and memory.
@@ -65,7 +69,7 @@ pub(super) fn worst_rows(section: &Section) -> String {
     ];
     match kinds.into_iter().filter_map(worst).collect::<Vec<_>>().join(", ") {
         worst if worst.is_empty() => worst,
-        worst => format!("- The worst ratios beside {}: {worst}.\n", section.peer),
+        worst => format!("- The worst ratios compared with {}: {worst}.\n", section.peer),
     }
 }
 
@@ -88,13 +92,23 @@ mod tests {
         let row = row("put", &[(1.0, 3.0), (4000.0, 3.0), (9000.0, 3.0)], &[(1000.0, 2.0)]);
         assert_eq!(
             lines(&row),
-            "| `put` | puts | 4,000/s | 1,000/s | 0.25 = 1/4.00 |  |  | 50.0 MiB · 50.0 MiB | 1.00 |\n\
-             | | p99 | 3.00 ms | 2.00 ms | **1.50** | | | | |\n"
+            "| `put` | puts | 4,000/s | 1,000/s | 0.25 |\n\
+             | | p99 | 3.00 ms | 2.00 ms | **1.50** |\n"
         );
     }
 
     #[test]
-    fn the_worst_row_may_be_a_detail_and_is_never_a_failed_one() {
+    fn resources_have_one_number_in_a_cell_and_omit_rows_without_cpu_time() {
+        let (mut put, kill) = (row("put", &[(1.0, 1.0)], &[(1.0, 1.0)]), row("kill", &[], &[]));
+        put.cpu = Medians { unit: Unit::Micros, ours: 50.0, theirs: 200.0 };
+        let table = resources(&Section { peer: "etcd 3.7".into(), rows: vec![put, kill] });
+        assert!(table.starts_with("| row | CPU, Trimaran | CPU, etcd 3.7 | ratio |"), "{table}");
+        let last = "| `put` | 50.0 µs | 200 µs | 0.25 | 50.0 MiB | 50.0 MiB | 1.00 |\n";
+        assert!(table.ends_with(last), "{table}");
+    }
+
+    #[test]
+    fn worst_row_includes_detail_metrics_and_skips_failed_rows() {
         let (slow, late) =
             (row("a", &[(1.0, 1.0)], &[(2.0, 1.0)]), row("b", &[(9.0, 3.0)], &[(1.0, 1.0)]));
         let failed = row("c", &[], &[]);

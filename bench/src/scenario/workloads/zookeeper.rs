@@ -1,4 +1,4 @@
-//! The rows beside ZooKeeper.
+//! The rows that compare Trimaran with ZooKeeper.
 //!
 //! The loads share one cluster of each system. The faults have new ones, because ZooKeeper's election takes longer
 //! with a large tree, and so does the memory.

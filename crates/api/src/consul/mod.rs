@@ -1,7 +1,7 @@
 //! Consul's HTTP API, version 1: [`route`] turns a request into a [`Call`], which also says how to answer.
 //!
 //! `input`, `reply` and `call` are shared. Each other file has the endpoints below one path, and `format` the JSON of the
-//! catalog. What is left out gets status 501 and a text that says so (docs/consul/try.md).
+//! catalog. What is left out gets status 501 and a text that says so (docs/consul/differences.md).
 
 mod acl;
 mod agent;

@@ -35,7 +35,7 @@ mod tests {
     use base::{ClusterId, NodeId};
 
     #[test]
-    fn an_address_has_a_scheme_a_host_and_a_port() {
+    fn peer_url_needs_a_scheme_a_host_and_a_port() {
         for url in ["http://a:1", "https://[::1]:2380"] {
             assert!(peer_urls(vec![url.into()]).is_ok(), "{url}");
         }
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_listed_under_a_header_without_a_revision() {
+    fn member_list_header_has_no_revision() {
         let header = Header {
             cluster_id: ClusterId(7),
             member_id: NodeId(1),

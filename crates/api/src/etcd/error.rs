@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_keyspace_refuses_has_etcds_code_and_text() {
+    fn kv_errors_map_to_etcd_codes_and_messages() {
         let oldest = Revision(5);
         let table = [
             (KvError::EmptyKey, 3, "etcdserver: key is not provided"),
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_node_refuses_has_etcds_code_and_text() {
+    fn request_errors_map_to_etcd_codes_and_messages() {
         let table = [
             (RequestError::Unavailable(Unavailable::NoLeader), 14, "etcdserver: no leader"),
             (
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_over_shards_names_them_and_a_way_out() {
+    fn cross_shard_error_names_the_shards_and_a_workaround() {
         let keys = |count| SeveralShards::Keys { count, lowest: [1, 3, 7, 9] };
         for (shards, named, way_out) in [
             (keys(2), "(shards 1 and 3)", "--partition"),
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_door_refuses_has_etcds_code_and_text() {
+    fn validation_errors_map_to_etcd_codes_and_messages() {
         let table = [
             (Status::VALUE_PROVIDED, 3, "etcdserver: value is provided"),
             (Status::LEASE_PROVIDED, 3, "etcdserver: lease is provided"),

@@ -62,7 +62,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn a_header_shows_who_answers_and_when() {
+    fn header_carries_cluster_id_member_id_revision_and_term() {
         let header = Header {
             cluster_id: ClusterId(7),
             member_id: NodeId(2),
@@ -74,14 +74,14 @@ mod tests {
     }
 
     #[test]
-    fn a_number_beyond_the_signed_ones_is_the_largest() {
+    fn signed_conversion_saturates_at_i64_max() {
         assert_eq!(signed(0), 0);
         assert_eq!(signed(i64::MAX as u64), i64::MAX);
         assert_eq!(signed(u64::MAX), i64::MAX);
     }
 
     #[test]
-    fn a_pair_keeps_every_field() {
+    fn key_value_conversion_keeps_every_etcd_field() {
         let wire = pair(KeyValue {
             key: Bytes::from_static(b"k"),
             create: Revision(2),

@@ -34,14 +34,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_server_as_a_whole_serves_until_it_stops() {
+    fn overall_health_is_serving_until_the_server_stops() {
         assert_eq!(check("", true).map(|it| it.status), Ok(1));
         assert_eq!(check("", false).map(|it| it.status), Ok(2));
         assert_eq!((watch("", true).status, watch("", false).status), (1, 2));
     }
 
     #[test]
-    fn another_name_is_not_found_and_a_watch_of_it_waits() {
+    fn unknown_service_is_not_found_for_check_and_service_unknown_for_watch() {
         let refused = check("etcdserverpb.KV", true).unwrap_err();
         assert_eq!((refused.code, refused.text.as_ref()), (Code::NotFound, "unknown service"));
         assert_eq!(watch("etcdserverpb.KV", true).status, 3);

@@ -137,7 +137,7 @@ mod tests {
 
     /// A `multi` on a znode with a large ACL stopped every replica for seconds.
     #[test]
-    fn a_large_acl_is_refused() {
+    fn oversized_acl_is_rejected() {
         let is_valid = |scheme: &'static str, ids: Vec<String>| {
             resolve(ids.into_iter().map(|id| (31, scheme.into(), id.into())).collect(), &[]).is_ok()
         };

@@ -45,7 +45,7 @@ fn connect(session: i64) -> Vec<u8> {
 }
 
 #[test]
-fn an_old_client_gets_the_old_response_and_a_wrong_password_looks_like_an_expiry() {
+fn connect_supports_old_clients_and_reports_a_wrong_password_as_expiry() {
     let mut machine = Machine::new(KeyspaceId(2));
     let (old, _) = call(&mut connection(), &mut machine, connect(0));
     assert_eq!(
@@ -66,7 +66,7 @@ fn an_old_client_gets_the_old_response_and_a_wrong_password_looks_like_an_expiry
 
 /// Valid requests with another operation code, damaged bytes or a missing end.
 #[test]
-fn whatever_a_client_sends_it_gets_its_reply_or_is_disconnected() {
+fn malformed_request_gets_a_response_or_a_disconnect() {
     let create = |out: &mut Output<'_>| {
         out.string(b"/a").string(b"data").int(1).int(31).string(b"world").string(b"anyone").int(2);
     };
@@ -115,7 +115,7 @@ fn whatever_a_client_sends_it_gets_its_reply_or_is_disconnected() {
 
 /// A small request must not be much work for every replica.
 #[test]
-fn a_multi_that_is_too_long_and_a_path_that_is_too_deep_are_refused() {
+fn oversized_multi_and_too_deep_path_are_rejected() {
     let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
     call(&mut connection, &mut machine, connect(0)).1.unwrap();
     let mut error_of = |request| {
@@ -142,7 +142,7 @@ fn a_multi_that_is_too_long_and_a_path_that_is_too_deep_are_refused() {
 
 /// One such request kept the node from all others for a second.
 #[test]
-fn a_long_list_of_watches_is_set_in_parts_and_has_one_reply() {
+fn large_set_watches_runs_in_batches_with_one_response() {
     let (mut connection, mut machine) = (connection(), Machine::new(KeyspaceId(2)));
     call(&mut connection, &mut machine, connect(0)).1.unwrap();
     let request = body(|out| {
@@ -182,7 +182,7 @@ fn a_client_learns_no_zxid_before_its_watches_are_set() {
 }
 
 #[test]
-fn a_session_counts_for_the_network_of_its_client_and_its_refusal_has_a_reason() {
+fn sessions_are_throttled_per_ipv4_address_or_ipv6_network() {
     let source = |address: &str| {
         let peer = Peer { address: address.parse().unwrap(), subject: None, random: [[7; 16]; 2] };
         let mut connection = Connection::new(Arc::default(), peer);

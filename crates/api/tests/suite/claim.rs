@@ -101,7 +101,7 @@ fn waiting(lease: i64) -> Claim {
 }
 
 #[test]
-fn who_finds_nobody_before_him_is_first_at_once() {
+fn uncontended_lock_is_acquired_immediately() {
     let mut claim = claim(LEASE);
     let Command::Txn(txn) = command(claim.begin()) else { panic!("a transaction") };
     let TxnOp::Put(put) = &txn.success[0] else { panic!("a put") };
@@ -111,7 +111,7 @@ fn who_finds_nobody_before_him_is_first_at_once() {
 }
 
 #[test]
-fn who_waits_looks_again_when_one_before_him_goes() {
+fn waiter_rechecks_the_queue_when_a_predecessor_is_deleted() {
     let mut claim = waiting(LEASE);
     assert!(matches!(claim.step(Outcome::Lost, true), Next::Send(KvRequest::Read { .. })));
     let next = claim.step(view(12, Some(kv("job/2a", 9)), Some(kv("job/7", 3))), true);
@@ -122,7 +122,7 @@ fn who_waits_looks_again_when_one_before_him_goes() {
 }
 
 #[test]
-fn who_loses_his_place_hears_it_at_once() {
+fn waiter_whose_key_is_gone_fails_with_session_expired() {
     for own in [None, Some(kv("job/2a", 12))] {
         let mut claim = waiting(LEASE);
         claim.step(Outcome::Lost, true);
@@ -133,7 +133,7 @@ fn who_loses_his_place_hears_it_at_once() {
 }
 
 #[test]
-fn who_waits_no_longer_leaves_the_queue() {
+fn cancelled_waiter_deletes_its_key_or_revokes_its_own_lease() {
     assert_eq!(given_up(waiting(LEASE).step(Outcome::Lost, false)), 9);
     let mut claim = waiting(0);
     let revoke = Command::LeaseRevoke { id: LEASE };
@@ -155,7 +155,7 @@ fn who_waits_no_longer_leaves_the_queue() {
 }
 
 #[test]
-fn who_went_before_he_heard_keeps_only_what_he_had() {
+fn cancelled_request_releases_a_new_lock_but_keeps_one_already_held() {
     let mut new = claim(LEASE);
     new.begin();
     assert_eq!(given_up(new.step(placed(9, None, kv("job/2a", 9)), false)), 9);
@@ -166,7 +166,7 @@ fn who_went_before_he_heard_keeps_only_what_he_had() {
 }
 
 #[test]
-fn a_lost_leader_is_not_the_end_and_a_lost_cluster_is() {
+fn timed_out_request_is_tried_five_times_then_fails_as_unavailable() {
     let mut claim = claim(LEASE);
     let first = claim.begin();
     let mut tries = 1;
@@ -181,7 +181,7 @@ fn a_lost_leader_is_not_the_end_and_a_lost_cluster_is() {
 }
 
 #[test]
-fn refusals_have_etcds_words_and_name_the_way_out() {
+fn lock_errors_use_etcd_messages_or_name_a_workaround() {
     let mut claim = claim(LEASE);
     claim.begin();
     let gone = etcd::Response { revision: Revision(9), result: Err(KvError::LeaseNotFound) };
@@ -193,7 +193,7 @@ fn refusals_have_etcds_words_and_name_the_way_out() {
 }
 
 #[test]
-fn what_does_not_fit_in_the_log_does_not_queue() {
+fn oversized_campaign_is_rejected() {
     let value = Bytes::from(vec![0; 2 << 20]);
     let request = proto::v3electionpb::CampaignRequest { value, ..Default::default() };
     let refused = election::campaign(&request).unwrap_err();

@@ -58,7 +58,7 @@ fn watches(next: Next<Infallible>) -> (KeyRange, u64) {
 }
 
 #[test]
-fn every_leader_and_every_word_is_seen_in_order() {
+fn observe_reports_every_leader_and_proclamation_in_order() {
     let (mut observer, mut seen) = (Observer::new(b"boss"), Vec::new());
     assert_eq!(looks(observer.begin()), None);
     let queue = KeyRange::Span { start: "boss/".into(), end: "boss0".into() };
@@ -81,7 +81,7 @@ fn every_leader_and_every_word_is_seen_in_order() {
 }
 
 #[test]
-fn what_history_does_not_know_any_more_is_not_told_twice() {
+fn observe_resumes_after_a_lost_watch_or_compaction_without_duplicates() {
     let (mut observer, mut seen) = (Observer::new(b"boss"), Vec::new());
     observer.begin();
     observer.step(leads(9, Some(kv("boss/a", 6, 6))), &mut seen);
@@ -96,7 +96,7 @@ fn what_history_does_not_know_any_more_is_not_told_twice() {
 }
 
 #[test]
-fn only_who_leads_proclaims_and_nobody_resigns_for_others() {
+fn non_leader_proclaim_fails_and_non_leader_resign_is_a_no_op() {
     let key = LeaderKey { name: "boss".into(), key: "boss/a".into(), rev: 6, lease: 10 };
     let words = ProclaimRequest { leader: Some(key.clone()), value: "v".into() };
     assert!(election::proclaim(&words).is_ok());

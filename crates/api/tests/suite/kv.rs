@@ -69,7 +69,7 @@ fn read_txn(ask: Result<KvRequest, Status>) -> (Txn, Consistency) {
 }
 
 #[test]
-fn a_range_is_linearizable_unless_it_says_otherwise() {
+fn range_is_linearizable_unless_serializable_is_set() {
     let ask = |level| KvRequest::Read { query: Query::Range(query_of("k")), level };
     assert_eq!(kv::range(range_of("k")), Ok(ask(Consistency::LINEARIZABLE)));
     let serializable = RangeRequest { serializable: true, ..range_of("k") };
@@ -104,7 +104,7 @@ fn a_range_carries_every_field() {
 }
 
 #[test]
-fn any_bound_of_a_range_makes_it_sort_before_it_cuts() {
+fn revision_filter_makes_a_range_sort_before_the_limit() {
     let bounded: [fn(&mut RangeRequest); 4] = [
         |range| range.min_mod_revision = 1,
         |range| range.max_mod_revision = 1,
@@ -126,7 +126,7 @@ fn any_bound_of_a_range_makes_it_sort_before_it_cuts() {
 }
 
 #[test]
-fn a_range_needs_a_key_before_a_sort_order_that_exists() {
+fn range_reports_an_empty_key_before_an_invalid_sort() {
     let request = RangeRequest { sort_order: 9, ..range_of("") };
     assert_eq!(kv::range(request), Err(Status::EMPTY_KEY));
     let request = RangeRequest { sort_order: 9, ..range_of("k") };
@@ -143,14 +143,14 @@ fn a_put_writes_value_and_lease() {
 }
 
 #[test]
-fn a_put_of_nothing_is_an_empty_value_and_no_lease() {
+fn put_defaults_to_an_empty_value_and_no_lease() {
     let put =
         Put { key: bytes("k"), value: Some(Bytes::new()), lease: Some(0), want_previous: false };
     assert_eq!(written(kv::put(put_of("k", ""), LIMITS)), Command::Put(put));
 }
 
 #[test]
-fn a_put_may_keep_value_and_lease() {
+fn put_supports_ignore_value_and_ignore_lease() {
     let request = PutRequest { ignore_value: true, ignore_lease: true, ..put_of("k", "") };
     let put = Put { key: bytes("k"), value: None, lease: None, want_previous: false };
     assert_eq!(written(kv::put(request, LIMITS)), Command::Put(put));
@@ -167,7 +167,7 @@ fn a_put_is_checked_for_key_then_value_then_lease() {
 }
 
 #[test]
-fn a_command_does_not_share_the_buffer_it_came_in() {
+fn put_is_copied_out_of_the_receive_buffer() {
     let buffer = Bytes::from(vec![b'x'; 4096]);
     let request =
         PutRequest { key: buffer.slice(10..20), value: buffer.slice(20..30), ..put_of("", "") };
@@ -178,7 +178,7 @@ fn a_command_does_not_share_the_buffer_it_came_in() {
 }
 
 #[test]
-fn a_deletion_names_a_range() {
+fn delete_range_carries_its_range_and_requires_a_key() {
     let request = DeleteRangeRequest { key: bytes("a"), range_end: bytes("b"), prev_kv: true };
     let range = KeyRange::Span { start: bytes("a"), end: bytes("b") };
     let command = Command::DeleteRange(DeleteRange { range, want_previous: true });
@@ -187,7 +187,7 @@ fn a_deletion_names_a_range() {
 }
 
 #[test]
-fn a_write_larger_than_a_request_may_be_is_refused_and_one_just_as_large_is_not() {
+fn write_above_the_request_size_limit_is_rejected() {
     // Key: a tag, a length of one byte, a byte. Value: a tag, a length of three bytes.
     let fits = REQUEST_BYTES - 3 - 4 - 1;
     let request = |size| PutRequest { value: Bytes::from(vec![b'v'; size]), ..put_of("k", "") };
@@ -198,7 +198,7 @@ fn a_write_larger_than_a_request_may_be_is_refused_and_one_just_as_large_is_not(
 }
 
 #[test]
-fn what_is_wrong_with_a_request_is_said_before_that_it_is_too_large() {
+fn empty_key_is_reported_before_the_size_limit() {
     let value = Bytes::from(vec![b'v'; REQUEST_BYTES]);
     assert_eq!(kv::put(PutRequest { value, ..put_of("", "") }, LIMITS), Err(Status::EMPTY_KEY));
 }
@@ -226,7 +226,7 @@ fn a_transaction_with_any_other_operation_in_either_branch_is_a_write() {
 }
 
 #[test]
-fn old_state_answers_a_transaction_only_of_serializable_ranges_without_comparisons() {
+fn txn_is_serializable_only_with_serializable_ranges_and_no_compares() {
     let old = op(Request::RequestRange(RangeRequest { serializable: true, ..range_of("k") }));
     let compare = Compare { key: bytes("k"), ..Default::default() };
     let level = |request| read_txn(kv::txn(request, LIMITS)).1;
@@ -240,7 +240,7 @@ fn old_state_answers_a_transaction_only_of_serializable_ranges_without_compariso
 }
 
 #[test]
-fn a_negative_revision_inside_a_transaction_is_older_than_anything() {
+fn negative_revision_in_a_txn_becomes_revision_zero() {
     let asked = RangeRequest { revision: -1, ..range_of("k") };
     let (txn, _) = read_txn(kv::txn(txn_of(vec![op(Request::RequestRange(asked))]), LIMITS));
     let query = RangeQuery { revision: Some(Revision::ZERO), ..query_of("k") };
@@ -266,7 +266,7 @@ fn each_list_of_a_transaction_is_bounded() {
 }
 
 #[test]
-fn a_transaction_inside_gets_the_operations_that_are_left() {
+fn nested_txn_is_limited_to_the_remaining_operation_budget() {
     let nested = |outer: usize, inner: usize| {
         let mut ops = vec![op(Request::RequestTxn(txn_of(vec![range_op("k"); inner])))];
         ops.resize(outer, range_op("k"));
@@ -278,13 +278,13 @@ fn a_transaction_inside_gets_the_operations_that_are_left() {
 }
 
 #[test]
-fn too_many_operations_are_said_before_what_is_wrong_with_one() {
+fn too_many_operations_is_reported_before_an_invalid_operation() {
     let request = txn_of(vec![RequestOp::default(); TXN_OPS + 1]);
     assert_eq!(kv::txn(request, LIMITS), Err(Status::TOO_MANY_OPS));
 }
 
 #[test]
-fn transactions_lie_inside_each_other_only_so_deep() {
+fn txn_nesting_depth_is_limited() {
     let deep = |depth: usize| {
         (1..depth).fold(txn_of(vec![]), |inner, _| txn_of(vec![op(Request::RequestTxn(inner))]))
     };
@@ -293,7 +293,7 @@ fn transactions_lie_inside_each_other_only_so_deep() {
 }
 
 #[test]
-fn an_operation_without_content_and_a_key_that_is_empty_are_refused_in_both_branches() {
+fn empty_operation_or_key_is_rejected_in_both_txn_branches() {
     let table = [
         (RequestOp::default(), Status::KEY_NOT_FOUND),
         (range_op(""), Status::EMPTY_KEY),
@@ -319,7 +319,7 @@ fn compared(compare: Compare) -> Result<::etcd::Compare, Status> {
 }
 
 #[test]
-fn every_target_is_compared_with_its_own_member_of_the_union() {
+fn each_compare_target_uses_its_own_union_field() {
     let table = [
         (0, TargetUnion::Version(4), CompareWith::Version(4)),
         (1, TargetUnion::CreateRevision(4), CompareWith::Create(4)),
@@ -334,7 +334,7 @@ fn every_target_is_compared_with_its_own_member_of_the_union() {
 }
 
 #[test]
-fn a_union_that_is_unset_or_meant_for_another_target_is_zero() {
+fn unset_or_mismatched_compare_union_defaults_to_zero() {
     let zeros = [
         CompareWith::Version(0),
         CompareWith::Create(0),
@@ -353,7 +353,7 @@ fn a_union_that_is_unset_or_meant_for_another_target_is_zero() {
 }
 
 #[test]
-fn every_operator_and_no_unknown_one() {
+fn known_compare_operators_are_converted_and_unknown_ones_rejected() {
     use CompareHow::{Equal, Greater, Less, NotEqual};
     for (result, how) in [Equal, Greater, Less, NotEqual].into_iter().enumerate() {
         let compare = Compare { result: result as i32, ..Default::default() };

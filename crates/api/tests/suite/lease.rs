@@ -26,7 +26,7 @@ fn asked(ttl: i64, id: i64) -> Result<LeaseGrant, Status> {
 }
 
 #[test]
-fn a_lease_lives_no_shorter_than_the_floor() {
+fn ttl_below_the_minimum_is_raised_to_it() {
     for ttl in [i64::MIN, -1, 0, 1, 2] {
         assert_eq!(asked(ttl, 5), Ok(LeaseGrant { id: 5, ttl_s: FLOOR_S }));
     }
@@ -34,7 +34,7 @@ fn a_lease_lives_no_shorter_than_the_floor() {
 }
 
 #[test]
-fn a_lease_lives_no_longer_than_etcd_allows() {
+fn ttl_above_the_etcd_maximum_is_rejected() {
     assert_eq!(asked(9_000_000_000, 5), Ok(LeaseGrant { id: 5, ttl_s: 9_000_000_000 }));
     for ttl in [9_000_000_001, i64::MAX] {
         let refused = asked(ttl, 5).unwrap_err();
@@ -44,14 +44,14 @@ fn a_lease_lives_no_longer_than_etcd_allows() {
 }
 
 #[test]
-fn an_id_is_handed_on_as_it_is_and_zero_is_left_to_the_node() {
+fn lease_id_is_passed_through_unchanged() {
     for id in [0, 1, -1, i64::MAX, i64::MIN] {
         assert_eq!(asked(60, id).unwrap().id, id);
     }
 }
 
 #[test]
-fn a_grant_is_answered_with_what_was_given() {
+fn grant_response_carries_the_granted_id_and_ttl() {
     let response =
         lease::granted(reply(Ok(OpResult::LeaseGrant { id: 5, ttl_s: 60 })), HEADER).unwrap();
     assert_eq!((response.id, response.ttl, response.error.as_str()), (5, 60, ""));
@@ -59,7 +59,7 @@ fn a_grant_is_answered_with_what_was_given() {
 }
 
 #[test]
-fn a_revocation_is_answered_at_its_revision() {
+fn revoke_response_carries_the_revision_of_the_revocation() {
     let ask = lease::revoke(LeaseRevokeRequest { id: -4 });
     assert_eq!(ask, KvRequest::Write(Command::LeaseRevoke { id: -4 }));
     let response = lease::revoked(reply(Ok(OpResult::LeaseRevoke)), HEADER).unwrap();
@@ -67,7 +67,7 @@ fn a_revocation_is_answered_at_its_revision() {
 }
 
 #[test]
-fn refusals_have_etcds_codes() {
+fn lease_errors_map_to_etcd_statuses() {
     let exists = lease::granted(reply(Err(KvError::LeaseExists)), HEADER);
     assert_eq!(exists, Err(Status::LEASE_EXISTS));
     let full = lease::granted(reply(Err(KvError::NoSpace)), HEADER);
@@ -77,7 +77,7 @@ fn refusals_have_etcds_codes() {
 }
 
 #[test]
-fn an_answer_of_another_kind_is_a_mistake_of_ours() {
+fn mismatched_result_type_is_an_internal_error() {
     let granted = lease::granted(reply(Ok(OpResult::LeaseRevoke)), HEADER);
     assert_eq!(granted, Err(Status::WRONG_RESPONSE));
     let revoked = lease::revoked(reply(Ok(OpResult::Compact)), HEADER);
@@ -85,7 +85,7 @@ fn an_answer_of_another_kind_is_a_mistake_of_ours() {
 }
 
 #[test]
-fn a_lease_that_is_gone_is_kept_alive_for_zero_seconds() {
+fn keep_alive_of_an_expired_lease_returns_ttl_zero() {
     for (ttl_s, shown) in [(60, 60), (0, 0), (-1, 0)] {
         let response = lease::kept_alive(5, ttl_s, HEADER);
         assert_eq!((response.id, response.ttl), (5, shown));
@@ -94,7 +94,7 @@ fn a_lease_that_is_gone_is_kept_alive_for_zero_seconds() {
 }
 
 #[test]
-fn what_is_left_of_a_lease() {
+fn time_to_live_reports_remaining_ttl_granted_ttl_and_requested_keys() {
     let keys = vec![Bytes::from_static(b"a"), Bytes::from_static(b"b")];
     let told = LeaseStatus { ttl_s: 60, remaining_ms: 41_999 };
     for wanted in [true, false] {
@@ -107,7 +107,7 @@ fn what_is_left_of_a_lease() {
 }
 
 #[test]
-fn of_an_unknown_lease_minus_one_second_is_left() {
+fn time_to_live_of_an_unknown_lease_is_minus_one() {
     let told = LeaseStatus { ttl_s: 0, remaining_ms: 0 };
     let request = LeaseTimeToLiveRequest { id: 5, keys: true };
     let response = lease::time_to_live(request, told, Vec::new(), HEADER);

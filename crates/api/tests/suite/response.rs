@@ -45,7 +45,7 @@ fn full_header() -> Option<ResponseHeader> {
 }
 
 #[test]
-fn a_header_shows_the_revision_of_the_answer() {
+fn header_carries_the_revision_of_the_response() {
     let header = response::range(reply(range_reply()), HEADER).unwrap().header;
     assert_eq!(header, full_header());
     let header = response::put(reply(OpResult::Put { previous: None }), HEADER).unwrap().header;
@@ -57,7 +57,7 @@ fn a_header_shows_the_revision_of_the_answer() {
 }
 
 #[test]
-fn a_range_shows_pairs_more_and_count() {
+fn range_response_carries_kvs_more_and_count() {
     let response = response::range(reply(range_reply()), HEADER).unwrap();
     assert_eq!((response.more, response.count), (true, 5));
     assert_eq!(response.kvs.len(), 1);
@@ -65,7 +65,7 @@ fn a_range_shows_pairs_more_and_count() {
 }
 
 #[test]
-fn a_put_shows_the_pair_before_if_there_is_one() {
+fn put_response_carries_prev_kv_if_present() {
     let none = response::put(reply(OpResult::Put { previous: None }), HEADER).unwrap();
     assert_eq!(none.prev_kv, None);
     let some = OpResult::Put { previous: Some(pair("a")) };
@@ -73,7 +73,7 @@ fn a_put_shows_the_pair_before_if_there_is_one() {
 }
 
 #[test]
-fn a_deletion_shows_how_many_and_which() {
+fn delete_response_carries_the_count_and_prev_kvs() {
     let op = OpResult::DeleteRange { deleted: 2, previous: vec![pair("a"), pair("b")] };
     let response = response::delete_range(reply(op), HEADER).unwrap();
     assert_eq!(response.deleted, 2);
@@ -109,12 +109,12 @@ fn only(revision: i64) -> ResponseHeader {
 }
 
 #[test]
-fn inside_a_transaction_that_reads_headers_show_its_revision_alone() {
+fn inner_headers_of_a_read_only_txn_carry_only_the_revision() {
     assert_eq!(inner_headers(vec![range_reply(), range_reply()]), [only(9), only(9)]);
 }
 
 #[test]
-fn before_the_first_change_of_a_transaction_headers_show_the_revision_before_it() {
+fn inner_headers_before_the_first_write_carry_the_previous_revision() {
     let put = OpResult::Put { previous: None };
     let ops = vec![range_reply(), deletion(0), put, range_reply()];
     assert_eq!(inner_headers(ops), [only(8), only(8), only(9), only(9)]);
@@ -123,20 +123,20 @@ fn before_the_first_change_of_a_transaction_headers_show_the_revision_before_it(
 }
 
 #[test]
-fn a_transaction_inside_has_an_empty_header_and_its_operations_do_not() {
+fn nested_txn_has_an_empty_header_but_its_operations_have_revisions() {
     let put = OpResult::Put { previous: None };
     let ops = vec![txn_reply(vec![range_reply(), put]), range_reply()];
     assert_eq!(inner_headers(ops), [only(0), only(8), only(9), only(9)]);
 }
 
 #[test]
-fn a_refusal_keeps_its_text() {
+fn kv_error_is_returned_as_its_etcd_status() {
     let refused = etcd::Response { revision: Revision(9), result: Err(KvError::FutureRevision) };
     assert_eq!(response::range(refused, HEADER), Err(Status::FUTURE_REVISION));
 }
 
 #[test]
-fn an_answer_of_another_kind_is_an_error_not_a_lie() {
+fn mismatched_result_type_is_an_internal_error() {
     assert_eq!(response::range(reply(deletion(0)), HEADER), Err(Status::WRONG_RESPONSE));
     assert_eq!(response::put(reply(deletion(0)), HEADER), Err(Status::WRONG_RESPONSE));
     assert_eq!(response::delete_range(reply(range_reply()), HEADER), Err(Status::WRONG_RESPONSE));

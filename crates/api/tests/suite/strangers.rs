@@ -196,17 +196,17 @@ fn damaged() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn noise(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_never_panic_request_handling(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         knock(&bytes);
     }
 
     #[test]
-    fn damage(bytes in damaged()) {
+    fn corrupted_requests_never_panic_request_handling(bytes in damaged()) {
         knock(&bytes);
     }
 
     #[test]
-    fn what_is_encoded_is_decoded(request in txn()) {
+    fn txn_request_round_trips_and_converts_without_panic(request in txn()) {
         let bytes = request.encode_to_vec();
         prop_assert_eq!(TxnRequest::decode(&bytes[..]), Ok(request.clone()));
         let _ = kv::txn(request, kv::RequestLimits::DEFAULT);
@@ -215,7 +215,7 @@ proptest! {
     /// Every creation is answered exactly once by the time the node has
     /// answered, whatever comes between.
     #[test]
-    fn every_creation_of_a_stream_is_answered(
+    fn every_watch_create_request_gets_exactly_one_created_response(
         steps in prop::collection::vec((watch(), 0..4_u8), 0..40),
     ) {
         let mut stream = WatchStream::new();

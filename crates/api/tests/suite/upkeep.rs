@@ -34,7 +34,7 @@ fn shown(response: &AlarmResponse) -> Vec<(u64, i32)> {
 }
 
 #[test]
-fn a_list_is_of_one_kind_or_of_all_and_of_every_member() {
+fn alarm_list_filters_by_type_and_covers_all_members() {
     assert_eq!(asked(GET, 0), AlarmOperation::List(None));
     assert_eq!(asked(GET, 1), AlarmOperation::List(Some(AlarmKind::NoSpace)));
     assert_eq!(asked(GET, 2), AlarmOperation::List(Some(AlarmKind::Corrupt)));
@@ -46,14 +46,14 @@ fn a_list_is_of_one_kind_or_of_all_and_of_every_member() {
 }
 
 #[test]
-fn an_alarm_is_raised_and_called_off_for_the_member_that_is_named() {
+fn alarm_is_activated_and_deactivated_for_the_given_member() {
     let change = |raise| AlarmOperation::Change(AlarmChange { alarm: FULL, raise });
     assert_eq!(asked(ACTIVATE, 1), change(true));
     assert_eq!(asked(DEACTIVATE, 1), change(false));
 }
 
 #[test]
-fn without_an_alarm_or_an_action_that_exists_nothing_is_done() {
+fn unknown_alarm_action_or_type_is_a_no_op() {
     let pairs = [(ACTIVATE, 0), (DEACTIVATE, 0), (ACTIVATE, 3), (GET, -1), (3, 1), (-1, 0)];
     for (action, kind) in pairs {
         assert_eq!(asked(action, kind), AlarmOperation::Nothing, "{action} {kind}");
@@ -61,7 +61,7 @@ fn without_an_alarm_or_an_action_that_exists_nothing_is_done() {
 }
 
 #[test]
-fn a_change_is_answered_with_the_alarms_that_changed() {
+fn alarm_response_lists_the_changed_alarms() {
     let response = alarm::changed(reply(Ok(OpResult::Alarm(vec![FULL]))), HEADER).unwrap();
     assert_eq!(shown(&response), [(4, 1)]);
     assert_eq!(response.header.unwrap().revision, 11);
@@ -72,7 +72,7 @@ fn a_change_is_answered_with_the_alarms_that_changed() {
 }
 
 #[test]
-fn a_compaction_names_its_revision_and_whether_to_wait() {
+fn compaction_request_carries_revision_and_physical_flag() {
     for (revision, physical) in [(0, false), (7, true), (i64::MAX, false)] {
         let ask = words::compact(CompactionRequest { revision, physical }).unwrap();
         let revision = Revision(revision as u64);
@@ -81,7 +81,7 @@ fn a_compaction_names_its_revision_and_whether_to_wait() {
 }
 
 #[test]
-fn what_lies_before_zero_is_compacted_since_ever() {
+fn compaction_at_a_negative_revision_fails_as_compacted() {
     for revision in [-1, i64::MIN] {
         let refused = words::compact(CompactionRequest { revision, physical: false });
         assert_eq!(refused, Err(Status::COMPACTED));
@@ -89,7 +89,7 @@ fn what_lies_before_zero_is_compacted_since_ever() {
 }
 
 #[test]
-fn a_compaction_is_answered_at_the_revision_of_now() {
+fn compaction_response_carries_the_current_revision_or_an_etcd_error() {
     let response = response::compact(reply(Ok(OpResult::Compact)), HEADER).unwrap();
     assert_eq!(response.header.unwrap().revision, 11);
     let oldest = Revision(8);

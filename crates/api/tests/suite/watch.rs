@@ -177,7 +177,7 @@ fn refused(response: &WatchResponse, reason: &str) {
 const DUPLICATE: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
 #[test]
-fn a_creation_opens_a_watch_with_everything_it_asks_for() {
+fn create_request_opens_a_watch_with_all_its_options() {
     let create = WatchCreateRequest {
         range_end: Bytes::from_static(b"z"),
         start_revision: 5,
@@ -199,7 +199,7 @@ fn a_creation_opens_a_watch_with_everything_it_asks_for() {
 }
 
 #[test]
-fn a_creation_without_key_watches_from_the_smallest_one() {
+fn create_request_with_an_empty_key_watches_from_the_smallest_key() {
     let mut bench = Bench::default();
     let mut range = |range_end: &'static [u8]| {
         let create = WatchCreateRequest { range_end: range_end.into(), ..on("") };
@@ -213,7 +213,7 @@ fn a_creation_without_key_watches_from_the_smallest_one() {
 }
 
 #[test]
-fn the_first_answer_says_created_under_the_revision_of_the_store() {
+fn created_response_carries_the_store_revision() {
     let mut bench = Bench::default();
     bench.create(on("k"));
     let first = bench.open(1).remove(0);
@@ -223,7 +223,7 @@ fn the_first_answer_says_created_under_the_revision_of_the_store() {
 }
 
 #[test]
-fn ids_are_picked_upwards_around_those_that_clients_chose() {
+fn assigned_watch_ids_ascend_and_skip_client_chosen_ids() {
     let mut bench = Bench::default();
     let mut id = |wish| {
         bench.create(WatchCreateRequest { watch_id: wish, ..on("k") });
@@ -234,7 +234,7 @@ fn ids_are_picked_upwards_around_those_that_clients_chose() {
 }
 
 #[test]
-fn an_id_is_not_picked_again_after_it_was_cancelled() {
+fn assigned_watch_id_is_not_reused_after_cancellation() {
     let mut bench = Bench::opened(on("k"));
     bench.cancel(0);
     bench.create(on("k"));
@@ -242,7 +242,7 @@ fn an_id_is_not_picked_again_after_it_was_cancelled() {
 }
 
 #[test]
-fn an_id_that_is_taken_is_refused_and_free_again_after_its_cancellation() {
+fn duplicate_watch_id_is_rejected_until_it_is_cancelled() {
     let five = || WatchCreateRequest { watch_id: 5, ..on("k") };
     let mut bench = Bench::opened(five());
     let out = said(bench.create(five()));
@@ -254,7 +254,7 @@ fn an_id_that_is_taken_is_refused_and_free_again_after_its_cancellation() {
 }
 
 #[test]
-fn a_range_that_holds_nothing_is_refused() {
+fn empty_watch_range_is_rejected() {
     for end in ["k", "a"] {
         let create = WatchCreateRequest { range_end: end.into(), ..on("k") };
         let out = said(Bench::default().create(create));
@@ -263,7 +263,7 @@ fn a_range_that_holds_nothing_is_refused() {
 }
 
 #[test]
-fn a_negative_start_is_refused_before_an_empty_range() {
+fn negative_start_revision_is_reported_before_an_empty_range() {
     let create = WatchCreateRequest { range_end: "a".into(), ..from(-1) };
     let out = said(Bench::default().create(create));
     refused(&out[0], "etcdserver: mvcc: required revision has been compacted");
@@ -271,7 +271,7 @@ fn a_negative_start_is_refused_before_an_empty_range() {
 }
 
 #[test]
-fn a_refusal_waits_for_the_answers_to_the_creations_before_it() {
+fn rejection_is_sent_after_responses_to_earlier_create_requests() {
     let mut bench = Bench::default();
     bench.create(WatchCreateRequest { watch_id: 5, ..on("k") });
     assert_eq!(bench.create(WatchCreateRequest { watch_id: 5, ..on("k") }), []);
@@ -282,7 +282,7 @@ fn a_refusal_waits_for_the_answers_to_the_creations_before_it() {
 }
 
 #[test]
-fn a_live_watch_gets_one_response_a_revision_under_that_revision() {
+fn synced_watch_gets_one_response_per_revision() {
     let mut bench = Bench::opened(on("k"));
     let out = bench.changes(20, vec![(13, vec![put(13), put(13)]), (15, vec![put(15)])]);
     assert_eq!(shape(&out), [(13, 2), (15, 1)]);
@@ -290,7 +290,7 @@ fn a_live_watch_gets_one_response_a_revision_under_that_revision() {
 }
 
 #[test]
-fn a_live_watch_that_does_not_keep_up_gets_one_response_and_stays_live() {
+fn synced_watch_gets_a_large_backlog_in_one_response_and_stays_synced() {
     let mut bench = Bench::opened(on("k"));
     let many = |from: u64| (from..from + 9).map(|at| (at, vec![put(at)])).collect();
     assert_eq!(shape(&bench.changes(30, many(13))), [(30, 9)]);
@@ -298,14 +298,14 @@ fn a_live_watch_that_does_not_keep_up_gets_one_response_and_stays_live() {
 }
 
 #[test]
-fn a_watch_that_is_behind_gets_one_response_under_the_revision_of_the_store() {
+fn unsynced_watch_gets_one_response_with_the_store_revision() {
     let mut bench = Bench::opened(from(3));
     let out = bench.changes(14, vec![(3, vec![put(3)]), (7, vec![put(7), put(7)])]);
     assert_eq!(shape(&out), [(14, 3)]);
 }
 
 #[test]
-fn a_watch_that_has_caught_up_is_live() {
+fn watch_becomes_synced_after_catching_up() {
     let mut bench = Bench::opened(from(3));
     let out = bench.changes(14, vec![(3, vec![put(3)]), (14, vec![put(14)])]);
     assert_eq!(shape(&out), [(14, 2)]);
@@ -314,7 +314,7 @@ fn a_watch_that_has_caught_up_is_live() {
 }
 
 #[test]
-fn a_watch_is_behind_as_long_as_the_store_is_one_revision_ahead() {
+fn watch_stays_unsynced_while_the_store_is_one_revision_ahead() {
     let mut bench = Bench::opened(from(3));
     bench.changes(14, vec![(13, vec![put(13)])]);
     let out = bench.changes(16, vec![(14, vec![put(14)]), (16, vec![put(16)])]);
@@ -322,21 +322,21 @@ fn a_watch_is_behind_as_long_as_the_store_is_one_revision_ahead() {
 }
 
 #[test]
-fn from_now_on_leaves_out_what_is_there_already() {
+fn watch_without_a_start_revision_skips_existing_revisions() {
     let mut bench = Bench::opened(on("k"));
     let out = bench.changes(13, vec![(12, vec![put(12)]), (13, vec![put(13)])]);
     assert_eq!(shape(&out), [(13, 1)]);
 }
 
 #[test]
-fn a_watch_of_the_future_sees_nothing_earlier() {
+fn watch_from_a_future_revision_skips_earlier_events() {
     let mut bench = Bench::opened(from(20));
     assert_eq!(bench.changes(19, vec![(13, vec![put(13)]), (19, vec![put(19)])]), []);
     assert_eq!(shape(&bench.changes(20, vec![(20, vec![put(20)])])), [(20, 1)]);
 }
 
 #[test]
-fn no_revision_is_told_twice() {
+fn no_revision_is_sent_twice() {
     let mut bench = Bench::opened(on("k"));
     bench.changes(14, vec![(14, vec![put(14)])]);
     let out = bench.changes(15, vec![(14, vec![put(14)]), (15, vec![put(15)])]);
@@ -344,7 +344,7 @@ fn no_revision_is_told_twice() {
 }
 
 #[test]
-fn a_put_shows_the_whole_pair_and_a_deletion_key_and_revision_only() {
+fn put_event_has_all_fields_and_delete_event_only_key_and_revision() {
     let mut bench = Bench::opened(WatchCreateRequest { prev_kv: true, ..on("k") });
     let events = bench.changes(13, vec![(13, vec![put(13), deletion(13)])]).remove(0).events;
     let kv = events[0].kv.clone().unwrap();
@@ -358,7 +358,7 @@ fn a_put_shows_the_whole_pair_and_a_deletion_key_and_revision_only() {
 }
 
 #[test]
-fn the_pair_before_is_told_only_if_it_was_asked_for() {
+fn prev_kv_is_sent_only_if_requested() {
     for prev_kv in [true, false] {
         let mut bench = Bench::opened(WatchCreateRequest { prev_kv, ..on("k") });
         let events = bench.changes(13, vec![(13, vec![put(13), deletion(13)])]).remove(0).events;
@@ -368,7 +368,7 @@ fn the_pair_before_is_told_only_if_it_was_asked_for() {
 }
 
 #[test]
-fn filters_drop_what_they_name_and_nothing_else() {
+fn noput_and_nodelete_filters_drop_only_their_event_type() {
     for (filters, kept) in [
         (vec![0], vec![EventType::Delete]),
         (vec![1], vec![EventType::Put]),
@@ -382,7 +382,7 @@ fn filters_drop_what_they_name_and_nothing_else() {
 }
 
 #[test]
-fn a_response_with_no_event_left_is_not_sent() {
+fn response_is_not_sent_if_all_events_are_filtered_out() {
     let mut bench = Bench::opened(WatchCreateRequest { filters: vec![0], ..on("k") });
     let out = bench.changes(14, vec![(13, vec![put(13)]), (14, vec![deletion(14)])]);
     assert_eq!(shape(&out), [(14, 1)]);
@@ -390,7 +390,7 @@ fn a_response_with_no_event_left_is_not_sent() {
 }
 
 #[test]
-fn a_large_revision_comes_in_parts_only_if_the_client_puts_parts_together() {
+fn large_revision_is_fragmented_only_if_the_client_allows_it() {
     let large = || {
         let mut change = put(13);
         let value = Bytes::from(vec![b'v'; PART_BYTES_MAX / 2]);
@@ -407,7 +407,7 @@ fn a_large_revision_comes_in_parts_only_if_the_client_puts_parts_together() {
 }
 
 #[test]
-fn a_cancellation_is_answered_and_nothing_is_told_after_it() {
+fn cancel_is_confirmed_and_no_events_follow() {
     let mut bench = Bench::opened(on("k"));
     let out = bench.cancel(0);
     assert_eq!(out[0], StreamOut::Close { key: WatchKey(1) });
@@ -420,7 +420,7 @@ fn a_cancellation_is_answered_and_nothing_is_told_after_it() {
 }
 
 #[test]
-fn an_unknown_id_is_not_answered() {
+fn cancel_of_an_unknown_watch_id_gets_no_response() {
     let mut bench = Bench::opened(on("k"));
     assert_eq!(bench.cancel(9), []);
     bench.cancel(0);
@@ -428,7 +428,7 @@ fn an_unknown_id_is_not_answered() {
 }
 
 #[test]
-fn a_cancellation_before_the_node_answered_still_says_created_first() {
+fn cancel_of_a_pending_watch_sends_created_then_canceled() {
     let mut bench = Bench::default();
     bench.create(WatchCreateRequest { watch_id: 5, ..on("k") });
     let out = said(bench.cancel(5));
@@ -438,7 +438,7 @@ fn a_cancellation_before_the_node_answered_still_says_created_first() {
 }
 
 #[test]
-fn a_compacted_watch_is_created_then_cancelled_under_the_revision_to_begin_from() {
+fn compacted_watch_gets_created_then_canceled_with_the_compact_revision() {
     for opened_first in [true, false] {
         let mut bench = Bench::default();
         bench.create(from(3));
@@ -466,7 +466,7 @@ fn a_compacted_watch_keeps_its_id_until_the_client_cancels() {
 }
 
 #[test]
-fn a_watch_that_the_node_ends_says_so() {
+fn watch_ended_by_the_server_is_canceled_with_a_reason() {
     let mut bench = Bench::opened(on("k"));
     let out = bench.tell(1, WatchEvent::Ended(Status::KEYSPACE_NOT_FOUND));
     assert_eq!(out.len(), 1);
@@ -476,7 +476,7 @@ fn a_watch_that_the_node_ends_says_so() {
 }
 
 #[test]
-fn a_watch_that_the_node_never_opened_is_refused() {
+fn watch_that_fails_to_open_is_rejected() {
     let mut bench = Bench::default();
     bench.create(on("k"));
     let out = bench.tell(1, WatchEvent::Ended(Status::KEYSPACE_NOT_FOUND));
@@ -485,14 +485,14 @@ fn a_watch_that_the_node_never_opened_is_refused() {
 }
 
 #[test]
-fn an_empty_request_is_not_answered() {
+fn empty_watch_request_gets_no_response() {
     let mut bench = Bench::opened(on("k"));
     let none = WatchRequest { request_union: None };
     assert_eq!(bench.stream.on_request(none, HEADER, || panic!("no key is needed")), []);
 }
 
 #[test]
-fn the_watches_to_close_at_the_end_are_the_open_ones() {
+fn stream_keys_list_only_watches_that_are_not_cancelled() {
     let mut bench = Bench::default();
     for _ in 0..3 {
         bench.create(on("k"));
@@ -506,7 +506,7 @@ fn notified() -> WatchCreateRequest {
 }
 
 #[test]
-fn a_progress_request_is_answered_when_every_watch_has_said_how_far_it_is() {
+fn progress_request_is_answered_once_all_watches_have_reported() {
     let mut bench = Bench::opened(on("k"));
     bench.create(on("l"));
     bench.open(2);
@@ -550,7 +550,7 @@ fn a_progress_request_is_dropped_when_the_watches_change_meanwhile() {
 }
 
 #[test]
-fn a_bookmark_of_the_stream_never_steps_back_behind_an_event() {
+fn stream_progress_is_never_below_a_sent_event() {
     let mut bench = Bench::opened(on("k"));
     bench.create(on("l"));
     bench.open(2);
@@ -562,7 +562,7 @@ fn a_bookmark_of_the_stream_never_steps_back_behind_an_event() {
 }
 
 #[test]
-fn a_quiet_watch_that_wants_it_is_noticed_each_interval() {
+fn idle_watch_with_progress_notify_is_notified_once_per_interval() {
     let mut bench = Bench::opened(notified());
     for revision in [12, 12, 30] {
         assert_eq!(bench.stream.notify_due(), [WatchKey(1)]);
@@ -572,7 +572,7 @@ fn a_quiet_watch_that_wants_it_is_noticed_each_interval() {
 }
 
 #[test]
-fn a_watch_that_does_not_want_it_or_is_not_open_is_not_noticed() {
+fn progress_notification_needs_an_open_watch_with_progress_notify() {
     let mut bench = Bench::opened(on("k"));
     assert_eq!(bench.stream.notify_due(), []);
     bench.create(notified());
@@ -584,7 +584,7 @@ fn a_watch_that_does_not_want_it_or_is_not_open_is_not_noticed() {
 }
 
 #[test]
-fn a_notice_is_left_out_where_events_went_out_meanwhile() {
+fn progress_notification_is_skipped_after_recent_events() {
     let mut bench = Bench::opened(notified());
     bench.changes(13, vec![(13, vec![put(13)])]);
     assert_eq!(bench.stream.notify_due(), [], "events since the last interval");
@@ -594,7 +594,7 @@ fn a_notice_is_left_out_where_events_went_out_meanwhile() {
 }
 
 #[test]
-fn events_that_the_client_filtered_out_leave_a_watch_quiet() {
+fn filtered_events_do_not_suppress_progress_notifications() {
     let mut bench = Bench::opened(WatchCreateRequest { filters: vec![0], ..notified() });
     assert_eq!(bench.changes(13, vec![(13, vec![put(13)])]), []);
     assert_eq!(bench.stream.notify_due(), [WatchKey(1)]);
@@ -602,7 +602,7 @@ fn events_that_the_client_filtered_out_leave_a_watch_quiet() {
 }
 
 #[test]
-fn a_watch_of_the_future_is_not_noticed_before_it_begins() {
+fn watch_from_a_future_revision_gets_no_early_progress_notification() {
     let mut bench = Bench::opened(WatchCreateRequest { start_revision: 20, ..notified() });
     assert_eq!(bench.stream.notify_due(), [WatchKey(1)]);
     assert_eq!(bench.progress(1, 18), []);
@@ -611,7 +611,7 @@ fn a_watch_of_the_future_is_not_noticed_before_it_begins() {
 }
 
 #[test]
-fn one_answer_of_the_node_serves_a_notice_and_a_request() {
+fn one_progress_report_serves_a_notification_and_a_progress_request() {
     let mut bench = Bench::opened(notified());
     assert_eq!(bench.stream.notify_due(), [WatchKey(1)]);
     bench.ask_progress();

@@ -39,7 +39,7 @@ fn a() -> Bytes {
 }
 
 #[test]
-fn a_pair() {
+fn key_value_uses_etcd_field_numbers() {
     let pair = KeyValue {
         key: a(),
         create_revision: 2,
@@ -53,7 +53,7 @@ fn a_pair() {
 }
 
 #[test]
-fn an_event() {
+fn event_uses_etcd_field_numbers() {
     let kv = || Some(KeyValue { key: a(), ..Default::default() });
     let event = Event { r#type: 1, kv: kv(), prev_kv: kv() };
     let inner = [3, tag(1, 2), 1, b'a'];
@@ -66,13 +66,13 @@ fn an_event() {
 }
 
 #[test]
-fn a_header() {
+fn response_header_uses_etcd_field_numbers() {
     let header = ResponseHeader { cluster_id: 1, member_id: 2, revision: 3, raft_term: 4 };
     assert_eq!(header.encode_to_vec(), fields(&[(1, 0), (2, 0), (3, 0), (4, 0)]));
 }
 
 #[test]
-fn a_range() {
+fn range_request_uses_etcd_field_numbers() {
     let range = RangeRequest {
         key: a(),
         range_end: a(),
@@ -95,7 +95,7 @@ fn a_range() {
 }
 
 #[test]
-fn a_put_and_a_deletion() {
+fn put_and_delete_requests_use_etcd_field_numbers() {
     let put = PutRequest {
         key: a(),
         value: a(),
@@ -114,7 +114,7 @@ fn a_put_and_a_deletion() {
 }
 
 #[test]
-fn a_comparison_has_its_end_in_field_64() {
+fn compare_uses_etcd_field_numbers_with_range_end_at_64() {
     let union = |target_union| {
         let compare = Compare {
             result: 1,
@@ -137,7 +137,7 @@ fn a_comparison_has_its_end_in_field_64() {
 }
 
 #[test]
-fn a_transaction() {
+fn txn_request_uses_etcd_field_numbers() {
     let ops = [
         Request::RequestRange(RangeRequest::default()),
         Request::RequestPut(PutRequest::default()),
@@ -157,7 +157,7 @@ fn a_transaction() {
 }
 
 #[test]
-fn a_watch() {
+fn watch_create_request_uses_etcd_field_numbers() {
     let create = WatchCreateRequest {
         key: a(),
         range_end: a(),
@@ -193,7 +193,7 @@ fn a_watch_response_has_its_events_in_field_11() {
 }
 
 #[test]
-fn a_member_and_its_status() {
+fn member_and_status_messages_use_etcd_field_numbers() {
     let member = Member {
         id: 1,
         name: "a".into(),
@@ -250,7 +250,7 @@ fn under_header(kinds: &[(u8, u8)]) -> Vec<u8> {
 }
 
 #[test]
-fn a_lease_that_is_granted_and_revoked() {
+fn lease_grant_and_revoke_use_etcd_field_numbers() {
     let request = LeaseGrantRequest { ttl: 1, id: 2 };
     assert_eq!(request.encode_to_vec(), fields(&[(1, 0), (2, 0)]));
     let response = LeaseGrantResponse { header: header(), id: 2, ttl: 3, error: "a".into() };
@@ -259,14 +259,14 @@ fn a_lease_that_is_granted_and_revoked() {
 }
 
 #[test]
-fn a_lease_that_is_kept_alive() {
+fn lease_keep_alive_uses_etcd_field_numbers() {
     assert_eq!(LeaseKeepAliveRequest { id: 1 }.encode_to_vec(), fields(&[(1, 0)]));
     let response = LeaseKeepAliveResponse { header: header(), id: 2, ttl: 3 };
     assert_eq!(response.encode_to_vec(), under_header(&[(2, 0), (3, 0)]));
 }
 
 #[test]
-fn a_lease_that_is_looked_at() {
+fn lease_time_to_live_and_list_use_etcd_field_numbers() {
     let request = LeaseTimeToLiveRequest { id: 1, keys: true };
     assert_eq!(request.encode_to_vec(), [tag(1, 0), 1, tag(2, 0), 1]);
     let response = LeaseTimeToLiveResponse {
@@ -284,20 +284,20 @@ fn a_lease_that_is_looked_at() {
 }
 
 #[test]
-fn what_members_tell_each_other_of_leases() {
+fn lease_checkpoint_uses_etcd_field_numbers() {
     let checkpoints = vec![LeaseCheckpoint { id: 1, remaining_ttl: 2 }];
     let bytes = LeaseCheckpointRequest { checkpoints }.encode_to_vec();
     assert_eq!(bytes, [tag(1, 2), 4, tag(1, 0), 1, tag(2, 0), 2]);
 }
 
 #[test]
-fn a_compaction() {
+fn compaction_request_uses_etcd_field_numbers() {
     let request = CompactionRequest { revision: 1, physical: true };
     assert_eq!(request.encode_to_vec(), [tag(1, 0), 1, tag(2, 0), 1]);
 }
 
 #[test]
-fn alarms() {
+fn alarm_messages_use_etcd_field_numbers() {
     let request = AlarmRequest { action: 1, member_id: 2, alarm: 3 };
     assert_eq!(request.encode_to_vec(), fields(&[(1, 0), (2, 0), (3, 0)]));
     let alarms = vec![AlarmMember { member_id: 1, alarm: 2 }];
@@ -307,7 +307,7 @@ fn alarms() {
 }
 
 #[test]
-fn hashes() {
+fn hash_responses_use_etcd_field_numbers() {
     let response = HashResponse { header: header(), hash: 2 };
     assert_eq!(response.encode_to_vec(), under_header(&[(2, 0)]));
     let response =
@@ -316,7 +316,7 @@ fn hashes() {
 }
 
 #[test]
-fn upkeep() {
+fn snapshot_move_leader_and_downgrade_use_etcd_field_numbers() {
     let snapshot =
         SnapshotResponse { header: header(), remaining_bytes: 2, blob: a(), version: "a".into() };
     assert_eq!(snapshot.encode_to_vec(), under_header(&[(2, 0), (3, 2), (4, 2)]));
@@ -326,7 +326,7 @@ fn upkeep() {
 }
 
 #[test]
-fn health() {
+fn health_check_uses_grpc_field_numbers() {
     let request = HealthCheckRequest { service: "a".into() };
     assert_eq!(request.encode_to_vec(), fields(&[(1, 2)]));
     assert_eq!(HealthCheckResponse { status: 1 }.encode_to_vec(), fields(&[(1, 0)]));

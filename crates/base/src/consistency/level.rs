@@ -354,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_written_as_they_are_read() {
+    fn level_lists_round_trip_through_their_text_form() {
         for text in [
             "linearizable",
             "session<5ms",

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_read_as_it_was_written() {
+    fn tokens_round_trip_and_malformed_tokens_are_rejected() {
         assert_eq!(token(2).to_string(), "ab.1.2-64.3-65");
         for token in [0, 1, POSITIONS_MAX as u64].map(token) {
             assert_eq!(token.to_string().parse(), Ok(token));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_never_goes_back() {
+    fn token_positions_never_decrease() {
         let mut positions = token(2).positions;
         positions.advance(GroupId(2), Index(7));
         assert_eq!(positions, token(2).positions);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_of_too_many_shards_promises_no_position() {
+    fn a_token_with_too_many_shards_overflows_and_has_no_positions() {
         let read: SessionToken = token(POSITIONS_MAX as u64 + 1).to_string().parse().unwrap();
         assert_eq!(read.positions.floor(GroupId(2)), None);
         let mut merged = token(1).positions;

@@ -79,7 +79,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_flag_beats_our_variable_beats_theirs() {
+    fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
         let both = FakeEnv::of(&[("TRIMARAN_DATA_DIR", "ours"), ("ETCD_DATA_DIR", "theirs")]);
         let theirs = FakeEnv::of(&[("ETCD_DATA_DIR", "theirs")]);
         let ask = |flag, made| resolve_option(flag, "data-dir", "ETCD_", made);

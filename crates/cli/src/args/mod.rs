@@ -22,9 +22,16 @@ pub(crate) use self::{
 use clap::{Args, Parser, Subcommand};
 use std::ffi::OsString;
 
-/// A fault-tolerant, replicated key-value store that speaks etcd's API
+/// What `--version` prints after the name. The allocator tells an installed program from a development build.
+const VERSION: &str = if cfg!(feature = "jemalloc") {
+    concat!(env!("CARGO_PKG_VERSION"), " (jemalloc)")
+} else {
+    concat!(env!("CARGO_PKG_VERSION"), " (system allocator)")
+};
+
+/// A fault-tolerant, replicated key-value store for the clients of etcd, ZooKeeper and Consul
 #[derive(Parser, Debug)]
-#[command(name = "trimaran", args_override_self = true, version, infer_subcommands = true)]
+#[command(name = "trimaran", args_override_self = true, version = VERSION, infer_subcommands = true)]
 pub(crate) struct Root {
     #[command(flatten)]
     pub(crate) client: ClientArgs,

@@ -29,7 +29,7 @@ mod tests {
     use super::{decimal, hex};
 
     #[test]
-    fn numbers_and_what_is_wrong_with_them() {
+    fn integers_are_parsed_with_the_error_messages_of_go() {
         assert_eq!(hex("0250a1fda3f35b0d"), Ok(0x0250_a1fd_a3f3_5b0d));
         assert_eq!(decimal("-1"), Ok(-1));
         let output = |text| decimal(text).err().unwrap_or_default();

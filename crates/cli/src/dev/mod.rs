@@ -32,26 +32,28 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
     let Some(command) = &args.command else {
         return up::run(&args, &home, &runtime);
     };
+    runtime.block_on(run_command(command, home))
+}
+
+async fn run_command(command: &DevCommand, home: ClusterDir) -> Result<(), Failure> {
     let mut out = stdout();
     match command {
-        DevCommand::Ps => runtime.block_on(actions::ps(&home, &mut out)),
+        DevCommand::Ps => actions::ps(&home, &mut out).await,
         DevCommand::Stop => stop::from_elsewhere(&home, &mut out),
         DevCommand::Rm => stop::remove(&home, &mut out),
-        DevCommand::Kill { node } => runtime.block_on(actions::kill(&home, node, &mut out)),
-        DevCommand::Start { node } => runtime.block_on(actions::start(&home, node, &mut out)),
-        DevCommand::Pause { node } => runtime.block_on(actions::pause(&home, node, &mut out)),
-        DevCommand::Resume { node } => runtime.block_on(actions::resume(&home, node, &mut out)),
-        DevCommand::Slow { node, delay } => runtime.block_on(slow(&home, (node, delay), &mut out)),
-        DevCommand::Partition { sides } => {
-            runtime.block_on(partition(&home, &sides.join(" "), &mut out))
-        }
-        DevCommand::Heal => runtime.block_on(heal(&home, &mut out)),
+        DevCommand::Kill { node } => actions::kill(&home, node, &mut out).await,
+        DevCommand::Start { node } => actions::start(&home, node, &mut out).await,
+        DevCommand::Pause { node } => actions::pause(&home, node, &mut out).await,
+        DevCommand::Resume { node } => actions::resume(&home, node, &mut out).await,
+        DevCommand::Slow { node, delay } => slow(&home, (node, delay), &mut out).await,
+        DevCommand::Partition { sides } => partition(&home, &sides.join(" "), &mut out).await,
+        DevCommand::Heal => heal(&home, &mut out).await,
         DevCommand::On { node, command } => {
             let words: Vec<&str> = command.iter().map(String::as_str).collect();
-            runtime.block_on(prompt::client_command(&words, Some(node), &home, &mut out))
+            prompt::client_command(&words, Some(node), &home, &mut out).await
         }
-        DevCommand::Page => runtime.block_on(page::serve(home)),
-        DevCommand::Join => runtime.block_on(members::join(&home, &mut out)),
-        DevCommand::Leave { node } => runtime.block_on(members::leave(&home, node, &mut out)),
+        DevCommand::Page => page::serve(home).await,
+        DevCommand::Join => members::join(&home, &mut out).await,
+        DevCommand::Leave { node } => members::leave(&home, node, &mut out).await,
     }
 }

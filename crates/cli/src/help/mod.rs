@@ -8,12 +8,16 @@ mod tests;
 
 use crate::failure::Failure;
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Command, Parser};
+use clap::{Arg, Command, Parser};
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
 
 const PROGRAM: &str = "trimaran";
 const EXAMPLES: &str = include_str!("examples.txt");
+
+/// Replaces the client options in the help of a command.
+const CLIENT_OPTIONS: &str =
+    "`trimaran --help` lists the client options, such as --endpoints and --write-out.\n\n";
 
 /// The examples that `trimaran --help` shows.
 const FIRST_STEPS: &[&str] = &["dev", "put greeting hello", "get greeting", "status", "server"];
@@ -59,13 +63,24 @@ fn drop_switch_value(error: &clap::Error, words: &mut Vec<OsString>) -> Option<(
 fn command<P: Parser>() -> Command {
     let command = P::command().disable_help_subcommand(true);
     let name = command.get_name().to_owned();
-    let command = with_examples(command, &name);
-    if name == PROGRAM { with_groups(command) } else { command }
+    if name == PROGRAM {
+        with_groups(hide_client_options(with_examples(command, &name, CLIENT_OPTIONS)))
+    } else {
+        with_examples(command, &name, "")
+    }
 }
 
-/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran lease grant`.
-fn with_examples(mut command: Command, path: &str) -> Command {
-    let mut text = String::from("Examples:");
+/// Leaves the client options out of the subcommands' help. Clap copies a global option only to subcommands that lack it.
+fn hide_client_options(root: Command) -> Command {
+    let global = root.get_arguments().filter(|option| option.is_global_set());
+    let hidden: Vec<Arg> = global.map(|option| option.clone().hide(true)).collect();
+    root.mut_subcommands(|command| command.args(&hidden))
+}
+
+/// Adds examples to a command and its subcommands. `path` is its full name, such as `trimaran lease grant`. `note`
+/// precedes the examples of each subcommand.
+fn with_examples(mut command: Command, path: &str, note: &str) -> Command {
+    let mut text = format!("{}Examples:", if path == PROGRAM { "" } else { note });
     for (arguments, comment) in examples().filter(|(arguments, _)| is_example_of(path, arguments)) {
         let arguments = arguments.replace(" \\ ", " \\\n    ");
         let _ = write!(text, "\n  # {comment}\n  {PROGRAM} {arguments}\n");
@@ -86,7 +101,7 @@ fn with_examples(mut command: Command, path: &str) -> Command {
         .help_template("{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}")
         .mut_subcommands(|inner| {
             let path = format!("{path} {}", inner.get_name());
-            with_examples(inner, &path)
+            with_examples(inner, &path, note)
         })
 }
 

@@ -8,14 +8,19 @@ use crate::server::flags::ServerArgs;
 use crate::server::proxy::ProxyArgs;
 use crate::sim::args::SimArgs;
 use clap::{Command, Parser};
+use std::collections::BTreeMap;
+use std::path::Path;
 
-const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
-const INTRODUCTION: &str = "# Command reference
+const REFERENCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands");
+const INTRODUCTION: &str = "# Commands
 
-The help text of every command. The client options are listed once, under `trimaran`. Each of them can also be set in the
+Each command has a page with its help text. The client options are listed once, below. Each of them can also be set in the
 environment: `--endpoints` is `TRIMARAN_ENDPOINTS` or `ETCDCTL_ENDPOINTS`.
 
-This page is generated. After changing a help text, run `UPDATE_REFERENCE=1 cargo test --bin trimaran help`.
+<!-- These pages are generated. After changing a help text, run `cargo xtask fix`. -->
+
+| | commands |
+|---|---|
 ";
 
 /// The parser of a top-level command.
@@ -58,22 +63,47 @@ fn help_texts() -> Vec<(String, String)> {
     texts
 }
 
-#[test]
-fn the_reference_holds_every_help_text() {
-    let mut page = INTRODUCTION.to_owned();
+/// The pages of the reference by file name: an overview, and one for each top-level command.
+fn pages() -> BTreeMap<String, String> {
+    let mut overview = INTRODUCTION.to_owned();
+    for (heading, names) in GROUPS {
+        let links: Vec<_> = names.iter().map(|name| format!("[{name}]({name}.md)")).collect();
+        overview += &format!("| {heading} | {} |\n", links.join(", "));
+    }
+    let mut pages = BTreeMap::from([("README.md".to_owned(), overview)]);
     for (path, help) in help_texts() {
-        let is_shown = |part: &&str| path == "trimaran" || !part.starts_with("Client options:");
-        let help = help.split("\n\n").filter(is_shown).collect::<Vec<_>>().join("\n\n");
         let help = help.trim_end().lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
-        let level = "#".repeat(path.split(' ').count().max(2));
-        page += &format!("\n{level} {path}\n\n```text\n{help}\n```\n");
+        let name = path.split(' ').nth(1).unwrap_or("README");
+        let page = pages.entry(format!("{name}.md")).or_default();
+        let level = if page.is_empty() { "#" } else { "\n##" };
+        *page += &format!("{level} {path}\n\n```text\n{help}\n```\n");
     }
-    if std::env::var_os("UPDATE_REFERENCE").is_some() {
-        std::fs::write(REFERENCE, &page).unwrap();
+    pages
+}
+
+#[test]
+fn cli_reference_matches_the_help_texts() {
+    let folder = Path::new(REFERENCE);
+    let pages = pages();
+    for (name, page) in &pages {
+        if std::env::var_os("UPDATE_REFERENCE").is_some() {
+            std::fs::write(folder.join(name), page).unwrap();
+        }
+        let stored = std::fs::read_to_string(folder.join(name)).unwrap_or_default();
+        let first = page.lines().zip(stored.lines()).find(|(new, old)| new != old);
+        assert!(*page == stored, "{name}: run `cargo xtask fix`; first difference: {first:?}");
     }
-    let stored = std::fs::read_to_string(REFERENCE).unwrap();
-    let first = page.lines().zip(stored.lines()).find(|(new, old)| new != old);
-    assert!(page == stored, "run this test with UPDATE_REFERENCE=1; first difference: {first:?}");
+    assert_eq!(folder.read_dir().unwrap().count(), pages.len(), "a page has no command");
+}
+
+#[test]
+fn only_the_main_help_lists_the_client_options() {
+    for (path, help) in help_texts() {
+        assert_eq!(help.contains("Client options:"), path == "trimaran", "{path}");
+    }
+    let root = parse::<Root>(&["lease", "grant", "5", "--endpoints=a", "-w", "json"]).unwrap();
+    assert_eq!(root.client.endpoints, ["a"]);
+    assert_eq!(root.client.write_out.as_deref(), Some("json"));
 }
 
 #[test]
@@ -90,7 +120,7 @@ fn every_command_is_in_one_group_and_has_an_example() {
 }
 
 #[test]
-fn every_example_is_accepted() {
+fn every_help_example_parses() {
     assert_eq!(examples().count(), EXAMPLES.lines().count(), "each line has a comment");
     for (arguments, _) in examples() {
         let line = arguments.split(" < ").next().unwrap().replace(" \\ ", " ");

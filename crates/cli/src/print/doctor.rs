@@ -80,7 +80,7 @@ critical n3 is silent: it \"hurts\"
     }
 
     #[test]
-    fn scripts_read_one_object() {
+    fn doctor_report_is_printed_as_one_json_object() {
         let none = "{\"checks\":9,\"findings\":[],\"unknown\":[]}\n";
         assert_eq!(output(Lines::Json, Vec::new()), none);
         let one = output(Lines::Json, vec![found(Severity::Notice)]);

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_a_line() {
+    fn event_is_printed_as_time_node_code_and_text() {
         let (node, code) = ("n1".into(), "ready".into());
         let event = MemberEvent { at_ms: 86_400_000 + 3_723_004, node, code, text: "it is".into() };
         let output = events(Format::Lines(Lines::Simple), &[event]);

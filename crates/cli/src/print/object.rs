@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_is_written_as_go_writes_it() {
+    fn json_object_is_encoded_as_by_go() {
         let object = Object::default()
             .with("z", "a\"b\\\n<\u{1}ü")
             .omit_empty("zero", 0)

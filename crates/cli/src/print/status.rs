@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_is_a_summary() {
+    fn status_headline_states_whether_keys_can_be_written() {
         let status = headline(&cluster(3));
         let unknown = "unknown: cannot determine whether all keys can be written\n";
         assert!(status.starts_with(&format!("{unknown}  the status of")), "{status}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_read_one_object() {
+    fn status_is_printed_as_one_json_object() {
         let status = cluster_health(Format::Lines(Lines::Json), &cluster(1));
         let status = String::from_utf8_lossy(&status);
         assert!(

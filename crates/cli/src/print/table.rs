@@ -51,7 +51,7 @@ mod tests {
     use super::table;
 
     #[test]
-    fn titles_stand_in_the_middle_and_cells_at_the_right() {
+    fn table_centers_headers_and_right_aligns_cells() {
         let rows = [["127.0.0.1:1".to_owned(), String::new()], ["b".to_owned(), "x".to_owned()]];
         let text = String::from_utf8(table(["endpoint", "error"], &rows)).unwrap_or_default();
         let expected = "\

@@ -7,6 +7,7 @@ use crate::help;
 use crate::os::{self, signals::Stop};
 use clap::Parser;
 use client::{Consistency, Policy};
+use ingress::task;
 use proxy::{Config, Proxy};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::ffi::OsString;
@@ -100,7 +101,7 @@ pub(crate) fn run(words: &[OsString]) -> Result<(), Failure> {
         let proxy =
             Proxy::new(&config, listener).map_err(|why| Failure::arguments(why.to_string()))?;
         for security in config.client_tls.iter().chain(&config.upstream_tls) {
-            tokio::spawn(Arc::clone(security).keep_fresh());
+            task::spawn(Arc::clone(security).keep_fresh());
         }
         let scheme = if config.client_tls.is_some() { "https" } else { "http" };
         // A closed stdout must not stop the proxy.

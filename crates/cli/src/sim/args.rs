@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn protocols_are_named_once_each() {
+    fn protocol_list_rejects_empty_and_duplicate_names() {
         use ProtocolKind::{Paxos, Raft, Zab};
         assert_eq!(protocols("zab"), Ok(Protocols(vec![Zab])));
         assert_eq!(protocols("paxos,raft"), Ok(Protocols(vec![Paxos, Raft])));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_has_a_beginning_and_a_later_end() {
+    fn window_must_end_after_it_starts() {
         assert!(window("0s..1500ms").is_ok());
         for text in ["1s", "2s..1s", "1s..1s", "1..2", ""] {
             assert!(window(text).is_err(), "{text}");

@@ -124,7 +124,7 @@ mod tests {
     use sim::swarm::SeedOutcome;
 
     #[test]
-    fn a_line_says_how_far_it_is() {
+    fn progress_line_shows_count_rate_remaining_time_and_failures() {
         let counts = Counts::default();
         let (seed, ending) = (7, SeedOutcome::Passed);
         let progress = Progress { seed, ending, done: 100, all: 1_000, failed: 1, counts };

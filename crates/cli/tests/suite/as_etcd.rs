@@ -38,7 +38,7 @@ pub(crate) fn etcd(dir: &Path, name: &str, flags: &str) -> (Running, PathBuf) {
 }
 
 #[test]
-fn an_installers_line_starts_a_node_that_prints_only_json() {
+fn etcd_command_line_starts_a_node_that_logs_only_json() {
     let dir = directory("as-etcd-line");
     assert!(output(called("etcd", &dir), &["--version"]).ok().starts_with("etcd Version: 3.7."));
     let [http] = ports();
@@ -82,7 +82,7 @@ fn an_installers_line_starts_a_node_that_prints_only_json() {
 }
 
 #[test]
-fn systemd_is_told_each_state_and_sighup_reloads_the_log() {
+fn systemd_is_notified_of_each_state_and_sighup_reloads_the_log() {
     let dir = directory("as-etcd-systemd");
     let mut command = called("etcd", &dir);
     let configure = |level: &str| {
@@ -124,6 +124,7 @@ fn systemd_is_told_each_state_and_sighup_reloads_the_log() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_added_member_joins_by_peer_urls_and_an_impostor_does_not() {
     let dir = directory("as-etcd-join");
     certs(&dir, &["init"]).ok();

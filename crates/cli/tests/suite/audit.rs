@@ -62,6 +62,7 @@ fn has_line(log: &str, parts: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_keys_that_a_revocation_deletes_are_logged() {
     let node = Audited::start("audit-lease", &["--audit-also=writes", "--audit-prefix=a/"]);
     node.call("root", "keyspace create wide --shards 4").ok();
@@ -109,7 +110,7 @@ fn puts(keys: impl Iterator<Item = String>) -> TxnRequest {
 
 /// 577 kB of requests wrote 117 MB.
 #[test]
-fn a_stranger_cannot_fill_the_log_nor_hide_a_user() {
+fn unauthenticated_flood_neither_fills_the_audit_log_nor_hides_a_user() {
     let node = Audited::start("audit-flood", &[]);
     let (before, began) = (node.text().len(), Instant::now());
     let txn = puts((0..16).map(|number| format!("{number}{}", "\u{1}".repeat(250))));

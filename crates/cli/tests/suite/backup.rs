@@ -64,7 +64,7 @@ fn reads(endpoint: &str, words: &[&str], out: &str) {
 }
 
 #[test]
-fn three_members_are_restored_from_the_backup_of_three() {
+fn three_member_cluster_is_restored_from_one_backup() {
     let (cluster, at) = filled("backup-three", 3);
     let home = home("backup-three-home");
     let file = home.join("backup.snap");
@@ -93,7 +93,7 @@ fn three_members_are_restored_from_the_backup_of_three() {
 }
 
 #[test]
-fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
+fn snapshot_status_prints_totals_and_corrupt_files_are_rejected() {
     let (_cluster, at) = filled("backup-status", 1);
     let home = home("backup-status-home");
     let file = home.join("backup.snap");
@@ -131,12 +131,12 @@ fn a_file_says_what_it_holds_and_what_is_wrong_with_it() {
 }
 
 #[test]
-fn what_etcdctl_saves_is_restored() {
-    let Some(etcdctl) = etcdctl() else { return };
+#[ignore = "needs etcdctl"]
+fn backup_saved_by_etcdctl_is_restored() {
     let (_cluster, at) = filled("backup-etcdctl", 1);
     let home = home("backup-etcdctl-home");
     let file = home.join("backup.db");
-    let saved = output(etcdctl, &at, &["snapshot", "save", text(&file)]).ok();
+    let saved = output(etcdctl(), &at, &["snapshot", "save", text(&file)]).ok();
     assert!(saved.contains("Snapshot saved at "), "{saved}");
     let status = run(&["snapshot", "status", text(&file)]).ok();
     assert!(status.contains(", 4, 2, "), "{status}");
@@ -148,7 +148,8 @@ fn what_etcdctl_saves_is_restored() {
 /// Everybody is killed, and one starts again: it knows what was committed, and says that it does
 /// not know what else was. It began with nothing once.
 #[test]
-fn a_lone_survivor_saves_what_it_has_and_says_that_it_may_lack_something() {
+#[ignore = "needs etcdctl"]
+fn member_without_a_quorum_saves_a_backup_marked_partial() {
     let (cluster, first) = filled("backup-survivor", 3);
     let at = cluster.node("n3").endpoint;
     let here = |key: &str| ours(&at, &["get", key, "--consistency", "s", "--print-value-only"]);
@@ -173,17 +174,15 @@ fn a_lone_survivor_saves_what_it_has_and_says_that_it_may_lack_something() {
     let columns: Vec<&str> = status.trim_end().split(", ").collect();
     let revision: u64 = columns[1].parse().expect("a revision");
     assert!((4..=6).contains(&revision) && columns[4].starts_with("partial"), "{status}");
-    if let Some(etcdctl) = etcdctl() {
-        // It has no words for a part.
-        let file = home.join("backup.db");
-        let refused = output(etcdctl, &at, &["snapshot", "save", text(&file)]);
-        assert!(refused.code != Some(0) && refused.err.contains("no leader"), "{refused:?}");
-    }
+    // etcdctl cannot report a partial snapshot, so it gets none.
+    let file = home.join("backup.db");
+    let refused = output(etcdctl(), &at, &["snapshot", "save", text(&file)]);
+    assert!(refused.code != Some(0) && refused.err.contains("no leader"), "{refused:?}");
 }
 
 /// A follower that has just started once gave a backup of nothing, and called it whole.
 #[test]
-fn a_member_that_has_just_started_gives_a_whole_backup() {
+fn just_restarted_follower_serves_a_complete_backup() {
     let (cluster, _) = filled("backup-started", 3);
     let leader = cluster.leader().name;
     let follower = cluster.ps().into_iter().find(|node| node.name != leader).expect("a follower");
@@ -206,7 +205,7 @@ fn a_member_that_has_just_started_gives_a_whole_backup() {
 
 /// Every further try was refused once, for what the first had left.
 #[test]
-fn a_restore_that_was_interrupted_is_done_again() {
+fn interrupted_restore_can_be_retried() {
     let (_cluster, at) = filled("backup-interrupted", 1);
     let home = home("backup-interrupted-home");
     let (file, slow, data) = (home.join("backup.snap"), home.join("slow"), home.join("data"));
@@ -275,6 +274,7 @@ fn all_of(endpoint: &str, keyspace: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
     let (cluster, at) = filled("backup-all", 3);
     for (name, shards) in [("orders", "4"), ("users", "1")] {
@@ -339,7 +339,7 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
 
 /// No file was written although other shards had a copy, and the advice was `trimaran dev`.
 #[test]
-fn the_shards_that_are_left_are_saved_and_the_others_are_named() {
+fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     let (cluster, at) = filled("backup-missing", 3);
     ours(&at, &["keyspace", "create", "orders", "--shards", "3", "--replicas", "1"]).ok();
     for number in 0..12 {

@@ -5,7 +5,8 @@ use serde_json::Value;
 use std::net::{Ipv4Addr, TcpListener};
 
 #[test]
-fn puts_and_gets_are_answered_and_counted() {
+#[ignore = "long"]
+fn bench_counts_its_puts_and_gets() {
     let cluster = Cluster::up("bench", 3);
     let endpoints = cluster.endpoints().join(",");
     let common = ["--endpoints", &endpoints, "--seconds", "1", "--keys", "100", "-w", "json"];
@@ -36,7 +37,7 @@ fn puts_and_gets_are_answered_and_counted() {
 }
 
 #[test]
-fn it_is_output_that_nobody_is_there() {
+fn bench_exits_with_code_2_if_no_endpoint_is_reachable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
     let address = listener.local_addr().expect("its address").to_string();
     drop(listener);

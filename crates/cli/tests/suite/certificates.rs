@@ -64,7 +64,8 @@ fn a_common_name_is_a_user_only_with_client_cert_auth() {
 }
 
 #[test]
-fn a_certificate_for_clients_only_does_not_open_the_peer_port_though_it_names_the_host() {
+#[ignore = "needs openssl"]
+fn peer_port_rejects_a_client_only_certificate_with_a_matching_host() {
     let dir = authority("client-only", &[]);
     let extensions = "-addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth";
     let signed = "-CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1";
@@ -86,7 +87,8 @@ fn a_certificate_for_clients_only_does_not_open_the_peer_port_though_it_names_th
 
 /// The peers' CA is an intermediate of `ca.crt`, and no certificate file has the chain.
 #[test]
-fn nodes_dial_with_client_certificates_only_of_a_ca_that_signs_no_clients() {
+#[ignore = "needs openssl"]
+fn peer_client_certificate_is_accepted_only_if_its_ca_signs_no_clients() {
     let dir = authority("own-ca", &[]);
     request(&dir, "other", "-days 1");
     request(&dir, "sub", "-CA ca.crt -CAkey ca.key");
@@ -116,7 +118,8 @@ fn nodes_dial_with_client_certificates_only_of_a_ca_that_signs_no_clients() {
 }
 
 #[test]
-fn every_revocation_list_in_a_file_counts() {
+#[ignore = "needs openssl"]
+fn every_revocation_list_in_a_pem_file_is_enforced() {
     let dir = authority("two-lists", &["first", "second", "good"]);
     let empty = fs::read(dir.join("crl.pem")).expect("a list");
     certs(&dir, &["revoke", "first"]).ok();
@@ -141,7 +144,8 @@ fn every_revocation_list_in_a_file_counts() {
 }
 
 #[test]
-fn nobody_gets_in_while_the_revocation_list_cannot_be_loaded() {
+#[ignore = "long"]
+fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
     let dir = authority("broken-list", &["good", "bad"]);
     let flags = files(&dir, &[&N1[..], &[("client-crl-file", "served.pem")]].concat());
     fs::copy(dir.join("crl.pem"), dir.join("served.pem")).expect("a copy");
@@ -187,6 +191,7 @@ fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
 
 /// It was refused with `Other(OtherError(CaUsedAsEndEntity))`.
 #[test]
+#[ignore = "needs openssl"]
 fn a_self_signed_certificate_that_is_trusted_as_itself_is_accepted_for_its_hosts() {
     let dir = directory("self-signed");
     for name in ["ca", "other"] {
@@ -204,7 +209,8 @@ fn a_self_signed_certificate_that_is_trusted_as_itself_is_accepted_for_its_hosts
 }
 
 #[test]
-fn a_certificate_or_key_that_stays_refused_is_named_with_the_command_that_mends_it() {
+#[ignore = "needs openssl"]
+fn unusable_certificate_or_key_error_suggests_an_openssl_fix() {
     let dir = directory("refused-files");
     request(&dir, "nameless", "-days 1");
     request(&dir, "short", "-newkey rsa:1024");

@@ -39,7 +39,8 @@ pub(crate) fn is_closed(mut socket: &TcpStream) -> bool {
 }
 
 #[test]
-fn connections_that_say_nothing_lock_nobody_out_and_are_closed() {
+#[ignore = "long"]
+fn silent_connections_do_not_block_clients_and_time_out() {
     let (_server, client, _) = small_server("connections-silent");
     // As a health check that only looks whether the port is open.
     (0..1000).for_each(|_| drop(connect(&client)));
@@ -50,7 +51,7 @@ fn connections_that_say_nothing_lock_nobody_out_and_are_closed() {
 }
 
 #[test]
-fn clients_that_use_up_their_connections_leave_health_metrics_and_peers_theirs() {
+fn health_metrics_and_peer_port_respond_at_the_client_connection_limit() {
     let (_server, client, peer) = small_server("connections-clients");
     let greet = |_| {
         let mut socket = connect(&client);

@@ -101,7 +101,7 @@ fn services_are_registered_listed_and_deregistered() {
 }
 
 #[test]
-fn a_cluster_that_does_not_serve_consul_says_so_and_reports_no_missing_key() {
+fn disabled_consul_api_returns_an_error_instead_of_key_not_found() {
     let (_node, at) = node(&directory("consul-off"), &[]);
     assert!(failure(ours(&at, &["service", "ls"])).contains("--listen-consul-urls"));
     let (_proxy, url) = proxy(&[format!("--endpoints={at}")]);
@@ -109,7 +109,7 @@ fn a_cluster_that_does_not_serve_consul_says_so_and_reports_no_missing_key() {
 }
 
 #[test]
-fn an_export_is_imported_with_its_flags_and_replaces_nothing_unless_told() {
+fn consul_import_keeps_flags_and_replaces_keys_only_with_overwrite() {
     let home = directory("consul-import");
     let (_node, at) = node(&home.join("data"), &[CONSUL]);
     let file = home.join("export.json");
@@ -141,7 +141,7 @@ fn an_export_is_imported_with_its_flags_and_replaces_nothing_unless_told() {
 
 /// Each member is killed in turn, so the one that holds the query is among them, and so is the leader.
 #[test]
-fn a_blocking_query_and_a_session_outlive_every_member_behind_the_proxy() {
+fn proxied_blocking_query_and_session_survive_each_member_restart() {
     let cluster = Cluster::up("consul-proxy", 3);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
     let session = served(&url, "PUT /v1/session/create", r#"{"TTL":"1h"}"#).json()["ID"].clone();
@@ -173,7 +173,7 @@ fn a_blocking_query_and_a_session_outlive_every_member_behind_the_proxy() {
 
 /// The retries of the proxy rely on this, and on the echo of the number.
 #[test]
-fn a_repeated_number_creates_no_second_session() {
+fn retry_with_the_same_sequence_number_creates_no_second_session() {
     let (_node, at) = node(&directory("consul-once"), &[CONSUL]);
     let numbered = |sequence: u8, path: &str, body: &str| {
         let mut socket = TcpStream::connect(&at).expect("it listens");

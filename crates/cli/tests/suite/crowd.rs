@@ -1,12 +1,11 @@
 //! A real server and more connections than it likes, and addresses and directories that
 //! are taken.
 
-
+use crate::harness::{PATIENCE, Running, command, directory, port, text, wait_until};
 use client::Client;
-use crate::harness::{PATIENCE, Running, command, directory, text, wait_until};
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tokio::runtime::Runtime;
@@ -20,11 +19,6 @@ struct Server {
     running: Running,
     port: u16,
     log: PathBuf,
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    listener.local_addr().expect("bound").port()
 }
 
 /// Words for a server of one node.
@@ -48,7 +42,7 @@ fn words(dir: &Path, port: u16) -> Vec<String> {
 impl Server {
     /// A server that may have so many descriptors, if that is said.
     fn up(name: &str, descriptors: Option<u32>) -> Self {
-        let (dir, port) = (directory(name), free_port());
+        let (dir, port) = (directory(name), port());
         let log = dir.with_extension("log");
         let mut server = match descriptors {
             None => command(),
@@ -110,7 +104,7 @@ fn put(runtime: &Runtime, client: &Client, value: &str) -> i64 {
 }
 
 #[test]
-fn without_descriptors_those_who_come_are_turned_away_and_those_who_are_in_are_served() {
+fn at_the_descriptor_limit_new_connections_close_and_old_ones_are_served() {
     let runtime = Runtime::new().expect("a runtime");
     let server = Server::up("crowd-few", Some(300));
     let before = server.descriptors();
@@ -134,23 +128,21 @@ fn without_descriptors_those_who_come_are_turned_away_and_those_who_are_in_are_s
 }
 
 #[test]
-fn ten_thousand_who_say_nothing_hold_up_nobody() {
+#[ignore = "needs 10,000 file descriptors"]
+fn ten_thousand_idle_connections_do_not_block_writes() {
     let runtime = Runtime::new().expect("a runtime");
     let server = Server::up("crowd-many", None);
     let before = server.descriptors();
-    let mine = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let count = CROWD.min(usize::try_from(mine).unwrap_or(usize::MAX).saturating_sub(500));
-    if count < CROWD {
-        println!("only {count} connections: {mine} descriptors are allowed here");
-    }
-    let crowd: Vec<TcpStream> = (0..count).map_while(|_| server.idle()).collect();
-    assert_eq!(crowd.len(), count, "all are taken: {}", server.log());
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is the maximum");
+    let crowd: Vec<TcpStream> = (0..CROWD).map_while(|_| server.idle()).collect();
+    assert_eq!(crowd.len(), CROWD, "all are taken: {}", server.log());
     let client = server.client();
     let first = put(&runtime, &client, "0");
     for number in 1..=100 {
         assert_eq!(put(&runtime, &client, &number.to_string()), first + number);
     }
-    assert!(server.descriptors() >= count, "they are all there");
+    assert!(server.descriptors() >= CROWD, "they are all there");
     drop((crowd, client));
     wait_until("their descriptors are free", || server.descriptors() <= before + 8);
 }
@@ -165,7 +157,7 @@ fn refusal(words: &[String]) -> String {
 }
 
 #[test]
-fn what_is_taken_is_named_and_left_alone() {
+fn second_server_reports_a_port_or_data_directory_in_use() {
     let runtime = Runtime::new().expect("a runtime");
     let mut server = Server::up("crowd-taken", None);
     let dir = directory("crowd-taken-other");
@@ -173,7 +165,7 @@ fn what_is_taken_is_named_and_left_alone() {
     let address = format!("127.0.0.1:{}", server.port);
     assert!(output.contains(&address) && output.contains("Address already in use"), "{output}");
     let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("crowd-taken");
-    let output = refusal(&words(&dir, free_port()));
+    let output = refusal(&words(&dir, port()));
     assert!(output.contains("in use by another process"), "{output}");
     put(&runtime, &server.client(), "kept");
     server.running.child.kill().expect("it is a child");

@@ -25,7 +25,7 @@ fn hash(endpoint: &str) -> Option<String> {
 }
 
 #[test]
-fn a_node_with_a_damaged_log_is_healed_by_the_others() {
+fn corrupt_log_is_repaired_from_peers() {
     let cluster = Cluster::up("damage", 3);
     let leader = cluster.leader();
     for number in 0..50 {

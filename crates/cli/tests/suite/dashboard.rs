@@ -1,7 +1,5 @@
 //! The dashboard's API, at nodes and at `dev`. `cargo xtask interop dashboard` drives the page in a browser.
 
-#![expect(clippy::indexing_slicing, reason = "a missing field of JSON is null")]
-
 use crate::harness::{Cluster, PATIENCE, lives, run, text, wait_until};
 use serde_json::{Value, json};
 use std::fs;
@@ -61,7 +59,7 @@ fn log_in(at: &str, name: &str, password: &str) -> String {
 }
 
 #[test]
-fn the_view_says_what_status_says_and_shows_shards_zones_and_load() {
+fn cluster_view_matches_status_and_shows_shards_zones_and_load() {
     let cluster = Cluster::up_with("ui-view", 3, &["--zones", "east,west"]);
     let (endpoints, at) = (cluster.endpoints().join(","), cluster.node("n1").endpoint);
     let ours = |words: &[&str]| run(&[&["--endpoints", &endpoints], words].concat());
@@ -95,6 +93,7 @@ fn the_view_says_what_status_says_and_shows_shards_zones_and_load() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_protocol_reports_why_its_leader_changed() {
     for protocol in ["raft", "paxos", "zab"] {
         // The timeout is long, so that a busy machine causes no election of its own.
@@ -151,7 +150,7 @@ fn each_protocol_reports_why_its_leader_changed() {
 }
 
 #[test]
-fn the_page_of_dev_outlives_the_nodes_and_no_node_has_its_controls() {
+fn dev_dashboard_outlives_its_nodes_and_alone_has_fault_controls() {
     let cluster = Cluster::up("ui-dev", 1);
     let ((page, pid), node) = (page_of(&cluster), cluster.node("n1").endpoint);
     assert_eq!(call(&node, "dev", None, json!(["kill", "n1"])).0, 404);
@@ -187,7 +186,7 @@ fn the_page_of_dev_outlives_the_nodes_and_no_node_has_its_controls() {
 }
 
 #[test]
-fn the_page_has_the_rights_of_its_user_and_not_those_of_devs_certificate() {
+fn dev_dashboard_uses_the_permissions_of_the_logged_in_user() {
     let cluster = Cluster::up_with("ui-users", 2, &["--secure", "--with", "bcrypt-cost=4"]);
     let (page, _) = page_of(&cluster);
     let files = [("cacert", "ca.crt"), ("cert", "root.crt"), ("key", "root.key")];
@@ -225,7 +224,7 @@ fn the_page_has_the_rights_of_its_user_and_not_those_of_devs_certificate() {
 }
 
 #[test]
-fn it_can_be_read_only_or_off() {
+fn ui_flag_makes_the_dashboard_read_only_or_disables_it() {
     let put = json!({ "success": [{ "request_put": { "key": "YQ==" } }] });
     for (mode, expected) in [("read-only", [200, 403]), ("off", [404, 404])] {
         let cluster =

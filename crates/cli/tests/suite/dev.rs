@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 #[test]
-fn a_cluster_in_the_background_is_broken_and_mended_from_another_terminal() {
+fn background_cluster_supports_kill_start_pause_resume_and_stop() {
     let cluster = Cluster::relayed("dev-background", 3, &[]);
     let all = cluster.pids();
     assert_eq!(all.len(), 3);
@@ -40,6 +40,7 @@ fn a_cluster_in_the_background_is_broken_and_mended_from_another_terminal() {
 
 /// With TLS, because a relay cannot read there which node has opened a connection.
 #[test]
+#[ignore = "long"]
 fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
     let cluster = Cluster::relayed("dev-partition", 3, &["--secure"]);
     let on = |node: &str, words: &[&str]| cluster.dev(&[&["on", node], words].concat());
@@ -69,7 +70,7 @@ fn a_node_that_is_cut_off_serves_no_linearizable_read_until_it_is_healed() {
 }
 
 #[test]
-fn a_slow_node_is_late_for_its_clients_and_for_its_peers() {
+fn slow_command_delays_client_and_peer_traffic() {
     let cluster = Cluster::relayed("dev-slow", 2, &["--election-timeout", "1000"]);
     let leader = cluster.leader().name;
     let follower = if leader == "n1" { "n2" } else { "n1" };
@@ -90,7 +91,7 @@ fn a_slow_node_is_late_for_its_clients_and_for_its_peers() {
 
 /// Of two nodes both are needed for everything, also for the first vote.
 #[test]
-fn two_nodes_are_a_cluster() {
+fn two_node_cluster_accepts_writes() {
     let cluster = Cluster::up("dev-two", 2);
     let endpoints = cluster.endpoints().join(",");
     assert_eq!(run(&["put", "k", "v", "--endpoints", &endpoints]).ok(), "OK\n");
@@ -98,7 +99,7 @@ fn two_nodes_are_a_cluster() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_a_way_out() {
+fn invalid_dev_commands_fail_with_an_explanation() {
     let cluster = Cluster::up("dev-refused", 1);
     for (words, part) in [
         (&["-d"][..], "is already running"),
@@ -149,7 +150,7 @@ fn data_is_kept_between_runs_and_deleted_only_when_asked() {
 }
 
 #[test]
-fn a_cluster_that_was_killed_as_a_whole_has_everything() {
+fn writes_survive_killing_all_nodes() {
     let cluster = Cluster::up("dev-all-killed", 3);
     let endpoints = cluster.endpoints().join(",");
     for number in 0..20 {
@@ -167,7 +168,7 @@ fn a_cluster_that_was_killed_as_a_whole_has_everything() {
 }
 
 #[test]
-fn a_taken_port_is_named() {
+fn dev_reports_a_port_in_use() {
     let holder = TcpListener::bind("127.0.0.1:0").expect("a port");
     let taken = holder.local_addr().expect("its number").port();
     let dir = directory("dev-taken");
@@ -192,7 +193,7 @@ fn foreground(name: &str) -> (Running, Cluster) {
 }
 
 #[test]
-fn the_foreground_takes_commands_and_its_end_is_the_nodes_end() {
+fn foreground_dev_runs_commands_from_stdin_and_stops_nodes_at_eof() {
     let (mut dev, cluster) = foreground("dev-foreground");
     let pids = cluster.pids();
     for (line, answer) in [
@@ -249,7 +250,7 @@ fn a_signal_to_the_foreground_stops_every_node_even_a_paused_one() {
 }
 
 #[test]
-fn a_foreground_that_is_killed_takes_its_nodes_with_it() {
+fn nodes_exit_when_foreground_dev_is_killed() {
     let (mut dev, cluster) = foreground("dev-killed");
     let leader = cluster.leader().name;
     cluster.dev(&["kill", &leader]).ok();

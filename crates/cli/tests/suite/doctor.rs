@@ -25,7 +25,7 @@ fn found(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn what_is_wrong_is_told_and_nothing_else() {
+fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
     let small = ["--with", "quota-backend-bytes=2000000"];
     let cluster = Cluster::up_with("doctor", 3, &small);
     at(&cluster, &["keyspace", "create", "orders", "--shards", "6"]).ok();
@@ -57,7 +57,7 @@ fn what_is_wrong_is_told_and_nothing_else() {
 }
 
 #[test]
-fn a_node_that_is_gone_is_told_with_the_way_back() {
+fn doctor_reports_an_unreachable_node_and_a_locked_data_directory() {
     let cluster = Cluster::up("doctor-gone", 3);
     wait_until("all is well", || found(&cluster).is_empty());
     cluster.dev(&["kill", "n2"]).ok();

@@ -49,7 +49,7 @@ fn each(values: &str) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn a_watch_over_shards_misses_and_repeats_nothing_and_its_token_fits_only_its_keyspace() {
+fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
     let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-shard", 3));
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 8").ok();
@@ -92,7 +92,7 @@ fn a_watch_over_shards_misses_and_repeats_nothing_and_its_token_fits_only_its_ke
 }
 
 #[test]
-fn a_deletion_over_shards_says_which_shards_failed() {
+fn each_shard_delete_reports_the_failed_shards() {
     let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-fails", 3));
     let all = cluster.endpoints();
     call(&all, "keyspace create orders --shards 6 --replicas 1").ok();
@@ -121,7 +121,7 @@ fn a_deletion_over_shards_says_which_shards_failed() {
 }
 
 #[test]
-fn a_thousand_shards_are_watched_and_deleted_with_the_rights_of_their_keyspace() {
+fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up_with("each-thousand", 1, &["--with", "bcrypt-cost=4"]);
     let all = cluster.endpoints();

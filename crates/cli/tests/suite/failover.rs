@@ -3,11 +3,10 @@
 //! `TRIMARAN_SOAK_TIMES=20` repeats it that often on one cluster; only then is
 //! one second demanded, since a machine that is busy with other tests is slow.
 
-
+use crate::harness::{Cluster, Node, PATIENCE, send, wait_until};
 use client::Client;
 use client::mvccpb::KeyValue;
 use client::wire::{PutRequest, RangeRequest};
-use crate::harness::{Cluster, Node, PATIENCE, send, wait_until};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +22,7 @@ const WRITES_EACH_SIDE: u64 = 300;
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[test]
-fn no_acknowledged_write_is_lost_with_the_leader() {
+fn no_acknowledged_write_is_lost_when_the_leader_is_killed() {
     let asked = std::env::var("TRIMARAN_SOAK_TIMES").ok();
     let rounds: usize = asked.as_ref().map_or(1, |times| times.parse().expect("a number"));
     let runtime = Runtime::new().expect("a runtime");

@@ -1,14 +1,14 @@
 //! What the server is told: etcd's flags and variables, and who wins.
 
 use crate::harness::{
-    Output, Running, command, directory, lives, ports, run, send, text, wait_until,
+    Output, Running, command, directory, lives, port, run, send, text, wait_until,
 };
 use rustix::process::Signal;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 #[test]
-fn one_start_names_every_refusal() {
+fn startup_reports_all_rejected_flags_at_once() {
     let mut server = command();
     server.env("ETCD_ENABLE_V2", "true").env("TRIMARAN_PROXY", "on").env("ETCD_METRICS", "basic");
     let flags = [
@@ -29,21 +29,21 @@ fn one_start_names_every_refusal() {
 }
 
 #[test]
-fn a_flag_that_nobody_knows_gets_a_suggestion() {
+fn unknown_flag_gets_a_suggestion() {
     let output = run(&["server", "--data-dri", "x"]);
     assert_eq!(output.code, Some(1));
     assert!(output.err.contains("--data-dir"), "{output:?}");
 }
 
 #[test]
-fn a_value_that_makes_no_sense_says_what_would() {
+fn invalid_listen_url_error_shows_an_example() {
     let output = run(&["server", "--listen-client-urls", "127.0.0.1:2379"]);
     assert_eq!(output.code, Some(128));
     assert!(output.err.contains("for example http://127.0.0.1:2379"), "{output:?}");
 }
 
 #[test]
-fn a_server_that_others_could_reach_is_not_started_unless_told_so() {
+fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
     let open = ["server", "--listen-client-urls", "http://0.0.0.0:0", "--advertise-client-urls"];
     let output = run(&[&open[..], &["http://10.0.0.1:2379"]].concat());
     assert_eq!(output.code, Some(128));
@@ -64,11 +64,6 @@ fn server(name: &str) -> Command {
     command
 }
 
-fn free_port() -> u16 {
-    let [port] = ports();
-    port
-}
-
 /// The line of the block that says where the data is; the server is then stopped.
 fn data_line(command: Command) -> String {
     let mut server = Running::start(command);
@@ -79,7 +74,7 @@ fn data_line(command: Command) -> String {
 }
 
 #[test]
-fn a_flag_beats_our_variable_beats_etcds() {
+fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
     let (flag, ours, theirs) = ("flags-flag", "flags-ours", "flags-theirs");
     let told = |command: &mut Command| {
         command.env("TRIMARAN_DATA_DIR", ours).env("ETCD_DATA_DIR", theirs);
@@ -117,9 +112,9 @@ fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
 /// It refused to start, and advised another data directory: whoever had added a member to the list,
 /// or written an address in another way, lost a node.
 #[test]
-fn a_member_with_data_starts_whatever_it_is_told_of_the_beginning() {
+fn member_with_data_ignores_bootstrap_flags() {
     let dir = directory("flags-data");
-    let port = free_port();
+    let port = port();
     served(&dir, port, &["--name", "a"], &["put", "k", "v"]);
     let longer = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
     for more in [
@@ -136,7 +131,7 @@ fn a_member_with_data_starts_whatever_it_is_told_of_the_beginning() {
 }
 
 #[test]
-fn a_server_says_when_it_is_ready_and_ends_in_good_order() {
+fn server_logs_readiness_and_exits_cleanly_on_sigterm_and_sigint() {
     for signal in [Signal::TERM, Signal::INT] {
         let dir = directory(&format!("flags-ready-{}", signal.as_raw()));
         let log = dir.with_extension("log");

@@ -54,7 +54,7 @@ fn both(cluster: &Cluster) -> ([String; 2], Running) {
 }
 
 #[test]
-fn calls_streams_and_errors_have_etcds_form() {
+fn json_gateway_responses_streams_and_errors_match_etcds_format() {
     let cluster = Cluster::up("gateway-form", 1);
     let (endpoints, _proxy) = both(&cluster);
     for at in &endpoints {
@@ -99,7 +99,7 @@ fn calls_streams_and_errors_have_etcds_form() {
 }
 
 #[test]
-fn rights_are_those_of_grpc() {
+fn json_gateway_enforces_authentication_and_permissions() {
     let cluster = Cluster::up("gateway-rights", 1);
     let (endpoints, _proxy) = both(&cluster);
     for line in [

@@ -14,14 +14,12 @@ fn ours(endpoint: &str, line: &str) -> Output {
 }
 
 fn theirs(endpoint: &str, line: &str) -> Output {
-    output(etcdctl().expect("it is installed"), &words(endpoint, line))
+    output(etcdctl(), &words(endpoint, line))
 }
 
 #[test]
-fn etcdctl_uses_the_keyspace_of_its_port_and_is_never_led_out_of_it() {
-    if etcdctl().is_none() {
-        return;
-    }
+#[ignore = "needs etcdctl"]
+fn keyspace_port_confines_etcdctl_to_its_keyspace() {
     let dir = directory("keyspace-ports");
     let [plain1, plain2, peer1, peer2, orders, carts1, carts2] =
         ports().map(|port| format!("http://127.0.0.1:{port}"));
@@ -50,7 +48,7 @@ fn etcdctl_uses_the_keyspace_of_its_port_and_is_never_led_out_of_it() {
     theirs(&orders, "put 7/item apple").ok();
     assert_eq!(ours(&plain2, "--keyspace orders get 7/item").ok(), "7/item\napple\n");
     assert_eq!(theirs(&plain1, "get 7/item").ok() + &theirs(&carts1, "get 7/item").ok(), "");
-    let mut watch = etcdctl().expect("it is installed");
+    let mut watch = etcdctl();
     watch.args(words(&orders, "watch --prefix 7/ --rev 1"));
     Running::start(watch).until("apple");
     assert_eq!(theirs(&orders, "lock door echo inside").ok(), "inside\n");

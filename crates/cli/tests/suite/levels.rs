@@ -13,7 +13,7 @@ fn fails(output: &Output, code: i32, part: &str) {
 }
 
 #[test]
-fn a_weak_read_tells_its_level_and_a_bad_level_is_explained() {
+fn get_prints_the_served_consistency_level_and_rejects_invalid_ones() {
     let cluster = Cluster::up("levels", 1);
     let node = cluster.node("n1").endpoint;
     at(&node, &["put", "k", "v"]).ok();
@@ -46,7 +46,8 @@ fn a_weak_read_tells_its_level_and_a_bad_level_is_explained() {
 }
 
 #[test]
-fn a_session_file_keeps_a_read_from_going_back_to_a_stale_node() {
+#[ignore = "long"]
+fn session_file_prevents_a_session_read_from_a_stale_node() {
     let cluster = Cluster::up("session-file", 3);
     let leader = cluster.leader();
     let followers: Vec<_> = cluster.ps().into_iter().filter(|it| it.name != leader.name).collect();

@@ -7,7 +7,7 @@ use client::wire::AuthUserAddRequest;
 use client::{Client, Error, Level, Policy};
 
 #[test]
-fn the_examples_and_the_short_calls_work_also_across_a_failover() {
+fn client_examples_work_and_lock_and_watch_survive_a_failover() {
     let cluster = Cluster::up("library", 3);
     let endpoints = cluster.endpoints().join(",");
     scenes::examples(&endpoints);

@@ -33,7 +33,7 @@ pub(crate) fn serves(address: &str) -> bool {
 }
 
 #[test]
-fn a_server_serves_and_ends_in_good_order_whatever_becomes_of_its_log() {
+fn server_serves_and_exits_cleanly_with_full_closed_or_blocked_stderr() {
     let closed = pipe().expect("a pipe").1;
     let (_reader, mut unread) = pipe().expect("a pipe");
     fcntl_setfl(&unread, OFlags::NONBLOCK).expect("it may be full");
@@ -50,7 +50,7 @@ fn a_server_serves_and_ends_in_good_order_whatever_becomes_of_its_log() {
 }
 
 #[test]
-fn a_cluster_whose_logs_find_no_room_outlives_the_end_of_its_leader() {
+fn failover_works_when_log_output_goes_to_a_full_disk() {
     let cluster = Cluster { dir: directory("log-cluster") };
     std::fs::create_dir_all(&cluster.dir).expect("a directory");
     for node in ["n1", "n2", "n3"] {
@@ -67,7 +67,7 @@ fn a_cluster_whose_logs_find_no_room_outlives_the_end_of_its_leader() {
 }
 
 #[test]
-fn strangers_cannot_fill_a_disk_with_warnings() {
+fn warnings_about_rejected_peer_connections_are_rate_limited() {
     let path = directory("log-flood").with_extension("log");
     let (mut server, client, peer) = server("log-flood", File::create(&path).expect("a log"));
     wait_until("it serves", || serves(&client));

@@ -38,7 +38,8 @@ fn examples(help: &str) -> Vec<String> {
 
 /// Members on three machines were made to tell everybody `localhost:2379`, and the fourth found nobody.
 #[test]
-fn the_four_examples_of_help_work_together() {
+#[ignore = "needs network namespaces"]
+fn server_help_examples_work_on_four_machines() {
     let help = run(&["server", "--help"]).ok();
     let examples = examples(&help);
     let [one, kept, _file, _keyspace_port, _consul, first, fourth] = examples.as_slice() else {
@@ -70,7 +71,8 @@ terminal n4 'trimaran get there; trimaran --dial-timeout 60s status --wait'
 /// All three were asked at the same address, and whoever answered there was taken for each of them:
 /// "any one node can be lost", with two of them dead.
 #[test]
-fn who_answers_is_not_taken_for_another_member() {
+#[ignore = "needs network namespaces"]
+fn status_detects_a_client_url_that_leads_to_another_member() {
     let output = play(
         r#"
 all=n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
@@ -97,7 +99,8 @@ terminal n1 'trimaran status || true; trimaran endpoint health --cluster 2>&1 ||
 
 /// The line for others named the port where members speak with each other, which lets nobody in.
 #[test]
-fn what_unsafe_recover_prints_brings_a_cluster_back() {
+#[ignore = "needs network namespaces"]
+fn commands_printed_by_unsafe_recover_rebuild_a_cluster() {
     let output = play(
         r#"
 for machine in n1 n3; do

@@ -1,4 +1,11 @@
-//! The integration tests of `cli`, in one program so that they are compiled and linked once.
+//! The integration tests of `cli`: real processes, disks and sockets. They are one program, so that they are compiled and
+//! linked once.
+
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "in a test a panic is the message"
+)]
 
 mod as_etcd;
 mod audit;
@@ -17,6 +24,7 @@ mod directories;
 mod doctor;
 mod each_shard;
 mod failover;
+mod failover_apis;
 mod flags;
 mod gateway;
 mod harness;

@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 
 #[test]
-fn a_cluster_outlives_all_its_first_nodes() {
+#[ignore = "long"]
+fn replacing_every_initial_member_loses_no_acknowledged_write() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up("members", 3);
     let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(BTreeSet::new())));

@@ -21,7 +21,7 @@ fn kibibytes(pid: i32, field: &str) -> u64 {
 /// A start once read each file of the log as a whole, 64 MiB and more for a store with nothing
 /// in it: where memory is limited, a server that had been stopped did not start again.
 #[test]
-fn a_start_takes_little_more_memory_than_running() {
+fn restart_peak_memory_stays_near_steady_state_memory() {
     let cluster = Cluster::up("memory", 1);
     let node = cluster.ps().remove(0);
     let put = || {
@@ -45,7 +45,7 @@ fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
 
 /// 20 x 20 x 20 nested ranges over 1,000 keys took more than a gigabyte on every node, and again at each start.
 #[test]
-fn a_small_transaction_cannot_take_the_memory_of_the_cluster() {
+fn nested_range_transaction_uses_bounded_memory() {
     let cluster = Cluster::up("costly-txn", 3);
     let nodes = cluster.ps();
     let put = |key: String| Op::RequestPut(PutRequest { key: key.into(), ..Default::default() });
@@ -85,7 +85,8 @@ fn a_small_transaction_cannot_take_the_memory_of_the_cluster() {
 
 /// It kept its old state while it built the fetched one, and was killed for that at every start.
 #[test]
-fn a_member_that_returns_does_not_hold_its_old_data_beside_the_new() {
+#[ignore = "long"]
+fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
     const KEYS: u64 = 1000;
     const VALUE_KIB: u64 = 56;
     let small_log = [
@@ -140,7 +141,7 @@ fn a_member_that_returns_does_not_hold_its_old_data_beside_the_new() {
 
 /// The documented memory was 1.5 times the quota, but a restart also holds the log since the newest checkpoint.
 #[test]
-fn a_restart_with_a_full_quota_and_a_long_log_needs_no_more_than_the_documented_memory() {
+fn restart_at_full_quota_stays_within_the_documented_memory() {
     const KEYS: u64 = 2000;
     const VALUE_BYTES: u64 = 56 << 10;
     const QUOTA: u64 = KEYS * VALUE_BYTES / 100 * 115;

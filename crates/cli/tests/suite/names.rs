@@ -34,6 +34,7 @@ const BOTH: &str = r"10.0.0.101 n1.test\n10.0.0.102 n2.test\n";
 
 /// The lookup and the connection shared a time limit that one silent name server used up.
 #[test]
+#[ignore = "needs network namespaces"]
 fn a_cluster_forms_though_a_name_server_is_silent() {
     let script = "node 1; node 2; serves n1; on n1 cat /var/log/trimaran.log";
     let output = play(&(world("dns files", BOTH) + script));
@@ -41,6 +42,7 @@ fn a_cluster_forms_though_a_name_server_is_silent() {
 }
 
 #[test]
+#[ignore = "needs network namespaces"]
 fn nodes_and_clients_connect_though_the_first_address_of_a_name_drops_packets() {
     let hosts = format!(r"10.0.0.9 n1.test n2.test\n{BOTH}");
     let script = "on n1 getent ahosts n2.test | head -1
@@ -51,7 +53,8 @@ on n1 trimaran --endpoints n2.test:2379 --dial-timeout 30s --command-timeout 30s
 }
 
 #[test]
-fn a_name_without_an_address_is_reported_and_its_last_address_is_kept() {
+#[ignore = "needs network namespaces"]
+fn failed_dns_lookup_is_reported_and_the_last_address_is_kept() {
     let script = r#"
 node 1
 terminal n1 'until trimaran doctor 2>&1 | grep "DNS lookup"; do sleep 0.1; done'

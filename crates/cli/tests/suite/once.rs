@@ -58,7 +58,7 @@ fn put(key: &str) -> PutRequest {
 }
 
 #[test]
-fn a_write_whose_answer_is_lost_takes_effect_once() {
+fn write_with_a_lost_response_is_applied_once() {
     let cluster = Cluster::up("once", 3);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
@@ -98,7 +98,8 @@ fn a_write_whose_answer_is_lost_takes_effect_once() {
 
 /// It was called "may have happened" after seconds, though the node had never begun it.
 #[test]
-fn a_write_without_a_leader_has_certainly_not_happened() {
+#[ignore = "long"]
+fn write_without_a_leader_fails_without_an_unknown_outcome() {
     let cluster = Cluster::up("leaderless", 3);
     let nodes = cluster.ps();
     for node in &nodes[1..] {

@@ -3,13 +3,11 @@
 //!
 //! `TRIMARAN_SOAK_OUTAGE=30` does it so many times and prints the times; `TRIMARAN_SOAK_STUTTER=10` freezes
 //! processes for 80 ms at a time, for so many minutes.
-#![expect(clippy::indexing_slicing, reason = "in a test a panic is the message")]
 
-
+use crate::harness::{Cluster, Node, command, send, wait_until};
 use client::Client;
 use client::wire::PutRequest;
 use cluster::partition::shard;
-use crate::harness::{Cluster, Node, command, send, wait_until};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
@@ -91,7 +89,8 @@ fn tell(what: &str, mut took: Vec<Duration>) {
 }
 
 #[test]
-fn every_shard_outlives_whoever_leads_it() {
+#[ignore = "long"]
+fn every_shard_recovers_when_its_leader_is_killed_or_paused() {
     let rounds = setting("TRIMARAN_SOAK_OUTAGE");
     let (runtime, cluster) = (Runtime::new().expect("a runtime"), sharded("outage"));
     for (signal, what) in [(Signal::KILL, "killed"), (Signal::STOP, "frozen")] {
@@ -113,7 +112,8 @@ fn every_shard_outlives_whoever_leads_it() {
 /// Nobody takes shards from a node that stutters. That nobody even leads in its place depends on the
 /// machine, so only long runs demand it.
 #[test]
-fn who_only_stutters_is_left_alone() {
+#[ignore = "long"]
+fn short_pauses_of_a_node_cause_no_shard_reassignment() {
     let minutes = setting("TRIMARAN_SOAK_STUTTER");
     let cluster = sharded("stutter");
     let told = |code| output(&cluster, &["events", "--code", code, "--limit", "0"]).lines().count();

@@ -24,7 +24,7 @@ fn ours(endpoints: &str, words: &[&str], input: &str) -> Output {
 }
 
 #[test]
-fn a_transaction_does_one_of_two_things() {
+fn txn_runs_the_success_or_failure_branch_and_reports_bad_input() {
     let cluster = Cluster::up("parity-txn", 1);
     let at = cluster.endpoints().join(",");
     let input = "\
@@ -58,7 +58,7 @@ get user1
 }
 
 #[test]
-fn each_member_says_how_it_is() {
+fn endpoint_status_and_health_report_each_member() {
     let cluster = Cluster::up("parity-endpoints", 3);
     let at = cluster.endpoints().join(",");
     let ask = |words: &[&str]| ours(&at, words, "").ok();
@@ -97,7 +97,7 @@ fn each_member_says_how_it_is() {
 }
 
 #[test]
-fn a_table_is_refused_before_anything_is_done() {
+fn put_with_table_output_is_rejected_before_it_writes() {
     let cluster = Cluster::up("parity-table", 1);
     let at = cluster.endpoints().join(",");
     let output = ours(&at, &["put", "k", "v", "-w", "table"], "");
@@ -130,7 +130,7 @@ fn a_watch_runs_a_command_for_every_change() {
 }
 
 #[test]
-fn watches_are_read_from_stdin() {
+fn interactive_watch_reads_commands_from_stdin() {
     let cluster = Cluster::up("parity-watch-lines", 1);
     let at = cluster.endpoints().join(",");
     ours(&at, &["put", "k", "v"], "").ok();
@@ -152,7 +152,7 @@ fn watches_are_read_from_stdin() {
 }
 
 #[test]
-fn a_steady_load_is_borne() {
+fn check_perf_prints_a_verdict_and_deletes_its_keys() {
     let cluster = Cluster::up("parity-check", 1);
     let at = cluster.endpoints().join(",");
     let output = ours(&at, &["check", "perf", "--seconds", "1"], "");
@@ -206,16 +206,14 @@ const EXAMPLES: &[(&[&str], &str)] = &[
 ];
 
 #[test]
-fn the_documented_examples_read_as_etcdctls() {
-    if etcdctl().is_none() {
-        return;
-    }
+#[ignore = "needs etcdctl"]
+fn output_of_documented_examples_matches_etcdctl() {
     let cluster = Cluster::up("parity-examples", 1);
     let at = cluster.endpoints().join(",");
     for (words, input) in EXAMPLES {
         // The same question to the same data: what a transaction wrote is taken back.
         ours(&at, &["put", "key1", "1"], "").ok();
-        let theirs = output(etcdctl().expect("it was there"), &at, words, input);
+        let theirs = output(etcdctl(), &at, words, input);
         ours(&at, &["put", "key1", "1"], "").ok();
         let ours = ours(&at, words, input);
         let numbers_vary = !words.contains(&"member");

@@ -5,12 +5,12 @@ use crate::harness::{Cluster, directory, run, send, text, wait_until};
 use rustix::process::Signal;
 
 #[test]
-fn paxos_survives_its_leader_and_a_restart_of_all() {
+fn paxos_survives_leader_loss_and_a_full_restart() {
     survives_its_leader_and_a_restart_of_all("paxos");
 }
 
 #[test]
-fn zab_survives_its_leader_and_a_restart_of_all() {
+fn zab_survives_leader_loss_and_a_full_restart() {
     survives_its_leader_and_a_restart_of_all("zab");
 }
 
@@ -61,7 +61,7 @@ fn survives_its_leader_and_a_restart_of_all(protocol: &str) {
 
 /// Four of five elect, two commit: with three nodes lost at once the leader writes on.
 #[test]
-fn flexible_quorums_outlive_a_majority_as_long_as_the_leader_stays() {
+fn flexible_quorum_commits_with_a_majority_down_if_the_leader_is_up() {
     let words = ["--protocol", "paxos", "--with", "quorums=4/2"];
     let cluster = Cluster::up_with("flexible", 5, &words);
     let leader = cluster.leader();
@@ -83,7 +83,7 @@ fn flexible_quorums_outlive_a_majority_as_long_as_the_leader_stays() {
 }
 
 #[test]
-fn quorums_that_could_miss_each_other_are_refused_before_anything_is_made() {
+fn invalid_quorums_are_rejected_before_the_node_is_initialized() {
     let data = directory("apart").join("data");
     let members = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
     for (more, why) in [
@@ -106,7 +106,7 @@ fn quorums_that_could_miss_each_other_are_refused_before_anything_is_made() {
 }
 
 #[test]
-fn a_protocol_that_there_is_not_is_refused_with_those_that_are() {
+fn unknown_protocol_error_lists_the_valid_ones() {
     for words in
         [&["server", "--protocol", "pigeons"][..], &["sim", "run", "--protocol", "pigeons"]]
     {

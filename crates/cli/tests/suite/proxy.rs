@@ -2,7 +2,7 @@
 
 use crate::certificates::{N1, authority, call, files, serving};
 use crate::harness::{Cluster, Running, command, run, send, text, wait_until};
-use proto::client::watch_client::WatchClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use rustix::process::Signal;
@@ -22,7 +22,7 @@ pub(crate) fn proxy(flags: &[String]) -> (Running, String) {
 
 /// Both proxies have the name of a user who may do everything.
 #[test]
-fn a_name_is_believed_only_from_a_trusted_proxy_and_is_never_the_proxys_own() {
+fn only_a_trusted_proxy_forwards_an_identity_and_never_uses_its_own() {
     let dir = authority("proxy-names", &["root", "edge", "ann"]);
     fs::write(dir.join("password"), "secret").expect("room for a file");
     let more = [("root-password-file", "password"), ("audit-log", "audit")];
@@ -66,7 +66,7 @@ fn a_name_is_believed_only_from_a_trusted_proxy_and_is_never_the_proxys_own() {
 }
 
 #[test]
-fn a_paused_leader_fails_no_read_and_no_write() {
+fn proxied_reads_and_writes_succeed_while_the_leader_is_paused() {
     let cluster = Cluster::up("proxy-paused", 3);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
     let through =
@@ -83,7 +83,7 @@ fn a_paused_leader_fails_no_read_and_no_write() {
 
 /// The cut-off leader still answers the proxy. A watch that did not ask for a leader once stayed there, in silence.
 #[test]
-fn a_watch_leaves_a_member_that_is_cut_off_from_the_others() {
+fn proxied_watch_moves_off_a_partitioned_member() {
     let cluster = Cluster::relayed("proxy-cut-off", 3, &[]);
     let (_proxy, url) = proxy(&[format!("--endpoints={}", cluster.endpoints().join(","))]);
     let put = |value| run(&["--endpoints", &url, "--command-timeout=60s", "put", "k", value]).ok();

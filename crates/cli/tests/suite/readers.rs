@@ -90,7 +90,8 @@ async fn fill(client: &mut SendRequest<Bytes>, count: usize) {
 }
 
 #[test]
-fn a_client_that_reads_no_answers_costs_little_and_one_that_does_gets_all() {
+#[ignore = "long"]
+fn unread_responses_use_bounded_memory_and_do_not_block_other_clients() {
     const PARTS: usize = 160;
     const PAIRS: i64 = 128 * 160;
     let mut program = command();
@@ -132,7 +133,7 @@ fn a_client_that_reads_no_answers_costs_little_and_one_that_does_gets_all() {
 }
 
 #[test]
-fn calls_that_there_are_not_leave_nothing_behind() {
+fn unknown_grpc_methods_create_no_metric_series() {
     let mut program = command();
     program.stderr(Stdio::null());
     let (_server, address, _) = server_of(program, "invented");

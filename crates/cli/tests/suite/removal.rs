@@ -40,7 +40,7 @@ fn copies(runtime: &Runtime, endpoints: &[String]) -> BTreeMap<u64, usize> {
 }
 
 #[test]
-fn two_members_are_removed_in_a_row_and_every_shard_keeps_its_copies() {
+fn removing_two_members_in_a_row_keeps_every_shard_fully_replicated() {
     let (cluster, endpoints) = sharded("removal", 5);
     let (staying, over, looks) = (&endpoints[..3], AtomicBool::new(false), AtomicUsize::new(0));
     let gone = |name: &str| cluster.node(name).state == "removed";
@@ -87,7 +87,8 @@ fn two_members_are_removed_in_a_row_and_every_shard_keeps_its_copies() {
 }
 
 #[test]
-fn what_is_called_off_ends_and_says_so() {
+#[ignore = "long"]
+fn undrain_makes_a_waiting_drain_or_member_remove_fail() {
     let (cluster, endpoints) = sharded("called-off", 4);
     // One that does not answer gets no shards, so those of n4 stay where they are.
     let n1 = cluster.node("n1").pid.expect("it runs");
@@ -106,7 +107,7 @@ fn what_is_called_off_ends_and_says_so() {
 }
 
 #[test]
-fn a_dead_member_is_removed_at_once_and_named_as_dead() {
+fn unreachable_member_is_removed_without_draining() {
     let (cluster, endpoints) = sharded("dead", 4);
     let pid = cluster.node("n4").pid.expect("it runs");
     send(pid, Signal::KILL);

@@ -3,7 +3,7 @@
 use crate::harness::{directory, run, text};
 
 #[test]
-fn a_plan_says_who_has_what_and_what_moves() {
+fn ring_prints_shard_placement_and_the_moves_for_a_join() {
     let output = run(&["ring", "n1", "n2", "n3", "n4", "--join", "n5", "--key", "greeting"]).ok();
     assert!(output.starts_with("12 shards of 3 replicas on 4 nodes\nn5 joins: "), "{output}");
     assert!(output.contains("\"greeting\" is in slot 1857, shard 1: "), "{output}");
@@ -14,7 +14,7 @@ fn a_plan_says_who_has_what_and_what_moves() {
 }
 
 #[test]
-fn zones_that_are_too_few_and_a_heavy_node_are_told() {
+fn ring_reports_zone_imbalance_and_lists_new_replicas_as_json() {
     let output = run(&["ring", "n1@a", "n2@a", "n3@a", "n4@b", "--replicas", "2"]).ok();
     assert!(output.contains("n4 has 2.0 times its share of replicas"), "{output}");
     let output = run(&["ring", "n1", "n2:2", "n3", "n4", "n5", "--shards", "60", "--json"]).ok();
@@ -23,7 +23,7 @@ fn zones_that_are_too_few_and_a_heavy_node_are_told() {
 }
 
 #[test]
-fn a_picture_shows_both_sides_of_a_change() {
+fn ring_svg_shows_placement_before_and_after_a_change() {
     let dir = directory("ring");
     std::fs::create_dir_all(&dir).expect("a directory");
     let path = dir.join("ring.svg");
@@ -36,7 +36,7 @@ fn a_picture_shows_both_sides_of_a_change() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_a_way_out() {
+fn invalid_ring_arguments_fail_with_an_explanation() {
     for (words, part) in [
         (&["ring"][..], "required"),
         (&["ring", "n1", "n2"], "3 replicas need as many nodes, but only 2 can hold them"),

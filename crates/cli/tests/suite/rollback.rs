@@ -1,8 +1,6 @@
 //! Real nodes whose disks forget without leaving damage behind, under every protocol: a log that lost its end, and a
 //! data directory that was put back from an older copy. The `victim` is the follower whose disk forgets.
 
-#![allow(clippy::indexing_slicing, reason = "in a test a panic is the message")]
-
 use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::process::Signal;
 use std::fs::{self, File};
@@ -142,7 +140,8 @@ fn find_alice(dir: &Path) -> (PathBuf, u64) {
 
 /// The node logged "a torn end cut" and voted, and acknowledged writes were gone.
 #[test]
-fn a_log_that_lost_its_end_is_not_taken_for_a_torn_write() {
+#[ignore = "long"]
+fn truncated_durable_log_is_not_mistaken_for_a_torn_write() {
     for protocol in PROTOCOLS {
         let (mut servers, [leader, victim, other]) = Servers::up("lost-end", protocol);
         servers.stop(other, Signal::KILL);
@@ -174,7 +173,8 @@ fn a_log_that_lost_its_end_is_not_taken_for_a_torn_write() {
 
 /// It never caught up, while `status` said that any one node could be lost.
 #[test]
-fn a_follower_that_went_back_is_repaired_and_counts_again() {
+#[ignore = "long"]
+fn follower_with_a_rolled_back_disk_is_repaired_and_rejoins_the_quorum() {
     for protocol in PROTOCOLS {
         let (mut servers, [leader, victim, other]) = Servers::up("went-back", protocol);
         let copy = servers.copy(victim);
@@ -200,7 +200,8 @@ fn a_follower_that_went_back_is_repaired_and_counts_again() {
 /// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever, and `status` said "healthy". `doctor`
 /// advised removing the only member that had `alice`.
 #[test]
-fn a_member_whose_writes_are_contradicted_stops_and_keeps_them() {
+#[ignore = "long"]
+fn diverged_member_stops_serving_and_keeps_its_data() {
     for protocol in PROTOCOLS {
         let (mut servers, [leader, victim, other]) = Servers::up("diverged", protocol);
         let copy = servers.copy(victim);

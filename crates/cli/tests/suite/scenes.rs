@@ -1,8 +1,6 @@
 //! What the client library must do with any server: its examples, its README and its short calls. `library` runs this
 //! against our server, and `compare` against etcd.
 
-#![allow(clippy::indexing_slicing, reason = "in a test a panic is the message")]
-
 use crate::harness::{PATIENCE, Running, output, send, without_our_words};
 use client::wire::CompactionRequest;
 use client::{Client, Condition, Entry, Error, Event};
@@ -24,10 +22,7 @@ pub(crate) fn connect(endpoints: &str) -> Client {
 
 pub(crate) fn examples(endpoints: &str) {
     let dir = Path::new(env!("CARGO_BIN_EXE_trimaran")).with_file_name("examples");
-    if !dir.join("tour").exists() {
-        assert!(std::env::var_os("CI").is_none(), "`cargo test --workspace` builds the examples");
-        return println!("SKIPPED: first run `cargo build -p trimaran-client --examples`");
-    }
+    assert!(dir.join("tour").exists(), "first run `cargo build --workspace --examples`");
     let example = |name: &str, words: &[&str]| {
         let mut command = without_our_words(Command::new(dir.join(name)));
         command.env("TRIMARAN_ENDPOINTS", endpoints).args(words);

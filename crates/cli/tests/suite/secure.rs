@@ -1,7 +1,5 @@
 //! A running cluster without TLS gets TLS and users, and then other certificates, while somebody writes to it.
 
-#![allow(clippy::indexing_slicing, reason = "in a test a panic is the message")]
-
 use crate::harness::{Output, Running, command, directory, ports, run, send, text, wait_until};
 use rustix::process::Signal;
 use std::fs;
@@ -196,7 +194,8 @@ fn rotate(cluster: &Cluster, shown: &Mutex<Shown>) {
 }
 
 #[test]
-fn a_running_cluster_gets_tls_and_users_and_other_certificates_without_a_failed_write() {
+#[ignore = "long"]
+fn enabling_tls_and_auth_and_rotating_certificates_fails_no_write() {
     let mut cluster = Cluster::new();
     (0..3).for_each(|at| cluster.start(at, Stage::Plain));
     let plain = cluster.urls("http", 0).join(",");
@@ -253,7 +252,7 @@ pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String)
 
 /// Otherwise a restored cluster would refuse all writes, or serve everybody without a word.
 #[test]
-fn a_backup_has_the_users_and_a_cluster_without_them_takes_writes() {
+fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
     let dir = directory("secure-restored");
     fs::create_dir_all(&dir).expect("a directory");
     fs::write(dir.join("password"), "old\n").expect("room for a file");
@@ -293,7 +292,7 @@ fn a_backup_has_the_users_and_a_cluster_without_them_takes_writes() {
 
 /// A watch is open for months: users may come meanwhile, and tokens expire.
 #[test]
-fn a_watch_logs_in_when_that_becomes_necessary() {
+fn open_watch_authenticates_when_auth_is_enabled() {
     let dir = directory("secure-watch");
     fs::create_dir_all(&dir).expect("a directory");
     let audit = dir.join("audit");

@@ -31,7 +31,8 @@ fn holders(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
-fn shards_outlive_the_nodes_that_held_them() {
+#[ignore = "long"]
+fn shards_lose_no_write_through_join_drain_and_node_replacement() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up_with("shards", 3, &["--with", "replace-after=5s"]);
     let output = at(&cluster, &["keyspace", "create", NAME, "--shards", "6"]).ok();
@@ -116,7 +117,7 @@ fn log_start(cluster: &Cluster, node: &str) -> (u64, usize) {
 /// That file kept a vote of every shard that ever was. After some 20,000 it was too large to be written, and all
 /// nodes stopped, again at every start.
 #[test]
-fn the_log_forgets_deleted_shards() {
+fn log_start_file_drops_the_votes_of_deleted_shards() {
     let small = ["--with", "segment-bytes=65536", "--with", "checkpoint-bytes=65536"];
     let cluster = Cluster::up_with("forgets", 3, &small);
     let nodes = ["n1", "n2", "n3"];

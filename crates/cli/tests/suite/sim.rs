@@ -4,7 +4,7 @@ use crate::harness::{directory, run, text};
 use std::fs;
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn same_seed_produces_the_same_output() {
     let once = run(&["sim", "run", "--seed", "3"]);
     assert!(once.out.starts_with("seed 3 of trimaran "), "{once:?}");
     assert!(once.out.contains("elections") && once.out.contains("never reached"), "{once:?}");
@@ -13,7 +13,7 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn a_seed_must_be_named() {
+fn sim_run_requires_a_seed() {
     let output = run(&["sim", "run"]);
     assert_eq!(output.code, Some(1));
     assert!(output.err.contains("--seed"), "{output:?}");
@@ -27,7 +27,7 @@ fn a_seed_of_another_version_is_refused() {
 }
 
 #[test]
-fn a_failure_that_was_found_with_a_theme_or_a_lying_disk_can_be_repeated() {
+fn run_with_a_theme_and_a_lying_disk_is_reproducible() {
     let words = ["sim", "run", "--seed", "3", "--theme", "elections", "--lying-disk"];
     let once = run(&words);
     assert!(once.out.contains("  Elections: 3 nodes"), "{once:?}");
@@ -40,7 +40,7 @@ fn a_failure_that_was_found_with_a_theme_or_a_lying_disk_can_be_repeated() {
 }
 
 #[test]
-fn many_seeds_are_one_sum_however_many_run_at_a_time() {
+fn seed_range_summary_is_independent_of_the_job_count() {
     let sum = |jobs: &str| {
         let words = ["sim", "run", "--seeds", "40..46", "--jobs", jobs, "--time", "500ms"];
         run(&words).ok()
@@ -52,7 +52,7 @@ fn many_seeds_are_one_sum_however_many_run_at_a_time() {
 }
 
 #[test]
-fn json_is_for_programs() {
+fn sim_run_prints_its_result_as_json() {
     let output =
         run(&["sim", "run", "--seed", "5", "--time", "300ms", "--nodes", "5", "--json"]).ok();
     let run: serde_json::Value = serde_json::from_str(&output).expect("JSON");
@@ -64,7 +64,7 @@ fn json_is_for_programs() {
 }
 
 #[test]
-fn scenarios_are_named_and_run() {
+fn built_in_scenarios_are_listed_and_replayed() {
     let named = run(&["sim", "ls"]).ok();
     assert!(named.contains("minority-leader  The leader reaches nobody any more"), "{named}");
     let output = run(&["sim", "replay", "4", "minority-leader"]).ok();
@@ -76,7 +76,7 @@ fn scenarios_are_named_and_run() {
 }
 
 #[test]
-fn a_fault_in_a_scenario_is_found_by_line_and_word() {
+fn scenario_syntax_error_names_the_line_and_word() {
     let folder = directory("scenario");
     fs::create_dir_all(&folder).expect("a folder");
     let file = folder.join("mine.txt");
@@ -96,7 +96,7 @@ fn a_fault_in_a_scenario_is_found_by_line_and_word() {
 }
 
 #[test]
-fn a_picture_is_one_page_and_a_place_for_it_is_looked_for_first() {
+fn html_and_svg_are_written_and_a_bad_path_fails_before_the_run() {
     let folder = directory("picture");
     fs::create_dir_all(&folder).expect("a folder");
     let (page, still) = (folder.join("a.html"), folder.join("a.svg"));
@@ -122,7 +122,7 @@ fn a_picture_is_one_page_and_a_place_for_it_is_looked_for_first() {
 }
 
 #[test]
-fn three_protocols_are_held_against_each_other() {
+fn three_protocols_are_compared_side_by_side() {
     let folder = directory("abreast");
     fs::create_dir_all(&folder).expect("a folder");
     let (page, still) = (folder.join("three.html"), folder.join("three.svg"));
@@ -148,7 +148,7 @@ fn three_protocols_are_held_against_each_other() {
 }
 
 #[test]
-fn several_protocols_as_json_are_a_list_with_what_each_cost() {
+fn json_for_several_protocols_lists_each_with_its_statistics() {
     let words = ["sim", "run", "quiet", "--time", "500ms", "--protocol", "zab,raft", "--json"];
     let json = run(&words).ok();
     let run: serde_json::Value = serde_json::from_str(&json).expect("JSON");
@@ -159,7 +159,7 @@ fn several_protocols_as_json_are_a_list_with_what_each_cost() {
 }
 
 #[test]
-fn a_list_of_protocols_that_makes_no_sense_is_refused_before_the_run() {
+fn invalid_protocol_list_or_option_is_rejected_before_the_run() {
     let nowhere = "no/such/folder/three.html";
     for (protocols, more, why) in [
         (
@@ -180,7 +180,7 @@ fn a_list_of_protocols_that_makes_no_sense_is_refused_before_the_run() {
 }
 
 #[test]
-fn a_seed_that_fails_is_made_small() {
+fn sim_shrink_minimizes_a_failing_seed() {
     let lying = |seed: &str| {
         let output = run(&["sim", "run", "--seed", seed, "--lying-disk"]);
         (output.code == Some(1)).then(|| seed.to_owned())

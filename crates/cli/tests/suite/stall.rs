@@ -46,7 +46,7 @@ fn lines(log: &Path, part: &str) -> usize {
 }
 
 #[test]
-fn how_long_a_message_takes_to_each_peer_and_back_is_measured() {
+fn round_trip_time_to_each_peer_is_exported_as_a_metric() {
     let cluster = Cluster::up("round-trips", 3);
     let endpoint = &cluster.endpoints()[0];
     let measured = "etcd_network_peer_round_trip_time_seconds_count{To=";
@@ -59,7 +59,8 @@ fn how_long_a_message_takes_to_each_peer_and_back_is_measured() {
 /// With two of three disks hanging no write succeeded, `status` said "any one node can be lost",
 /// `/readyz` "ok", and the log nothing.
 #[test]
-fn a_disk_that_hangs_is_told_to_whoever_asks() {
+#[ignore = "needs seccomp notifications"]
+fn stalled_disk_is_reported_by_status_doctor_readyz_and_the_log() {
     let cluster = Cluster::up("stall", 3);
     ask(&cluster, &["status", "--wait"]).ok();
     let leader = cluster.leader().name;

@@ -18,7 +18,7 @@ fn status(cluster: &Cluster, words: &[&str]) -> Output {
 }
 
 #[test]
-fn the_first_line_tells_how_much_more_can_be_lost() {
+fn status_headline_reports_the_remaining_fault_tolerance() {
     let cluster = Cluster::up("status", 3);
     let output = status(&cluster, &["--wait"]).ok();
     assert!(output.starts_with("healthy: any one node can be lost\n"), "{output}");
@@ -67,7 +67,7 @@ fn before_the_first_election_only_the_absent_member_is_reported() {
 
 /// It judged shards by the members that were to hold them, and advised to throw data away.
 #[test]
-fn a_cluster_that_grows_is_not_called_lost() {
+fn status_never_reports_no_quorum_while_members_join() {
     let cluster = Cluster::up("status-grows", 3);
     let endpoints = cluster.endpoints().join(",");
     let create = ["--endpoints", &endpoints, "keyspace", "create", "orders", "--shards", "12"];
@@ -91,7 +91,7 @@ fn a_cluster_that_grows_is_not_called_lost() {
 
 /// Logs and numbers named members in decimal, lists in hexadecimal: no search found both.
 #[test]
-fn a_member_has_one_id_everywhere() {
+fn member_id_has_the_same_format_in_member_list_logs_and_metrics() {
     let cluster = Cluster::up("one-id", 3);
     let endpoints = cluster.endpoints();
     let listed = run(&["--endpoints", &endpoints[0], "member", "list"]).ok();
@@ -112,7 +112,8 @@ fn a_member_has_one_id_everywhere() {
 
 /// No command said why the cluster had no spare, or no majority with two of three members running.
 #[test]
-fn a_member_whose_directory_was_emptied_is_said_to_have_no_vote() {
+#[ignore = "long"]
+fn wiped_member_is_reported_as_non_voting() {
     let cluster = Cluster::up("status-wiped", 3);
     status(&cluster, &["--wait"]).ok();
     let (at, wiped) = (cluster.node("n1").endpoint, cluster.node("n3").pid.expect("it runs"));
@@ -137,7 +138,7 @@ fn a_member_whose_directory_was_emptied_is_said_to_have_no_vote() {
 
 /// Each cluster was reported alone, the new one as healthy.
 #[test]
-fn an_old_majority_that_returns_after_unsafe_recover_is_named_as_a_second_cluster() {
+fn old_majority_is_reported_as_a_second_cluster_after_unsafe_recover() {
     let cluster = Cluster::up("status-split", 3);
     status(&cluster, &["--wait"]).ok();
     let (old, new) = (cluster.node("n1").endpoint, cluster.node("n3").endpoint);
@@ -171,7 +172,8 @@ fn an_old_majority_that_returns_after_unsafe_recover_is_named_as_a_second_cluste
 
 /// It showed a cluster of one member without a leader, and did not say that the cluster may have grown since.
 #[test]
-fn the_view_through_a_sole_voter_that_has_stopped_serving_is_called_incomplete() {
+#[ignore = "long"]
+fn status_from_a_diverged_sole_voter_is_marked_incomplete() {
     let cluster = Cluster::up("status-diverged", 1);
     let (at, pid) = (cluster.node("n1").endpoint, cluster.node("n1").pid.expect("it runs"));
     let words = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).expect("its command line");

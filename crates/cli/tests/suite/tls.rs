@@ -48,7 +48,7 @@ pub(crate) fn logged(log: &Path, part: &str) {
 }
 
 #[test]
-fn certificates_are_made_for_their_owner_alone_and_never_written_over() {
+fn generated_keys_have_mode_0600_and_are_overwritten_only_with_force() {
     let dir = directory("tls-certs");
     assert!(certs(&dir, &["node", "n1", "a"]).err.contains("try: `trimaran certs init`"));
     certs(&dir, &["init"]).ok();
@@ -73,7 +73,19 @@ fn certificates_are_made_for_their_owner_alone_and_never_written_over() {
 }
 
 #[test]
-fn a_secure_cluster_serves_who_shows_a_certificate_and_nobody_else() {
+#[ignore = "needs etcdctl"]
+fn etcdctl_reads_from_a_secure_cluster() {
+    let cluster = Cluster::up_with("tls-etcdctl", 3, &["--secure"]);
+    let dir = cluster.dir.join("certs");
+    let urls: Vec<String> = cluster.endpoints().iter().map(|it| format!("https://{it}")).collect();
+    let urls = urls.join(",");
+    output(showing(command(), &dir, "root"), &["--endpoints", &urls, "put", "k", "v"]).ok();
+    let got = output(showing(etcdctl(), &dir, "root"), &["--endpoints", &urls, "get", "k"]);
+    assert_eq!(got.ok(), "k\nv\n");
+}
+
+#[test]
+fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     let cluster = Cluster::up_with("tls-dev", 3, &["--secure"]);
     let dir = cluster.dir.join("certs");
     let plain = cluster.endpoints().join(",");
@@ -82,10 +94,6 @@ fn a_secure_cluster_serves_who_shows_a_certificate_and_nobody_else() {
     let at = ["--endpoints", urls.as_str()];
     let put = output(showing(command(), &dir, "root"), &[&at[..], &["put", "k", "v"]].concat());
     assert_eq!(put.ok(), "OK\n");
-    if let Some(etcdctl) = etcdctl() {
-        let got = output(showing(etcdctl, &dir, "root"), &[&at[..], &["get", "k"]].concat());
-        assert_eq!(got.ok(), "k\nv\n");
-    }
     let nobody = output(
         command(),
         &[&at[..], &["--cacert", text(&dir.join("ca.crt")), "get", "k"]].concat(),
@@ -176,7 +184,8 @@ fn a_revoked_client_is_cut_off_while_the_server_runs() {
 }
 
 #[test]
-fn a_server_makes_its_own_certificate_if_told_so_and_shows_metrics_to_everybody() {
+#[ignore = "needs etcdctl and curl"]
+fn auto_tls_serves_clients_and_the_metrics_port_stays_plaintext() {
     let [address, metrics] = free();
     let flags = ["--auto-tls".to_owned(), format!("--listen-metrics-urls=http://{metrics}")];
     let (_server, log) = server("tls-auto", &address, &flags);
@@ -196,18 +205,13 @@ fn a_server_makes_its_own_certificate_if_told_so_and_shows_metrics_to_everybody(
     ] {
         let put = [trust, &["--endpoints", &at, "put", "k", "v"]].concat();
         assert_eq!(run(&put).ok(), "OK\n");
-        if let Some(etcdctl) = etcdctl() {
-            assert_eq!(output(etcdctl, &put).ok(), "OK\n");
-        }
+        assert_eq!(output(etcdctl(), &put).ok(), "OK\n");
     }
     let page = crate::connections::page(&metrics, "/metrics");
     assert!(page.contains("trimaran_"), "{page}");
-    let mut curl = without_our_words(Command::new("curl"));
-    curl.args(["--silent", "--insecure", &format!("{at}/health")]);
-    match curl.output() {
-        Ok(page) => assert!(String::from_utf8_lossy(&page.stdout).contains("\"health\":\"true\"")),
-        Err(_) => println!("SKIPPED: curl is not installed"),
-    }
+    let curl = without_our_words(Command::new("curl"));
+    let health = output(curl, &["--silent", "--insecure", &format!("{at}/health")]).ok();
+    assert!(health.contains("\"health\":\"true\""), "{health}");
     let plain = crate::connections::page(&address, "/health");
     assert!(plain.contains("Client sent an HTTP request to an HTTPS server"), "{plain}");
     logged(&log, "without TLS where TLS is needed");
@@ -219,7 +223,7 @@ fn directory_of(name: &str) -> PathBuf {
 }
 
 #[test]
-fn flags_that_would_not_be_secure_or_do_not_fit_are_refused() {
+fn insecure_or_incomplete_tls_flags_are_rejected() {
     for (flags, part) in [
         (&["--client-cert-auth"][..], "needs --trusted-ca-file"),
         (&["--cert-file=x"], "--cert-file needs --key-file"),
@@ -235,7 +239,7 @@ fn flags_that_would_not_be_secure_or_do_not_fit_are_refused() {
 /// ZooKeeper let anybody join a quorum (CVE-2018-8012, CVE-2023-44981), and judged a certificate by where its
 /// connection came from (CVE-2026-24281). Here all connections come from 127.0.0.1.
 #[test]
-fn only_a_certificate_for_the_address_of_a_member_opens_the_peer_port() {
+fn peer_port_accepts_only_a_certificate_for_a_member_address() {
     let dir = directory("tls-peers");
     certs(&dir, &["init"]).ok();
     certs(&dir, &["node", "member", "127.0.0.2"]).ok();

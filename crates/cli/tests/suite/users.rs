@@ -18,7 +18,7 @@ fn has_request(endpoint: &str) -> bool {
 
 /// Regression: the request waited at the empty node, and the others applied it when they went on.
 #[test]
-fn a_node_on_an_empty_disk_lets_nobody_disable_authentication() {
+fn wiped_node_rejects_an_unauthenticated_auth_disable() {
     let cluster = Cluster::up("forgotten-users", 3);
     let [first, second, empty] = ["n1", "n2", "n3"].map(|name| cluster.node(name));
     call(&first.endpoint, "user add root:pw").ok();

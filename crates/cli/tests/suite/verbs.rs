@@ -14,7 +14,7 @@ fn ours(endpoints: &str, words: &[&str]) -> Output {
 }
 
 #[test]
-fn put_get_and_del_print_what_scripts_expect() {
+fn put_get_and_del_print_the_expected_output_and_exit_codes() {
     let cluster = Cluster::up("verbs-literals", 1);
     let at = cluster.endpoints().join(",");
     for (words, code, out) in [
@@ -65,7 +65,7 @@ fn put_get_and_del_print_what_scripts_expect() {
 }
 
 #[test]
-fn errors_say_what_and_what_to_try() {
+fn endpoint_errors_state_the_cause_and_a_hint() {
     let output = ours("127.0.0.1:1", &["get", "foo"]);
     assert_eq!(output.code, Some(2));
     assert!(
@@ -105,7 +105,8 @@ fn a_watch_prints_changes_and_outlives_its_node() {
 }
 
 #[test]
-fn nobody_waits_for_a_silent_node() {
+#[ignore = "long"]
+fn client_retries_at_another_endpoint_when_a_node_is_paused() {
     let cluster = Cluster::up("verbs-silent", 3);
     let at = cluster.endpoints().join(",");
     ours(&at, &["put", "k", "v"]).ok();
@@ -123,20 +124,18 @@ fn nobody_waits_for_a_silent_node() {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn etcdctl_works_at_each_of_three_nodes() {
-    if etcdctl().is_none() {
-        return;
-    }
     let cluster = Cluster::up("verbs-etcdctl", 3);
     for (number, at) in cluster.endpoints().iter().enumerate() {
-        let theirs = |words: &[&str]| output(etcdctl().expect("it was there"), at, words);
+        let theirs = |words: &[&str]| output(etcdctl(), at, words);
         let key = format!("key{number}");
         assert_eq!(theirs(&["put", &key, "value"]).ok(), "OK\n");
         for other in cluster.endpoints() {
-            let read = output(etcdctl().expect("it was there"), &other, &["get", &key]).ok();
+            let read = output(etcdctl(), &other, &["get", &key]).ok();
             assert_eq!(read, format!("{key}\nvalue\n"), "written at {at}, read at {other}");
         }
-        let mut program = etcdctl().expect("it was there");
+        let mut program = etcdctl();
         program.env("ETCDCTL_ENDPOINTS", at).args(["watch", &key, "--rev", "1"]);
         let mut watch = Running::start(program);
         assert_eq!([watch.line(), watch.line(), watch.line()], ["PUT", key.as_str(), "value"]);
@@ -149,10 +148,8 @@ fn etcdctl_works_at_each_of_three_nodes() {
 /// only while nobody writes, so reads are compared byte for byte, and writes
 /// where the header is not printed.
 #[test]
-fn the_words_are_etcdctls() {
-    if etcdctl().is_none() {
-        return;
-    }
+#[ignore = "needs etcdctl"]
+fn key_command_output_and_exit_codes_match_etcdctl() {
     let cluster = Cluster::up("verbs-parity", 1);
     let at = cluster.endpoints().join(",");
     for value in ["one", "two \"quoted\"\ttab", "three"] {
@@ -189,15 +186,16 @@ fn the_words_are_etcdctls() {
         &["get", "a", "-w", "table-of-tables"],
         &["watch"],
     ] {
-        let theirs = output(etcdctl().expect("it was there"), &at, words);
+        let theirs = output(etcdctl(), &at, words);
         let ours = ours(&at, words);
         assert_eq!((ours.code, ours.out), (theirs.code, theirs.out), "{words:?}");
     }
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn a_watch_prints_json_as_etcdctl_does() {
-    let Some(mut program) = etcdctl() else { return };
+    let mut program = etcdctl();
     let cluster = Cluster::up("verbs-watch-parity", 1);
     let at = cluster.endpoints().join(",");
     for words in [&["put", "k", "1"][..], &["put", "k", "2"], &["del", "k"]] {

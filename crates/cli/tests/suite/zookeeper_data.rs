@@ -1,11 +1,5 @@
 //! ZooKeeper's keyspace comes from a ZooKeeper's files, and goes through a backup.
 
-#![allow(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "in a test a panic is the message"
-)]
-
 use crate::as_etcd::{called, words};
 use crate::harness::zookeeper::{
     Client, EPHEMERAL, NO_AUTH, NO_NODE, PERSISTENT, SEQUENTIAL, string,
@@ -44,7 +38,7 @@ fn install(dir: &Path, id: usize, lines: &str) {
 }
 
 #[test]
-fn three_members_go_on_with_a_zookeepers_tree() {
+fn three_members_serve_an_imported_zookeeper_tree() {
     let dir = directory("zookeeper-import");
     let (clients, peers, etcd) = (ports::<3>(), ports::<3>(), ports::<3>());
     let mut servers = String::new();
@@ -108,7 +102,7 @@ fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
 }
 
 #[test]
-fn a_restore_keeps_the_tree_and_with_a_bump_takes_clients_that_have_seen_more() {
+fn restore_keeps_the_tree_and_a_revision_bump_admits_newer_zxids() {
     let dir = directory("zookeeper-restore");
     let [port, etcd] = ports();
     let start = |data: &str| {

@@ -57,7 +57,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_policy_is_read_as_it_is_written() {
+fn policy_name_round_trips() {
     for policy in Policy::ALL {
         assert_eq!(policy.to_string().parse(), Ok(policy));
     }
@@ -75,7 +75,7 @@ fn similar_members_get_equal_shares() {
 }
 
 #[test]
-fn a_member_that_is_late_gets_a_share_by_the_policy() {
+fn slow_member_gets_the_share_that_its_policy_implies() {
     for (policy, share) in [
         (Policy::Random, 2_800..3_200),
         (Policy::RoundRobin, 3_000..3_001),
@@ -89,7 +89,7 @@ fn a_member_that_is_late_gets_a_share_by_the_policy() {
 }
 
 #[test]
-fn a_member_that_was_late_gets_its_share_again() {
+fn slow_member_regains_its_share_after_it_recovers() {
     let mut cluster = Cluster::new(3);
     cluster.run(Policy::TwoChoices, [FAST, LATE, FAST], 1_000);
     assert!(cluster.run(Policy::TwoChoices, [FAST; 3], 3_000)[1] > 800);
@@ -136,7 +136,7 @@ fn ejected_members_are_the_last_resort() {
 }
 
 #[test]
-fn retries_beyond_a_tenth_of_the_calls_wait() {
+fn retries_beyond_the_ten_percent_budget_back_off() {
     let balancer = Balancer::new(6);
     assert_eq!((0..1_000).filter(|_| balancer.try_spend()).count(), 256);
     assert_eq!(balancer.backoff(1), None, "the first retry is free");

@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::client::cluster_client::ClusterClient;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::ClusterClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,

@@ -2,9 +2,9 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::client::events_client::EventsClient;
-use proto::client::keyspaces_client::KeyspacesClient;
-use proto::client::upgrades_client::UpgradesClient;
+use proto::client::EventsClient;
+use proto::client::KeyspacesClient;
+use proto::client::UpgradesClient;
 use proto::trimaranpb::{
     CreateKeyspaceRequest, DrainRequest, Event, FinishUpgradeRequest, KeyspacesResponse,
     ListKeyspacesRequest, OfflineRequest, PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest,

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::members::metadata::MemberConnection;
 use crate::retry::read::Served;
 use base::consistency::{Consistency, Level};
-use proto::client::kv_client::KvClient;
+use proto::client::KvClient;
 use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,

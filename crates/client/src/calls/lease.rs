@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::client::lease_client::LeaseClient;
+use proto::client::LeaseClient;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse,

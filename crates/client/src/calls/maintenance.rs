@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::client::kv_client::KvClient;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::KvClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, CompactionRequest, CompactionResponse,

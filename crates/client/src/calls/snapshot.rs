@@ -3,8 +3,8 @@
 use crate::client::Client;
 use crate::error::Error;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
-use proto::client::backups_client::BackupsClient;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::BackupsClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::trimaranpb::SaveRequest;
 use tokio::time::timeout;
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_file_that_ends_with_its_own_sum_is_whole() {
+    fn snapshot_must_end_with_its_own_sha256() {
         let mut file = vec![7; 1024];
         let mut sum = Sha256::new();
         sum.update(&file);

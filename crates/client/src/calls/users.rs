@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::Error;
-use proto::client::auth_client::AuthClient;
+use proto::client::AuthClient;
 use proto::etcdserverpb as wire;
 use tonic::Response;
 

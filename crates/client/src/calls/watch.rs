@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::{self, Error, try_elsewhere};
 use crate::retry::routing::CallTarget;
 use crate::timeouts::TIMEOUT_MAX;
-use proto::client::watch_client::WatchClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use std::time::Duration;
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_goes_on_with_the_revision_after_the_last_that_was_told() {
+    async fn watch_resumes_after_the_last_delivered_revision() {
         let mut watch = watch(0).await;
         let mut next = |response| {
             watch.record_progress(&response).expect("nothing is wrong");
@@ -252,14 +252,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_start_that_was_named_stays_until_something_is_told() {
+    async fn created_response_keeps_an_explicit_start_revision() {
         let mut watch = watch(3).await;
         watch.record_progress(&response(20, true, &[])).expect("nothing is wrong");
         assert_eq!(watch.request.start_revision, 3);
     }
 
     #[tokio::test]
-    async fn its_end_says_why() {
+    async fn canceled_watch_returns_the_compaction_or_cancel_reason() {
         let gone = WatchResponse { canceled: true, compact_revision: 9, ..response(0, false, &[]) };
         let error = watch(1).await.record_progress(&gone).expect_err("history is gone");
         assert!(matches!(error, Error::Compacted { oldest: 9 }), "{error:?}");

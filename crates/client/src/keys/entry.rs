@@ -78,7 +78,7 @@ mod tests {
     use super::prefix_end;
 
     #[test]
-    fn a_prefix_ends_where_its_last_byte_is_one_higher() {
+    fn prefix_end_increments_the_last_byte_below_0xff() {
         assert_eq!(prefix_end(b"ab"), b"ac");
         assert_eq!(prefix_end(&[1, 255]), [2]);
         assert_eq!((prefix_end(&[255, 255]), prefix_end(b"")), (vec![0], vec![0]));

@@ -91,14 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_may_stand_alone_or_with_its_scheme() {
+    fn endpoint_is_parsed_with_or_without_a_scheme() {
         for text in ["127.0.0.1:2379", "http://127.0.0.1:2379", "http://localhost:1/", "[::1]:2"] {
             assert!(parse(text, &Timeouts::default(), &Transport::default()).is_ok(), "{text}");
         }
     }
 
     #[test]
-    fn what_cannot_be_reached_is_refused_with_the_reason() {
+    fn malformed_endpoint_is_rejected_with_the_reason() {
         for (text, part) in
             [("ftp://a:1", "use http://"), ("localhost", "no port"), ("a b:1", "use host:port")]
         {

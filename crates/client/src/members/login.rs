@@ -1,6 +1,6 @@
 //! Authenticates with a password: on first use, and again when the token becomes invalid.
 
-use proto::client::auth_client::AuthClient;
+use proto::client::AuthClient;
 use proto::etcdserverpb::AuthenticateRequest;
 use std::fmt;
 use std::sync::{Mutex, PoisonError};

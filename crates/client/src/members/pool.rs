@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_all_calls_over_a_dead_connection_one_gives_it_up() {
+    async fn silent_connection_is_closed_once_and_a_responsive_one_is_kept() {
         let (timeouts, transport) = (Timeouts::default(), Transport::default());
         let slot = MemberSlot::new("127.0.0.1:1", &timeouts, &transport).expect("an address");
         let lazy = tonic::transport::Endpoint::from_static("http://127.0.0.1:1");

@@ -6,9 +6,9 @@ use crate::error::Error;
 use crate::members::metadata::CallMetadata;
 use crate::members::pool::MemberSlot;
 use crate::members::shard_map::{KeyRoute, MemberMap};
-use proto::client::cluster_client::ClusterClient;
-use proto::client::keyspaces_client::KeyspacesClient;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::ClusterClient;
+use proto::client::KeyspacesClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, StatusRequest};
 
 use proto::trimaranpb::ListKeyspacesRequest;

@@ -8,7 +8,8 @@ fn essence(code: &str) -> String {
 
 #[test]
 fn every_block_of_the_readme_is_in_an_example() {
-    let examples = [include_str!("../../examples/hello.rs"), include_str!("../../examples/tour.rs")];
+    let examples =
+        [include_str!("../../examples/hello.rs"), include_str!("../../examples/tour.rs")];
     let examples = essence(&examples.concat());
     let blocks = include_str!("../../README.md").split("```rust").skip(1);
     let blocks: Vec<_> =

@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_goes_by_weight_and_whole_things_are_rounded_up() {
+    fn capacity_is_proportional_to_weight_and_rounded_up() {
         let nodes = [node(1, 1), node(2, 1), node(3, 2)];
         assert_eq!(capacities(&nodes, 40, 40, Excess::USUAL), [11, 11, 21]);
         assert_eq!(

@@ -19,7 +19,7 @@ mod tests {
     use base::NodeId;
 
     #[test]
-    fn one_in_each_while_domains_last() {
+    fn the_per_domain_limit_is_the_smallest_that_fits_all_replicas() {
         let nodes = |domains: &[u32]| -> std::vec::Vec<Node> {
             let node = |(id, domain): (u64, &u32)| Node {
                 id: NodeId(id),

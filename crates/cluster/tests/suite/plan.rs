@@ -124,7 +124,7 @@ fn lacking(nodes: &[&Node], full: &[usize], all: usize) -> usize {
 }
 
 #[test]
-fn nothing_moves_less_than_a_plan() {
+fn a_plan_copies_as_few_replicas_as_an_exhaustive_search() {
     let mut prng = Prng::new(1);
     for (nodes, shards) in [(3, 5), (4, 6), (5, 8), (6, 12)] {
         for _ in 0..3 {
@@ -156,7 +156,7 @@ fn nothing_moves_less_than_a_plan() {
 }
 
 #[test]
-fn a_node_that_comes_takes_its_part_and_one_that_goes_leaves_it() {
+fn adding_or_removing_a_node_moves_only_about_its_share_of_replicas() {
     let before = plan(&equal(5), &new(60), 3).unwrap();
     assert_eq!((before.replicas.0, before.leaders.0), (1_050, 1_050));
     let joined = plan(&equal(6), &before.shards, 3).unwrap();
@@ -173,7 +173,7 @@ fn a_node_that_comes_takes_its_part_and_one_that_goes_leaves_it() {
 }
 
 #[test]
-fn few_sets_of_nodes_hold_shards_together() {
+fn a_plan_uses_few_copysets() {
     let planned = plan(&equal(30), &new(1_000), 3).unwrap();
     let sets: BTreeSet<Vec<NodeId>> = planned
         .shards
@@ -188,7 +188,7 @@ fn few_sets_of_nodes_hold_shards_together() {
 }
 
 #[test]
-fn what_cannot_be_planned_is_said() {
+fn invalid_plan_inputs_are_rejected_with_the_reason() {
     assert_eq!(plan(&equal(3), &new(1), 0), Err(PlanError::NoReplicas));
     assert_eq!(plan(&[], &new(1), 1), Err(PlanError::TooFewNodes { replicas: 1, nodes: 0 }));
     let mut nodes = equal(3);
@@ -206,7 +206,7 @@ proptest! {
 
     /// Any nodes, any zones, any weights, and a history of changes.
     #[test]
-    fn every_plan_keeps_its_rules(
+    fn every_plan_satisfies_the_placement_rules_and_is_stable(
         seed in any::<u64>(),
         count in 3_u64..40,
         zones in 1_u64..8,

@@ -354,8 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_has_the_longest_log_claims_half_a_tick_after_the_silence_and_the_other_two_ticks_later()
-     {
+    fn most_up_to_date_replica_campaigns_first_after_leader_silence() {
         let report = |last| move |ms: u64| Some((true, heartbeat(ms, last)));
         assert_eq!(claimed(1, &own(0, 7), report(7)), Some(1_050), "the lower number first");
         assert_eq!(claimed(2, &own(0, 7), report(7)), Some(1_250));
@@ -363,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_claims_who_reaches_no_majority_or_knows_somebody_who_is_content() {
+    fn replica_does_not_campaign_without_a_quorum_or_while_a_peer_has_a_leader() {
         assert_eq!(claimed(1, &own(0, 7), |_| None), None);
         assert_eq!(claimed(1, &own(0, 7), |ms| Some((false, heartbeat(ms, 7)))), None);
         assert_eq!(claimed(1, &own(0, 7), |_| Some((true, heartbeat(0, 7)))), None);
@@ -372,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_leads_no_more_is_forgotten_and_an_older_word_is_not_believed() {
+    fn leader_step_down_is_detected_only_from_its_own_current_heartbeat() {
         let mut coordinator = ElectionCoordinator::new(NodeId(1), three(), TIMING);
         let over = Heartbeat { silence: None, ..heartbeat(0, 7) };
         let older = Heartbeat { ballot: Ballot::default(), ..over };
@@ -385,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_candidate_gets_the_time_that_an_election_takes_on_this_disk() {
+    fn replica_defers_to_a_candidate_for_a_time_based_on_disk_latency() {
         let mut coordinator = ElectionCoordinator::new(NodeId(1), three(), TIMING);
         let candidate = Heartbeat { candidate: true, silence: None, ..heartbeat(0, 7) };
         let mut defers = |ms, heartbeat| {
@@ -404,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn reach_is_told_once_it_changes() {
+    fn quorum_reachability_is_reported_only_when_it_changes() {
         let mut coordinator = ElectionCoordinator::new(NodeId(1), three(), TIMING);
         assert_eq!(coordinator.tick(at(0), &own(0, 7)), None, "nobody is known yet");
         coordinator.on_heartbeat(at(10), NodeId(2), true, heartbeat(0, 7), &own(0, 7));

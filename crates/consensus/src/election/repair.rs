@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leaders_log_and_no_later_term_anywhere() {
+    fn repair_needs_the_leaders_log_and_no_higher_term_at_any_peer() {
         let leader = LogReport { leads: true, last: Index(7), ..report(4) };
         let is_complete = |heard: &[(u64, LogReport)], term, confirmed| {
             repair(heard).is_complete(&status(term, confirmed))
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_leader_writes_later_is_not_waited_for() {
+    fn repair_does_not_wait_for_entries_appended_after_the_first_report() {
         let leader = |last| LogReport { leads: true, last: Index(last), ..report(4) };
         let all = [(1, leader(7)), (3, report(3)), (1, leader(9))];
         assert!(repair(&all).is_complete(&status(4, 7)));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn of_five_one_other_may_be_non_voting() {
+    fn repair_in_a_group_of_five_tolerates_one_other_non_voting_replica() {
         let mut repair =
             LogRepair::new(9, NodeId(5), Members::new(Voters::majority((1..=5).map(NodeId))));
         let leader = LogReport { leads: true, last: Index(7), ..report(4) };

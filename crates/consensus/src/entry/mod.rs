@@ -114,7 +114,7 @@ mod tests {
     use base::NodeId;
 
     #[test]
-    fn the_later_ballot_wins_then_the_longer_log() {
+    fn log_positions_are_ordered_by_ballot_then_by_index() {
         let place =
             |index, round| Place { ballot: Ballot::new(round, NodeId(1)), index: Index(index) };
         assert!(place(1, 3) > place(9, 2));

@@ -401,7 +401,7 @@ mod tests {
 
     /// A rewritten index is durable only by its own, newer serial.
     #[test]
-    fn an_old_confirmation_does_not_cover_a_rewritten_index() {
+    fn earlier_durable_lsn_does_not_cover_a_rewritten_index() {
         let (mut log, mut out) = log(&[1, 1, 1]);
         assert_eq!(log.written(Index(3)), Lsn(3));
         assert!(log.put(entry(2, 2), &mut out));
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_takes_durable_entries_back() {
+    fn overwriting_an_entry_lowers_the_durable_index() {
         let (mut log, mut out) = log(&[1, 1, 1]);
         log.on_durable(Lsn(3));
         log.put(entry(2, 2), &mut out);
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_that_puts_nothing_there_is_a_write_of_its_own() {
+    fn truncation_without_a_new_entry_emits_its_own_write() {
         let (mut log, mut out) = log(&[1, 1, 1]);
         log.on_durable(Lsn(2));
         assert!(!log.cut_above(Index(3), &mut out));
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stair_skips_whole_ballots() {
+    fn at_or_below_skips_all_entries_of_higher_ballots() {
         let (log, _) = log(&[1, 1, 2, 2, 5, 5]);
         assert_eq!(log.at_or_below(place(9, 4)), Some(place(4, 2)));
         assert_eq!(log.at_or_below(place(3, 9)), Some(place(3, 2)));
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_respects_its_bounds_and_is_never_empty() {
+    fn batch_respects_count_and_byte_limits_but_takes_an_oversized_entry() {
         let (log, _) = log(&[1, 1, 1, 1]);
         let sizes = |count, bytes| {
             let (entries, sum) = log.batch(Index(2), count, bytes);
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn uncommitted_bytes_come_and_go() {
+    fn uncommitted_bytes_track_appends_commits_and_truncation() {
         let (mut log, mut out) = log(&[1, 1, 1]);
         assert_eq!(log.uncommitted_bytes(), 3 * entry(1, 1).cost());
         assert!(log.commit_to(Index(1), &mut out));
@@ -467,7 +467,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "invariant I15")]
-    fn what_is_chosen_is_never_cut() {
+    fn overwriting_a_committed_entry_panics() {
         let (mut log, mut out) = log(&[1, 1]);
         log.commit_to(Index(2), &mut out);
         log.put(entry(2, 2), &mut out);

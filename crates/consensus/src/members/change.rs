@@ -201,7 +201,7 @@ mod tests {
     use crate::members::set::tests::members;
 
     #[test]
-    fn a_node_is_added_learns_votes_and_goes() {
+    fn node_is_added_as_learner_then_promoted_and_members_are_removed() {
         let three = members(&[1, 2, 3], &[], &[]);
         let added = three.changed(Change::Add(NodeId(4), 0)).unwrap();
         assert_eq!(added, members(&[1, 2, 3], &[], &[4]));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_membership_changes_are_rejected() {
         let three = members(&[1, 2, 3], &[], &[7]);
         let why = |change| three.changed(change).err();
         assert_eq!(why(Change::Add(NodeId(1), 0)), Some(ChangeError::Known(NodeId(1))));

@@ -82,7 +82,7 @@ mod tests {
     use crate::members::set::tests::members;
 
     #[test]
-    fn they_are_read_as_they_were_written_and_nothing_else_is() {
+    fn members_round_trip_and_invalid_encodings_are_rejected() {
         for all in [members(&[1, 2, 3], &[], &[]), members(&[1, 2], &[2, 3], &[4, 5])] {
             let body = all.encode();
             assert_eq!(Members::decode(&body), Ok(all));

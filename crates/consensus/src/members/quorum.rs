@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn majorities() {
+    fn default_quorum_is_a_majority_for_one_to_seven_voters() {
         let table = [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)];
         for (count, enough) in table {
             let voters = Voters::majority(ids(count));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn reached_by_a_majority() {
+    fn reached_returns_the_highest_value_held_by_a_majority() {
         let table: [(&[u64], u64); 6] = [
             (&[], 0),
             (&[4], 4),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_claims_meets_whoever_committed_whatever_the_weights() {
+    fn accepted_weighted_election_and_commit_quorums_always_intersect() {
         for all in [&[1, 1, 1][..], &[2, 1, 1], &[1, 1, 1, 1, 1], &[3, 1, 2, 1]] {
             let whole: u32 = all.iter().sum();
             for (claim, commit) in (1..=whole).flat_map(|a| (1..=whole).map(move |b| (a, b))) {
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_quorums_is_refused() {
+    fn invalid_weights_and_quorum_sizes_are_rejected() {
         let of = |all: &[u32], claim, commit| Voters::weighted(weights(all), claim, commit).err();
         assert_eq!(of(&[1, 0], None, None), Some(QuorumError::Weight));
         assert_eq!(of(&[1, 256], None, None), Some(QuorumError::Weight));
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heavy_vote_counts_for_what_it_weighs() {
+    fn weighted_voter_counts_with_its_weight() {
         let voters = Voters::weighted(weights(&[3, 1, 1, 1]), Some(3), Some(4)).unwrap();
         assert!(!voters.is_majority());
         let value = |id: NodeId| if id == NodeId(1) { 9 } else { id.0 };
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_counts_once() {
+    fn tally_counts_only_the_first_vote_of_each_voter() {
         let voters = Voters::majority(ids(3));
         let vote_result =
             |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_when_a_majority_is_out_of_reach() {
+    fn election_is_lost_once_a_majority_rejects() {
         let voters = Voters::majority(ids(5));
         let vote_result =
             |tally: &Tally| Members::new(voters.clone()).vote_result(tally, Quorum::Claim);

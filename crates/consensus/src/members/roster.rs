@@ -161,7 +161,7 @@ mod tests {
 
     /// A node leaves, comes back with nothing, and reads in the log that it had a vote once.
     #[test]
-    fn who_comes_back_is_not_who_it_was() {
+    fn re_added_node_does_not_inherit_the_vote_of_its_old_incarnation() {
         let [one, two] = [NodeId(1), NodeId(2)];
         let first = members(&[1], &[], &[]).since(5);
         let both = first.changed(Change::Add(two, 7)).unwrap();
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roster_follows_its_log() {
+    fn roster_tracks_membership_entries_truncation_and_compaction() {
         let mut roster = Roster::new(members(&[1], &[], &[]));
         roster.name(Index(5), members(&[1], &[], &[2]));
         roster.name(Index(9), members(&[1], &[1, 2], &[]));

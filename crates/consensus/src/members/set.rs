@@ -186,13 +186,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn they_can_be_read() {
+    fn display_shows_voters_joint_voters_and_learners() {
         assert_eq!(members(&[1, 2], &[], &[]).to_string(), "n1 n2");
         assert_eq!(members(&[1, 2], &[1, 3], &[4]).to_string(), "n1 n2 -> n1 n3 + n4");
     }
 
     #[test]
-    fn while_voters_change_both_sets_must_agree() {
+    fn joint_configuration_needs_a_quorum_of_both_voter_sets() {
         let joint = members(&[1, 2, 3], &[3, 4, 5], &[]);
         let enough = |ids: &[u64]| joint.are_enough(Quorum::Commit, |id| ids.contains(&id.0));
         assert!(enough(&[1, 3, 4]) && enough(&[2, 3, 5]));

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_its_own_number_and_name() {
+    fn protocol_kind_round_trips_through_its_number_and_name() {
         for kind in ProtocolKind::ALL {
             assert_eq!(ProtocolKind::from_u8(*kind as u8), Some(*kind));
             assert_eq!(ProtocolKind::named(kind.name()), Some(*kind));

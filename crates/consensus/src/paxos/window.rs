@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_filled_in_any_order_and_again() {
+    fn slots_can_be_filled_out_of_order_and_overwritten() {
         let mut window = window(&[(8, 2), (5, 2), (8, 3)]);
         assert_eq!((window.end(), window.bytes()), (Index(8), 2 * slot(8, 2).entry.cost()));
         let accepted = |index| window.get(Index(index)).map(|slot| slot.accepted.round);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn stretches_are_of_one_ballot() {
+    fn stretches_list_contiguous_slots_accepted_under_one_ballot() {
         let window = window(&[(5, 2), (7, 2), (8, 2), (9, 1), (11, 2)]);
         let named = window.stretches(Index(5), ballot(2));
         assert_eq!(named, [(Index(7), Index(8)), (Index(11), Index(11))]);

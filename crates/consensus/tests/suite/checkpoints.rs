@@ -91,7 +91,7 @@ fn one_behind() -> World {
 // What is forgotten.
 
 #[test]
-fn a_tail_below_the_checkpoint_stays_bounded_by_count_and_by_bytes() {
+fn log_retained_below_a_checkpoint_is_limited_by_count_and_bytes() {
     for (entries, bytes, first) in
         [(3, 1 << 20, 8), (99, 2 * SMALL, 9), (0, 1 << 20, 11), (99, 0, 11)]
     {
@@ -107,7 +107,7 @@ fn a_tail_below_the_checkpoint_stays_bounded_by_count_and_by_bytes() {
 /// A follower keeps no more than it is told to, and who leads also what another
 /// one is known to lack.
 #[test]
-fn what_everybody_has_goes_without_a_checkpoint_if_it_takes_too_much() {
+fn log_over_the_memory_limit_is_trimmed_but_the_leader_keeps_unreplicated_entries() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     world.retain(Retention { held_bytes: 3 * SMALL, ..Retention::default() });
     world.elect(1);
@@ -129,7 +129,7 @@ fn what_everybody_has_goes_without_a_checkpoint_if_it_takes_too_much() {
 }
 
 #[test]
-fn what_no_checkpoint_holds_is_never_forgotten() {
+fn trim_keeps_entries_above_the_checkpoint() {
     let mut world = led(0);
     write(&mut world, 9);
     world.turn(1, Input::Trim { upto: Index(4) });
@@ -139,7 +139,7 @@ fn what_no_checkpoint_holds_is_never_forgotten() {
 }
 
 #[test]
-fn what_is_not_chosen_or_not_on_this_disk_is_never_forgotten() {
+fn trim_keeps_uncommitted_and_unsynced_entries() {
     let mut world = led(0);
     world.propose(1, "not chosen");
     world.turn(1, Input::Trim { upto: Index(2) });
@@ -153,7 +153,7 @@ fn what_is_not_chosen_or_not_on_this_disk_is_never_forgotten() {
 }
 
 #[test]
-fn a_follower_within_the_tail_needs_no_checkpoint() {
+fn follower_within_the_retained_log_needs_no_checkpoint() {
     let mut world = led(4);
     world.settle();
     world.crash(3, 0);
@@ -168,7 +168,7 @@ fn a_follower_within_the_tail_needs_no_checkpoint() {
 // Who is behind.
 
 #[test]
-fn who_is_behind_is_named_at_once_and_at_every_tick_while_it_is_heard() {
+fn lagging_follower_is_reported_on_every_tick_while_it_responds() {
     let mut world = one_behind();
     let named = (NodeId(3), Index(1));
     assert_eq!(world.node(1).behind.first(), Some(&named));
@@ -188,7 +188,7 @@ fn who_is_behind_is_named_at_once_and_at_every_tick_while_it_is_heard() {
 /// To be asked for what a log lacks does not mean that it is behind: a new
 /// leader knows nothing of its followers, and a link that closes loses messages.
 #[test]
-fn who_has_everything_is_never_named() {
+fn up_to_date_follower_is_never_reported_as_lagging() {
     let mut world = led(0);
     write(&mut world, 5);
     (1..=3).for_each(|id| drop(world.checkpoint(id)));
@@ -204,7 +204,7 @@ fn who_has_everything_is_never_named() {
 }
 
 #[test]
-fn who_was_behind_ends_with_the_same_log() {
+fn lagging_follower_catches_up_after_installing_a_checkpoint() {
     let mut world = one_behind();
     write(&mut world, 2);
     let checkpoint = world.node(1).checkpoint.clone();
@@ -220,7 +220,7 @@ fn who_was_behind_ends_with_the_same_log() {
 }
 
 #[test]
-fn the_leader_goes_on_when_the_restore_is_on_disk_and_not_before() {
+fn follower_acknowledges_a_checkpoint_only_after_the_restore_is_durable() {
     let mut world = one_behind();
     write(&mut world, 1);
     world.slow_disk(3, true);
@@ -236,7 +236,7 @@ fn the_leader_goes_on_when_the_restore_is_on_disk_and_not_before() {
 /// While a follower is given the checkpoint at 6 the leader takes others: the
 /// log goes on from 6 all the same.
 #[test]
-fn a_log_waits_for_who_is_given_a_checkpoint() {
+fn leader_retains_its_log_for_a_follower_receiving_a_checkpoint() {
     let mut world = one_behind();
     let offered = world.node(1).checkpoint.clone();
     for _ in 0..3 {
@@ -254,7 +254,7 @@ fn a_log_waits_for_who_is_given_a_checkpoint() {
 }
 
 #[test]
-fn a_log_does_not_wait_for_who_is_silent() {
+fn leader_does_not_retain_its_log_for_an_unresponsive_follower() {
     let mut world = one_behind();
     world.crash(3, 0);
     (0..15).for_each(|_| tick(&mut world));
@@ -265,7 +265,7 @@ fn a_log_does_not_wait_for_who_is_silent() {
 
 /// The wait is bounded; who is given a checkpoint for too long needs a newer one.
 #[test]
-fn a_log_waits_only_so_long() {
+fn log_retained_for_a_checkpoint_transfer_is_bounded() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     world.retain(Retention { entries: 0, pinned_bytes: 3 * SMALL, ..Retention::default() });
     world.elect(1);
@@ -314,7 +314,7 @@ fn restore(world: &mut World, place: Place) -> Vec<Output> {
 }
 
 #[test]
-fn a_log_that_has_the_place_keeps_what_follows() {
+fn restore_keeps_later_entries_if_the_log_matches_the_checkpoint() {
     let mut world = follower();
     assert_eq!(restores(&restore(&mut world, place(2, 1))), [(place(2, 1), true)]);
     assert_eq!(world.node(2).log(), [entry(3, 1)]);
@@ -326,7 +326,7 @@ fn a_log_that_has_the_place_keeps_what_follows() {
 }
 
 #[test]
-fn a_log_that_does_not_have_the_place_is_void() {
+fn restore_discards_the_log_if_it_does_not_match_the_checkpoint() {
     for at in [place(2, 2), place(3, 2), place(9, 1), place(9, 2)] {
         let mut world = follower();
         assert_eq!(restores(&restore(&mut world, at)), [(at, false)]);
@@ -347,7 +347,7 @@ fn a_log_that_does_not_have_the_place_is_void() {
 }
 
 #[test]
-fn a_checkpoint_that_is_no_news_or_contradicts_is_refused_by_name() {
+fn stale_or_conflicting_checkpoint_is_dropped_with_a_reason() {
     let mut world = follower();
     restore(&mut world, place(2, 1));
     let members = world.node(2).setup.members.clone();
@@ -363,7 +363,7 @@ fn a_checkpoint_that_is_no_news_or_contradicts_is_refused_by_name() {
 
 /// A crash would leave a checkpoint of a term that this replica never promised.
 #[test]
-fn a_checkpoint_waits_for_the_promise_of_its_term() {
+fn checkpoint_is_accepted_only_after_its_term_is_durable() {
     let mut world = follower();
     world.slow_disk(2, true);
     let content = Content::Heartbeat { commit: Index(0), round: 0 };
@@ -377,7 +377,7 @@ fn a_checkpoint_waits_for_the_promise_of_its_term() {
 /// A checkpoint is on the disk and no record says so: the entries 1 to 3 are
 /// void, and stay void when others have been written.
 #[test]
-fn what_a_crash_left_of_a_replaced_log_is_made_void_at_once() {
+fn restart_discards_stale_entries_left_by_an_interrupted_restore() {
     let mut world = follower();
     assert!(world.flip(2, Checkpoint { place: place(9, 2), ..Checkpoint::default() }));
     world.crash(2, 0);
@@ -397,7 +397,7 @@ fn what_a_crash_left_of_a_replaced_log_is_made_void_at_once() {
 
 /// The same crash, and the log has the place: nothing is void.
 #[test]
-fn a_crash_between_checkpoint_and_record_keeps_a_log_that_has_the_place() {
+fn restart_after_an_interrupted_restore_keeps_a_matching_log() {
     let mut world = follower();
     assert!(world.flip(2, Checkpoint { place: place(2, 1), ..Checkpoint::default() }));
     world.crash(2, 0);
@@ -409,7 +409,7 @@ fn a_crash_between_checkpoint_and_record_keeps_a_log_that_has_the_place() {
 // Who begins behind a checkpoint and has nothing else.
 
 #[test]
-fn an_empty_log_behind_a_checkpoint_stands_votes_and_leads() {
+fn replica_with_only_a_checkpoint_can_campaign_vote_and_lead() {
     let mut world = led(0);
     write(&mut world, 5);
     for id in 1..=3 {
@@ -437,7 +437,7 @@ fn an_empty_log_behind_a_checkpoint_stands_votes_and_leads() {
 
 /// What is below a checkpoint is chosen, so the leader's log has it too.
 #[test]
-fn a_message_from_below_a_checkpoint_is_answered_with_yes() {
+fn append_below_the_checkpoint_is_acknowledged_unless_it_conflicts() {
     let mut world = follower();
     restore(&mut world, place(9, 1));
     let mut append = |prev: u64, more: std::ops::Range<u64>| {

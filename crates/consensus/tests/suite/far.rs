@@ -60,7 +60,7 @@ fn ordinary_writes_over_a_narrow_link_are_sent_once() {
 }
 
 #[test]
-fn a_put_costs_the_same_however_far_the_follower_is_and_however_slow_its_disk() {
+fn bytes_sent_per_write_do_not_depend_on_link_or_disk_latency() {
     for kind in ProtocolKind::ALL {
         let cost = |round_trip, sync| {
             let mut far = far(*kind, round_trip, 12_500_000, sync);
@@ -80,7 +80,7 @@ fn a_put_costs_the_same_however_far_the_follower_is_and_however_slow_its_disk() 
 }
 
 #[test]
-fn a_follower_that_lacks_much_gets_it_once() {
+fn lagging_follower_receives_missing_entries_once() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 30, 1_000_000, 1);
         far.links.rate = 1_000_000_000;
@@ -101,7 +101,7 @@ fn a_follower_that_lacks_much_gets_it_once() {
 
 /// What waits for a narrow link waits in the log: little is lost with the connection.
 #[test]
-fn a_connection_that_is_replaced_costs_what_was_on_its_way() {
+fn reconnect_resends_only_the_entries_in_flight() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 100, 2_000_000, 1);
         write(&mut far, 100, 100_000, MS);
@@ -115,7 +115,7 @@ fn a_connection_that_is_replaced_costs_what_was_on_its_way() {
 
 /// Answers about what left before come late, and say nothing about what is on its way.
 #[test]
-fn what_was_lost_is_sent_again_once_though_disks_are_slow() {
+fn lost_entries_are_resent_once_with_slow_disks() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 300, 12_500_000, 900);
         write(&mut far, 10, 10_000, MS * 100);
@@ -129,7 +129,7 @@ fn what_was_lost_is_sent_again_once_though_disks_are_slow() {
 
 /// That it was replaced is told: nothing waits for a heartbeat.
 #[test]
-fn what_is_lost_with_a_connection_is_sent_again_at_once() {
+fn entries_lost_with_a_connection_are_resent_immediately() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 20, 12_500_000, 1);
         write(&mut far, 3, 1_000, MS);
@@ -141,7 +141,7 @@ fn what_is_lost_with_a_connection_is_sent_again_at_once() {
 
 /// No connection does that, but then nobody says so either.
 #[test]
-fn single_messages_that_are_lost_are_found_by_what_follows_them() {
+fn dropped_message_is_detected_by_the_next_append_or_probe() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 20, 12_500_000, 1);
         far.lose(1, 3, 1);
@@ -157,7 +157,7 @@ fn single_messages_that_are_lost_are_found_by_what_follows_them() {
 
 /// The entries that a commit is about may come after it.
 #[test]
-fn a_commit_waits_for_no_entries() {
+fn commit_index_is_not_delayed_behind_queued_entries() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 20, 1_000_000, 1);
         write(&mut far, 1, 10, MS * 100);
@@ -177,7 +177,7 @@ fn a_commit_waits_for_no_entries() {
 
 /// The log keeps what a connection has no room for.
 #[test]
-fn a_peer_without_room_gets_no_entries_until_it_has_some() {
+fn peer_with_a_full_send_queue_gets_no_entries_until_it_drains() {
     for kind in ProtocolKind::ALL {
         let mut far = far(*kind, 20, 12_500_000, 1);
         far.world.node(1).full.push(NodeId(3));

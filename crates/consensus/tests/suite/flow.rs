@@ -70,7 +70,7 @@ fn messages_are_split_by_count_and_by_bytes() {
 }
 
 #[test]
-fn a_window_closes_and_opens_with_the_answers() {
+fn inflight_window_fills_and_reopens_on_acknowledgements() {
     let mut world = led();
     for _ in 0..INFLIGHT_MESSAGES_MAX + 9 {
         propose(&mut world, 1, 1);
@@ -90,7 +90,7 @@ fn a_window_closes_and_opens_with_the_answers() {
 }
 
 #[test]
-fn a_leader_whose_log_is_full_of_unchosen_bytes_is_busy() {
+fn leader_rejects_proposals_as_busy_at_the_uncommitted_bytes_limit() {
     let mut world = led();
     propose(
         &mut world,
@@ -107,7 +107,7 @@ fn a_leader_whose_log_is_full_of_unchosen_bytes_is_busy() {
 }
 
 #[test]
-fn a_body_that_no_message_carries_is_refused() {
+fn oversized_proposal_is_rejected() {
     let mut world = led();
     propose(&mut world, 1, ENTRY_BYTES_MAX + 1);
     let busy =
@@ -118,7 +118,7 @@ fn a_body_that_no_message_carries_is_refused() {
 /// The window is full of messages that are lost with the process that should have read them. The
 /// rest is not sent before the follower answers.
 #[test]
-fn a_full_window_that_is_lost_is_sent_again() {
+fn lost_inflight_window_is_resent_after_the_follower_restarts() {
     let mut world = led();
     world.crash(3, 0);
     for _ in 0..INFLIGHT_MESSAGES_MAX + 9 {
@@ -134,7 +134,7 @@ fn a_full_window_that_is_lost_is_sent_again() {
 
 /// A connection is replaced: what was lost with it is sent at once.
 #[test]
-fn a_connection_that_is_replaced_needs_no_tick() {
+fn reconnect_resends_lost_entries_without_a_tick() {
     let mut world = led();
     propose(&mut world, 5, 10);
     world.settle_without(&[3]);

@@ -53,7 +53,7 @@ fn refused(answer: InputResponse) -> Option<Refusal> {
 }
 
 #[test]
-fn a_node_joins_catches_up_and_gets_a_vote() {
+fn new_node_catches_up_as_learner_and_is_promoted_to_voter() {
     each(3, |mut world| {
         world.join(4);
         assert_eq!(refused(world.change(1, Change::Add(id(4), 0))), None);
@@ -81,7 +81,7 @@ fn a_node_joins_catches_up_and_gets_a_vote() {
 }
 
 #[test]
-fn who_is_removed_is_needed_no_more() {
+fn removed_voter_no_longer_counts_for_the_quorum() {
     each(3, |mut world| {
         let kind = world.kind;
         assert_eq!(refused(world.change(1, Change::Remove(id(3)))), None);
@@ -100,7 +100,7 @@ fn who_is_removed_is_needed_no_more() {
 }
 
 #[test]
-fn a_leader_that_removes_itself_hands_over() {
+fn leader_that_removes_itself_transfers_leadership() {
     each(3, |mut world| {
         let kind = world.kind;
         assert_eq!(refused(world.change(1, Change::Remove(id(1)))), None);
@@ -116,7 +116,7 @@ fn a_leader_that_removes_itself_hands_over() {
 }
 
 #[test]
-fn what_would_stop_the_group_is_refused_with_the_reason() {
+fn unsafe_or_invalid_membership_change_is_rejected_with_a_reason() {
     each(3, |mut world| {
         let kind = world.kind;
         let why = |answer| refused(answer);
@@ -142,7 +142,7 @@ fn what_would_stop_the_group_is_refused_with_the_reason() {
 /// The leader is gone when only it knows that the voters are changing; or when the old and
 /// the new ones know. Whoever leads next ends what was begun, or nothing of it is left.
 #[test]
-fn a_change_survives_its_leader_or_never_was() {
+fn membership_change_completes_or_is_discarded_after_leader_crash() {
     for informed in [&[][..], &[2], &[2, 3], &[2, 3, 4]] {
         each(3, |mut world| {
             let kind = world.kind;
@@ -179,7 +179,7 @@ fn a_change_survives_its_leader_or_never_was() {
 
 /// A Multi-Paxos proposer learns of the fourth voter only from a promise, after it has chosen whom to ask.
 #[test]
-fn a_voter_that_a_candidate_did_not_know_is_not_counted_for_it() {
+fn candidate_with_stale_membership_cannot_win_without_the_new_quorum() {
     each(3, |mut world| {
         let kind = world.kind;
         world.join(4);

@@ -83,7 +83,7 @@ fn bytes(message: &ProtocolMessage) -> Vec<u8> {
 }
 
 #[test]
-fn every_kind_is_these_bytes_and_comes_back() {
+fn every_message_matches_its_golden_bytes_and_round_trips() {
     for (content, expected) in samples() {
         let message = message(content);
         assert_eq!(bytes(&message), expected, "{message:?}");
@@ -92,7 +92,7 @@ fn every_kind_is_these_bytes_and_comes_back() {
 }
 
 #[test]
-fn the_answers_of_a_non_voting_replica_are_other_bytes() {
+fn responses_of_a_non_voting_replica_have_their_own_encoding() {
     for (content, expected) in non_voting_samples() {
         let message = ProtocolMessage::Raft(Message { term: 7, non_voting: true, content });
         assert_eq!(bytes(&message), expected, "{message:?}");
@@ -101,7 +101,7 @@ fn the_answers_of_a_non_voting_replica_are_other_bytes() {
 }
 
 #[test]
-fn every_truncation_and_every_longer_form_is_refused() {
+fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (content, expected) in samples().into_iter().chain(non_voting_samples()) {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(&expected[..cut]));
@@ -113,7 +113,7 @@ fn every_truncation_and_every_longer_form_is_refused() {
 }
 
 #[test]
-fn bodies_are_slices_of_the_frame() {
+fn decoded_entry_bodies_share_the_frame_buffer() {
     let entries = vec![entry(301, b"a body of some length")];
     let whole: Bytes =
         bytes(&message(Content::Append { prev: PLACE, commit: Index(0), entries })).into();
@@ -126,7 +126,7 @@ fn bodies_are_slices_of_the_frame() {
 }
 
 #[test]
-fn what_exceeds_a_bound_is_refused_before_it_is_built() {
+fn decoder_rejects_oversized_entry_counts_and_lengths() {
     let head = [1, 1, 5, 7, 5, 2, 1, 0];
     let count = |bytes: &[u8]| ProtocolMessage::decode([&head[..], bytes].concat().into());
     let invalid = |what, got| Err(CodecError::Invalid { what, got });
@@ -145,7 +145,7 @@ fn what_exceeds_a_bound_is_refused_before_it_is_built() {
 }
 
 #[test]
-fn what_no_version_means_is_refused() {
+fn decoder_rejects_invalid_field_values() {
     let refused: [(&[u8], &str); 11] = [
         (&[4, 1, 12, 7], "protocol of a message"),
         (&[2, 2, 5, 7, 1], "version of a message"),
@@ -171,7 +171,7 @@ fn what_no_version_means_is_refused() {
 /// Random bytes, and messages of a living cluster with some bytes changed, find
 /// their way to replicas in every role.
 #[test]
-fn no_bytes_stop_a_replica() {
+fn random_and_corrupted_messages_never_panic_a_replica() {
     let (mut understood, mut refused) = (0, 0);
     for (seed, kind) in
         (0..400).flat_map(|seed| ProtocolKind::ALL.iter().map(move |it| (seed, *it)))

@@ -94,7 +94,7 @@ fn tick_between(world: &mut World, a: u64, b: u64) {
 }
 
 #[test]
-fn bad_if_it_is_counted_two_entries_are_chosen_at_one_index() {
+fn counting_a_wiped_replica_commits_two_entries_at_one_index() {
     let mut world = both_write(false);
     let (first, third) = (committed(&mut world, 1), committed(&mut world, 3));
     assert_eq!((first.len(), third.len()), (2, 2));
@@ -102,7 +102,7 @@ fn bad_if_it_is_counted_two_entries_are_chosen_at_one_index() {
 }
 
 #[test]
-fn non_voting_it_chooses_nothing_and_the_others_agree_in_the_end() {
+fn non_voting_replica_does_not_count_for_commit_and_logs_converge() {
     let mut world = both_write(true);
     assert_eq!((world.node(1).commit, world.node(3).commit), (Index(1), Index(1)));
     assert_eq!(world.node(2).log(), world.node(3).log(), "it follows all the same");
@@ -124,13 +124,13 @@ fn stale_read(non_voting: bool) -> Vec<InputResponse> {
 
 /// n3 has committed an entry that the reader of n1 does not see.
 #[test]
-fn bad_if_it_confirms_a_lead_a_read_is_stale() {
+fn counting_a_wiped_replica_allows_a_stale_read() {
     assert_eq!(voted_and_forgot(false).node(3).commit, Index(2));
     assert!(matches!(stale_read(false)[..], [InputResponse::ReadAt { index: Index(1), .. }]));
 }
 
 #[test]
-fn non_voting_it_confirms_no_lead() {
+fn non_voting_replica_does_not_confirm_leadership_for_reads() {
     assert_eq!(voted_and_forgot(true).node(3).commit, Index(2));
     assert_eq!(stale_read(true), []);
 }
@@ -154,12 +154,12 @@ fn votes(world: &World) -> usize {
 }
 
 #[test]
-fn bad_if_it_votes_a_term_may_have_two_leaders() {
+fn wiped_replica_votes_twice_in_a_term_unless_it_is_non_voting() {
     assert_eq!(votes(&votes_again(false)), 1);
 }
 
 #[test]
-fn non_voting_it_votes_for_nobody_and_takes_no_term_from_who_asks() {
+fn non_voting_replica_ignores_vote_requests_and_their_terms() {
     let mut world = votes_again(true);
     assert_eq!(votes(&world), 0);
     assert_eq!(world.replica(2).status().ballot.round, 0);
@@ -172,7 +172,7 @@ fn non_voting_it_votes_for_nobody_and_takes_no_term_from_who_asks() {
 }
 
 #[test]
-fn it_keeps_no_leader_in_office() {
+fn non_voting_replica_does_not_count_for_check_quorum() {
     let mut world = led(3);
     lose(&mut world, 2, true);
     world.crash(3, 0);
@@ -186,7 +186,7 @@ fn it_keeps_no_leader_in_office() {
 }
 
 #[test]
-fn it_never_stands() {
+fn non_voting_replica_never_campaigns() {
     let mut world = led(3);
     lose(&mut world, 2, true);
     assert!(world.replica(2).status().non_voting);
@@ -206,7 +206,7 @@ fn it_never_stands() {
 }
 
 #[test]
-fn it_gets_the_log_and_reads_are_served_at_it() {
+fn non_voting_replica_receives_the_log_and_serves_reads() {
     let mut world = led(3);
     world.propose(1, "x");
     world.settle();
@@ -224,7 +224,7 @@ fn it_gets_the_log_and_reads_are_served_at_it() {
 
 /// It is given a checkpoint like any other that is behind.
 #[test]
-fn it_is_given_a_checkpoint() {
+fn non_voting_replica_catches_up_from_a_checkpoint() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     world.retain(consensus::contract::Retention { entries: 0, ..Default::default() });
     world.elect(1);
@@ -248,7 +248,7 @@ fn it_is_given_a_checkpoint() {
 /// old leader gave it an entry that was never chosen. It believes only what it
 /// has confirmed in this life.
 #[test]
-fn it_does_not_commit_by_what_its_leader_remembers_of_it() {
+fn wiped_replica_does_not_commit_from_the_leaders_old_match_index() {
     let mut world = led(3);
     lose(&mut world, 2, true);
     let ballot = base::Ballot::new(0, NodeId(3));
@@ -264,7 +264,7 @@ fn it_does_not_commit_by_what_its_leader_remembers_of_it() {
 }
 
 #[test]
-fn with_its_vote_it_is_a_voter_like_any_other() {
+fn replica_counts_for_quorums_after_regaining_its_vote() {
     let mut world = World::new(ProtocolKind::Raft, 3, 3);
     (1..=3).for_each(|id| lose(&mut world, id, true));
     world.now += Duration::from_secs(9);
@@ -289,7 +289,7 @@ fn with_its_vote_it_is_a_voter_like_any_other() {
 /// The vote that it forgot may have made the leader of the term. Whoever stood beside
 /// that leader must not get another one, whenever its message comes.
 #[test]
-fn after_its_persist_vote_nobody_else_gets_its_vote_of_the_term() {
+fn persisted_vote_prevents_a_second_vote_in_the_leaders_term() {
     let mut world = led(3);
     lose(&mut world, 3, true);
     tick(&mut world, 1, &[]);
@@ -306,7 +306,7 @@ fn after_its_persist_vote_nobody_else_gets_its_vote_of_the_term() {
 /// Its disk went back to a copy with an entry that was never committed. The leader still has its acknowledgement of
 /// that index, so the heartbeat's commit index covers it.
 #[test]
-fn a_heartbeat_commits_nothing_that_an_earlier_term_left_in_the_log() {
+fn heartbeat_does_not_commit_unverified_entries_of_an_earlier_term() {
     let mut world = led(3);
     world.propose(1, "never committed");
     let last = world.replica(1).status().last;

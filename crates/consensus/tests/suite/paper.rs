@@ -88,14 +88,14 @@ fn append(prev: &[u64], more: &[u64], commit: u64) -> Content {
 // 5.1: terms.
 
 #[test]
-fn s5_1_a_server_that_sees_a_newer_term_takes_it_over() {
+fn s5_1_server_adopts_a_higher_term() {
     let mut world = cluster(3);
     inject(&mut world, 2, 1, 5, append(&[], &[], 0));
     assert_eq!(term(&mut world, 1), 5);
 }
 
 #[test]
-fn s5_1_a_leader_that_sees_a_newer_term_follows() {
+fn s5_1_leader_steps_down_on_a_higher_term() {
     let mut world = cluster(3);
     world.elect(1);
     inject(&mut world, 2, 1, 9, Content::TermOver);
@@ -104,7 +104,7 @@ fn s5_1_a_leader_that_sees_a_newer_term_follows() {
 }
 
 #[test]
-fn s5_1_a_candidate_that_sees_a_newer_term_follows() {
+fn s5_1_candidate_becomes_follower_on_a_higher_term() {
     let mut world = cluster(3);
     world.turn(1, Input::Campaign);
     inject(&mut world, 2, 1, 1, Content::PreVoteResponse { granted: true, last: Place::default() });
@@ -114,7 +114,7 @@ fn s5_1_a_candidate_that_sees_a_newer_term_follows() {
 }
 
 #[test]
-fn s5_1_a_request_with_an_old_term_is_refused_with_the_new_one() {
+fn s5_1_request_with_a_stale_term_is_rejected_with_the_current_term() {
     let mut world = cluster(3);
     wake(&mut world, 1, 5, 0, &[1]);
     let seen = inject(&mut world, 2, 1, 4, append(&[1], &[4], 2));
@@ -131,7 +131,7 @@ fn s5_2_a_server_starts_as_a_follower() {
 }
 
 #[test]
-fn s5_2_it_follows_as_long_as_it_hears_a_leader() {
+fn s5_2_follower_does_not_campaign_while_it_receives_heartbeats() {
     let mut world = cluster(3);
     world.elect(1);
     for _ in 0..50 {
@@ -145,7 +145,7 @@ fn s5_2_it_follows_as_long_as_it_hears_a_leader() {
 }
 
 #[test]
-fn s5_2_a_follower_that_hears_nothing_stands_in_the_next_term_and_votes_for_itself() {
+fn s5_2_election_timeout_increments_the_term_and_votes_for_self() {
     let mut world = cluster(3);
     wake(&mut world, 1, 4, 0, &[1]);
     world.turn(1, Input::Timeout);
@@ -160,7 +160,7 @@ fn s5_2_a_follower_that_hears_nothing_stands_in_the_next_term_and_votes_for_itse
 }
 
 #[test]
-fn s5_2_a_majority_wins_and_less_does_not() {
+fn s5_2_candidate_wins_only_with_a_majority() {
     let mut world = cluster(5);
     world.turn(1, Input::Campaign);
     let yes = |world: &mut World, from, content: fn(bool, Place) -> Content| {
@@ -191,7 +191,7 @@ fn s5_2_a_server_votes_once_per_term_first_come_first_served_also_after_a_crash(
 }
 
 #[test]
-fn s5_2_a_vote_leaves_when_it_is_on_disk_and_not_before() {
+fn s5_2_vote_is_sent_only_after_it_is_durable() {
     let mut world = cluster(3);
     world.slow_disk(1, true);
     inject(&mut world, 2, 1, 1, Content::Vote { last: place(&[]) });
@@ -213,7 +213,7 @@ fn s5_2_a_candidate_follows_the_leader_of_its_term_and_not_one_of_an_older_term(
 }
 
 #[test]
-fn s5_2_a_split_vote_ends_by_a_new_election() {
+fn s5_2_split_vote_leads_to_a_new_election() {
     let mut world = cluster(3);
     let yes = |term| (term, Content::PreVoteResponse { granted: true, last: place(&[]) });
     for round in 1..=2 {
@@ -255,7 +255,7 @@ fn s5_2_election_safety_two_candidates_cannot_both_win_a_term() {
 // 5.3: replication.
 
 #[test]
-fn s5_3_a_leader_appends_and_sends_in_parallel_and_commits_by_a_majority() {
+fn s5_3_leader_replicates_in_parallel_with_its_sync_and_commits_on_a_majority() {
     let mut world = cluster(3);
     world.elect(1);
     world.slow_disk(1, true);
@@ -271,7 +271,7 @@ fn s5_3_a_leader_appends_and_sends_in_parallel_and_commits_by_a_majority() {
 }
 
 #[test]
-fn s5_3_a_commit_takes_all_that_precedes_with_it() {
+fn s5_3_committing_an_entry_commits_all_preceding_entries() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 1, 2]);
     world.elect(1);
@@ -279,7 +279,7 @@ fn s5_3_a_commit_takes_all_that_precedes_with_it() {
 }
 
 #[test]
-fn s5_3_a_follower_learns_the_commit_index_and_never_beyond_what_it_verified() {
+fn s5_3_follower_commit_index_never_exceeds_its_verified_prefix() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2, 2]);
     inject(&mut world, 3, 1, 3, append(&[1], &[], 3));
@@ -289,7 +289,7 @@ fn s5_3_a_follower_learns_the_commit_index_and_never_beyond_what_it_verified() {
 }
 
 #[test]
-fn s5_3_a_leader_goes_on_until_every_follower_has_everything() {
+fn s5_3_leader_retries_until_every_follower_has_all_entries() {
     let mut world = cluster(3);
     world.elect(1);
     world.crash(3, 0);
@@ -307,7 +307,7 @@ fn s5_3_a_leader_goes_on_until_every_follower_has_everything() {
 }
 
 #[test]
-fn s5_3_log_matching_a_follower_refuses_what_does_not_follow_on_its_log() {
+fn s5_3_log_matching_follower_rejects_a_mismatched_previous_entry() {
     for (mine, prev) in [(&[1][..], &[1, 1][..]), (&[1, 1], &[1, 2])] {
         let mut world = cluster(3);
         wake(&mut world, 1, 2, 0, mine);
@@ -345,7 +345,7 @@ fn s5_3_every_follower_of_figure_7_ends_with_the_leaders_log() {
 }
 
 #[test]
-fn s5_3_leader_append_only_its_own_log_is_never_cut() {
+fn s5_3_leader_append_only_leader_never_truncates_its_log() {
     let mut world = cluster(3);
     wake(&mut world, 1, 3, 0, &[1, 2, 3]);
     world.elect(1);
@@ -358,7 +358,7 @@ fn s5_3_leader_append_only_its_own_log_is_never_cut() {
 }
 
 #[test]
-fn s5_3_a_late_message_cuts_nothing_that_agrees() {
+fn s5_3_delayed_append_does_not_truncate_matching_entries() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1]);
     inject(&mut world, 2, 1, 2, append(&[1], &[2, 2, 2], 0));
@@ -368,7 +368,7 @@ fn s5_3_a_late_message_cuts_nothing_that_agrees() {
 }
 
 #[test]
-fn s5_3_a_conflicting_entry_goes_with_all_that_follow_it() {
+fn s5_3_conflicting_entry_and_all_later_entries_are_deleted() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2, 2, 2]);
     inject(&mut world, 3, 1, 3, append(&[1, 2], &[3], 0));
@@ -378,7 +378,7 @@ fn s5_3_a_conflicting_entry_goes_with_all_that_follow_it() {
 /// What is acknowledged in a term is safe from the leaders of earlier ones
 /// only if the term is on disk too: an entry that has long been there waits.
 #[test]
-fn s5_3_an_answer_waits_for_the_term_as_well_as_for_the_entries() {
+fn s5_3_append_response_waits_until_the_term_is_durable() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2]);
     world.slow_disk(1, true);
@@ -392,7 +392,7 @@ fn s5_3_an_answer_waits_for_the_term_as_well_as_for_the_entries() {
 // 5.4: what makes it safe.
 
 #[test]
-fn s5_4_1_a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
+fn s5_4_1_vote_is_granted_only_to_an_up_to_date_candidate() {
     let table: [(&[u64], &[u64], bool); 8] = [
         (&[1], &[1], true),
         (&[1], &[1, 1], true),
@@ -412,7 +412,7 @@ fn s5_4_1_a_vote_goes_only_to_a_log_that_is_at_least_as_up_to_date() {
 }
 
 #[test]
-fn s5_4_1_leader_completeness_who_lacks_a_chosen_entry_cannot_win() {
+fn s5_4_1_leader_completeness_candidate_missing_a_committed_entry_cannot_win() {
     let mut world = cluster(3);
     world.elect(1);
     world.crash(3, 0);
@@ -431,7 +431,7 @@ fn s5_4_1_leader_completeness_who_lacks_a_chosen_entry_cannot_win() {
 }
 
 #[test]
-fn s5_4_2_an_entry_of_an_earlier_term_is_not_committed_by_counting_it() {
+fn s5_4_2_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() {
     let mut world = cluster(3);
     wake(&mut world, 1, 2, 0, &[1, 2]);
     world.turn(1, Input::Campaign);
@@ -448,7 +448,7 @@ fn s5_4_2_an_entry_of_an_earlier_term_is_not_committed_by_counting_it() {
 }
 
 #[test]
-fn s5_4_3_state_machine_safety_all_commit_the_same_at_an_index() {
+fn s5_4_3_state_machine_safety_all_servers_commit_the_same_entries() {
     let mut world = cluster(5);
     world.elect(1);
     world.propose(1, "everywhere");
@@ -473,7 +473,7 @@ fn s5_4_3_state_machine_safety_all_commit_the_same_at_an_index() {
 // 5.5: crashes of followers and candidates.
 
 #[test]
-fn s5_5_a_message_that_comes_twice_does_nothing_the_second_time() {
+fn s5_5_duplicate_append_is_idempotent() {
     let mut world = cluster(3);
     inject(&mut world, 2, 1, 2, append(&[], &[1, 2], 1));
     let before = world.node(1).disk.len();
@@ -485,7 +485,7 @@ fn s5_5_a_message_that_comes_twice_does_nothing_the_second_time() {
 // 6, last paragraphs: who is not in the cluster, or was away, disturbs nobody.
 
 #[test]
-fn s6_a_vote_is_ignored_while_a_leader_is_heard_and_its_term_not_taken() {
+fn s6_vote_request_and_its_term_are_ignored_while_a_leader_is_active() {
     let mut world = cluster(3);
     world.elect(1);
     for id in [1, 3] {
@@ -499,7 +499,7 @@ fn s6_a_vote_is_ignored_while_a_leader_is_heard_and_its_term_not_taken() {
 }
 
 #[test]
-fn s6_a_leader_whose_link_is_closed_is_forgotten() {
+fn s6_pre_vote_is_granted_once_the_link_to_the_leader_closes() {
     let mut world = cluster(3);
     world.elect(1);
     let ask = || Content::PreVote { last: place(&[9]) };

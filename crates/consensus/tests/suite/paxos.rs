@@ -70,7 +70,7 @@ fn deliver_accept(world: &mut World, to: u64, index: u64) {
 /// Raft: n2 would refuse its vote to a log that is shorter than its own; n3 could
 /// not lead before it was given what it lacks.
 #[test]
-fn the_shortest_log_leads_and_proposes_what_it_lacked_under_its_own_ballot() {
+fn replica_with_the_shortest_log_can_lead_and_reproposes_missing_entries() {
     let mut world = led_by(1, 3);
     let first = ballot(&mut world, 1);
     for body in ["a", "b", "c"] {
@@ -104,7 +104,7 @@ fn the_shortest_log_leads_and_proposes_what_it_lacked_under_its_own_ballot() {
 
 /// Raft: n3 could not lead without the log of n2, and n1's entry would be cut.
 #[test]
-fn of_two_entries_that_were_accepted_in_one_place_the_one_of_the_higher_ballot_stays() {
+fn new_leader_adopts_the_value_accepted_under_the_highest_ballot() {
     let mut world = led_by(1, 5);
     world.propose(1, "older");
     world.net.clear();
@@ -129,7 +129,7 @@ fn of_two_entries_that_were_accepted_in_one_place_the_one_of_the_higher_ballot_s
 
 /// Raft: n2 would refuse what is behind an entry that it lacks, so no log has a hole.
 #[test]
-fn a_hole_below_what_was_accepted_becomes_a_no_op() {
+fn new_leader_fills_a_gap_with_a_no_op() {
     let mut world = led_by(1, 3);
     let first = ballot(&mut world, 1);
     world.propose(1, "nobody gets it");
@@ -155,7 +155,7 @@ fn a_hole_below_what_was_accepted_becomes_a_no_op() {
 /// one had led and renewed it. Raft: what n1 has would be cut by whoever leads next. Here
 /// each place stands for itself, and this one seemed to be free (decisions/0032).
 #[test]
-fn what_was_proposed_behind_the_back_of_a_later_leader_is_left_out() {
+fn proposal_of_a_deposed_leader_is_replaced_by_a_no_op() {
     choose_mutant();
     let mut world = led_by(1, 3);
     world.propose(1, "in the way of the opening of n2");
@@ -181,7 +181,7 @@ fn what_was_proposed_behind_the_back_of_a_later_leader_is_left_out() {
 /// Each of a row of leaders takes over what is open. Were it written anew each time, a slow
 /// disk would still be busy with it when the next one stands.
 #[test]
-fn what_stands_on_a_disk_is_accepted_again_by_one_small_write() {
+fn reaccepting_stored_slots_takes_one_small_write() {
     choose_mutant();
     let mut world = led_by(1, 3);
     let first = ballot(&mut world, 1);
@@ -217,7 +217,7 @@ fn what_stands_on_a_disk_is_accepted_again_by_one_small_write() {
 
 /// Raft: n2 would take none of the three before the first.
 #[test]
-fn a_place_is_accepted_before_earlier_ones_and_told_after_them() {
+fn slots_are_accepted_out_of_order_and_committed_in_order() {
     let mut world = led_by(1, 3);
     for body in ["i", "i+1", "i+2", "i+3"] {
         world.propose(1, body);
@@ -240,7 +240,7 @@ fn a_place_is_accepted_before_earlier_ones_and_told_after_them() {
 /// Raft: a commit index is about a log that is known to agree up to a place. Here a
 /// place is only what it is (the derivation M4).
 #[test]
-fn that_a_place_is_chosen_says_nothing_about_what_was_accepted_under_another_ballot() {
+fn commit_notice_does_not_commit_a_value_accepted_under_another_ballot() {
     let mut world = led_by(3, 3);
     world.propose(3, "never chosen");
     world.net.clear();
@@ -269,7 +269,7 @@ fn that_a_place_is_chosen_says_nothing_about_what_was_accepted_under_another_bal
 
 /// Raft: bytes alone bound what is open.
 #[test]
-fn no_more_places_are_open_than_a_window_has() {
+fn leader_rejects_proposals_as_busy_when_the_slot_window_is_full() {
     let mut world = led_by(1, 3);
     let mut seen = Vec::new();
     let id = world.ask();
@@ -309,7 +309,7 @@ fn behind_a_long_log(reaches: bool) -> World {
 
 /// On a narrow link the log would travel twice: in the promise, and again when n2 has lost patience and leads.
 #[test]
-fn a_replica_that_can_lead_does_not_help_one_that_lacks_much_of_its_log() {
+fn replica_that_can_lead_does_not_support_a_far_lagging_candidate() {
     let mut world = behind_a_long_log(true);
     world.settle();
     assert!(!world.replica(3).status().leads);
@@ -320,7 +320,7 @@ fn a_replica_that_can_lead_does_not_help_one_that_lacks_much_of_its_log() {
 
 /// n2 may reach a majority and still not win, if one of them has a hung disk.
 #[test]
-fn a_replica_that_does_not_come_to_lead_supports_a_short_log_in_the_end() {
+fn lagging_candidate_wins_eventually_if_no_better_replica_leads() {
     let mut world = behind_a_long_log(true);
     for _ in 0..20 {
         world.settle();
@@ -331,7 +331,7 @@ fn a_replica_that_does_not_come_to_lead_supports_a_short_log_in_the_end() {
 
 /// Each part is a sign that the election is under way.
 #[test]
-fn who_has_promised_waits_while_the_parts_of_its_promise_are_asked_for() {
+fn acceptor_does_not_campaign_while_its_promise_is_being_fetched() {
     choose_mutant();
     let mut world = behind_a_long_log(false);
     let begun = world.now;
@@ -394,7 +394,7 @@ fn an_acceptor_waits_for_a_live_proposer_to_receive_a_large_promise() {
 
 /// A long log that one acceptor has comes in parts, each no longer than a message.
 #[test]
-fn a_promise_comes_in_parts_and_a_lost_part_is_asked_for_again() {
+fn large_promise_is_split_and_a_lost_part_is_requested_again() {
     let mut world = behind_a_long_log(false);
     let (mut parts, mut lost) = (0, false);
     while !world.replica(3).status().leads {
@@ -423,7 +423,7 @@ fn a_promise_comes_in_parts_and_a_lost_part_is_asked_for_again() {
 /// The disk that comes back knows what was chosen, and says so in its first step: a
 /// restart of all does not propose everything again.
 #[test]
-fn a_replica_remembers_what_was_chosen() {
+fn restarted_replica_recovers_its_commit_index_from_the_log() {
     let mut world = led_by(1, 3);
     for body in ["a", "b", "c"] {
         world.propose(1, body);
@@ -439,7 +439,7 @@ fn a_replica_remembers_what_was_chosen() {
 
 /// A round names its owner, so a term that clients see has one leader.
 #[test]
-fn rounds_are_dealt_out_in_turn() {
+fn ballot_rounds_are_assigned_to_nodes_round_robin() {
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
     for id in [2, 3, 1, 2, 1] {
         in_vain(&mut world);
@@ -453,7 +453,7 @@ fn rounds_are_dealt_out_in_turn() {
 /// A ballot means one leadership. If its owner could forget it, its next life would ask
 /// for it once more, and two values would stand in one place under one ballot.
 #[test]
-fn a_ballot_is_asked_for_when_its_owner_cannot_forget_it() {
+fn prepare_is_sent_only_after_the_ballot_is_durable() {
     choose_mutant();
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
     let asks = |flight: &Flight| {
@@ -477,7 +477,7 @@ fn a_ballot_is_asked_for_when_its_owner_cannot_forget_it() {
 /// Who could forget its promise would accept a lower ballot in its next life, behind the
 /// back of the one that counts on it.
 #[test]
-fn a_promise_is_told_when_it_cannot_be_forgotten() {
+fn promise_is_sent_only_after_it_is_durable() {
     choose_mutant();
     let mut world = World::new(ProtocolKind::Paxos, 3, 7);
     world.slow_disk(2, true);

@@ -47,7 +47,7 @@ fn samples() -> Vec<(bool, Content, &'static [u8])> {
 }
 
 #[test]
-fn every_kind_is_these_bytes_and_comes_back() {
+fn every_message_matches_its_golden_bytes_and_round_trips() {
     for (non_voting, content, expected) in samples() {
         let message = ProtocolMessage::Paxos(Message { ballot: BALLOT, non_voting, content });
         let mut bytes = Vec::new();
@@ -58,7 +58,7 @@ fn every_kind_is_these_bytes_and_comes_back() {
 }
 
 #[test]
-fn every_truncation_and_every_longer_form_is_refused() {
+fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (_, content, expected) in samples() {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(expected.get(..cut).unwrap()));

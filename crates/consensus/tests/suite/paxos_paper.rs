@@ -92,7 +92,7 @@ fn only_a_single_value_is_chosen() {
 
 /// "A process never learns that a value has been chosen unless it actually has been."
 #[test]
-fn nobody_learns_what_is_not_chosen() {
+fn only_chosen_values_are_learned() {
     for run in runs() {
         let committed = committed(&run);
         for entry in run.delivered.iter().flatten() {
@@ -116,7 +116,7 @@ fn p1_the_first_proposal_is_accepted() {
 
 /// P1a: a proposal is accepted if and only if nothing higher was promised.
 #[test]
-fn p1a_nothing_is_accepted_below_a_promise() {
+fn p1a_acceptor_never_accepts_below_its_promised_ballot() {
     for run in runs() {
         for disk in &run.disks {
             let mut promised = Ballot::default();
@@ -139,7 +139,7 @@ fn p1a_nothing_is_accepted_below_a_promise() {
 /// P2, P2a and P2b: once a value is chosen, every proposal of a higher ballot that anybody
 /// issues, hence accepts or sees chosen, has that value.
 #[test]
-fn p2_what_is_chosen_is_proposed_under_every_higher_ballot() {
+fn p2_every_higher_ballot_proposes_the_chosen_value() {
     let mut again = 0;
     for run in runs() {
         let committed = committed(&run);

@@ -42,7 +42,7 @@ fn last(world: &mut World, id: u64) -> Place {
 }
 
 #[test]
-fn who_is_refused_for_its_log_completes_it_and_is_elected() {
+fn candidate_rejected_for_its_log_pulls_missing_entries_and_wins() {
     let mut world = behind();
     claim(&mut world);
     world.settle_without(&[1, 4]);
@@ -54,7 +54,7 @@ fn who_is_refused_for_its_log_completes_it_and_is_elected() {
 }
 
 #[test]
-fn the_term_is_on_disk_before_anything_is_asked_for_and_nothing_is_confirmed() {
+fn candidate_persists_its_term_before_pulling_and_sends_no_acks() {
     let mut world = behind();
     world.slow_disk(5, true);
     claim(&mut world);
@@ -82,7 +82,7 @@ fn the_term_is_on_disk_before_anything_is_asked_for_and_nothing_is_confirmed() {
 }
 
 #[test]
-fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing() {
+fn pull_is_ignored_under_a_live_leader_and_never_installs_an_older_log() {
     let mut world = World::new(ProtocolKind::Raft, 5, 7);
     world.elect(1);
     let message = ProtocolMessage::Raft(Message {
@@ -126,7 +126,7 @@ fn a_node_that_hears_a_leader_gives_nothing_and_who_has_a_later_log_cuts_nothing
 /// What n5 lacks is forgotten by whoever has more: its checkpoint is offered, and once
 /// n5 has taken that over it asks for the rest.
 #[test]
-fn what_is_only_in_a_checkpoint_is_offered_and_the_rest_is_pulled() {
+fn candidate_installs_a_checkpoint_and_pulls_the_remaining_entries() {
     let mut world = World::new(ProtocolKind::Raft, 5, 7);
     world.retain(Retention { entries: 0, ..Retention::default() });
     world.elect(1);

@@ -7,7 +7,7 @@
     reason = "in a test a panic is the message"
 )]
 
-
+use crate::world::{Checkpoint, Output, World, protocols};
 use base::check::Mark;
 use base::prng::Prng;
 use base::{Ballot, Index, Lsn, NodeId};
@@ -17,24 +17,36 @@ use consensus::members::{Change, Members};
 use consensus::protocol::ProtocolKind;
 use consensus::quorum::Quorum;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
-use crate::world::{Checkpoint, Output, World, choose_mutant};
 
 const SEEDS: u64 = 1500;
 const STEPS: u64 = 4000;
 
-/// `TRIMARAN_PROTOCOL=name` looks at one protocol alone.
-#[test]
-fn what_is_chosen_stays_and_the_healed_cluster_goes_on() {
-    choose_mutant();
-    let named = std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default();
-    for kind in ProtocolKind::ALL.iter().filter(|kind| named.is_empty() || kind.name() == named) {
-        for seed in 0..SEEDS {
-            let run = std::panic::catch_unwind(|| Run::new(*kind, seed, &TEMPERS).go());
-            assert!(run.is_ok(), "{} fails with seed {seed}", kind.name());
+/// Runs these seeds under each protocol, and returns the number of membership changes.
+fn run_seeds(seeds: Range<u64>, tempers: &[[u64; 17]]) -> usize {
+    let mut changes = 0;
+    for kind in protocols() {
+        for seed in seeds.clone() {
+            let run = std::panic::catch_unwind(|| Run::new(kind, seed, tempers).go());
+            changes += run.unwrap_or_else(|_| panic!("{} fails with seed {seed}", kind.name()));
         }
     }
-    if !named.is_empty() {
+    changes
+}
+
+#[test]
+fn a_few_random_schedules_preserve_committed_entries() {
+    run_seeds(0..10, &TEMPERS);
+    assert!(run_seeds(0..10, &TURNOVER) > 0, "no membership changed");
+}
+
+#[test]
+#[ignore = "long"]
+fn random_faults_preserve_committed_entries_and_the_cluster_recovers() {
+    run_seeds(0..SEEDS, &TEMPERS);
+    // One protocol alone does not reach the code of the others.
+    if protocols() != ProtocolKind::ALL {
         return;
     }
     let wanted = [
@@ -68,18 +80,10 @@ fn what_is_chosen_stays_and_the_healed_cluster_goes_on() {
 }
 
 #[test]
-fn what_is_chosen_stays_while_nodes_come_and_go() {
-    choose_mutant();
-    let named = std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default();
-    let mut changed = 0;
+#[ignore = "long"]
+fn random_membership_changes_preserve_committed_entries() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
-    for kind in ProtocolKind::ALL.iter().filter(|kind| named.is_empty() || kind.name() == named) {
-        for seed in first..first + SEEDS {
-            let run = std::panic::catch_unwind(|| Run::new(*kind, seed, &TURNOVER).go());
-            assert!(run.is_ok(), "{} fails with seed {seed}", kind.name());
-            changed += run.unwrap_or_default();
-        }
-    }
+    let changed = run_seeds(first..first + SEEDS, &TURNOVER);
     println!("{changed} changes of members");
     assert!(changed > SEEDS as usize, "{changed} changes");
 }
@@ -437,7 +441,8 @@ impl Run {
     }
 
     fn check_matching(&self) {
-        let logs: Vec<Vec<Entry>> = self.world.nodes.values().map(crate::world::Node::log).collect();
+        let logs: Vec<Vec<Entry>> =
+            self.world.nodes.values().map(crate::world::Node::log).collect();
         for (a, b) in logs.iter().flat_map(|a| logs.iter().map(move |b| (a, b))) {
             let (a, b) = common(a, b);
             let same = |(a, b): &(&Entry, &Entry)| a.ballot == b.ballot;
@@ -476,7 +481,8 @@ impl Run {
     fn members(&self) -> Vec<&crate::world::Node> {
         let leader = self.world.leader().and_then(|id| self.world.nodes.get(&NodeId(id)));
         let all = leader.map(|node| node.replica.as_ref().unwrap().roster().newest().all());
-        let here = |node: &&crate::world::Node| all.as_ref().is_none_or(|all| all.contains(&node.id));
+        let here =
+            |node: &&crate::world::Node| all.as_ref().is_none_or(|all| all.contains(&node.id));
         self.world.nodes.values().filter(here).collect()
     }
 
@@ -491,7 +497,8 @@ impl Run {
         for _ in 0..200 {
             self.calm();
             last = last.or_else(|| self.last_proposal());
-            let done = |node: &&crate::world::Node| last.is_some_and(|(_, index)| node.commit >= index);
+            let done =
+                |node: &&crate::world::Node| last.is_some_and(|(_, index)| node.commit >= index);
             // A change of members goes on by itself behind the last proposal.
             let ends = self.ends();
             if self.members().iter().all(done) && ends.iter().all(|end| *end == ends[0]) {

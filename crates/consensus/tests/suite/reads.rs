@@ -35,7 +35,7 @@ fn refused(id: RequestId, leader: Option<u64>) -> InputResponse {
 }
 
 #[test]
-fn a_round_that_began_before_a_read_does_not_answer_it() {
+fn read_is_not_confirmed_by_a_round_that_started_before_it() {
     let mut world = led(3);
     let first = read(&mut world, 1);
     let second = read(&mut world, 1);
@@ -55,7 +55,7 @@ fn a_round_that_began_before_a_read_does_not_answer_it() {
 
 /// An answer to a round that is repeated late says nothing about the next one.
 #[test]
-fn a_late_answer_counts_for_its_own_round_only() {
+fn duplicate_response_does_not_confirm_a_later_read_round() {
     let mut world = led(3);
     read(&mut world, 1);
     let question = world.net.remove(0);
@@ -71,7 +71,7 @@ fn a_late_answer_counts_for_its_own_round_only() {
 }
 
 #[test]
-fn a_leader_that_loses_its_quorum_refuses_who_waits() {
+fn leader_that_loses_its_quorum_fails_pending_reads() {
     let mut world = led(3);
     let ask = read(&mut world, 1);
     world.now += Duration::from_secs(1);
@@ -80,7 +80,7 @@ fn a_leader_that_loses_its_quorum_refuses_who_waits() {
 }
 
 #[test]
-fn a_followers_reads_of_one_turn_are_one_question() {
+fn follower_batches_reads_of_one_turn_into_one_read_index_request() {
     let mut world = led(3);
     let ids: Vec<RequestId> = (0..3).map(|_| world.ask()).collect();
     let mut seen = Vec::new();
@@ -117,7 +117,7 @@ fn asks(world: &World) -> Vec<u64> {
 /// The connection to the leader is another one, and what was sent over the last may be lost:
 /// the newest question goes again, under its name, and its answer is for all.
 #[test]
-fn questions_that_may_be_lost_are_asked_again_under_the_same_name() {
+fn read_index_request_is_resent_unchanged_after_a_connection_loss() {
     for kind in ProtocolKind::ALL {
         let mut world = World::new(*kind, 3, 3);
         world.elect(1);
@@ -143,7 +143,7 @@ fn questions_that_may_be_lost_are_asked_again_under_the_same_name() {
 /// On a slow link the answer is on its way for many heartbeats. Only where single messages can
 /// be lost a question must go again, ever more seldom.
 #[test]
-fn a_question_without_an_answer_is_seldom_asked_again() {
+fn unanswered_read_index_request_is_resent_with_backoff() {
     for kind in ProtocolKind::ALL {
         let mut world = World::new(*kind, 3, 3);
         world.elect(1);
@@ -173,7 +173,7 @@ fn a_question_without_an_answer_is_seldom_asked_again() {
 /// Nothing that was committed before a new leader is above its first entry: who waits for that
 /// need not ask anything after it.
 #[test]
-fn reads_that_wait_for_the_first_entry_of_a_leader_wait_for_nothing_else() {
+fn reads_at_a_new_leader_complete_when_its_first_entry_commits() {
     for kind in [ProtocolKind::Raft, ProtocolKind::Paxos] {
         let mut world = World::new(kind, 3, 3);
         world.turn(1, Input::Campaign);
@@ -200,7 +200,7 @@ fn reads_that_wait_for_the_first_entry_of_a_leader_wait_for_nothing_else() {
 }
 
 #[test]
-fn who_waits_for_a_leader_that_is_gone_is_refused() {
+fn follower_fails_pending_reads_when_it_loses_the_leader() {
     let mut world = led(3);
     let ask = read(&mut world, 2);
     world.turn(2, Input::Link { peer: NodeId(1), up: false });
@@ -216,7 +216,7 @@ fn who_waits_for_a_leader_that_is_gone_is_refused() {
 /// A follower restarts in the same term, with the same seed: the answer to a
 /// question of its earlier life may come now, and it is too old.
 #[test]
-fn an_answer_to_an_earlier_life_is_dropped() {
+fn read_index_response_from_before_a_restart_is_ignored() {
     let mut world = led(3);
     read(&mut world, 2);
     let mut late = Vec::new();
@@ -245,7 +245,7 @@ fn an_answer_to_an_earlier_life_is_dropped() {
 }
 
 #[test]
-fn too_many_reads_are_refused_as_busy() {
+fn too_many_pending_reads_are_rejected_as_busy() {
     for id in [1, 2] {
         let mut world = led(3);
         let mut seen = Vec::new();
@@ -313,7 +313,7 @@ fn far(kind: ProtocolKind, count: u64, delay: Duration, jitter: Duration) -> Del
 /// Nobody waits for the end of what others began. A follower that asks confirms that its leader
 /// leads, so of three members no other is needed.
 #[test]
-fn a_read_costs_one_round_trip_and_two_only_where_a_third_member_is_needed() {
+fn read_takes_one_round_trip_or_two_at_a_follower_of_five() {
     for kind in ProtocolKind::ALL {
         for (members, node, trips) in [(3, 1, 1), (3, 2, 1), (5, 1, 1), (5, 2, 2)] {
             for (ms, readers) in [30, 100, 300, 500].into_iter().flat_map(|ms| [(ms, 1), (ms, 16)])
@@ -333,7 +333,7 @@ fn a_read_costs_one_round_trip_and_two_only_where_a_third_member_is_needed() {
 
 /// What a follower confirms that has lost its promises counts for nothing, here as elsewhere.
 #[test]
-fn the_question_of_a_non_voting_follower_needs_another_member() {
+fn read_at_a_non_voting_follower_needs_confirmation_by_another_voter() {
     for kind in ProtocolKind::ALL {
         let mut world = World::new(*kind, 3, 3);
         world.elect(1);
@@ -354,7 +354,7 @@ fn the_question_of_a_non_voting_follower_needs_another_member() {
 
 /// Every read ends, and not later than its own messages may be.
 #[test]
-fn reads_end_on_a_slow_network_with_jitter() {
+fn read_latency_is_bounded_on_a_slow_network_with_jitter() {
     for kind in ProtocolKind::ALL {
         let (delay, jitter) = (Duration::from_millis(250), Duration::from_millis(250));
         for readers in [1, 16] {

@@ -41,7 +41,7 @@ fn stable(vote: Option<Bytes>, entries: Vec<Entry>) -> Stable {
 }
 
 #[test]
-fn the_vote_record_is_these_bytes() {
+fn vote_record_matches_its_golden_bytes() {
     let mut raft = open(&[1], Stable::default()).unwrap();
     let mut out = Outbox::default();
     raft.step(Time::ZERO, Input::Timeout, &mut out);
@@ -49,7 +49,7 @@ fn the_vote_record_is_these_bytes() {
 }
 
 #[test]
-fn a_log_and_its_vote_come_back() {
+fn open_recovers_the_log_and_the_term() {
     let raft = open(&[1, 2, 3], stable(Some(vote()), vec![entry(1, 1, 5), entry(2, 1, 5)]));
     let status = raft.unwrap().status();
     assert_eq!((status.ballot.round, status.last, status.commit), (1, Index(2), Index(0)));
@@ -57,7 +57,7 @@ fn a_log_and_its_vote_come_back() {
 
 /// A replica that starts alone applied nothing once, though its own disk knew better.
 #[test]
-fn what_the_log_knows_to_be_chosen_is_told_by_the_first_step() {
+fn first_step_reports_the_recovered_commit_index() {
     let entries = vec![entry(1, 1, 5), entry(2, 1, 5), entry(3, 1, 5)];
     let table = [(0, None), (2, Some(Index(2))), (9, Some(Index(3)))];
     for (committed, message) in table {
@@ -72,7 +72,7 @@ fn what_the_log_knows_to_be_chosen_is_told_by_the_first_step() {
 }
 
 #[test]
-fn voters_are_ascending_few_and_named() {
+fn open_rejects_unsorted_duplicate_zero_or_too_many_voters() {
     let bad: [&[u64]; 4] = [&[2, 1, 3], &[1, 1, 2], &[0, 1], &[1, 2, 3, 4, 5, 6, 7, 8]];
     for voters in bad {
         assert_eq!(open(voters, Stable::default()).err(), Some(OpenError::Voters), "{voters:?}");
@@ -81,7 +81,7 @@ fn voters_are_ascending_few_and_named() {
 
 /// A log without the promise of its term could vote twice in that term.
 #[test]
-fn a_log_newer_than_its_promise_is_amnesia() {
+fn open_rejects_a_log_newer_than_the_persisted_term() {
     let newer = stable(Some(vote()), vec![entry(1, 2, 0)]);
     assert_eq!(open(&[1, 2, 3], newer).err(), Some(OpenError::Amnesia));
     let none = stable(None, vec![entry(1, 1, 0)]);
@@ -89,7 +89,7 @@ fn a_log_newer_than_its_promise_is_amnesia() {
 }
 
 #[test]
-fn a_log_with_a_gap_or_a_step_back_is_damaged() {
+fn open_rejects_a_log_with_a_gap_or_a_decreasing_term_or_time() {
     let bad = [
         (vec![entry(2, 1, 0)], 2),
         (vec![entry(1, 1, 0), entry(3, 1, 0)], 3),
@@ -108,7 +108,7 @@ fn behind(base: u64, entries: Vec<Entry>) -> Stable {
 }
 
 #[test]
-fn a_log_goes_on_behind_its_checkpoint() {
+fn open_recovers_a_log_that_continues_its_checkpoint() {
     let table = [(vec![], 7), (vec![entry(8, 1, 5), entry(9, 1, 6)], 9)];
     for (entries, last) in table {
         let status = open(&[1, 2, 3], behind(7, entries)).unwrap().status();
@@ -118,7 +118,7 @@ fn a_log_goes_on_behind_its_checkpoint() {
 }
 
 #[test]
-fn a_log_that_does_not_follow_on_its_checkpoint_is_damaged() {
+fn open_rejects_a_log_that_does_not_continue_its_checkpoint() {
     let bad = [
         (behind(7, vec![entry(7, 1, 5)]), 7),
         (behind(7, vec![entry(9, 1, 5)]), 9),
@@ -133,13 +133,13 @@ fn a_log_that_does_not_follow_on_its_checkpoint_is_damaged() {
 
 /// A checkpoint of a term in which this replica may have voted, and forgot it.
 #[test]
-fn a_checkpoint_newer_than_the_promise_is_amnesia() {
+fn open_rejects_a_checkpoint_newer_than_the_persisted_term() {
     let forgotten = Stable { vote: None, ..behind(7, vec![]) };
     assert_eq!(open(&[1, 2, 3], forgotten).err(), Some(OpenError::Amnesia));
 }
 
 #[test]
-fn a_vote_record_that_cannot_be_read_is_refused() {
+fn open_rejects_an_undecodable_vote_record() {
     let got = |body: &'static [u8]| {
         let vote = Some(Bytes::from_static(body));
         open(&[1, 2, 3], stable(vote, Vec::new())).err()
@@ -152,7 +152,7 @@ fn a_vote_record_that_cannot_be_read_is_refused() {
 
 /// Log time goes on from the log, not from the new leader's clock.
 #[test]
-fn log_time_never_goes_back_over_a_change_of_leader() {
+fn log_time_is_monotonic_across_a_leader_change() {
     let mut world = World::new(ProtocolKind::Raft, 3, 1);
     world.now = Time::ZERO + core::time::Duration::from_secs(50);
     world.elect(1);

@@ -2,19 +2,12 @@
 //! whatever the protocol, by no more syncs than the paper's promises need.
 
 use crate::world::timed::Timed;
-use crate::world::{TIMING, World, choose_mutant};
+use crate::world::{TIMING, World, protocols};
 use base::NodeId;
 use base::prng::Prng;
 use consensus::contract::Input;
 use consensus::protocol::ProtocolKind;
 use std::time::Duration;
-
-/// `TRIMARAN_PROTOCOL=name` looks at one protocol alone.
-fn protocols() -> impl Iterator<Item = &'static ProtocolKind> {
-    choose_mutant();
-    let named = std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default();
-    ProtocolKind::ALL.iter().filter(move |kind| named.is_empty() || kind.name() == named)
-}
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -53,7 +46,7 @@ fn a_killed_leader_is_replaced_within_six_syncs() {
             [(200, 200), (500, 500), (1_000, 1_000), (1_500, 1_500), (1, 1_000), (1_500, 1)]
         {
             for seed in 0..20 {
-                let mut timed = led(*kind, 3, seed, &[ms(1), ms(a), ms(b)], ms(1));
+                let mut timed = led(kind, 3, seed, &[ms(1), ms(a), ms(b)], ms(1));
                 timed.kill(1);
                 let took = write(&mut timed, ms(60_000));
                 let most = ms(a.max(b)) * 6;
@@ -67,10 +60,10 @@ fn a_killed_leader_is_replaced_within_six_syncs() {
 /// Whoever was elected leads on, with writes and without, though its followers' disks are busy
 /// with the first that they hear of it.
 #[test]
-fn a_new_leader_keeps_its_place() {
+fn new_leader_keeps_leadership_with_slow_disks() {
     for kind in protocols() {
         for seed in 0..10 {
-            let mut timed = led(*kind, 3, seed, &[ms(1), ms(1_500), ms(1_500)], ms(1));
+            let mut timed = led(kind, 3, seed, &[ms(1), ms(1_500), ms(1_500)], ms(1));
             timed.kill(1);
             assert!(write(&mut timed, ms(60_000)).is_some(), "{} is led again", kind.name());
             let before = round(&mut timed);
@@ -86,9 +79,9 @@ fn a_new_leader_keeps_its_place() {
 /// n3 knows nothing of the new leader when the only one who does dies: it is there, and says so
 /// long before its disk has written down whom it follows.
 #[test]
-fn who_is_busy_with_its_first_promise_to_a_leader_is_heard() {
+fn follower_syncing_its_first_promise_counts_for_check_quorum() {
     for kind in protocols() {
-        let mut world = World::new(*kind, 3, 3);
+        let mut world = World::new(kind, 3, 3);
         world.turn(1, Input::Campaign);
         world.settle_without(&[3]);
         assert!(world.replica(1).status().leads);
@@ -103,11 +96,11 @@ fn who_is_busy_with_its_first_promise_to_a_leader_is_heard() {
 
 /// A leader hands over: the next one is elected by its first promise, and nobody else stands.
 #[test]
-fn a_leadership_is_handed_over_between_slow_disks() {
+fn leadership_transfer_completes_within_six_syncs() {
     for kind in protocols() {
         for sync in [1, 200, 500, 1_000, 1_500] {
             for to in [None, Some(NodeId(3))] {
-                let mut timed = led(*kind, 3, 5, &[ms(sync); 3], ms(1));
+                let mut timed = led(kind, 3, 5, &[ms(sync); 3], ms(1));
                 // Its followers are known by what they have answered.
                 assert!(write(&mut timed, ms(9_000)).is_some());
                 timed.world.propose(1, "under way");
@@ -130,7 +123,7 @@ fn a_leadership_is_handed_over_between_slow_disks() {
 /// Any disks between 0.1 ms and 2 s, any links up to half a second there and back, three nodes or
 /// five, and a minority that dies: by the slowest of the rest it is known when writes are back.
 #[test]
-fn a_leader_is_there_within_a_time_that_disks_and_links_tell() {
+fn failover_time_is_bounded_by_disk_and_link_latency() {
     for kind in protocols() {
         for seed in 0..300 {
             let mut prng = Prng::new(seed);
@@ -139,7 +132,7 @@ fn a_leader_is_there_within_a_time_that_disks_and_links_tell() {
                 |prng: &mut Prng| ms(1) * u32::try_from(prng.between(1, 20_000)).unwrap_or(1) / 10;
             let syncs: Vec<Duration> = (0..count).map(|_| slow(&mut prng)).collect();
             let delay = ms(prng.between(0, 250));
-            let mut timed = led(*kind, count, seed, &syncs, delay);
+            let mut timed = led(kind, count, seed, &syncs, delay);
             let dead = if count == 5 && prng.chance(1, 2) { vec![1, 2] } else { vec![1] };
             dead.iter().for_each(|id| timed.kill(*id));
             let slowest = syncs.iter().max().copied().unwrap_or_default();
@@ -158,7 +151,7 @@ fn a_leader_is_there_within_a_time_that_disks_and_links_tell() {
 #[test]
 fn a_candidate_that_writes_its_vote_outlasts_a_gap_in_heartbeats() {
     for kind in protocols() {
-        let mut timed = Timed::new(World::new(*kind, 3, 1), &[ms(2_500), ms(1), ms(1)], ms(1));
+        let mut timed = Timed::new(World::new(kind, 3, 1), &[ms(2_500), ms(1), ms(1)], ms(1));
         timed.turn(2, Input::Defer(true));
         timed.turn(3, Input::Defer(true));
         timed.turn(1, Input::Campaign);

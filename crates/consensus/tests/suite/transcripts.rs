@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[test]
-fn the_cluster_says_what_is_written() {
+fn cluster_output_matches_the_recorded_transcripts() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/transcripts");
     let mut actual = 0;
     for kind in ProtocolKind::ALL {

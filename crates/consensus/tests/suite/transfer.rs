@@ -53,7 +53,7 @@ fn place(index: u64, term: u64) -> Place {
 
 /// No time passes: nobody waits for a timer, though all have just heard the leader.
 #[test]
-fn the_named_follower_leads_at_once_and_loses_nothing() {
+fn transfer_target_becomes_leader_immediately_with_all_entries() {
     let mut world = led(5);
     world.propose(1, "x");
     transfer(&mut world, 1, Some(3));
@@ -68,7 +68,7 @@ fn the_named_follower_leads_at_once_and_loses_nothing() {
 }
 
 #[test]
-fn the_follower_that_lacks_least_is_chosen_if_none_is_named() {
+fn transfer_without_a_target_picks_the_most_up_to_date_follower() {
     let mut world = led(3);
     world.propose(1, "x");
     world.settle_without(&[2]);
@@ -79,7 +79,7 @@ fn the_follower_that_lacks_least_is_chosen_if_none_is_named() {
 }
 
 #[test]
-fn who_is_silent_is_not_chosen() {
+fn transfer_without_a_target_skips_unresponsive_followers() {
     let mut world = led(5);
     world.crash(2, 0);
     for _ in 0..15 {
@@ -93,7 +93,7 @@ fn who_is_silent_is_not_chosen() {
 
 /// No writes are taken for one that may never answer.
 #[test]
-fn who_is_silent_takes_nothing_over_though_it_is_named() {
+fn transfer_to_an_unresponsive_follower_does_not_start() {
     choose_mutant();
     let mut world = led(5);
     world.propose(1, "x");
@@ -109,7 +109,7 @@ fn who_is_silent_takes_nothing_over_though_it_is_named() {
 
 /// The follower is told to stand when it has everything on its disk, and not before.
 #[test]
-fn the_follower_is_brought_up_to_date_first() {
+fn transfer_waits_until_the_target_has_synced_all_entries() {
     let mut world = led(3);
     world.slow_disk(3, true);
     world.propose(1, "x");
@@ -125,7 +125,7 @@ fn the_follower_is_brought_up_to_date_first() {
 }
 
 #[test]
-fn no_proposals_are_taken_meanwhile() {
+fn proposals_are_rejected_during_a_transfer() {
     let mut world = led(3);
     transfer(&mut world, 1, Some(3));
     let last = world.replica(1).status().last;
@@ -138,7 +138,7 @@ fn no_proposals_are_taken_meanwhile() {
 }
 
 #[test]
-fn after_an_election_timeout_the_leader_takes_proposals_again_and_says_so() {
+fn transfer_is_abandoned_after_an_election_timeout() {
     let mut world = led(5);
     world.crash(3, 0);
     transfer(&mut world, 1, Some(3));
@@ -162,7 +162,7 @@ fn after_an_election_timeout_the_leader_takes_proposals_again_and_says_so() {
 }
 
 #[test]
-fn a_lost_message_is_said_again_at_the_next_tick() {
+fn lost_timeout_now_is_resent_on_the_next_tick() {
     let mut world = led(3);
     transfer(&mut world, 1, Some(3));
     world.net.clear();
@@ -174,7 +174,7 @@ fn a_lost_message_is_said_again_at_the_next_tick() {
 }
 
 #[test]
-fn what_cannot_be_done_is_dropped_by_name() {
+fn invalid_transfer_is_dropped_with_a_reason() {
     let mut world = led(3);
     for to in [1, 9] {
         assert_eq!(
@@ -196,7 +196,7 @@ fn what_cannot_be_done_is_dropped_by_name() {
 }
 
 #[test]
-fn only_the_leader_of_the_term_tells_anybody_to_stand() {
+fn timeout_now_from_a_non_leader_is_dropped() {
     let mut world = led(3);
     let seen = inject(&mut world, 2, 3, 1, Content::TimeoutNow);
     assert_eq!(dropped(&seen), Some("a second leader of the term"));
@@ -209,7 +209,7 @@ fn only_the_leader_of_the_term_tells_anybody_to_stand() {
 
 /// A forced vote is refused by every rule but stickiness.
 #[test]
-fn a_forced_vote_is_given_once_and_to_a_log_that_misses_nothing() {
+fn forced_vote_is_granted_once_per_term_and_only_to_an_up_to_date_log() {
     let mut world = led(3);
     let forced = |last| Content::VoteForced { last };
     assert_eq!(votes(&inject(&mut world, 2, 3, 2, forced(place(0, 0)))), [false]);
@@ -226,7 +226,7 @@ fn a_forced_vote_is_given_once_and_to_a_log_that_misses_nothing() {
 
 /// The old leader does not know that it was replaced: its reads find out.
 #[test]
-fn a_read_of_the_old_leader_is_not_answered_once_the_new_one_may_write() {
+fn old_leader_rejects_reads_once_the_new_leader_has_committed() {
     let mut world = led(3);
     transfer(&mut world, 1, Some(3));
     // The old leader hears nothing of the election that it asked for.
@@ -254,7 +254,7 @@ fn a_read_of_the_old_leader_is_not_answered_once_the_new_one_may_write() {
 
 /// A read that arrives while the leader hands over is answered: it leads still.
 #[test]
-fn reads_are_answered_while_the_leader_hands_over() {
+fn leader_serves_reads_during_a_transfer() {
     let mut world = led(3);
     world.crash(3, 0);
     transfer(&mut world, 1, Some(3));
@@ -265,7 +265,7 @@ fn reads_are_answered_while_the_leader_hands_over() {
 }
 
 #[test]
-fn a_leader_that_is_replaced_hands_over_no_more() {
+fn stepping_down_cancels_a_pending_transfer() {
     let mut world = led(3);
     world.crash(3, 0);
     transfer(&mut world, 1, Some(3));

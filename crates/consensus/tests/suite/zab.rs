@@ -75,7 +75,7 @@ fn dead_tail(world: &mut World, bodies: &[&str]) {
 /// A named leader may be behind: it takes over the best history of a quorum by its
 /// missing end. Raft's voters refuse it (5.4.1), and somebody else has to stand.
 #[test]
-fn a_leader_that_is_behind_pulls_and_leads() {
+fn lagging_candidate_pulls_the_missing_history_and_leads() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     world.propose(1, "a");
@@ -90,7 +90,7 @@ fn a_leader_that_is_behind_pulls_and_leads() {
 
 /// What would have to be fetched for long decides who leads: whoever has it claims itself.
 #[test]
-fn who_lacks_much_does_not_claim_before_one_that_has_it() {
+fn far_lagging_candidate_yields_to_an_up_to_date_replica() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     let large = "x".repeat(PROTOCOL_MESSAGE_BYTES_MAX / 2 + 1);
@@ -108,7 +108,7 @@ fn who_lacks_much_does_not_claim_before_one_that_has_it() {
 
 /// The link is narrow: the history takes longer than an election timeout, and is taken.
 #[test]
-fn a_history_that_comes_late_is_waited_for() {
+fn candidate_accepts_pulled_history_after_an_election_timeout() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     world.propose(1, "a");
@@ -222,7 +222,7 @@ fn a_repair_is_complete_only_when_the_leaders_history_is_accepted() {
 /// TRUNC: a follower's entries of an epoch that came to nothing are cut, though nothing
 /// takes their place. In Raft they stay until the leader's next entry meets them.
 #[test]
-fn the_tail_of_a_dead_epoch_is_cut_by_a_record_of_its_own() {
+fn uncommitted_tail_of_an_old_epoch_is_truncated_durably() {
     let mut world = cluster(3);
     dead_tail(&mut world, &["x", "y"]);
     elect(&mut world, 2, &[]);
@@ -242,7 +242,7 @@ fn the_tail_of_a_dead_epoch_is_cut_by_a_record_of_its_own() {
 /// one with the latest entry: the second epoch began without x, so x never comes back.
 /// Raft would elect n1 for x (the last term decides, 5.4.1) and commit it after all.
 #[test]
-fn a_history_that_a_later_epoch_began_without_never_comes_back() {
+fn entries_omitted_by_a_later_epoch_never_reappear() {
     let mut world = cluster(3);
     dead_tail(&mut world, &["x"]);
     elect(&mut world, 2, &[]);
@@ -259,7 +259,7 @@ fn a_history_that_a_later_epoch_began_without_never_comes_back() {
 /// another owner is no other promise. (A Raft voter would answer with its term, and
 /// follow any leader of the same term whomever it voted for.)
 #[test]
-fn a_lower_epoch_and_an_equal_one_of_another_owner_are_refused() {
+fn lower_epoch_or_equal_epoch_of_another_leader_is_rejected() {
     let mut world = cluster(3);
     let claimed = Ballot::new(5, NodeId(2));
     let seen = inject(&mut world, 2, 1, claimed, Content::NewEpoch { forced: false });
@@ -282,7 +282,7 @@ fn a_lower_epoch_and_an_equal_one_of_another_owner_are_refused() {
 /// A claimant that lost the race for its epoch follows who won it: a quorum has promised
 /// the epoch to that one, so nobody else can come to lead it.
 #[test]
-fn who_claimed_the_same_epoch_in_vain_follows_its_leader() {
+fn losing_candidate_follows_the_winner_of_the_same_epoch() {
     let mut world = cluster(3);
     world.turn(1, Input::Campaign);
     world.turn(2, Input::Campaign);
@@ -313,7 +313,7 @@ fn who_claimed_the_same_epoch_in_vain_follows_its_leader() {
 /// writes, and an answer that waits for the last of them. Raft has no such record:
 /// it answers for entries alone.
 #[test]
-fn the_log_is_written_before_f_a_and_f_a_before_the_answer() {
+fn follower_persists_history_then_current_epoch_then_acks_newleader() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     world.propose(1, "a");
@@ -358,7 +358,7 @@ fn the_log_is_written_before_f_a_and_f_a_before_the_answer() {
 /// whatever order the messages have; a gap is named and filled. (Raft's check of `prev`
 /// does the same; `ZooKeeper` relies on its links for it, see issue 4925.)
 #[test]
-fn proposals_are_taken_in_the_order_of_their_leader_alone() {
+fn follower_accepts_proposals_only_in_the_leaders_order() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     world.propose(1, "a");
@@ -376,7 +376,7 @@ fn proposals_are_taken_in_the_order_of_their_leader_alone() {
 /// An observer, here a replica that lost its disk, gets what is committed (INFORM),
 /// and its answers count for nothing. Raft sends it everything.
 #[test]
-fn an_observer_is_informed_of_what_is_committed() {
+fn observer_receives_only_committed_entries() {
     let mut world = cluster(3);
     elect(&mut world, 1, &[]);
     world.lose_disk(3);
@@ -402,7 +402,7 @@ fn an_observer_is_informed_of_what_is_committed() {
 /// leader's log; a checkpoint takes the place of it all. Raft refuses a checkpoint
 /// that ends before the log that it replaces.
 #[test]
-fn a_checkpoint_takes_the_place_of_a_longer_log_of_a_dead_epoch() {
+fn checkpoint_replaces_a_longer_log_of_an_old_epoch() {
     let mut world = cluster(3);
     dead_tail(&mut world, &["x", "y", "z"]);
     elect(&mut world, 2, &[1]);

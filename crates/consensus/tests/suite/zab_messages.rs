@@ -60,7 +60,7 @@ fn bytes(non_voting: bool, content: Content) -> Vec<u8> {
 }
 
 #[test]
-fn every_kind_is_these_bytes_and_comes_back() {
+fn every_message_matches_its_golden_bytes_and_round_trips() {
     for (content, expected) in samples() {
         let message = ProtocolMessage::Zab(Message {
             ballot: EPOCH,
@@ -74,7 +74,7 @@ fn every_kind_is_these_bytes_and_comes_back() {
 
 /// What a non-voting replica answers a leader has numbers of its own; it says nothing else so.
 #[test]
-fn the_answers_of_a_non_voting_replica_are_other_bytes() {
+fn responses_of_a_non_voting_replica_have_their_own_encoding() {
     for (content, expected) in samples() {
         let counts = matches!(
             content,
@@ -96,7 +96,7 @@ fn the_answers_of_a_non_voting_replica_are_other_bytes() {
 }
 
 #[test]
-fn every_truncation_and_every_longer_form_is_refused() {
+fn truncated_messages_and_trailing_bytes_are_rejected() {
     for (content, expected) in samples() {
         for cut in 0..expected.len() {
             let read = ProtocolMessage::decode(Bytes::from_static(expected.get(..cut).unwrap()));

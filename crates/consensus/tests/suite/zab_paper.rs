@@ -28,7 +28,7 @@ fn position(of: &Entry, all: &[Entry]) -> Option<usize> {
 
 /// "If some process delivers ⟨v, z⟩, then some process has broadcast ⟨v, z⟩."
 #[test]
-fn integrity() {
+fn integrity_only_broadcast_transactions_are_delivered() {
     for run in runs() {
         for entry in run.delivered.iter().flatten() {
             let same =
@@ -41,7 +41,7 @@ fn integrity() {
 /// Who delivers one thing before another is not contradicted by anybody who delivers the
 /// second.
 #[test]
-fn total_order() {
+fn total_order_all_processes_deliver_in_the_same_order() {
     for run in runs() {
         for (one, other) in
             run.delivered.iter().flat_map(|it| run.delivered.iter().map(move |x| (it, x)))
@@ -57,7 +57,7 @@ fn total_order() {
 
 /// Of two processes that have each delivered something, one has delivered what the other has.
 #[test]
-fn agreement() {
+fn agreement_of_two_processes_one_delivers_all_that_the_other_does() {
     for run in runs() {
         for one in &run.delivered {
             for other in &run.delivered {
@@ -70,7 +70,7 @@ fn agreement() {
 
 /// What a primary broadcasts is delivered in its order, and without a gap.
 #[test]
-fn local_primary_order() {
+fn local_primary_order_delivery_follows_the_primarys_broadcast_order() {
     for run in runs() {
         for delivered in &run.delivered {
             for (at, entry) in delivered.iter().enumerate() {
@@ -87,7 +87,7 @@ fn local_primary_order() {
 
 /// What an earlier primary broadcast is delivered before what a later one did.
 #[test]
-fn global_primary_order() {
+fn global_primary_order_earlier_epochs_are_delivered_first() {
     for run in runs() {
         for delivered in &run.delivered {
             assert!(delivered.is_sorted_by_key(|entry| entry.ballot.round), "{delivered:?}");
@@ -97,7 +97,7 @@ fn global_primary_order() {
 
 /// Who broadcasts has delivered everything of earlier primaries that anybody ever delivers.
 #[test]
-fn primary_integrity() {
+fn primary_integrity_primary_delivers_earlier_epochs_before_broadcasting() {
     for run in runs() {
         for Broadcast { ballot, body, delivered } in &run.broadcast {
             let earlier = |entry: &&Entry| entry.ballot.round < ballot.round;

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_shown_once_as_its_best_witness_saw_it() {
+    fn failover_is_shown_once_preferring_the_new_leaders_record() {
         assert_eq!(
             [shown(&[1, 2, 3, 4]), shown(&[1, 3, 4]), shown(&[1])],
             [vec![2], vec![4], vec![]]

@@ -169,7 +169,7 @@ mod tests {
 
     /// Just after a member was cut off, the view said "any one node can be lost" beside "n3 is unreachable".
     #[test]
-    fn a_member_that_does_not_answer_is_no_reserve() {
+    fn unresponsive_member_does_not_count_towards_fault_tolerance() {
         let member = |id| Member {
             id,
             name: format!("n{id}"),

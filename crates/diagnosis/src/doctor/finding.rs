@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_comes_first_and_what_is_unknown_is_no_finding() {
+    fn findings_are_sorted_by_severity_and_unknown_checks_listed_apart() {
         let checks: &[Check<()>] = &[
             ("calm", |()| Some(vec![found(Severity::Notice), found(Severity::Warning)])),
             ("well", |()| Some(Vec::new())),

@@ -137,7 +137,7 @@ trimaran_disk_bytes 9
 ";
 
     #[test]
-    fn a_page_is_read() {
+    fn member_metrics_are_parsed_from_the_metrics_page() {
         let read = MemberMetrics::read(PAGE, 1000.0, 1001.0);
         assert_eq!(read.version.as_deref(), Some("0.1.0"));
         assert_eq!(read.clock, Some(Clock { ahead: 3.0, unsure: 0.5 }));

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_awaits_its_vote_until_the_group_has_given_it() {
+    fn member_awaits_its_vote_while_joining_or_not_yet_a_voter() {
         let awaiting = |joining: &[u64], voters: &[u64]| {
             let mut status = ClusterStatus::new(Vec::new(), Vec::new(), Vec::new());
             let held = Held { group: DEFAULT, leader: 1, voters: voters.into(), ..Held::default() };
@@ -357,7 +357,7 @@ mod tests {
 
     /// The leader heard both others, which refused each other's certificates: "any one node can be lost".
     #[test]
-    fn followers_that_do_not_reach_each_other_are_no_spare() {
+    fn broken_link_between_followers_reduces_fault_tolerance() {
         let held = |reached: &[u64]| Held { leader: 2, ..led(2, &[1, 2, 3], reached) };
         let mut status = planned(&[1, 2, 3]);
         status.add(vec![held(&[2, 1, 3])], Some(2));
@@ -386,7 +386,7 @@ mod tests {
 
     /// One of five reached only the leader, and "any 2 nodes can be lost" was said.
     #[test]
-    fn every_set_of_losses_is_tried() {
+    fn fault_tolerance_considers_every_combination_of_node_failures() {
         let all = [1, 2, 3, 4, 5];
         let with = |cut: &[(u64, u64)]| {
             let mut status = planned(&all);
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_voting_replica_does_not_count() {
+    fn non_voting_replica_does_not_count_towards_fault_tolerance() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
         let non_voting = |non_voting| Held { non_voting, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![non_voting(false)], Some(1));
@@ -448,7 +448,7 @@ mod tests {
 
     /// Two of three disks had hung, no write succeeded, and "any one node can be lost" was said.
     #[test]
-    fn a_node_whose_disk_has_stalled_is_no_spare() {
+    fn node_with_a_stalled_disk_does_not_count_towards_fault_tolerance() {
         let with = |stalled: &[u64]| {
             let mut cluster_status = cluster_status(&[1, 2, 3]);
             let held =
@@ -474,7 +474,7 @@ mod tests {
 
     /// A member that the leader heard, but that heard nothing itself, counted as a spare while nobody wrote.
     #[test]
-    fn a_node_without_a_leader_is_no_spare() {
+    fn node_without_a_leader_does_not_count_towards_fault_tolerance() {
         let mut nodes = nodes(3, 3);
         nodes[1].status = Some(StatusResponse::default());
         assert_eq!(judged(nodes, Some(cluster_status(&[1, 2, 3]))).1, 0);
@@ -482,7 +482,7 @@ mod tests {
 
     /// One member had 42 writes of 100 kB to get over a link of 50 kB/s, and counted as a spare.
     #[test]
-    fn a_node_that_lacks_recent_writes_is_no_spare() {
+    fn lagging_node_does_not_count_towards_fault_tolerance() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
         let held = Held { behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![held], Some(1));
@@ -496,7 +496,7 @@ mod tests {
 
     /// "any one node can be lost" was said while one disk was full, and the loss of another node stopped writes.
     #[test]
-    fn a_node_whose_disk_is_full_is_no_spare() {
+    fn node_with_a_full_disk_does_not_count_towards_fault_tolerance() {
         let mut cluster_status = cluster_status(&[1, 2, 3]);
         let held = Held { full: vec![3], behind: vec![3], ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![held], Some(1));
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_refuses_writes_is_not_called_writable() {
+    fn shard_that_rejects_writes_makes_the_cluster_read_only() {
         let mut cluster_status = planned(&[1, 2, 3]);
         let full = Held { read_only: true, ..led(2, &[1, 2, 3], &[1, 2, 3]) };
         cluster_status.add(vec![full], Some(1));
@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_quorums_and_weights_count() {
+    fn health_uses_the_configured_quorums_and_weights() {
         let with = |up: u64, (elect, commit), weights: &[u32], leader| {
             let members = vec![1, 2, 3, 4, 5];
             let quorums = Some(Quorums { elect, commit, members, weights: weights.to_vec() });
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hint_never_discards_data() {
+    fn hint_never_suggests_unsafe_recovery() {
         for up in 0..=3 {
             let hint = ClusterHealth::new(nodes(3, up), "raft", None).hint.unwrap_or_default();
             assert!(!hint.contains("unsafe"), "{hint}");
@@ -557,7 +557,7 @@ mod tests {
 
     /// Three members that all said `localhost` were taken for healthy with two of them dead.
     #[test]
-    fn a_member_whose_address_leads_elsewhere_is_unknown() {
+    fn health_is_unknown_if_client_urls_lead_to_another_member() {
         let mut nodes = nodes(3, 1);
         for node in &mut nodes[1..] {
             node.misrouted_url = Some("http://localhost:2379".into());

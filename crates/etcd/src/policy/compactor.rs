@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_revisions_is_kept_by_a_compaction_every_five_minutes() {
+    fn revision_mode_compacts_every_five_minutes_and_keeps_n_revisions() {
         let mut compactor = Compactor::new(None).or_revisions(Some(100));
         let mut tick = |seconds, newest| {
             compactor.tick(Time::ZERO + Duration::from_secs(seconds), Revision(newest))
@@ -101,14 +101,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_older_than_the_period_goes() {
+    fn periodic_mode_compacts_revisions_older_than_the_period() {
         let revisions = ticks(&mut Compactor::new(Some(HOUR)), 13);
         assert_eq!(revisions[..10], [None; 10]);
         assert_eq!(revisions[10..], [Some(100), Some(101), Some(102)]);
     }
 
     #[test]
-    fn history_may_take_half_of_what_data_leaves() {
+    fn history_may_use_half_of_the_quota_left_by_live_data() {
         let too_large = |data: u64, history: u64| {
             Compactor::new(Some(HOUR)).is_too_large(12_800, data + history, history)
         };
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn off_is_off() {
+    fn disabled_compactor_never_compacts() {
         let mut off = Compactor::new(None);
         assert_eq!(ticks(&mut off, 50), [None; 50]);
         assert!(!off.is_too_large(1_000, 1_000, 1_000));

@@ -112,7 +112,7 @@ mod tests {
     use model::contract::Operation;
 
     #[test]
-    fn a_transaction_looks_at_all_that_it_names() {
+    fn txn_reports_the_keys_leases_and_permissions_of_nested_operations() {
         let one = |key: &'static str| KeyRange::One(Bytes::from(key));
         let put = Put { key: "b".into(), value: None, lease: Some(7), want_previous: false };
         let delete = DeleteRange { range: one("c"), want_previous: false };
@@ -147,13 +147,15 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_to_see_what_a_key_was_reads_it() {
+    fn prev_kv_requires_read_permission() {
         let put = Put { key: "b".into(), value: None, lease: None, want_previous: true };
         let range = KeyRange::One("b".into());
         let both = Need::Keys(Cow::Owned(range.clone()), Access { read: true, write: true });
         let delete = DeleteRange { range, want_previous: true };
         for command in [Command::Put(put), Command::DeleteRange(delete)] {
-            command.each_need(&mut |need| assert_eq!(need, both));
+            let mut matches = Vec::new();
+            command.each_need(&mut |need| matches.push(need == both));
+            assert_eq!(matches, [true], "{command:?}");
         }
     }
 }

@@ -245,7 +245,7 @@ mod tests {
 
     /// A checkpoint that had cached the response to a numbered transaction of the greatest depth could not be restored.
     #[test]
-    fn the_reply_to_the_deepest_valid_transaction_can_be_read() {
+    fn response_to_the_deepest_valid_txn_round_trips() {
         for (depth, valid) in [(TXN_DEPTH_MAX, true), (TXN_DEPTH_MAX + 1, false)] {
             let nest =
                 |inner, _| OpResult::Txn(TxnResult { succeeded: true, results: vec![inner] });

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_put_in_order_and_cut() {
+    fn shard_results_are_merged_sorted_and_limited() {
         assert_eq!(keys(0, None), (vec!["a".into(), "b".into(), "c".into(), "d".into()], false, 4));
         assert_eq!(keys(2, None), (vec!["a".into(), "b".into()], true, 4));
         let sort = Sort { target: SortTarget::Key, descending: true };
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_can_be_sorted_by_values_that_the_client_does_not_get() {
+    fn keys_only_range_can_be_sorted_by_value_across_shards() {
         let sort = Sort { target: SortTarget::Value, descending: false };
         let range = RangeQuery { keys_only: true, ..query(0, Some(sort)) };
         let of_shard = Merge::new(Query::Range(range.clone())).part(true);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lives_in_one_shard_and_has_keys_in_all() {
+    fn lease_query_merges_the_owners_ttl_with_keys_of_all_shards() {
         let request = LeaseQuery { id: 5, renew: false };
         let lease = Query::Lease(request);
         let status = |ttl_s, remaining_ms| LeaseStatus { ttl_s, remaining_ms };
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_may_depend_on_revisions() {
+    fn range_that_depends_on_revisions_cannot_be_merged() {
         let of = |target| Some(Sort { target, descending: false });
         assert!(
             RangeQuery::can_be_merged(&query(0, None))

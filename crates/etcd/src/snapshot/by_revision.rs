@@ -178,8 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_versions_of_a_state_make_the_same_state_whether_or_not_the_obsolete_ones_are_among_them()
-    {
+    fn state_rebuilt_from_versions_is_equal_with_or_without_compacted_ones() {
         for seed in 0..200 {
             let (mut data, mut prng) = (Data::default(), Prng::new(seed));
             (0..40).for_each(|_| drop(data.apply(&command(&mut prng), 0, &|| false)));

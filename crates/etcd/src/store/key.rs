@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_what_it_was_made_of() {
+    fn short_and_long_keys_preserve_their_bytes() {
         let all: Vec<u8> = (0..=255).collect();
         for len in 0..=all.len() {
             let key = Key::new(&all[..len]);

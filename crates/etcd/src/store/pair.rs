@@ -387,7 +387,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pair_says_what_it_was_told(
+        fn pair_preserves_all_fields(
             (key, value, extension) in (bytes(200), bytes(600), bytes(200)),
             (create, modified, version) in (any::<u64>(), any::<u64>(), any::<u64>()),
             (lease, sub_revision) in (any::<i64>(), any::<u32>()),
@@ -413,7 +413,7 @@ mod tests {
 
     /// Two versions that differ in one field differ in the digest.
     #[test]
-    fn every_field_counts() {
+    fn digest_depends_on_every_field() {
         let kv = Fields {
             key: b"",
             create: Revision(0),
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_says_of_what_and_when() {
+    fn tombstone_keeps_its_key_revision_and_sub_revision() {
         let pair = Pair::deletion(b"k", Revision(9), 300);
         assert!(pair.is_deleted());
         assert_eq!(
@@ -452,7 +452,7 @@ mod tests {
     /// A usual pair: what stands beside key and value is less than half a line
     /// of a processor's cache.
     #[test]
-    fn what_is_usual_takes_little() {
+    fn typical_pair_has_at_most_22_bytes_of_overhead() {
         let fields = Fields {
             key: &[b'k'; 20],
             create: Revision(900_000),

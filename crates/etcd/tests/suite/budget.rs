@@ -38,7 +38,7 @@ fn is_refused(keyspace: &mut Keyspace, ops: impl Into<Vec<TxnOp>>) -> bool {
 }
 
 #[test]
-fn a_transaction_that_reads_too_much_changes_nothing() {
+fn txn_over_the_read_budget_is_rejected_and_changes_nothing() {
     let mut keyspace = with_keys(1000, "v");
     let holds = compare(all(), CompareHow::Greater, CompareWith::Version(0));
     let sorted = RangeQuery { limit: 1, modified: (1, 0), ..query(all()) };
@@ -65,7 +65,7 @@ fn a_transaction_that_reads_too_much_changes_nothing() {
 }
 
 #[test]
-fn values_count_also_if_the_transaction_has_just_put_them() {
+fn read_budget_counts_values_written_by_the_same_txn() {
     let (mut keyspace, large) = (Keyspace::new(), "v".repeat(1 << 20));
     let gets = many(TxnOp::Range(query(one("large"))), 100);
     assert!(is_refused(&mut keyspace, [op_put("large", &large), gets.clone()]));
@@ -76,7 +76,7 @@ fn values_count_also_if_the_transaction_has_just_put_them() {
 }
 
 #[test]
-fn puts_that_keep_large_values_are_bounded() {
+fn bytes_copied_by_ignore_value_puts_are_limited() {
     let mut keyspace = with_keys(40, &"v".repeat(1 << 20));
     let keep = |at| TxnOp::Put(Put { value: None, ..put(&format!("k{at:04}"), "") });
     let fit = (TXN_COPY_BYTES_MAX >> 20) - 1;
@@ -85,7 +85,7 @@ fn puts_that_keep_large_values_are_bounded() {
 }
 
 #[test]
-fn one_pass_over_any_keyspace_fits_and_so_do_all_deletions() {
+fn budget_allows_one_full_scan_and_any_number_of_deletes() {
     let mut keyspace = with_keys(70, &"v".repeat(1 << 20));
     let everything = TxnOp::Range(query(all()));
     assert!(!is_refused(&mut keyspace, [everything.clone()]));
@@ -96,7 +96,7 @@ fn one_pass_over_any_keyspace_fits_and_so_do_all_deletions() {
 
 /// Replicas sweep at different times, and must agree on the result.
 #[test]
-fn the_bound_does_not_depend_on_the_sweep() {
+fn read_budget_does_not_depend_on_sweep_progress() {
     let mut keyspace = with_keys(2000, "v");
     let revision = keyspace.delete(delete(all())).revision;
     let reads = |at_revision: Revision| {

@@ -36,7 +36,7 @@ fn sweep(keyspace: &mut Keyspace, budget: usize) -> u32 {
 }
 
 #[test]
-fn the_revision_itself_stays_readable_and_what_is_below_is_refused_at_once() {
+fn compacted_revision_stays_readable_and_older_ones_are_rejected() {
     let mut keyspace = sample();
     let response = compact(&mut keyspace, 4);
     assert_eq!((response.result, response.revision), (Ok(OpResult::Compact), Revision(7)));
@@ -51,7 +51,7 @@ fn the_revision_itself_stays_readable_and_what_is_below_is_refused_at_once() {
 }
 
 #[test]
-fn a_state_goes_on_at_revisions_that_nobody_has_heard_of() {
+fn revision_bump_keeps_the_data_and_compacts_all_earlier_revisions() {
     for compacted in [None, Some(4), Some(7)] {
         let mut keyspace = sample();
         compacted.into_iter().for_each(|revision| drop(compact(&mut keyspace, revision)));
@@ -75,7 +75,7 @@ fn a_state_goes_on_at_revisions_that_nobody_has_heard_of() {
 }
 
 #[test]
-fn only_a_revision_that_is_newer_and_exists_can_be_compacted() {
+fn compaction_rejects_future_and_already_compacted_revisions() {
     let mut keyspace = sample();
     assert_eq!(compact(&mut keyspace, 8).result, Err(KvError::FutureRevision));
     assert!(compact(&mut keyspace, 0).result.is_ok(), "zero once");
@@ -106,7 +106,7 @@ fn a_watch_may_start_at_the_compacted_revision_and_not_before() {
 }
 
 #[test]
-fn no_answer_and_no_hash_depends_on_the_sweep() {
+fn hashes_and_size_do_not_depend_on_sweep_progress() {
     let (mut one, mut other) = (sample(), sample());
     for revision in [4, 6, 7] {
         compact(&mut one, revision);
@@ -125,7 +125,7 @@ fn no_answer_and_no_hash_depends_on_the_sweep() {
 /// Who compares the members of a cluster may come before and after a compaction (etcd keeps the
 /// hashes of compacted revisions for that).
 #[test]
-fn the_hash_of_a_revision_stays_when_it_is_compacted() {
+fn compaction_does_not_change_the_hash_of_retained_revisions() {
     let mut keyspace = sample();
     let hash = |keyspace: &Keyspace, at| keyspace.0.hash_at(Revision(at)).unwrap();
     let before: Vec<u64> = (1..=7).map(|at| hash(&keyspace, at)).collect();
@@ -141,7 +141,7 @@ fn the_hash_of_a_revision_stays_when_it_is_compacted() {
 }
 
 #[test]
-fn compaction_gives_room_back() {
+fn compaction_frees_space() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     let alone = keyspace.0.summary().bytes;
     for _ in 0..10 {
@@ -157,7 +157,7 @@ fn compaction_gives_room_back() {
 
 /// A large deletion is one revision; a sweep must not take it as one slice.
 #[test]
-fn a_sweep_stops_inside_a_revision_and_a_later_compaction_takes_what_was_kept() {
+fn sweep_can_pause_inside_a_revision_and_resume_after_a_new_compaction() {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1"), ("c", "1"), ("d", "1")]);
     keyspace.delete(delete(all()));
     keyspace.put(put("a", "2"));
@@ -177,7 +177,7 @@ fn a_sweep_stops_inside_a_revision_and_a_later_compaction_takes_what_was_kept() 
 
 /// However small the slices of a sweep are, it keeps pace with the writers.
 #[test]
-fn a_sweep_is_through_before_half_as_much_is_written_again() {
+fn sweep_finishes_within_about_half_as_many_new_writes() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     let write = |keyspace: &mut Keyspace| {
         (0..10).for_each(|_| _ = keyspace.put(put("a", "2")));
@@ -194,7 +194,7 @@ fn a_sweep_is_through_before_half_as_much_is_written_again() {
 
 /// A compaction in the middle halves what is not data, whatever the changes take.
 #[test]
-fn the_middle_of_the_history_is_that_of_its_bytes() {
+fn middle_revision_halves_the_history_by_bytes() {
     let mut keyspace = Keyspace::with(&[]);
     assert_eq!(keyspace.0.store.middle(), Revision(1), "nothing yet");
     for _ in 0..50 {

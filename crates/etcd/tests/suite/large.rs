@@ -68,7 +68,7 @@ fn is_the_same_in_parts(machine: &Machine, query: &RangeQuery, bytes: u64) {
 }
 
 #[test]
-fn many_keys_read_right_now_and_in_the_past() {
+fn current_and_historical_reads_of_many_keys_match_a_reference_map() {
     let mut prng = Prng::new(50);
     let (mut machine, mut plain) = (Machine::new(KeyspaceId(0)), Plain::new());
     let mut kept: Vec<(Machine, Plain)> = Vec::new();

@@ -24,7 +24,7 @@ fn keys(keyspace: &Keyspace, id: i64) -> String {
 }
 
 #[test]
-fn a_lease_is_granted_once_with_an_id_and_a_time_that_may_be() {
+fn lease_grant_rejects_duplicate_id_zero_id_and_excessive_ttl() {
     let mut keyspace = Keyspace::new();
     let response = grant(&mut keyspace, 7);
     assert_eq!(response.result, Ok(OpResult::LeaseGrant { id: 7, ttl_s: 10 }));
@@ -37,7 +37,7 @@ fn a_lease_is_granted_once_with_an_id_and_a_time_that_may_be() {
 }
 
 #[test]
-fn a_put_needs_the_lease_and_moves_the_key() {
+fn put_requires_an_existing_lease_and_reattaches_the_key() {
     let mut keyspace = Keyspace::new();
     assert_eq!(keyspace.put(on(1, "a")).result, Err(KvError::LeaseNotFound));
     let early = keyspace.txn(txn([op_put("b", "1"), etcd::TxnOp::Put(on(1, "a"))]));
@@ -58,7 +58,7 @@ fn a_put_needs_the_lease_and_moves_the_key() {
 }
 
 #[test]
-fn the_keys_of_a_lease_go_under_one_revision_in_their_order() {
+fn revoke_deletes_attached_keys_in_key_order_in_one_revision() {
     let mut keyspace = Keyspace::with(&[("z", "1")]);
     for id in [5, 6] {
         grant(&mut keyspace, id);
@@ -77,7 +77,7 @@ fn the_keys_of_a_lease_go_under_one_revision_in_their_order() {
 }
 
 #[test]
-fn an_expiry_passes_over_what_is_gone_and_takes_a_revision_for_each_lease() {
+fn expiry_skips_missing_leases_and_uses_one_revision_per_lease() {
     let mut keyspace = Keyspace::new();
     for id in [1, 2, 3] {
         grant(&mut keyspace, id);
@@ -92,7 +92,7 @@ fn an_expiry_passes_over_what_is_gone_and_takes_a_revision_for_each_lease() {
 }
 
 #[test]
-fn an_expiry_does_not_mean_a_lease_that_was_granted_anew() {
+fn stale_expiry_does_not_revoke_a_regranted_lease() {
     let mut keyspace = Keyspace::new();
     grant(&mut keyspace, 1);
     let expire = Command::LeaseExpire { ids: vec![1] };

@@ -16,7 +16,7 @@ fn sorted(target: SortTarget, order: Option<bool>) -> RangeQuery {
 }
 
 #[test]
-fn keys_come_in_byte_order() {
+fn range_returns_keys_in_byte_order() {
     let keyspace = five();
     assert_eq!(text(&keyspace.range(&query(all())).kvs), "a=5 b=2 c=3 d=1");
     assert_eq!(text(&keyspace.range(&query(span("b", "d"))).kvs), "b=2 c=3");
@@ -26,7 +26,7 @@ fn keys_come_in_byte_order() {
 }
 
 #[test]
-fn a_limit_cuts_and_says_so_and_the_count_ignores_it() {
+fn limit_truncates_sets_more_and_does_not_affect_count() {
     let keyspace = five();
     for (limit, wanted, more) in
         [(0, "a=5 b=2 c=3 d=1", false), (3, "a=5 b=2 c=3", true), (4, "a=5 b=2 c=3 d=1", false)]
@@ -40,7 +40,7 @@ fn a_limit_cuts_and_says_so_and_the_count_ignores_it() {
 }
 
 #[test]
-fn counting_answers_no_pairs_and_no_more() {
+fn count_only_returns_no_kvs_and_does_not_set_more() {
     let keyspace = five();
     let response = keyspace.range(&RangeQuery { count_only: true, limit: 1, ..query(all()) });
     assert_eq!((response.kvs.len(), response.more, response.count), (0, false, 4));
@@ -49,7 +49,7 @@ fn counting_answers_no_pairs_and_no_more() {
 }
 
 #[test]
-fn keys_only_leaves_the_value_out_and_nothing_else() {
+fn keys_only_omits_only_the_value() {
     let keyspace = five();
     let response = keyspace.range(&RangeQuery { keys_only: true, ..query(one("b")) });
     let mut wanted = keyspace.get("b").unwrap();
@@ -76,7 +76,7 @@ fn every_target_sorts_both_ways() {
 /// A sort sees the whole range before the cut; etcd's order NONE with a target
 /// does not: it takes one more than the limit in key order, sorts, then cuts.
 #[test]
-fn order_none_with_a_target_cuts_first() {
+fn sort_order_none_with_a_target_limits_before_sorting() {
     let keyspace = five();
     let limited = |order| RangeQuery { limit: 2, ..sorted(SortTarget::Value, order) };
     assert_eq!(text(&keyspace.range(&limited(Some(false))).kvs), "d=1 b=2");
@@ -86,7 +86,7 @@ fn order_none_with_a_target_cuts_first() {
 
 /// A filter needs the whole range, even under order NONE with a target.
 #[test]
-fn filters_come_before_sort_and_cut() {
+fn revision_filters_apply_before_sort_and_limit() {
     let keyspace = five();
     let newer = RangeQuery { modified: (4, 0), limit: 2, ..query(all()) };
     let response = keyspace.range(&newer);
@@ -113,7 +113,7 @@ fn filter_bounds_are_inclusive_and_zero_is_off() {
 }
 
 #[test]
-fn only_revisions_that_exist_can_be_read() {
+fn range_rejects_future_and_compacted_revisions() {
     let keyspace = five();
     assert_eq!(keyspace.refused(&at(7, all())), KvError::FutureRevision);
     assert_eq!(keyspace.refused(&at(0, all())), KvError::Compacted { oldest: Revision(1) });
@@ -122,18 +122,18 @@ fn only_revisions_that_exist_can_be_read() {
 }
 
 #[test]
-fn the_header_shows_the_current_revision_not_the_asked_one() {
+fn historical_range_reports_the_current_revision() {
     assert_eq!(five().0.range(&at(2, all())).revision, Revision(6));
 }
 
 #[test]
-fn the_empty_key_is_no_key() {
+fn range_rejects_an_empty_key() {
     assert_eq!(five().refused(&query(one(""))), KvError::EmptyKey);
     assert_eq!(five().refused(&query(span("", "z"))), KvError::EmptyKey);
 }
 
 #[test]
-fn a_key_that_is_gone_is_in_no_count() {
+fn count_excludes_deleted_keys() {
     let mut keyspace = five();
     keyspace.delete(delete(span("b", "d")));
     keyspace.put(put("c", "8"));

@@ -23,7 +23,7 @@ fn compact(revision: u64) -> Command {
 }
 
 #[test]
-fn without_space_nothing_that_takes_some_is_accepted() {
+fn nospace_alarm_rejects_only_commands_that_need_space() {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1")]);
     keyspace.apply(&Command::LeaseGrant(LeaseGrant { id: 1, ttl_s: 1 }));
     assert_eq!(change(&mut keyspace, AlarmKind::NoSpace, true).len(), 1);
@@ -55,7 +55,7 @@ fn without_space_nothing_that_takes_some_is_accepted() {
 /// They are one chunk of a checkpoint. Without a bound a client that invents members makes it too large to
 /// be written.
 #[test]
-fn alarms_of_members_that_do_not_exist_are_not_collected() {
+fn number_of_stored_alarms_is_bounded() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     for kind in [AlarmKind::NoSpace, AlarmKind::Corrupt] {
         for member in 0..2 * ALARMS_MAX as u64 {
@@ -68,7 +68,7 @@ fn alarms_of_members_that_do_not_exist_are_not_collected() {
 }
 
 #[test]
-fn with_corrupt_data_nothing_is_written() {
+fn corrupt_alarm_rejects_all_writes() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     change(&mut keyspace, AlarmKind::Corrupt, true);
     for command in [
@@ -84,7 +84,7 @@ fn with_corrupt_data_nothing_is_written() {
 }
 
 #[test]
-fn the_estimate_is_that_of_the_larger_branch() {
+fn txn_space_estimate_uses_the_larger_branch() {
     let one = cost(&Command::Put(put("key", "value")));
     assert_eq!(one, 256 + 3 + 5);
     let mut both = txn([op_put("key", "value")]);
@@ -107,7 +107,7 @@ fn write(
 }
 
 #[test]
-fn a_retry_is_answered_as_before_and_takes_effect_once() {
+fn retry_returns_the_cached_response_and_is_applied_once() {
     let mut keyspace = Keyspace::new();
     let first = write(&mut keyspace, 7, 1, "1");
     keyspace.put(put("a", "2"));
@@ -123,7 +123,7 @@ fn a_retry_is_answered_as_before_and_takes_effect_once() {
 }
 
 #[test]
-fn a_refusal_is_an_answer_too() {
+fn retry_of_a_rejected_write_returns_the_cached_error() {
     let mut keyspace = Keyspace::new();
     change(&mut keyspace, AlarmKind::NoSpace, true);
     let refused = write(&mut keyspace, 7, 1, "1");

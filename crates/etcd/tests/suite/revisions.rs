@@ -13,14 +13,14 @@ use model::Envelope;
 use model::contract::DataModel;
 
 #[test]
-fn the_empty_store_is_at_one_and_the_first_write_at_two() {
+fn empty_store_is_at_revision_one_and_the_first_write_at_two() {
     let mut keyspace = Keyspace::new();
     assert_eq!(keyspace.0.revision(), Revision(1));
     assert_eq!(keyspace.put(put("a", "1")).revision, Revision(2));
 }
 
 #[test]
-fn a_command_with_changes_takes_one_revision_and_one_without_none() {
+fn command_increments_the_revision_once_and_only_if_it_changes_keys() {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "2")]);
     assert_eq!(keyspace.delete(delete(one("x"))).revision, Revision(3), "nothing deleted");
     assert_eq!(keyspace.delete(delete(all())).revision, Revision(4), "two keys, one revision");
@@ -31,7 +31,7 @@ fn a_command_with_changes_takes_one_revision_and_one_without_none() {
 }
 
 #[test]
-fn a_pair_knows_its_creation_its_last_write_and_its_version() {
+fn key_tracks_create_revision_mod_revision_and_version() {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "x"), ("a", "2")]);
     let marks = |keyspace: &Keyspace| {
         let kv = keyspace.get("a").unwrap();
@@ -45,7 +45,7 @@ fn a_pair_knows_its_creation_its_last_write_and_its_version() {
 }
 
 #[test]
-fn a_put_answers_the_pair_before_if_asked() {
+fn put_returns_prev_kv_if_requested() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     let asking = |value| Put { want_previous: true, ..put("a", value) };
     let before = keyspace.get("a");
@@ -59,7 +59,7 @@ fn a_put_answers_the_pair_before_if_asked() {
 }
 
 #[test]
-fn a_put_that_keeps_the_value_needs_the_key() {
+fn put_with_ignore_value_or_ignore_lease_requires_an_existing_key() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     for (value, lease) in [(None, Some(0)), (Some(bytes("2")), None), (None, None)] {
         let keeping = |key: &str| Put { value: value.clone(), lease, ..put(key, "") };
@@ -73,7 +73,7 @@ fn a_put_that_keeps_the_value_needs_the_key() {
 }
 
 #[test]
-fn no_lease_exists() {
+fn put_with_an_unknown_lease_is_rejected() {
     let mut keyspace = Keyspace::new();
     let leased = Put { lease: Some(5), ..put("a", "1") };
     let response = keyspace.put(leased);
@@ -81,7 +81,7 @@ fn no_lease_exists() {
 }
 
 #[test]
-fn a_deletion_counts_and_answers_in_key_order() {
+fn delete_returns_the_count_and_prev_kvs_in_key_order() {
     let mut keyspace = Keyspace::with(&[("c", "3"), ("a", "1"), ("b", "2"), ("d", "4")]);
     let asking = etcd::DeleteRange { want_previous: true, ..delete(span("a", "d")) };
     let Ok(OpResult::DeleteRange { deleted, previous }) = keyspace.delete(asking).result else {
@@ -92,7 +92,7 @@ fn a_deletion_counts_and_answers_in_key_order() {
 }
 
 #[test]
-fn every_old_revision_reads_as_it_was() {
+fn historical_reads_return_the_state_at_each_revision() {
     let mut keyspace = Keyspace::with(&[("a", "1"), ("b", "1"), ("a", "2")]);
     keyspace.delete(delete(one("a")));
     keyspace.put(put("a", "3"));
@@ -103,7 +103,7 @@ fn every_old_revision_reads_as_it_was() {
 }
 
 #[test]
-fn a_snapshot_does_not_move() {
+fn cloned_store_is_unaffected_by_later_writes() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     let (snapshot, hash) = (keyspace.0.store.clone(), keyspace.0.hash_at(Revision(2)));
     keyspace.delete(delete(all()));
@@ -113,7 +113,7 @@ fn a_snapshot_does_not_move() {
 }
 
 #[test]
-fn a_refused_command_counts_as_applied_and_changes_nothing() {
+fn rejected_command_advances_the_applied_index_and_changes_nothing() {
     let mut keyspace = Keyspace::with(&[("a", "1")]);
     let (hash, held) = (keyspace.0.hash(), keyspace.0.summary().bytes);
     assert_eq!(keyspace.put(put("", "x")).result, Err(KvError::EmptyKey));
@@ -125,7 +125,7 @@ fn a_refused_command_counts_as_applied_and_changes_nothing() {
 }
 
 #[test]
-fn an_unknown_command_is_named_and_changes_nothing() {
+fn undecodable_or_foreign_command_is_an_error_and_changes_nothing() {
     let mut machine = Machine::new(KeyspaceId(4));
     let why = CodecError::Invalid { what: "command format", got: 9 };
     let unknown = machine.apply(Index(1), 0, &Bytes::from_static(&[9]), &|| true);
@@ -138,7 +138,7 @@ fn an_unknown_command_is_named_and_changes_nothing() {
 }
 
 #[test]
-fn indexes_may_have_gaps_and_clocks_never_go_back() {
+fn applied_index_may_skip_and_log_time_never_decreases() {
     let mut machine = Machine::new(KeyspaceId(0));
     let body = encode(&Envelope::default(), &Command::Put(put("a", "1")));
     machine.skip(Index(1));
@@ -149,7 +149,7 @@ fn indexes_may_have_gaps_and_clocks_never_go_back() {
 
 #[test]
 #[should_panic(expected = "invariant I54 broken")]
-fn an_entry_is_applied_once() {
+fn applying_an_index_twice_panics() {
     let mut machine = Machine::new(KeyspaceId(0));
     machine.skip(Index(2));
     machine.skip(Index(2));
@@ -157,7 +157,7 @@ fn an_entry_is_applied_once() {
 
 /// What is stored must not keep the entry's body alive.
 #[test]
-fn stored_bytes_are_copies() {
+fn stored_keys_and_values_do_not_retain_the_entry_buffer() {
     let mut machine = Machine::new(KeyspaceId(0));
     let body = encode(&Envelope::default(), &Command::Put(put("a key", "a value")));
     machine.apply(Index(1), 0, &body, &|| true).unwrap().unwrap();
@@ -165,7 +165,7 @@ fn stored_bytes_are_copies() {
 }
 
 #[test]
-fn held_bytes_grow_with_keys_and_values() {
+fn reported_size_grows_with_keys_and_values() {
     let held = |key: &str, value: &str| Keyspace::with(&[(key, value)]).0.summary().bytes;
     assert_eq!(Keyspace::new().0.summary().bytes, 0);
     assert_eq!(held("abc", "12345") - held("a", ""), 7);

@@ -20,7 +20,7 @@ fn fork(success: Vec<TxnOp>, failure: Vec<TxnOp>) -> TxnOp {
 }
 
 #[test]
-fn no_key_is_empty() {
+fn empty_key_is_rejected_in_every_operation() {
     let condition = compare(one(""), CompareHow::Equal, CompareWith::Version(0));
     let table = [
         Command::Put(put("", "1")),
@@ -40,7 +40,7 @@ fn no_key_is_empty() {
 }
 
 #[test]
-fn the_longest_list_counts_and_nested_ones_get_what_is_left() {
+fn operation_limit_applies_to_the_longest_list_and_shrinks_when_nested() {
     let reads = |count| vec![TxnOp::Range(query(all())); count];
     let max = TXN_OPS_MAX;
     assert_eq!(asked(txn(reads(max))), Ok(()));
@@ -59,14 +59,14 @@ fn the_longest_list_counts_and_nested_ones_get_what_is_left() {
 }
 
 #[test]
-fn nesting_has_an_end() {
+fn txn_nesting_depth_is_limited() {
     let nested = |depth| (1..depth).fold(txn([]), |inner, _| txn([TxnOp::Txn(inner)]));
     assert_eq!(asked(nested(TXN_DEPTH_MAX)), Ok(()));
     assert_eq!(asked(nested(TXN_DEPTH_MAX + 1)), Err(KvError::TooManyOps));
 }
 
 #[test]
-fn one_branch_writes_a_key_once() {
+fn writing_a_key_twice_in_one_branch_is_rejected() {
     let put = || op_put("k", "1");
     let refused = [
         vec![put(), put()],

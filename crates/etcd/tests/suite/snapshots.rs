@@ -52,7 +52,7 @@ fn differ(one: &[Bytes], other: &[Bytes]) -> usize {
 }
 
 #[test]
-fn a_frozen_state_may_go_to_another_thread() {
+fn snapshot_can_be_encoded_on_another_thread() {
     fn may<T: Clone + Send + Sync + std::fmt::Debug + 'static>(_: &T) {}
     let machine = large();
     let frozen = Frozen::of(&machine);
@@ -68,7 +68,7 @@ fn a_frozen_state_may_go_to_another_thread() {
 }
 
 #[test]
-fn a_frozen_state_stands_still() {
+fn snapshot_is_unaffected_by_later_writes_and_compaction() {
     let mut machine = large();
     let before = chunks(&machine);
     let mut frozen = Frozen::of(&machine);
@@ -85,7 +85,7 @@ fn a_frozen_state_stands_still() {
 }
 
 #[test]
-fn a_change_changes_few_chunks() {
+fn one_write_changes_few_chunks() {
     let machine = large();
     let before = chunks(&machine);
     assert!((10..40).contains(&before.len()), "{} chunks", before.len());
@@ -102,7 +102,7 @@ fn a_change_changes_few_chunks() {
 }
 
 #[test]
-fn no_chunk_is_larger_than_the_aim_but_for_one_item() {
+fn chunk_exceeds_the_target_size_only_for_a_single_large_item() {
     let mut machine = large();
     // One key with a long history, and one as large as a request can make it.
     for number in 0..60u8 {
@@ -123,7 +123,7 @@ fn no_chunk_is_larger_than_the_aim_but_for_one_item() {
 }
 
 #[test]
-fn chunks_that_are_missing_twice_there_or_out_of_order_are_refused() {
+fn missing_duplicate_reordered_or_truncated_chunks_are_rejected() {
     let mut machine = large();
     for client in 0..3000u64 {
         let delete = DeleteRange { want_previous: true, range: one(&format!("/key/{client:05}")) };
@@ -154,7 +154,7 @@ fn chunks_that_are_missing_twice_there_or_out_of_order_are_refused() {
 }
 
 #[test]
-fn a_chunk_of_another_state_is_refused() {
+fn chunk_of_another_snapshot_is_rejected() {
     let mut machine = large();
     let before = chunks(&machine);
     write(&mut machine, "/key/00500", vec![9; 9]);
@@ -167,7 +167,7 @@ fn a_chunk_of_another_state_is_refused() {
 }
 
 #[test]
-fn a_refused_chunk_is_not_made_good_by_others() {
+fn restore_stays_failed_after_a_rejected_chunk() {
     let told = chunks(&large());
     let mut restore = Restore::<etcd::Data>::new(KeyspaceId(0));
     restore.add(&told[0]).unwrap();
@@ -199,7 +199,7 @@ fn small() -> Machine {
 
 /// Stored states depend on these bytes: a change here is a new format.
 #[test]
-fn a_small_state_to_the_byte() {
+fn small_snapshot_matches_its_golden_bytes() {
     let number = |number: u64| number.to_le_bytes();
     // Keyspace, applied, log time, fence, hash; revision, compacted.
     let head = [0, 8, 80, 0, 0x54ef_0bb1_4db9_0220, 6, 5].map(number);
@@ -230,7 +230,7 @@ fn a_small_state_to_the_byte() {
 }
 
 #[test]
-fn newer_chunks_are_refused_by_name() {
+fn unknown_chunk_format_or_kind_is_rejected() {
     let told = chunks(&small());
     let mut newer = told[0].to_vec();
     newer[6] = 2;
@@ -245,7 +245,7 @@ fn newer_chunks_are_refused_by_name() {
 }
 
 #[test]
-fn an_empty_keyspace_is_a_head() {
+fn empty_keyspace_snapshot_is_a_single_header_chunk() {
     let told = chunks(&Keyspace::new().0);
     assert_eq!(told.len(), 1);
     assert_eq!(chunks(&restore(&told).unwrap()), told);
@@ -253,7 +253,7 @@ fn an_empty_keyspace_is_a_head() {
 
 /// A user that was deleted and created again got the cached response of the earlier one, given its client id.
 #[test]
-fn clients_keep_their_users() {
+fn cached_responses_stay_bound_to_their_user_after_restore() {
     let write = |machine: &mut Machine, (caller, user_since): (&str, u64)| {
         let envelope = Envelope {
             caller: bytes(caller),
@@ -301,7 +301,7 @@ fn update(machine: &mut Machine, numbers: impl Iterator<Item = u64>) {
 }
 
 #[test]
-fn a_checkpoint_writes_the_large_values_that_have_changed_and_wastes_a_bounded_space() {
+fn incremental_checkpoint_writes_changed_values_with_bounded_overhead() {
     let (mut machine, mut prng) = (Machine::new(KeyspaceId(0)), Prng::new(3));
     update(&mut machine, 0..OBJECTS);
     let (mut stored, mut written) = (chunks(&machine), Vec::new());
@@ -325,7 +325,7 @@ fn a_checkpoint_writes_the_large_values_that_have_changed_and_wastes_a_bounded_s
 }
 
 #[test]
-fn values_of_another_history_are_not_kept_and_missing_or_repeated_ones_are_refused() {
+fn foreign_missing_or_duplicate_value_chunks_are_not_reused_or_restored() {
     let [mut machine, mut other] = [(); 2].map(|()| Machine::new(KeyspaceId(0)));
     for number in 0..200 {
         write(&mut machine, &format!("/{number}"), vec![1; OBJECT_BYTES]);

@@ -24,7 +24,7 @@ fn sample() -> Keyspace {
 }
 
 #[test]
-fn every_target_and_operator() {
+fn compare_supports_every_target_and_operator() {
     let keyspace = sample();
     let number = |with: fn(i64) -> CompareWith, stored: i64| {
         [stored - 1, stored, stored + 1].map(|given| {
@@ -60,7 +60,7 @@ fn a_missing_key_is_all_zeros_and_its_value_compares_false() {
 }
 
 #[test]
-fn a_range_must_hold_for_every_key() {
+fn range_compare_must_hold_for_every_key() {
     let keyspace = sample();
     assert!(holds(&keyspace, compare(all(), Greater, CompareWith::Version(0))));
     assert!(!holds(&keyspace, compare(all(), Greater, CompareWith::Version(1))), "b has 1");
@@ -68,7 +68,7 @@ fn a_range_must_hold_for_every_key() {
 }
 
 #[test]
-fn all_conditions_together_choose_the_branch() {
+fn success_branch_runs_only_if_all_compares_hold() {
     let mut keyspace = sample();
     let yes = compare(one("a"), Equal, CompareWith::Version(2));
     let no = compare(one("b"), Equal, CompareWith::Version(2));
@@ -85,7 +85,7 @@ fn all_conditions_together_choose_the_branch() {
 }
 
 #[test]
-fn operations_see_earlier_ones_and_answer_one_by_one() {
+fn operations_see_earlier_writes_and_each_returns_a_result() {
     let mut keyspace = sample();
     let read = || TxnOp::Range(query(all()));
     let response = keyspace.txn_ok(txn([
@@ -120,7 +120,7 @@ fn all_changes_carry_one_revision() {
 }
 
 #[test]
-fn every_condition_sees_the_state_before_nested_ones_too() {
+fn nested_compares_see_the_state_before_the_txn() {
     let mut keyspace = sample();
     let absent = compare(one("new"), Equal, CompareWith::Version(0));
     let inner = when(absent.clone(), vec![op_put("saw", "before")], vec![op_put("saw", "after")]);
@@ -130,7 +130,7 @@ fn every_condition_sees_the_state_before_nested_ones_too() {
 }
 
 #[test]
-fn checks_are_made_on_the_state_before_and_refuse_the_whole() {
+fn one_invalid_operation_rejects_the_whole_txn() {
     let refused = |op: TxnOp| {
         let mut keyspace = sample();
         let hash = keyspace.0.hash();
@@ -157,7 +157,7 @@ fn the_branch_not_taken_is_not_checked_against_the_state() {
 }
 
 #[test]
-fn reads_alone_are_a_read() {
+fn txn_is_read_only_if_all_branches_contain_only_ranges() {
     let read = || TxnOp::Range(query(all()));
     assert!(txn([]).is_read() && txn([read(), TxnOp::Txn(txn([read()]))]).is_read());
     assert!(!txn([read(), op_put("a", "1")]).is_read());
@@ -168,7 +168,7 @@ fn reads_alone_are_a_read() {
 }
 
 #[test]
-fn a_read_transaction_answers_from_one_state_and_changes_nothing() {
+fn read_only_txn_returns_current_and_historical_ranges() {
     let keyspace = sample();
     let response =
         keyspace.0.read_txn(&txn([TxnOp::Range(query(one("a"))), TxnOp::Range(at(2, all()))]));
@@ -188,12 +188,12 @@ fn a_read_transaction_answers_from_one_state_and_changes_nothing() {
 
 #[test]
 #[should_panic(expected = "invariant I60 broken")]
-fn a_write_is_never_asked_as_a_read() {
+fn read_txn_panics_on_a_write() {
     let _ = sample().0.read_txn(&txn([op_put("a", "1")]));
 }
 
 #[test]
-fn a_deletion_in_a_transaction_sees_earlier_puts_of_nobody() {
+fn delete_range_overlapping_an_earlier_put_is_a_duplicate_key_error() {
     let mut keyspace = sample();
     let refused = keyspace.txn(txn([op_put("c", "1"), op_delete(all())]));
     assert_eq!(refused.result, Err(KvError::DuplicateKey));

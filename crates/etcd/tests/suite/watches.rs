@@ -19,14 +19,14 @@ fn sample() -> Keyspace {
 }
 
 #[test]
-fn revisions_come_in_order_and_changes_as_they_were_made() {
+fn events_are_ordered_by_revision_then_by_operation() {
     let page = sample().0.changes(&of(all()), Revision(2), 100).unwrap();
     let wanted = ["2: a=1", "3: b=1", "4: a=2", "5: d=1 c=1 -a", "6: -b -c"];
     assert_eq!((story(&page.events), page.next), (wanted.map(String::from).into(), Revision(7)));
 }
 
 #[test]
-fn a_page_ends_between_revisions_and_says_where_to_go_on() {
+fn page_ends_at_a_revision_boundary_and_returns_the_next_revision() {
     let keyspace = sample();
     let page = keyspace.0.changes(&of(all()), Revision(4), 2).unwrap();
     assert_eq!((story(&page.events).len(), page.next), (2, Revision(6)));
@@ -40,7 +40,7 @@ fn a_page_ends_between_revisions_and_says_where_to_go_on() {
 }
 
 #[test]
-fn filters_drop_only_what_they_name() {
+fn filters_select_events_by_type_and_key() {
     let keyspace = sample();
     let told = |filter| story(&keyspace.0.changes(&filter, Revision(4), 100).unwrap().events);
     assert_eq!(told(WatchFilter { no_put: true, ..of(all()) }), ["5: -a", "6: -b -c"]);
@@ -50,7 +50,7 @@ fn filters_drop_only_what_they_name() {
 }
 
 #[test]
-fn the_pair_before_is_told_if_asked_and_if_there_was_one() {
+fn prev_kv_is_included_if_requested_and_present() {
     let keyspace = sample();
     let told = |want_previous| {
         let filter = WatchFilter { want_previous, ..of(one("a")) };
@@ -65,7 +65,7 @@ fn the_pair_before_is_told_if_asked_and_if_there_was_one() {
 }
 
 #[test]
-fn a_watch_of_the_future_waits() {
+fn watch_from_a_future_revision_skips_earlier_events() {
     let mut keyspace = sample();
     let page = keyspace.0.changes(&of(all()), Revision(9), 100).unwrap();
     assert_eq!((page.events.len(), page.next), (0, Revision(9)));
@@ -85,7 +85,7 @@ fn a_tombstone_holds_its_key_and_its_revision_only() {
 
 /// A thousand watches of everything cost a thousand pointers.
 #[test]
-fn a_revision_that_is_wanted_whole_is_shared() {
+fn unfiltered_revision_is_shared_between_watches() {
     let keyspace = sample();
     let filter = WatchFilter { want_previous: true, ..of(all()) };
     let pages = [1, 100].map(|max| keyspace.0.changes(&filter, Revision(5), max).unwrap());
@@ -95,7 +95,7 @@ fn a_revision_that_is_wanted_whole_is_shared() {
 
 /// Many clients refuse a message above 4 MiB.
 #[test]
-fn a_page_ends_before_it_has_too_many_bytes() {
+fn page_size_is_limited_in_bytes() {
     let mut keyspace = Keyspace::with(&[]);
     let value = "v".repeat(300 << 10);
     for _ in 0..8 {

@@ -69,7 +69,7 @@ mod tests {
     use super::MessageSet;
 
     #[test]
-    fn a_net_is_a_set() {
+    fn message_set_supports_equality_subset_and_membership() {
         let (mut a, mut b) = (MessageSet::default(), MessageSet::default());
         for message in [3, 64, 200] {
             a.add(message);

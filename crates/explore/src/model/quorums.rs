@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_sets_are_found() {
+    fn sets_returns_the_minimal_quorums() {
         let pairs = vec![vec![0, 1], vec![0, 2], vec![1, 2]];
         assert_eq!(MAJORITIES.sets(Quorum::Commit), pairs);
         let heavy = QuorumWeights { votes: [2, 1, 1], claim: 2, commit: 3 };

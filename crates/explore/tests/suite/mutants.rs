@@ -1,9 +1,6 @@
-//! Can the exploration see? Deliberate bugs are let loose, and a small world must
-//! hold a way to each.
+//! Checks that the model checker finds each deliberate bug of a protocol in a small world.
 //!
-//! The bugs are built in by `cargo xtask mutants` alone; in every other build
-//! they cannot be switched on, and that is what is tested there.
-//! `TRIMARAN_MUTANT=Name,Name` hunts those alone.
+//! Only the build of `cargo xtask mutants` contains the bugs. `TRIMARAN_MUTANT=Name,Name` selects some of them.
 
 use base::mutant::Mutant;
 use explore::model::scope::WorldSpec;
@@ -96,8 +93,8 @@ fn killed(mutant: Mutant, by: &str) {
 }
 
 #[test]
-fn every_mutant_of_the_protocol_is_met() {
-    std::panic::set_hook(Box::new(|_| ()));
+#[ignore = "needs the build of `cargo xtask mutants`"]
+fn exploration_catches_every_protocol_mutant() {
     let only = std::env::var("TRIMARAN_MUTANT").ok();
     let mut survived = Vec::new();
     for (mutant, world) in HUNTS {
@@ -106,19 +103,20 @@ fn every_mutant_of_the_protocol_is_met() {
             continue;
         }
         mutant.choose();
-        let scope = named(if mutant.on() { world } else { "raft/one-read" });
+        assert!(mutant.on(), "this build has no mutants: run `cargo xtask mutants`");
+        let scope = named(world);
+        std::panic::set_hook(Box::new(|_| ()));
         let (report, trace) = explore(scope);
-        let on = mutant.on();
+        drop(std::panic::take_hook());
         Mutant::None.choose();
-        if report.violation.is_some() != on {
+        if report.violation.is_none() {
             survived.push((mutant, report.line(scope), trace));
-        } else if on {
+        } else {
             let broken = trace.lines().last().unwrap_or_default();
             println!("{mutant:?}: caught by the exploration of {world}, {} steps", report.depth);
             println!("  {broken}");
             killed(*mutant, &format!("the world {world}"));
         }
     }
-    drop(std::panic::take_hook());
     assert!(survived.is_empty(), "{survived:#?}");
 }

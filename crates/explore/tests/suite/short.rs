@@ -22,16 +22,19 @@ fn no_rule_breaks(protocol: ProtocolKind) {
 }
 
 #[test]
-fn no_rule_breaks_in_any_state_of_the_small_worlds_of_raft() {
+#[ignore = "long"]
+fn raft_invariants_hold_in_every_state_of_the_small_models() {
     no_rule_breaks(ProtocolKind::Raft);
 }
 
 #[test]
-fn no_rule_breaks_in_any_state_of_the_small_worlds_of_paxos() {
+#[ignore = "long"]
+fn paxos_invariants_hold_in_every_state_of_the_small_models() {
     no_rule_breaks(ProtocolKind::Paxos);
 }
 
 #[test]
-fn no_rule_breaks_in_any_state_of_the_small_worlds_of_zab() {
+#[ignore = "long"]
+fn zab_invariants_hold_in_every_state_of_the_small_models() {
     no_rule_breaks(ProtocolKind::Zab);
 }

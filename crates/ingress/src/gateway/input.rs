@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_may_be_cut_anywhere() {
+    async fn json_messages_are_parsed_across_any_chunk_boundary() {
         let text = br#" {"ID":1,"x":"}\"\\"}{"ID":"2"}
             {"y":[{}]} "#;
         for size in 1..text.len() {

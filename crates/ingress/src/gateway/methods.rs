@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn every_call_of_etcd_but_the_streamed_range_has_a_path_of_its_kind() {
+    fn every_etcd_rpc_except_range_stream_has_a_route_of_its_stream_kind() {
         for (service, name, kind) in proto::CALLS {
             let method = METHODS.iter().find(|it| it.grpc_path == format!("/{service}/{name}"));
             let is_own = service.starts_with("trimaranpb") || service.starts_with("grpc.");
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_numbers_may_have_every_form_of_protobufs_json() {
+    fn all_protobuf_json_forms_of_names_and_numbers_are_accepted() {
         let expected =
             PutRequest { key: "a".into(), lease: 30, prev_kv: true, ..Default::default() };
         for json in [
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused_and_never_rounded() {
+    fn invalid_json_fields_and_inexact_numbers_are_rejected() {
         for json in [
             r#"{"key":"?"}"#,
             r#"{"key":5}"#,

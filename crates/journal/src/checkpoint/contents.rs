@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded_and_named_alike() {
+    fn contents_round_trip_and_their_id_depends_on_the_fields() {
         let contents = contents();
         assert_eq!(Contents::decode(contents.encode()), Ok(contents.clone()));
         assert_eq!((contents.bytes(), contents.id()), (3003, contents.clone().id()));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shortening_and_every_addition_is_refused() {
+    fn truncated_contents_and_trailing_bytes_are_rejected() {
         let whole = contents().encode();
         for cut in 0..whole.len() {
             assert!(Contents::decode(whole.slice(..cut)).is_err(), "cut at {cut}");
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_is_not_believed_without_its_bytes() {
+    fn chunk_count_larger_than_the_input_is_rejected() {
         let mut bytes = contents().encode()[..42].to_vec();
         bytes.put_varint(CHUNKS_MAX as u64);
         let short = CodecError::Short { wanted: CHUNKS_MAX * LISTED_BYTES, left: 0 };
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn no_chunk_is_larger_than_one_may_be() {
+    fn oversized_chunk_length_is_rejected() {
         let mut contents = contents();
         contents.chunks[1].bytes = CHUNK_BYTES_MAX as u32 + 1;
         let got = CHUNK_BYTES_MAX as u64 + 1;
@@ -181,7 +181,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_are_rejected_or_round_trip(mut bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = Contents::decode(bytes.clone().into());
             if let Some(format) = bytes.get_mut(..2) {
                 format.copy_from_slice(&FORMAT.to_le_bytes());

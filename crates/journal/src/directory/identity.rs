@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_is_loaded() {
+    fn stored_identity_is_loaded_unchanged() {
         let mut disk = MemoryDisk::new();
         assert_eq!(load(&mut disk), Ok(None));
         store(&mut disk, &identity()).unwrap();
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn quorums_are_kept_and_a_majority_takes_no_room() {
+    fn custom_quorums_round_trip_and_default_quorums_are_not_encoded() {
         let mut flexible = identity();
         let quorums = Quorums { claim: 1, commit: 3, votes: vec![1, 1, 1] };
         flexible.bootstrap.quorums = Some(quorums);
@@ -294,14 +294,14 @@ mod tests {
     }
 
     #[test]
-    fn who_came_later_is_known_as_such() {
+    fn joined_flag_round_trips() {
         let mut joined = identity();
         joined.bootstrap.joined = true;
         assert_eq!(decode(&encode(&joined)), Ok(joined));
     }
 
     #[test]
-    fn every_flipped_byte_and_every_shortening_is_refused() {
+    fn every_flipped_byte_and_every_truncation_is_rejected() {
         let whole = encode(&identity());
         for at in 0..whole.len() {
             let mut bytes = whole.to_vec();
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_one_says_what_to_do() {
+    fn newer_format_is_rejected_with_upgrade_advice() {
         for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
             let mut bytes = encode(&identity()).to_vec();
             bytes[at] = 9;
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn members_stand_in_order_and_once() {
+    fn duplicate_member_is_rejected() {
         let mut twice = identity();
         twice.bootstrap.members[2].node = NodeId(2);
         let error = decode(&encode(&twice)).unwrap_err();

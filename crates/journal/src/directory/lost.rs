@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_aside_first_stays_until_it_is_forgotten() {
+    fn first_quarantined_log_is_kept_until_it_is_explicitly_removed() {
         let first = segment::file_name(0, 1);
         let mut disk = disk(&[&first, "wal-0.floor", "node.id"]);
         quarantine(&mut disk, 0, "a bit").unwrap();

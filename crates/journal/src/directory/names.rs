@@ -22,7 +22,7 @@ mod tests {
     use base::{ChunkId, GroupId};
 
     #[test]
-    fn a_name_that_only_resembles_ours_is_not_ours() {
+    fn is_own_rejects_file_names_that_only_resemble_data_files() {
         let log =
             [segment::file_name(0, 26), log_start::file_name(3), durable_position::file_name(0)];
         let quarantined = log.clone().map(|name| format!("lost-{name}"));

@@ -108,7 +108,7 @@ mod tests {
     use crate::memory::MemoryDisk;
 
     #[test]
-    fn everything_looks_changed_and_nothing_is() {
+    fn view_shows_its_writes_and_leaves_the_underlying_disk_unchanged() {
         let mut disk = MemoryDisk::new();
         let replace = |file: &str, content: &'static str| DiskOp::Replace {
             file: file.into(),

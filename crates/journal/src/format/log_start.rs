@@ -194,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded() {
+    fn log_start_round_trips() {
         for log_start in [log_start(), LogStart::default()] {
             assert_eq!(decode(&encode(&owner(), 7, &log_start)), Ok((owner(), 7, log_start)));
         }
     }
 
     #[test]
-    fn every_flipped_bit_and_every_shortening_is_seen() {
+    fn every_flipped_bit_and_every_truncation_is_detected() {
         let whole = encode(&owner(), 7, &log_start());
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.to_vec();
@@ -215,7 +215,7 @@ mod tests {
 
     /// A valid checksum lets arbitrary input reach the parser.
     #[test]
-    fn any_fields_are_read_or_refused() {
+    fn mutated_fields_with_a_valid_checksum_are_rejected_or_round_trip() {
         let whole = encode(&owner(), 7, &log_start());
         let mut prng = base::prng::Prng::new(1);
         for _ in 0..5000 {
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_one_is_named() {
+    fn newer_format_is_rejected_with_the_field_name() {
         for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
             let mut bytes = encode(&owner(), 7, &log_start()).to_vec();
             bytes[at] = 9;

@@ -108,14 +108,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded() {
+    fn segment_header_round_trips() {
         let block = encode(&head());
         assert_eq!(block.len(), HEAD_BYTES);
         assert_eq!(decode(&block), Ok(head()));
     }
 
     #[test]
-    fn every_flipped_byte_and_every_shortening_is_seen() {
+    fn every_flipped_byte_and_a_truncated_header_are_detected() {
         let block = encode(&head());
         let is_bad = |bytes: &[u8]| matches!(decode(bytes), Err(FileError::Bad(_)));
         for at in 0..HEAD_BYTES {
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stands_for_one_segment_of_one_lane() {
+    fn only_the_canonical_file_name_parses_as_a_segment_of_the_lane() {
         assert_eq!(file_name(3, 0x1f), "wal-3-000000000000001f.seg");
         assert_eq!(number_of(3, "wal-3-000000000000001f.seg"), Some(0x1f));
         for other in [

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_inherited_entry_says_its_first_ballot() {
+    fn only_an_inherited_entry_stores_its_original_ballot() {
         let (kind, body) = slot(7, 0).record();
         assert!(matches!(kind, RecordKind::Slot { inherited: false, distance: 0, .. }));
         assert_eq!(body, slot(7, 0).body);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_chosen_is_near_or_unknown() {
+    fn commit_index_is_derived_from_the_distance_or_is_zero() {
         let committed = |last, distance| {
             let (first, last, accepted) = (Index(1), Index(last), Ballot::ZERO);
             RecordKind::Again { first, last, accepted, distance }.committed()

@@ -5,7 +5,7 @@ use alloc::vec;
 
 /// Whatever is begun, ended and lost in between.
 #[test]
-fn a_reader_and_the_disk_agree_when_nothing_is_under_way() {
+fn visible_and_durable_state_agree_after_a_crash_or_reopen() {
     for seed in 0..200 {
         let (mut prng, mut disk) = (Prng::new(seed), MemoryDisk::new());
         let mut out: Vec<OpId> = Vec::new();
@@ -51,7 +51,7 @@ fn disk() -> MemoryDisk {
 }
 
 #[test]
-fn readers_see_what_is_begun_and_a_crash_may_undo_it() {
+fn unsynced_write_is_visible_and_may_be_lost_in_a_crash() {
     let mut disk = disk();
     let op_id = disk.begin(write_op(100, &[1; 1000]));
     assert_eq!(disk.content("a").unwrap()[100..1100], [1; 1000]);
@@ -65,7 +65,7 @@ fn readers_see_what_is_begun_and_a_crash_may_undo_it() {
 }
 
 #[test]
-fn what_is_finished_stays_with_all_that_was_begun_before_it() {
+fn completed_write_makes_earlier_writes_to_the_file_durable() {
     let mut disk = disk();
     disk.begin(write_op(0, &[1; 8]));
     let second = disk.begin(write_op(8, &[2; 8]));
@@ -78,7 +78,7 @@ fn what_is_finished_stays_with_all_that_was_begun_before_it() {
 }
 
 #[test]
-fn a_write_without_parts_syncs_what_a_killed_process_left() {
+fn empty_write_syncs_pending_writes() {
     let mut disk = disk();
     disk.begin(write_op(0, &[1; 8]));
     let sync = DiskOp::Write { file: "a".into(), offset: 0, parts: Vec::new() };
@@ -88,7 +88,7 @@ fn a_write_without_parts_syncs_what_a_killed_process_left() {
 }
 
 #[test]
-fn a_failed_write_is_for_a_crash_to_decide() {
+fn failed_write_may_be_lost_in_a_crash() {
     let mut disk = disk();
     let op_id = disk.begin(write_op(0, &[1; 8]));
     let DiskDone::Failed(error) = disk.fail(op_id, "EIO") else { panic!("not failed") };
@@ -114,7 +114,7 @@ fn a_small_file_is_replaced_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_name_changes_or_goes_whole_or_not_at_all() {
+fn rename_and_remove_are_atomic_in_a_crash() {
     let rename = || DiskOp::Rename { from: "a".into(), to: "b".into() };
     let remove = || DiskOp::remove("a");
     let names = |disk: &mut MemoryDisk| {
@@ -143,7 +143,7 @@ fn a_name_changes_or_goes_whole_or_not_at_all() {
 }
 
 #[test]
-fn of_files_that_go_together_a_crash_may_leave_any() {
+fn crash_during_a_multi_file_remove_may_leave_some_files() {
     let mut disk = disk();
     disk.put("b", b"");
     disk.put("c", b"");
@@ -160,7 +160,7 @@ fn of_files_that_go_together_a_crash_may_leave_any() {
 
 /// Two slots: what one of them finishes says nothing about the other.
 #[test]
-fn operations_on_different_files_end_in_any_order() {
+fn operations_on_different_files_complete_in_any_order() {
     let mut disk = disk();
     let write = disk.begin(write_op(0, &[1; 8]));
     let replace = DiskOp::Replace { file: "b".into(), content: "new".into() };
@@ -175,7 +175,7 @@ fn operations_on_different_files_end_in_any_order() {
 }
 
 #[test]
-fn another_process_begins_with_what_it_sees() {
+fn reopen_makes_visible_state_durable() {
     let mut disk = disk();
     disk.begin(write_op(0, &[1; 8]));
     disk.begin(DiskOp::Rename { from: "a".into(), to: "b".into() });
@@ -185,7 +185,7 @@ fn another_process_begins_with_what_it_sees() {
 }
 
 #[test]
-fn reads_end_with_the_file_and_a_missing_one_cannot_be_written() {
+fn reads_stop_at_end_of_file_and_writes_to_a_missing_file_fail() {
     let mut disk = disk();
     let read = |file: &str, offset| DiskOp::Read { file: file.into(), offset, length: 100 };
     assert_eq!(disk.perform(read("a", 2000)), DiskDone::Read(Bytes::from(vec![0; 48])));
@@ -197,7 +197,7 @@ fn reads_end_with_the_file_and_a_missing_one_cannot_be_written() {
 }
 
 #[test]
-fn the_toll_of_a_crash_is_told() {
+fn crash_reports_lost_and_torn_writes() {
     let losses = |seed| {
         let mut disk = disk();
         disk.begin(write_op(0, &[1; 2048]));
@@ -211,7 +211,7 @@ fn the_toll_of_a_crash_is_told() {
 }
 
 #[test]
-fn a_misplaced_write_is_another_files_content() {
+fn misdirected_write_replaces_a_file_with_another_files_content() {
     let mut disk = disk();
     disk.put("b", b"other");
     assert!(disk.misplace("b", "a") && !disk.misplace("b", "a") && !disk.misplace("c", "a"));
@@ -221,7 +221,7 @@ fn a_misplaced_write_is_another_files_content() {
 
 /// A seed decides every choice, and seeds reach different ends.
 #[test]
-fn a_seed_is_one_crash() {
+fn crash_outcome_is_determined_by_the_seed() {
     let crash = |seed| {
         let mut disk = disk();
         disk.begin(write_op(0, &[1; 2048]));

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn only_dirty_sectors_are_written_and_neighbours_together() {
+    fn dirty_spans_cover_only_dirty_sectors_and_merge_adjacent_ones() {
         let mut content = vec![0u8; 4096];
         assert_eq!(dirty_spans(&content[8..], 8), []);
         content[0] = 1;
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn no_span_is_longer_than_an_operation() {
+    fn dirty_spans_respect_the_disk_operation_size_limit() {
         let content = vec![1u8; DISK_OP_BYTES_MAX * 2 + 100];
         let spans = dirty_spans(&content[8..], 8);
         assert!(spans.iter().all(|(start, end)| end - start <= DISK_OP_BYTES_MAX));
@@ -93,7 +93,7 @@ mod tests {
 
     /// Only bytes up to the last header of this generation are zeroed, not the rest of a recycled file.
     #[test]
-    fn what_another_generation_left_stays() {
+    fn torn_tail_excludes_records_of_an_earlier_generation() {
         let mut rest = vec![1u8; DISK_OP_BYTES_MAX + 4096];
         assert_eq!(end_of_torn(&rest, &seal()), 0);
         let mut begin = |at: usize, generation: u64| {

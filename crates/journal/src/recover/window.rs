@@ -79,7 +79,7 @@ mod tests {
     use crate::memory::MemoryDisk;
 
     #[test]
-    fn a_record_is_whole_wherever_it_begins() {
+    fn window_covers_a_maximum_size_record_at_any_offset() {
         let mut disk = MemoryDisk::new();
         let (size, file) = (WINDOW_BYTES * 2 + 77, String::from("f"));
         disk.sync(DiskOp::Create { file: file.clone(), size: size as u64, prewritten: true })

@@ -104,7 +104,7 @@ mod tests {
     use base::{ClusterId, Incarnation, NodeId};
 
     #[test]
-    fn a_torn_write_leaves_the_position_before_it() {
+    fn torn_write_falls_back_to_the_previous_position() {
         let owner = Owner { cluster: ClusterId(1), node: NodeId(2), incarnation: Incarnation(3) };
         let options = Options { owner, lane: 0, segment_bytes: 0, must_exist: true };
         let read = |disk: &mut MemoryDisk| DurablePosition::read(disk, &options).unwrap();

@@ -77,7 +77,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn what_is_stored_is_found_newest_first() {
+fn stored_checkpoints_are_found_newest_first() {
     let mut disk = MemoryDisk::new();
     assert!(find(&mut disk, &owner()).unwrap().is_empty());
     let old = store(&mut disk, 0xff, &[1, 2]);
@@ -101,7 +101,7 @@ fn what_is_stored_is_found_newest_first() {
 
 /// Files outlive builds: these bytes are a promise.
 #[test]
-fn the_bytes_are_these() {
+fn chunk_and_manifest_match_their_golden_bytes() {
     let plain = Bytes::from("plain");
     let (file, content) =
         file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&plain), &plain));
@@ -125,7 +125,7 @@ const MANIFEST: &str = "\
     5c102df18eacb03887726799301021ab5447c6050000000103086e31206e32206e338766d5ae";
 
 #[test]
-fn every_flipped_bit_of_a_chunk_is_seen() {
+fn every_flipped_bit_and_truncation_of_a_chunk_is_detected() {
     let plain = plain(1);
     let (_, whole) = file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&plain), &plain));
     for bit in 0..whole.len() * 8 {
@@ -143,7 +143,7 @@ fn every_flipped_bit_of_a_chunk_is_seen() {
 
 /// A good chunk in the place of another one is not that one.
 #[test]
-fn a_chunk_of_another_name_is_not_taken() {
+fn chunk_whose_content_does_not_match_its_id_is_rejected() {
     let (here, other) = (plain(1), plain(2));
     let (_, file) = file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&here), &other));
     let opened = open_chunk(&owner(), GROUP, &chunk(&here), &file);
@@ -154,7 +154,7 @@ fn a_chunk_of_another_name_is_not_taken() {
 }
 
 #[test]
-fn a_chunk_belongs_to_its_cluster_and_group_and_to_no_node() {
+fn chunk_is_bound_to_its_cluster_and_group_but_not_to_a_node() {
     let plain = plain(1);
     let (_, file) = file_of(write_chunk(&owner(), GROUP, Slot::A, content_id(&plain), &plain));
     let neighbour = Owner { node: NodeId(4), incarnation: Incarnation(1), ..owner() };
@@ -168,7 +168,7 @@ fn a_chunk_belongs_to_its_cluster_and_group_and_to_no_node() {
 }
 
 #[test]
-fn a_newer_format_is_named() {
+fn newer_chunk_or_manifest_format_is_rejected_with_the_field_name() {
     let plain = plain(1);
     let newer = [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")];
     for (at, what) in newer {
@@ -195,7 +195,7 @@ fn a_newer_format_is_named() {
 }
 
 #[test]
-fn a_manifest_of_somebody_else_is_refused_by_name() {
+fn manifest_of_another_cluster_node_or_incarnation_is_rejected() {
     let mut disk = MemoryDisk::new();
     store(&mut disk, 7, &[1]);
     let file = manifest_name(GROUP, Slot::A);
@@ -211,7 +211,7 @@ fn a_manifest_of_somebody_else_is_refused_by_name() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_manifest_leaves_the_older_one() {
+fn corrupt_manifest_is_reported_and_the_older_checkpoint_survives() {
     let mut disk = MemoryDisk::new();
     let old = store(&mut disk, 7, &[1]);
     store(&mut disk, 8, &[1, 2]);
@@ -237,7 +237,7 @@ fn every_flipped_bit_of_a_manifest_leaves_the_older_one() {
 }
 
 #[test]
-fn a_manifest_under_the_name_of_another_group_is_not_taken() {
+fn manifest_under_another_groups_file_name_is_reported_as_misnamed() {
     let mut disk = MemoryDisk::new();
     store(&mut disk, 7, &[1]);
     let content = disk.content(&manifest_name(GROUP, Slot::A)).unwrap().to_vec();
@@ -250,7 +250,7 @@ fn a_manifest_under_the_name_of_another_group_is_not_taken() {
 }
 
 #[test]
-fn a_chunk_that_is_gone_or_shorter_is_named() {
+fn missing_or_truncated_chunk_is_reported_with_its_file_name() {
     let mut disk = MemoryDisk::new();
     let old = store(&mut disk, 7, &[1, 2]);
     store(&mut disk, 8, &[1, 3]);
@@ -267,7 +267,7 @@ fn a_chunk_that_is_gone_or_shorter_is_named() {
 }
 
 #[test]
-fn what_a_slot_holds_and_its_checkpoint_does_not_need_is_left_over() {
+fn leftovers_lists_the_unreferenced_chunks_of_a_slot() {
     let mut disk = MemoryDisk::new();
     store(&mut disk, 7, &[1, 2]);
     store(&mut disk, 8, &[1, 3]);
@@ -283,7 +283,7 @@ fn what_a_slot_holds_and_its_checkpoint_does_not_need_is_left_over() {
 }
 
 #[test]
-fn groups_that_are_no_more_go_together_and_their_manifests_first() {
+fn deleted_groups_are_removed_in_one_batch_manifests_first() {
     let mut disk = MemoryDisk::new();
     let all = store(&mut disk, 7, &[1, 2]);
     for (group, slot) in [(GROUP.0 + 1, Slot::A), (GROUP.0 * 10, Slot::B)] {
@@ -302,7 +302,7 @@ fn groups_that_are_no_more_go_together_and_their_manifests_first() {
 
 /// A crash between the two steps left the chunks for ever: gigabytes of shards that had moved away.
 #[test]
-fn chunks_of_a_shard_without_a_manifest_go_at_the_next_start() {
+fn orphaned_chunks_of_a_shard_are_removed_at_the_next_start() {
     let mut disk = MemoryDisk::new();
     let all = store(&mut disk, 7, &[1, 2]);
     let shard = GroupId(5);
@@ -350,7 +350,7 @@ fn a_crash_leaves_the_old_checkpoint_or_the_new_one() {
 }
 
 #[test]
-fn any_bytes_in_a_file_end_in_an_answer() {
+fn random_bytes_are_never_accepted_as_a_chunk_or_manifest() {
     let mut prng = Prng::new(3);
     for _ in 0..2000 {
         let mut bytes: Vec<u8> = (0..prng.below(300)).map(|_| prng.next() as u8).collect();

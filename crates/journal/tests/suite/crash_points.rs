@@ -11,7 +11,7 @@
     reason = "in a test a panic is the message"
 )]
 
-
+use crate::kit::{again, choose_mutant, cut, drain, entry, model, restore, slot, vote, watermark};
 use base::check::Mark;
 use base::checksum::content_id;
 use base::prng::Prng;
@@ -26,7 +26,6 @@ use journal::memory::{MemoryDisk, OpId, SECTOR_BYTES, SectorFate};
 use journal::record::Record;
 use journal::recover::{Recovered, recover};
 use journal::wal::{Options, Wal};
-use crate::kit::{again, choose_mutant, cut, drain, entry, model, restore, slot, vote, watermark};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -36,7 +35,8 @@ const GROUPS: u64 = 3;
 const IMAGES_MAX: usize = 400;
 
 #[test]
-fn every_crash_point() {
+#[ignore = "long"]
+fn recovery_is_correct_at_every_crash_point() {
     choose_mutant();
     let mut tally = Tally::default();
     for seed in 1..=SEEDS {

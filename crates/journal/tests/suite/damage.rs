@@ -67,7 +67,7 @@ fn stretches(disk: &mut MemoryDisk) -> Vec<Stretch> {
 }
 
 #[test]
-fn a_flipped_bit_at_or_below_the_watermark_is_named() {
+fn flipped_bit_at_or_below_the_watermark_is_reported_as_corruption() {
     choose_mutant();
     let (mut disk, _) = idle_log();
     let watermark =
@@ -103,7 +103,7 @@ fn a_flipped_bit_at_or_below_the_watermark_is_named() {
 }
 
 #[test]
-fn a_lost_sector_at_or_below_the_watermark_is_named() {
+fn zeroed_record_at_or_below_the_watermark_is_reported_as_corruption() {
     let (mut disk, _) = idle_log();
     for stretch in stretches(&mut disk).iter().filter(|stretch| stretch.lsn <= Lsn(24)) {
         let mut rotten = disk.clone();
@@ -119,7 +119,7 @@ fn a_lost_sector_at_or_below_the_watermark_is_named() {
 /// Rot above the watermark looks like a tear, and is cut like one: this is what
 /// the promise leaves out.
 #[test]
-fn above_the_watermark_a_flip_is_a_torn_write() {
+fn flipped_bit_above_the_watermark_is_treated_as_a_torn_write() {
     let (mut disk, appended) = idle_log();
     let last = stretches(&mut disk).pop().unwrap();
     disk.rot(&last.file, last.start as u64 + 20, 4);
@@ -131,7 +131,7 @@ fn above_the_watermark_a_flip_is_a_torn_write() {
 
 /// What stands behind the last record of a full segment belongs to nobody.
 #[test]
-fn rot_where_no_record_stands_is_no_damage() {
+fn corruption_in_unused_segment_space_is_ignored() {
     let (mut disk, appended) = idle_log();
     let stretches = stretches(&mut disk);
     let second = segment::file_name(0, 2);
@@ -141,7 +141,7 @@ fn rot_where_no_record_stands_is_no_damage() {
 }
 
 #[test]
-fn a_missing_or_shortened_or_exchanged_segment_is_named() {
+fn missing_truncated_or_swapped_segment_is_reported_as_corruption() {
     let (mut disk, _) = idle_log();
     let stretches = stretches(&mut disk);
     let first_of = |file: &str| stretches.iter().find(|s| s.file == file).unwrap().lsn;
@@ -166,7 +166,7 @@ fn a_missing_or_shortened_or_exchanged_segment_is_named() {
 
 /// The disk may hold a log of the same place and number from another node.
 #[test]
-fn a_segment_of_another_node_is_refused_by_name() {
+fn segment_of_another_incarnation_is_rejected() {
     let (disk, _) = idle_log();
     let mut other = options();
     other.owner.incarnation.0 += 1;
@@ -175,7 +175,7 @@ fn a_segment_of_another_node_is_refused_by_name() {
 }
 
 #[test]
-fn a_newer_format_says_what_to_do() {
+fn newer_segment_format_is_rejected_with_upgrade_advice() {
     let (disk, _) = idle_log();
     let name = segment::file_name(0, 1);
     for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher")] {

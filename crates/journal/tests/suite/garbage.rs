@@ -13,18 +13,18 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_record_of_any_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn record_decoder_never_panics_on_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let seal = Seal::new(&crate::kit::options().owner, 0, 1);
         let _ = decode(&bytes.into(), &seal);
     }
 
     #[test]
-    fn a_head_of_any_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..5000)) {
+    fn segment_header_decoder_never_panics_on_random_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..5000)) {
         let _ = segment::decode(&bytes);
     }
 
     #[test]
-    fn an_identity_of_any_bytes(mut bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn identity_decoder_never_panics_on_random_bytes(mut bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = identity::decode(&bytes.clone().into());
         let mut whole = b"TRIMARAN\x01\0\x01\0".to_vec();
         whole.resize(40, 0);
@@ -34,7 +34,7 @@ proptest! {
     }
 
     #[test]
-    fn a_log_of_any_bytes(
+    fn recovery_finds_no_records_in_a_segment_of_random_bytes(
         bytes in proptest::collection::vec(any::<u8>(), 0..6000),
         headed in any::<bool>(),
         must_exist in any::<bool>(),
@@ -52,7 +52,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_encoded_is_decoded(
+    fn entry_record_round_trips_and_is_rejected_by_another_lane(
         body in proptest::collection::vec(any::<u8>(), 0..300),
         numbers in any::<[u64; 8]>(),
         cut in any::<bool>(),
@@ -82,7 +82,7 @@ proptest! {
     }
 
     #[test]
-    fn a_slot_that_is_encoded_is_decoded(
+    fn slot_record_round_trips(
         body in proptest::collection::vec(any::<u8>(), 0..300),
         (index, round, behind) in (1..u64::MAX, any::<u64>(), any::<u32>()),
     ) {

@@ -16,7 +16,7 @@ fn start(disk: &mut MemoryDisk) -> Recovered {
 }
 
 #[test]
-fn what_was_appended_is_recovered() {
+fn appended_records_are_recovered() {
     let mut disk = MemoryDisk::new();
     let Recovered { mut wal, groups, report } = start(&mut disk);
     assert!(groups.is_empty() && report.fresh);
@@ -42,7 +42,7 @@ fn what_was_appended_is_recovered() {
 /// A cut of its own takes away and puts nothing there; what is written later at such
 /// an index counts, over segments and restarts too.
 #[test]
-fn a_cut_without_an_entry_makes_a_log_shorter() {
+fn truncation_record_shortens_the_recovered_log() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     for index in 1..=5 {
@@ -64,7 +64,7 @@ fn a_cut_without_an_entry_makes_a_log_shorter() {
 
 /// What would void 3 and 4 in a log of which each entry follows on the one before.
 #[test]
-fn a_slot_takes_one_place_and_voids_nothing_above_it() {
+fn slot_record_overwrites_one_index_and_keeps_higher_ones() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     for (index, round, body) in [(1, 4, "a"), (4, 4, "d"), (3, 4, "c"), (2, 4, "b"), (2, 6, "x")] {
@@ -84,7 +84,7 @@ fn a_slot_takes_one_place_and_voids_nothing_above_it() {
 
 /// Nothing of the entries is written a second time. What comes later says so anew.
 #[test]
-fn a_row_of_slots_is_accepted_once_more() {
+fn reaccept_record_updates_the_ballot_of_a_slot_range() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     for index in 1..=4 {
@@ -103,7 +103,7 @@ fn a_row_of_slots_is_accepted_once_more() {
 }
 
 #[test]
-fn a_cut_voids_what_is_older_and_behind_it() {
+fn conflicting_entry_truncates_later_entries_of_its_group_only() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     for index in 1..=5 {
@@ -119,7 +119,7 @@ fn a_cut_voids_what_is_older_and_behind_it() {
 }
 
 #[test]
-fn a_new_life_of_a_replica_finds_nothing_of_the_old_one() {
+fn new_incarnation_discards_the_entries_and_vote_of_the_old_one() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"old"));
@@ -132,7 +132,7 @@ fn a_new_life_of_a_replica_finds_nothing_of_the_old_one() {
 }
 
 #[test]
-fn the_log_goes_on_over_segments_and_restarts() {
+fn entries_survive_segment_rollovers_and_restarts() {
     let mut disk = MemoryDisk::new();
     let mut index = 0;
     for life in 0..6 {
@@ -152,7 +152,7 @@ fn the_log_goes_on_over_segments_and_restarts() {
 }
 
 #[test]
-fn a_record_larger_than_a_segment_is_whole() {
+fn record_larger_than_a_segment_is_recovered_intact() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     let large = vec![7; base::limits::ENTRY_BYTES_MAX];
@@ -170,7 +170,7 @@ fn a_record_larger_than_a_segment_is_whole() {
 
 /// On a disk whose syncs take long, all that waits is written with few of them.
 #[test]
-fn what_waits_takes_as_few_operations_as_have_room_for_it() {
+fn pending_records_are_batched_up_to_the_operation_size_limit() {
     let mut disk = MemoryDisk::new();
     let options = Options { segment_bytes: 64 << 20, ..options() };
     let mut wal = recover(&mut disk, &options, &BTreeMap::new()).expect("an empty disk").wal;
@@ -185,7 +185,7 @@ fn what_waits_takes_as_few_operations_as_have_room_for_it() {
 
 /// A process may die in the middle of a write.
 #[test]
-fn half_a_large_record_is_a_torn_write() {
+fn partially_written_large_record_is_discarded_as_a_torn_write() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"small"));
@@ -223,7 +223,7 @@ fn bytes_of(op: &DiskOp) -> usize {
 }
 
 #[test]
-fn one_operation_at_a_time_and_what_arrives_meanwhile_is_the_next() {
+fn records_appended_during_a_write_form_the_next_write() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
@@ -241,7 +241,7 @@ fn one_operation_at_a_time_and_what_arrives_meanwhile_is_the_next() {
 }
 
 #[test]
-fn an_idle_log_writes_one_watermark_and_no_second() {
+fn idle_log_writes_exactly_one_watermark() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(wal.deadline(), None);
@@ -259,7 +259,7 @@ fn an_idle_log_writes_one_watermark_and_no_second() {
 
 /// What follows a write on a slow disk does not find it busy with a watermark.
 #[test]
-fn an_idle_log_on_a_slow_disk_waits_longer_with_its_watermark() {
+fn watermark_delay_grows_with_sync_latency() {
     let ms = |count| Time::ZERO + Duration::from_millis(count);
     for (sync, watermark) in [(1, 101), (500, 4_500), (60_000, 70_000)] {
         let mut disk = MemoryDisk::new();
@@ -274,7 +274,7 @@ fn an_idle_log_on_a_slow_disk_waits_longer_with_its_watermark() {
 
 /// With the next entry of the group, or with the watermark: no sync is for it alone.
 #[test]
-fn what_is_known_to_be_committed_is_written_with_what_else_is() {
+fn commit_index_is_persisted_with_the_next_entry_or_watermark() {
     let (mut disk, group, life) = (MemoryDisk::new(), GroupId(1), Incarnation(1));
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
@@ -307,7 +307,7 @@ fn what_is_known_to_be_committed_is_written_with_what_else_is() {
 }
 
 #[test]
-fn what_only_a_restart_proves_durable_is_witnessed_at_once() {
+fn watermark_is_due_immediately_after_recovering_unconfirmed_records() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
@@ -317,7 +317,7 @@ fn what_only_a_restart_proves_durable_is_witnessed_at_once() {
 
 /// The next segment's file is made beside the log, at once; the log only opens it.
 #[test]
-fn the_next_segment_is_made_before_it_is_needed() {
+fn next_segment_is_preallocated() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     let file = "wal-0-0000000000000002.seg".into();
@@ -353,7 +353,7 @@ fn the_next_segment_is_made_before_it_is_needed() {
 
 /// A record that is larger than the file that was made gets a file of its own.
 #[test]
-fn a_file_that_is_too_small_is_made_anew() {
+fn preallocated_segment_is_recreated_for_an_oversized_record() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(maintenance(&mut wal, &mut disk).len(), 1);
@@ -367,7 +367,7 @@ fn a_file_that_is_too_small_is_made_anew() {
 }
 
 #[test]
-fn a_failure_beside_the_log_stops_it() {
+fn maintenance_io_error_stops_the_log() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
@@ -381,7 +381,7 @@ fn a_failure_beside_the_log_stops_it() {
 /// Nothing is lost by a full disk: the log goes on in what it has, waits, and asks
 /// again for the same file.
 #[test]
-fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
+fn log_waits_on_a_full_disk_and_resumes_when_space_is_free() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     disk.limit(Some(disk.used()));
@@ -411,7 +411,7 @@ fn a_log_without_room_for_a_segment_goes_on_when_there_is_room() {
 
 /// The file that was there stays, and so does one that could not be renamed.
 #[test]
-fn what_was_beside_the_log_is_there_after_a_failure_for_want_of_room() {
+fn segment_creation_that_fails_on_a_full_disk_is_retried() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     assert_eq!(maintenance(&mut wal, &mut disk).len(), 1);
@@ -427,7 +427,7 @@ fn what_was_beside_the_log_is_there_after_a_failure_for_want_of_room() {
 }
 
 #[test]
-fn after_a_failure_the_log_is_dead() {
+fn write_error_stops_the_log_permanently() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));
@@ -440,7 +440,7 @@ fn after_a_failure_the_log_is_dead() {
 }
 
 #[test]
-fn a_log_of_somebody_else_is_named() {
+fn log_of_another_node_is_rejected() {
     let mut disk = MemoryDisk::new();
     start(&mut disk);
     let mut other = options();
@@ -451,7 +451,7 @@ fn a_log_of_somebody_else_is_named() {
 }
 
 #[test]
-fn a_lost_log_is_not_a_fresh_one() {
+fn recovery_fails_if_a_required_log_is_missing() {
     let known = Options { must_exist: true, ..options() };
     assert_eq!(
         recover(&mut MemoryDisk::new(), &known, &BTreeMap::new()).unwrap_err(),
@@ -460,7 +460,7 @@ fn a_lost_log_is_not_a_fresh_one() {
 }
 
 #[test]
-fn lanes_do_not_see_each_other() {
+fn logs_of_different_lanes_are_independent() {
     let mut disk = MemoryDisk::new();
     let mut wal = start(&mut disk).wal;
     wal.append(entry(1, 1, false, b"a"));

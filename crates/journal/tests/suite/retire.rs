@@ -54,7 +54,7 @@ fn retired() -> (MemoryDisk, Wal) {
 }
 
 #[test]
-fn what_checkpoints_hold_goes_and_promises_stay() {
+fn checkpointed_segments_are_deleted_and_votes_are_kept() {
     let (mut disk, wal) = retired();
     assert!(disk.content(FLOOR).is_some());
     let stored = wal.stored_bytes();
@@ -62,7 +62,7 @@ fn what_checkpoints_hold_goes_and_promises_stay() {
     let (one, two) = (&found.groups[&ONE], &found.groups[&TWO]);
     assert!(found.report.log_start > 2, "{:?}", found.report);
     assert_eq!(stored, found.report.segments * (8 << 10));
-    assert_eq!((one.released.next(), one.first()), (one.first().unwrap(), one.first()));
+    assert_eq!(one.first(), Some(one.released.next()));
     assert!(one.released <= Index(9) && one.entries.contains_key(&Index(10)));
     assert_eq!(two.vote, Some((Ballot::new(7, NodeId(3)), Bytes::from("vote 7"))));
     assert_eq!((two.entries.len(), two.released), (0, Index(0)));
@@ -72,7 +72,7 @@ fn what_checkpoints_hold_goes_and_promises_stay() {
 /// A checkpoint of another node was taken over. Until the log says so, the entry at its place shows
 /// that those behind it are void.
 #[test]
-fn the_entry_at_the_place_of_a_restore_outlives_its_record() {
+fn log_start_advances_only_after_the_restore_record_is_durable() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     write(&mut wal, &mut disk, 1, 11);
@@ -85,7 +85,7 @@ fn the_entry_at_the_place_of_a_restore_outlives_its_record() {
 }
 
 #[test]
-fn one_group_that_was_not_released_keeps_the_log() {
+fn one_unreleased_group_blocks_segment_deletion() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     wal.append(entry(2, 1, false, b"idle"));
@@ -101,7 +101,7 @@ fn one_group_that_was_not_released_keeps_the_log() {
 /// A shard took over a checkpoint and moved away, and the node started again: entries below that checkpoint
 /// kept the log from dropping a single file, for ever.
 #[test]
-fn a_group_without_a_checkpoint_keeps_no_log() {
+fn entries_below_a_restore_do_not_block_segment_deletion_after_restart() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     wal.append(entry(2, 1, false, b"below the checkpoint"));
@@ -142,7 +142,7 @@ fn a_log_start_leaves_out_deleted_groups() {
 /// The file that names them once had a limit. Where 20,000 shards had been made and deleted, all nodes
 /// of a cluster reached it at the same time, and again at every start.
 #[test]
-fn a_log_goes_on_after_any_number_of_groups() {
+fn log_start_handles_250_000_groups_and_shrinks_after_their_deletion() {
     const GROUPS: u64 = 250_000;
     let options = Options { segment_bytes: 1 << 20, must_exist: false, ..options() };
     let mut disk = MemoryDisk::new();
@@ -167,7 +167,7 @@ fn a_log_goes_on_after_any_number_of_groups() {
 /// Entries that a newer segment voids hold nothing back; but the record that
 /// voids them must be durable, so its segment is closed.
 #[test]
-fn void_entries_do_not_keep_the_log() {
+fn superseded_entries_do_not_block_segment_deletion() {
     for last in [restore(1, 20, false), entry(1, 1, true, b"cut"), {
         Record { incarnation: Incarnation(2), ..entry(1, 1, false, b"new life") }
     }] {
@@ -187,7 +187,7 @@ fn void_entries_do_not_keep_the_log() {
 }
 
 #[test]
-fn the_base_of_a_group_outlives_its_segment() {
+fn base_position_of_a_group_survives_segment_deletion() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     wal.append(restore(2, 40, false));
@@ -200,7 +200,7 @@ fn the_base_of_a_group_outlives_its_segment() {
 }
 
 #[test]
-fn a_restore_says_where_a_group_begins() {
+fn restore_record_sets_the_base_and_keeps_or_discards_later_entries() {
     for (keep, left) in [(true, vec![Index(4), Index(5)]), (false, vec![Index(5)])] {
         let mut disk = MemoryDisk::new();
         let mut wal = begin(&mut disk);
@@ -216,7 +216,7 @@ fn a_restore_says_where_a_group_begins() {
 }
 
 #[test]
-fn what_a_checkpoint_holds_is_not_handed_up() {
+fn recovery_omits_entries_below_the_checkpoint() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     write(&mut wal, &mut disk, 3, 9);
@@ -234,7 +234,7 @@ fn what_a_checkpoint_holds_is_not_handed_up() {
 /// One retired file waits to be the next segment, the others are removed, and the
 /// directory stops growing.
 #[test]
-fn files_are_used_again() {
+fn retired_segment_files_are_recycled() {
     let mut disk = MemoryDisk::new();
     let mut wal = begin(&mut disk);
     let mut reused = 0;
@@ -265,7 +265,7 @@ fn files_are_used_again() {
 
 /// A restart finds the file that was made ahead, and makes no other.
 #[test]
-fn a_file_that_was_made_ahead_is_found_again() {
+fn preallocated_segment_is_reused_after_restart() {
     let (mut disk, _) = retired();
     let before = disk.list().unwrap();
     let mut wal = start(&mut disk).wal;
@@ -278,7 +278,7 @@ fn a_file_that_was_made_ahead_is_found_again() {
 }
 
 #[test]
-fn a_damaged_log_start_refuses_by_name() {
+fn corrupt_log_start_fails_recovery_with_its_file_name() {
     let (disk, _) = retired();
     let whole = disk.content(FLOOR).unwrap().to_vec();
     for bit in 0..whole.len() * 8 {
@@ -291,7 +291,7 @@ fn a_damaged_log_start_refuses_by_name() {
 }
 
 #[test]
-fn a_log_start_of_another_node_is_refused_by_name() {
+fn log_start_of_another_node_is_rejected() {
     let (disk, _) = retired();
     let mut other = options();
     other.owner.node = NodeId(4);
@@ -301,7 +301,7 @@ fn a_log_start_of_another_node_is_refused_by_name() {
 }
 
 #[test]
-fn a_segment_that_is_missing_at_the_log_start_or_without_one_is_named() {
+fn missing_first_segment_or_log_start_is_reported_as_corruption() {
     let (disk, _) = retired();
     let log_start = start(&mut disk.clone()).report.log_start;
     let mut missing = disk.clone();
@@ -322,7 +322,7 @@ fn a_segment_that_is_missing_at_the_log_start_or_without_one_is_named() {
 
 /// The power may go between the log start and the removal of what is below it.
 #[test]
-fn what_is_left_below_the_log_start_is_ignored_and_cleared() {
+fn segments_below_the_log_start_are_ignored_and_removed() {
     let (disk, _) = retired();
     let log_start = start(&mut disk.clone()).report.log_start;
     let mut disk = disk;
@@ -338,7 +338,7 @@ fn what_is_left_below_the_log_start_is_ignored_and_cleared() {
 /// A file that was used before, and whose new head is gone, is damage as soon as
 /// a record of its new use stands in it, and nothing before that.
 #[test]
-fn an_old_head_is_no_excuse_for_a_lost_new_one() {
+fn recycled_segment_with_its_old_header_is_reported_as_corruption() {
     let (mut disk, mut wal) = retired();
     let number_in = |file: &[u8]| segment::decode(&file[..HEAD_BYTES]).ok().map(|head| head.number);
     let mut index = 11;

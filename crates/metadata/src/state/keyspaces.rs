@@ -391,7 +391,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_old_word_that_a_shard_is_settled_changes_nothing() {
+    fn a_stale_settled_report_does_not_end_a_newer_move() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 2, 4]);
         all.on_settled(Index(7), GROUP, Index(6));
@@ -426,7 +426,7 @@ pub(super) mod tests {
 
     /// Two of three died, and two others are to take their places, but have nothing yet.
     #[test]
-    fn who_has_nothing_yet_makes_no_majority() {
+    fn replicas_of_an_unfinished_move_do_not_count_toward_a_majority() {
         let mut all = keyspaces();
         let is_alive = |node: NodeId| ![2, 3].contains(&node.0);
         assign(&mut all, 6, &[1, 4, 5]);
@@ -436,7 +436,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn keyspaces_round_trip_through_their_encoding() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 2, 4]);
         all.drain(NodeId(3), true);

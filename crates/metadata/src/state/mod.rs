@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_adds_what_is_missing_until_nothing_is() {
+    fn a_node_proposes_its_missing_records_and_the_metadata_round_trips() {
         let (own, mut metadata) = (own(), Metadata::default());
         assert_eq!(metadata.lacks(&own, false), None);
         for index in 1..=3 {
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn members_come_get_a_vote_and_go_for_good() {
+    fn a_member_joins_is_promoted_and_removed_and_its_id_is_not_reused() {
         let node = NodeId(9);
         let (metadata, announced) = changed(vec![
             Change::Join(joiner(9, true)),
@@ -460,7 +460,7 @@ mod tests {
     /// Regression: the removed member with the lowest id was evicted. If it was the one just removed, groups kept it
     /// as a member forever.
     #[test]
-    fn who_was_removed_last_is_remembered_however_many_were_before() {
+    fn the_bounded_list_of_removed_members_always_keeps_the_newest() {
         let (mut metadata, _) = changed(Vec::new());
         for id in (10..GONE_MAX as u64 + 30).rev() {
             metadata.apply(Index(2), Some(Change::Join(joiner(id, true))));
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_changed_says_why() {
+    fn invalid_member_changes_are_rejected_with_the_reason() {
         let me = own().me;
         let unchanged = |change| match changed(vec![Change::Join(joiner(9, false)), change]).1.pop()
         {
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_moves_only_from_the_roles_that_its_proposer_saw() {
+    fn a_vote_change_is_ignored_if_it_is_stale_or_misses_the_voter_limit() {
         let joins = (1..=3).map(|id| Change::Join(joiner(id, false)));
         let (mut metadata, _) = changed(joins.chain([Change::LimitVoters(2)]).collect());
         let mut vote = |index, from: Option<u64>, to: Option<u64>, after| {

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_who_has_all_of_a_shard_is_needed() {
+    fn a_replica_counts_as_the_last_one_until_the_move_to_others_settles() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 4, 5]);
         all.on_left(Index(7), NodeId(2));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_to_go_for_a_dead_node_stays() {
+    fn removing_the_target_of_a_move_keeps_the_source_replica() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 2, 4]);
         all.on_removed(Index(7), NodeId(4), |_| true);
@@ -97,7 +97,7 @@ mod tests {
 
     /// The shard once dropped a voter for a replacement that no longer existed, and had a copy less.
     #[test]
-    fn a_holder_from_an_unfinished_move_stays_too() {
+    fn removing_a_move_target_keeps_the_target_of_an_earlier_unfinished_move() {
         let mut all = keyspaces();
         assign(&mut all, 6, &[1, 2, 4]);
         all.on_removed(Index(7), NodeId(3), |_| true);

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_free_when_no_majority_has_the_old_keyspace() {
+    fn a_name_is_free_once_a_majority_has_cleared_the_deleted_keyspace() {
         let (mut all, is_free) = deleted(false);
         all.on_cleared(NodeId(1), Index(8));
         assert_eq!(all.newest_of(NodeId(1)), Some(Index(9)), "it spoke of an older one");
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_shard_that_moved_all_holders_must_be_gone() {
+    fn the_name_stays_reserved_until_all_nodes_of_a_moving_shard_have_cleared_it() {
         let (mut all, is_free) = deleted(true);
         for node in 1..=4 {
             assert!(!is_free(&all));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn tombstones_round_trip_through_their_encoding() {
         let (all, _) = deleted(true);
         let mut bytes = Vec::new();
         all.put(&mut bytes);

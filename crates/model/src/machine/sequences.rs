@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_counts_from_one_without_gaps() {
+    fn sequence_numbers_must_start_at_one_and_have_no_gaps() {
         let mut sequences = Sequences::new();
         for wrong in [0, 2, 9, u64::MAX] {
             assert_eq!(sequences.check((client(7), wrong), 0), Err(SequenceGap));
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_silent_for_longest_is_forgotten() {
+    fn the_least_recently_active_client_is_evicted() {
         let mut sequences = Sequences::new();
         let clients = SEQUENCES_MAX as u64;
         (1..=clients).for_each(|it| sequences.record((client(it), 1), 0, Index(it), &small(it)));
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_response_is_not_kept_but_its_effect_is_known() {
+    fn a_large_response_is_not_cached_and_its_retry_is_rejected() {
         let mut sequences = Sequences::new();
         sequences.record((client(1), 1), 0, Index(1), &Stub(1, SEQUENCE_REPLY_BYTES_MAX + 1));
         assert_eq!(sequences.check((client(1), 1), 0), Err(SequenceOld));

@@ -91,7 +91,7 @@ mod tests {
 
     /// `contains` and `bounds` are two ways to say one thing.
     #[test]
-    fn both_views_agree() {
+    fn contains_agrees_with_bounds_and_cover() {
         let b = Bytes::from_static;
         let keys: BTreeSet<Bytes> = [b"a", b"b", b"c"].map(|key| b(key)).into();
         let span = |start, end| KeyRange::Span { start: b(start), end: b(end) };

@@ -280,7 +280,7 @@ mod tests {
 
     /// Its timer stayed until its time would have been over: an hour, where nobody renews.
     #[test]
-    fn a_revoked_lease_is_forgotten_at_once() {
+    fn revoking_a_session_removes_its_timer_at_once() {
         let (mut table, mut leader) = (Sessions::default(), SessionLeader::<()>::default());
         assert_eq!(leader.next(&table, 0, LAG, Time::ZERO), None);
         let mut deadline_after = |table: &Sessions| {

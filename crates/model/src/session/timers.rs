@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_due_before_its_time() {
+    fn sessions_are_due_once_in_deadline_order_and_never_early() {
         let mut timers = sample();
         assert_eq!(timers.deadline(), Some(at(105)));
         assert_eq!(timers.due(Time(at(105).0 - 1), 10), []);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_gives_the_full_time_and_never_takes_some_back() {
+    fn a_renewal_restores_the_full_ttl_and_never_shortens_it() {
         let mut timers = sample();
         assert_eq!(timers.renewed(2, at(103)), Some(Duration::from_secs(5)));
         assert_eq!(timers.renewed(2, at(101)), Some(Duration::from_secs(5)));
@@ -152,7 +152,7 @@ mod tests {
 
     /// The end is in the log, perhaps: nobody may be told that the session lives.
     #[test]
-    fn a_session_whose_end_is_proposed_is_not_renewed_until_it_is_withdrawn() {
+    fn a_session_cannot_be_renewed_while_its_expiry_is_pending() {
         let mut timers = sample();
         assert_eq!(timers.due(at(105), 10), [2]);
         assert_eq!(timers.renewed(2, at(105)), None);
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_has_the_rest_of_its_time() {
+    fn a_new_timer_runs_for_the_remaining_ttl_of_its_session() {
         let mut timers = Timers::default();
         let session = |id| SessionTime { id, ttl_ms: 10_000, since: GRANTED, fixed: true };
         timers.start_timer(session(1), GRANTED + 4_000, at(200));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_takes_only_so_many() {
+    fn the_number_of_expired_sessions_per_entry_is_bounded() {
         let mut timers = Timers::default();
         (1..=600).for_each(|id| grant(&mut timers, id, 1, at(0)));
         assert_eq!(timers.due(at(1), usize::MAX).len(), SESSIONS_PER_ENTRY_MAX);

@@ -244,7 +244,7 @@ mod tests {
 
         /// Against the standard map, with clones that must not move.
         #[test]
-        fn it_does_what_the_standard_map_does(
+        fn the_tree_and_its_clones_behave_like_btree_map(
             deeds in vec(deed(), 1..25),
             probes in vec(0u16..9000, 1..8),
         ) {
@@ -266,7 +266,7 @@ mod tests {
 
     /// Built trees of every shape, and what is done to them afterwards.
     #[test]
-    fn a_built_tree_is_as_good_as_one_that_grew() {
+    fn a_bulk_built_tree_behaves_like_btree_map() {
         let full = node::LEAF_MAX * node::INNER_MAX;
         for count in [0, 1, 2, 31, 32, 33, 64, 65, full - 1, full, full + 1, full * 2 + 40] {
             let (mut built, mut plain) = (Builder::default(), Plain::new());
@@ -287,7 +287,7 @@ mod tests {
 
     /// What is let go of is whole leaves below the key, and what is left is a tree.
     #[test]
-    fn what_was_seen_is_let_go_of() {
+    fn forget_below_drops_leaves_below_the_key_and_keeps_the_tree_valid() {
         let (mut tree, mut plain) = (Tree::default(), Plain::new());
         act(&mut tree, &mut plain, &Deed::Fill { start: 0, step: 1, count: 9_000 });
         let mut seen = tree.clone();
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn items_in_order_fill_their_nodes() {
+    fn sequential_inserts_produce_full_leaves() {
         let mut tree = Tree::default();
         (0..10_000).for_each(|key| tree.insert(Pair(key, 1)));
         tree.validate();

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_the_other_one_is_enough() {
+    fn in_a_two_node_cluster_one_peer_response_proves_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         assert!(!eligibility.on_answer(NodeId(1), INCARNATION, None));
         assert!(!eligibility.is_uncontested(&of(0)), "who votes is not known");
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_processes_with_one_id_only_the_registered_one_may_vote() {
+    fn only_the_registered_incarnation_of_a_node_id_may_vote() {
         for (own, expected) in
             [(INCARNATION, Eligibility::Proven), (Incarnation(6), Eligibility::Lost)]
         {
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn of_three_both_others_must_never_have_heard_of_it() {
+    fn in_a_three_node_cluster_both_peers_must_confirm_eligibility() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         let answer = |eligibility: &mut Eligibility, from, incarnation, known| {
             assert!(!eligibility.on_answer(NodeId(from), incarnation, known));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_had_another_life_stays_non_voting_whatever_the_others_say() {
+    fn a_node_stays_non_voting_once_a_peer_reports_another_incarnation() {
         let mut eligibility = Eligibility::non_voting(INCARNATION);
         assert!(eligibility.on_answer(NodeId(1), INCARNATION, Some(Incarnation(4))));
         for from in [1, 2] {

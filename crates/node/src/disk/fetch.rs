@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn contents_that_arrive_behind_chunks_show_that_those_were_lost() {
+    fn chunks_are_requested_again_when_a_later_probe_is_answered_first() {
         let (mut fetch, plain, ids) = begun();
         let id = fetch.offer.id;
         assert_eq!(fetch.on_part(at(0), id, &plain), FetchedPart::Nothing);
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn who_never_answers_is_asked_more_and_more_rarely_and_then_given_up() {
+    fn requests_to_a_silent_peer_back_off_and_then_the_fetch_is_abandoned() {
         let (mut fetch, ..) = begun();
         let requested: Vec<u32> =
             (1..100).filter(|halves| fetch.next(at(*halves), PATIENCE).is_some()).collect();

@@ -174,7 +174,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn the_log_is_short_until_it_has_its_file() {
+    fn a_full_log_retries_later_and_is_short_of_space_until_a_retry_succeeds() {
         let mut space = DiskSpace::default();
         assert!(space.may_log(Time(5)) && !space.is_short());
         space.on_log_full(Time(5), SECOND);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_takes_writes_while_enough_disks_have_space() {
+    fn a_group_admits_writes_while_a_quorum_of_disks_has_space() {
         let (me, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut space = DiskSpace::default();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn checkpoints_wait_longer_each_time_and_each_group_for_itself() {
+    fn checkpoint_retries_on_a_full_disk_back_off_per_group_up_to_a_limit() {
         let mut space = DiskSpace::default();
         let (one, two) = (GroupId(1), GroupId(2));
         space.on_checkpoint_full(one, Time(0), SECOND);

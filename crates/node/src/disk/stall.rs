@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_answers_and_has_nothing_to_do_is_well() {
+    fn a_stall_ends_when_the_disk_responds_and_has_no_pending_work() {
         let mut stall = stalled();
         stall.on_done(at(10));
         assert_eq!(stall.end_turn(at(10), false), Some(SECOND * 9));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_late_each_time_has_not_recovered_in_between() {
+    fn a_stall_lasts_while_every_disk_operation_is_slow() {
         let mut stall = stalled();
         for (end, took) in [(10, 9), (15, 5)] {
             stall.on_done(at(end));
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_slept_does_not_accuse_its_disk() {
+    fn a_process_pause_is_not_reported_as_a_disk_stall() {
         let mut stall = Stall::new(SECOND);
         stall.end_turn(at(1), true);
         assert_eq!(stall.on_tick(at(90), |_| true), None);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_wait_for_stalled_disks_only_if_the_others_are_too_few() {
+    fn stalled_disks_block_writes_only_if_the_others_are_no_quorum() {
         let (me, other) = (NodeId(1), NodeId(2));
         let members = Members::new(Voters::majority([1, 2, 3].map(NodeId)));
         let mut stall = stalled();

@@ -246,7 +246,7 @@ mod tests {
     /// On a slow disk it may take minutes, in which another node's checkpoint could not be
     /// taken over.
     #[test]
-    fn a_checkpoint_that_is_not_needed_any_more_ends_and_leaves_the_one_before() {
+    fn a_cancelled_checkpoint_stops_and_leaves_the_previous_one_intact() {
         let mut disk = MemoryDisk::new();
         let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);
@@ -268,7 +268,7 @@ mod tests {
     /// the next one of its own, and cleared away the chunks of the one from before, but
     /// not its manifest. Its next start took that for damage.
     #[test]
-    fn without_room_what_is_kept_stays_whole_and_what_is_not_goes_whole() {
+    fn a_full_disk_leaves_a_kept_checkpoint_intact_and_removes_an_unkept_one_entirely() {
         let mut disk = MemoryDisk::new();
         let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
         let before = files(&mut disk);

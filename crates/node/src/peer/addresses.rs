@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_spoken_with_until_the_directory_knows_it() {
+    fn a_peer_missing_from_the_metadata_is_kept_until_the_metadata_lists_it() {
         let mut peers = Peers::new(vec![peer(1).1]);
         assert_eq!(peers.replace([peer(1)].into()), None, "no news");
         peers.on_member_address(NodeId(2), peer(2).1.urls);

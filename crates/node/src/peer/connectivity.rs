@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_come_at_intervals_and_are_not_made_up_for() {
+    fn ticks_keep_their_interval_and_missed_ticks_are_skipped() {
         let mut connectivity = Connectivity::new(ms(50), ms(250), Time::ZERO);
         assert!(connectivity.tick(Time::ZERO));
         assert!(!connectivity.tick(Time::ZERO + ms(49)));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_opens_and_every_word_of_one_that_is_closed_is_news() {
+    fn a_repeated_link_up_is_no_change_but_every_link_down_is() {
         let mut connectivity = Connectivity::new(Duration::ZERO, ms(250), Time::ZERO);
         assert!(connectivity.link(NodeId(1), true));
         assert!(!connectivity.link(NodeId(1), true));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_to_hear_and_be_heard_is_there_whatever_was_said_of_its_sockets() {
+    fn repeated_two_way_heartbeats_override_a_link_down_report() {
         let (mut connectivity, peer) = (Connectivity::new(ms(50), ms(250), Time::ZERO), NodeId(2));
         connectivity.on_heartbeat(Time::ZERO, peer, true);
         assert!(connectivity.reaches(Time::ZERO, peer));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_heard_is_heard_for_a_while() {
+    fn a_heartbeat_marks_a_peer_as_heard_until_the_timeout() {
         let mut connectivity = Connectivity::new(ms(50), ms(250), Time::ZERO);
         assert!(!connectivity.hears(Time::ZERO, NodeId(2)));
         connectivity.on_heartbeat(Time::ZERO, NodeId(2), true);

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_is_taken_once_in_any_order() {
+    fn each_forwarded_command_is_accepted_once_in_any_order() {
         let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
         duplicates.lead(ballot);
         for number in [2, 1, 5, 3, 4] {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn of_another_leadership_nothing_is_certain() {
+    fn delivery_is_unknown_for_a_command_sent_under_another_ballot() {
         let (mut duplicates, old) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
         assert_eq!(duplicates.take(old, FROM, call_id(1)), Delivery::Perhaps, "of an earlier life");
         duplicates.lead(old);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_what_falls_out_is_refused() {
+    fn a_command_below_the_bounded_window_counts_as_a_duplicate() {
         let (mut duplicates, ballot) = (Duplicates::default(), Ballot::new(1, NodeId(1)));
         duplicates.lead(ballot);
         for number in 0..=WINDOW_MAX as u64 {

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handshake_is_read_back_and_checked() {
+    fn a_handshake_round_trips_and_a_wrong_cluster_or_node_is_rejected() {
         let bytes = hello().encode();
         assert_eq!(bytes.len(), Hello::BYTES);
         assert_eq!(Hello::decode(&bytes), Ok(hello()));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cipher_that_is_not_known_is_refused() {
+    fn a_handshake_with_an_unknown_cipher_is_rejected() {
         let mut bytes = hello().encode();
         bytes[Hello::BYTES - 8] = 7;
         let crc = base::checksum::crc32c(&bytes[..Hello::BYTES - 4]);

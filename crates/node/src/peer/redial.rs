@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_heard_is_dialled_and_the_new_connection_takes_over() {
+    fn a_silent_peer_is_redialled_and_its_connection_replaced_after_the_handshake() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(true), None);
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_lives_after_all_stays() {
+    fn the_old_connection_is_kept_if_the_peer_is_heard_during_a_redial() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
         ticks.redial.on_greeted(ticks.now, PEER);
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn who_says_that_it_hears_nothing_is_dialled_though_it_is_heard() {
+    fn a_peer_that_reports_receiving_nothing_is_redialled() {
         let mut ticks = Ticks::new();
         ticks.redial.on_heartbeat(ticks.now, PEER, false);
         assert_eq!(ticks.tick(true), Some(Connections::DialBeside));
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn new_connections_have_time_and_more_of_it_if_replacing_them_does_not_help() {
+    fn redials_back_off_while_new_connections_stay_silent() {
         let mut ticks = Ticks::new();
         let mut pauses = Vec::new();
         for _ in 0..8 {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_dialled_beside_connections_that_are_gone_is_not_needed() {
+    fn a_redial_is_cancelled_when_the_regular_connection_reopens() {
         let mut ticks = Ticks::new();
         assert_eq!(ticks.tick(false), Some(Connections::DialBeside));
         assert_eq!(ticks.redial.on_opened(ticks.now, PEER), Some(Connections::Keep));

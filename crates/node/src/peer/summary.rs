@@ -122,7 +122,7 @@ mod tests {
     use base::{ChunkId, Era, Incarnation};
 
     #[test]
-    fn a_frame_is_seen_through_and_noise_is_nothing() {
+    fn a_frame_summary_lists_each_message_and_is_empty_for_garbage() {
         let envelope = |message| GroupMessage {
             group: GroupId::DEFAULT,
             era: Era(1),

@@ -279,14 +279,14 @@ mod tests {
     }
 
     #[test]
-    fn any_frame_ends_a_silence() {
+    fn any_frame_from_a_peer_resets_its_failure_timer() {
         let Observer { mut suspicions, now, .. } = Observer::near();
         assert_eq!(suspicions.on_frame(now + ms(200), PEER), None);
         assert_eq!(suspicions.take_suspects(now + ms(499)), []);
     }
 
     #[test]
-    fn a_link_has_the_election_timeout_until_it_is_known() {
+    fn a_link_uses_the_election_timeout_until_it_has_enough_samples() {
         let mut observer = Observer::new(ms(1), ms(1));
         observer.steady(SAMPLES - 1);
         assert_eq!(observer.timeout(), TIMING.election);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_slow_samples_change_nothing() {
+    fn a_few_slow_samples_do_not_change_the_timeout() {
         let mut observer = Observer::near();
         (observer.round_trip, observer.sync) = (ms(500), ms(500));
         observer.steady(SAMPLES / 2);
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_in_the_network_counts_like_one_at_the_sender() {
+    fn a_network_delay_lengthens_the_timeout_like_a_late_sender() {
         let mut observer = Observer::near();
         let sent = observer.now + ms(100);
         observer.now += ms(250);
@@ -350,14 +350,14 @@ mod tests {
     }
 
     #[test]
-    fn a_silence_of_an_election_timeout_is_no_false_alarm_and_teaches_nothing() {
+    fn silence_for_an_election_timeout_is_no_false_alarm_and_keeps_the_timeout() {
         let mut observer = Observer::near();
         assert!(!observer.after(TIMING.election));
         assert_eq!(observer.timeout(), ms(300));
     }
 
     #[test]
-    fn a_pause_of_this_node_is_neither_silence_nor_lateness_of_the_peer() {
+    fn a_local_pause_neither_suspects_the_peer_nor_lengthens_its_timeout() {
         let mut observer = Observer::near();
         let paused = observer.now;
         observer.now += ms(600);

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn time_stands_still_but_for_the_silence_of_the_leader() {
+    fn quiescence_stops_the_group_clock_except_for_leader_silence() {
         let mut rest = quiescent();
         assert_eq!(rest.group_time(at(60)), at(5));
         rest.wake(at(60), Some(at(58)));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_happens_begins_anew() {
+    fn any_activity_restarts_the_idle_period_before_quiescence() {
         let mut rest = Quiescence::default();
         assert!(!rest.note(at(1), Some(position(7)), SECOND));
         assert!(!rest.note(at(2), Some(position(8)), SECOND), "one entry more");
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_calm_at_one_place_and_for_a_while() {
+    fn a_peer_idle_report_holds_for_one_position_until_it_expires_or_the_peer_wakes() {
         let mut rest = Quiescence::default();
         let heard = |rest: &Quiescence, group_time, index| {
             rest.has_heard(group_time, NodeId(2), position(index), SECOND)

@@ -221,7 +221,7 @@ mod tests {
     static REQUEST: Request = Request::of_node(GroupId(1), super::super::Body::Status);
 
     #[test]
-    fn too_much_is_refused_and_room_comes_back() {
+    fn requests_over_the_byte_limit_are_rejected_until_one_finishes() {
         let mut requests = Requests::new(SECOND);
         let half = REQUEST_BYTES_IN_FLIGHT_MAX / 2 + 1;
         let mut admit =
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_unanswered_expires() {
+    fn only_unfinished_requests_expire() {
         let mut requests = Requests::new(SECOND);
         for id in 1..=3 {
             requests.admit(Time(id), (RequestId(id), &REQUEST), GroupId(1), 10).unwrap();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_abandons_takes_room_until_its_time_is_over() {
+    fn an_abandoned_request_counts_toward_the_limits_until_it_expires() {
         let mut requests = Requests::new(SECOND);
         requests.admit(Time(1), (RequestId(1), &REQUEST), GroupId(1), 10).unwrap();
         requests.abandon(RequestId(1));

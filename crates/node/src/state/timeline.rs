@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn logs_that_part_contradict_each_other() {
+    fn diverged_logs_contradict_each_other_at_the_first_known_difference() {
         for (one, other, index) in [
             (of("aaaa", 0), of("aab", 0), 3),
             (of("aaaa", 0), of("aabbbbcc", 0), 3),

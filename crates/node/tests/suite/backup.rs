@@ -111,7 +111,7 @@ fn old_cluster() -> (Cluster, Vec<u8>) {
 
 /// What a node that started alone once gave was empty, and looked whole.
 #[test]
-fn a_lone_survivor_has_what_it_knew_to_be_committed_and_says_that_there_may_be_more() {
+fn a_node_without_a_quorum_backs_up_its_committed_state_marked_as_partial() {
     let (mut cluster, _) = old_cluster();
     (0..3).for_each(|at| cluster.kill(at));
     cluster.start(2);
@@ -131,7 +131,7 @@ fn a_lone_survivor_has_what_it_knew_to_be_committed_and_says_that_there_may_be_m
 }
 
 #[test]
-fn a_follower_that_has_just_started_gives_a_whole_backup() {
+fn a_restarted_follower_serves_a_complete_and_current_backup() {
     let (mut cluster, _) = old_cluster();
     let follower = (cluster.leader() + 1) % 3;
     cluster.kill(follower);
@@ -171,7 +171,7 @@ fn watch(cluster: &mut Cluster, at: usize, from: u64) -> Vec<u64> {
 }
 
 #[test]
-fn three_members_that_begin_with_a_backup_are_a_cluster_that_goes_on_from_it() {
+fn a_cluster_restored_from_a_backup_keeps_keys_leases_and_history() {
     let (old, file) = old_cluster();
     let mut new = Cluster::with(restored(&file), options);
     let report = &new.nodes[0].as_ref().unwrap().report;
@@ -220,7 +220,7 @@ fn lease(cluster: &mut Cluster, at: usize) -> LeaseLeft {
 }
 
 #[test]
-fn a_lease_that_came_along_ends_after_its_full_time() {
+fn a_restored_lease_expires_only_after_its_full_ttl() {
     let (_, file) = old_cluster();
     let mut new = Cluster::with(restored(&file), options);
     let begun = new.now;
@@ -233,7 +233,7 @@ fn a_lease_that_came_along_ends_after_its_full_time() {
 }
 
 #[test]
-fn one_member_alone_begins_with_the_backup_of_three() {
+fn a_single_node_boots_from_the_backup_of_a_three_node_cluster() {
     let (_, file) = old_cluster();
     let mut alone = found_options("a", "alone");
     alone.members.truncate(1);
@@ -247,7 +247,7 @@ fn one_member_alone_begins_with_the_backup_of_three() {
 }
 
 #[test]
-fn what_would_not_be_a_new_member_of_a_new_cluster_is_refused() {
+fn a_restore_rejects_the_same_cluster_an_unlisted_member_and_a_used_disk() {
     let (mut old, file) = old_cluster();
     let made_in = old.nodes[0].as_ref().unwrap().cluster;
     let mut disk = MemoryDisk::new();
@@ -261,7 +261,7 @@ fn what_would_not_be_a_new_member_of_a_new_cluster_is_refused() {
 }
 
 #[test]
-fn chunks_that_make_no_state_make_no_member() {
+fn a_restore_with_missing_chunks_fails() {
     let (mut cluster, _) = old_cluster();
     let asked =
         cluster.answer(0, about(KEYSPACE, Body::Read(StateQuery::Snapshot { partial: false })));
@@ -283,7 +283,7 @@ fn chunks_that_make_no_state_make_no_member() {
 /// votes nor leads before the others have given it what it lacks; and where there are
 /// none it does not start.
 #[test]
-fn a_member_whose_state_is_lost_does_not_begin_with_nothing() {
+fn a_restored_member_that_lost_its_checkpoints_never_starts_empty() {
     let (_, file) = old_cluster();
     let lost = || DiskOp::remove("state-1-a.manifest");
     let mut disks = restored(&file);

@@ -147,7 +147,7 @@ fn get(
 }
 
 #[test]
-fn every_keyspace_comes_back_with_its_shards_history_and_leases() {
+fn a_restore_keeps_the_shards_history_and_leases_of_every_keyspace() {
     let (mut old, lease) = sharded();
     let backups = backups(&mut old);
     let mut new = restored(&backups, None);
@@ -178,7 +178,7 @@ fn every_keyspace_comes_back_with_its_shards_history_and_leases() {
 }
 
 #[test]
-fn one_keyspace_alone_comes_back_too_and_half_of_one_does_not() {
+fn one_keyspace_can_be_restored_alone_but_not_with_a_shard_missing() {
     let (mut old, _) = sharded();
     let mut backups = backups(&mut old);
     let mut new = restored(&backups, Some("orders"));

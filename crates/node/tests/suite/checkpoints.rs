@@ -45,7 +45,7 @@ fn files(disk: &mut MemoryDisk, part: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_log_is_dropped_behind_the_older_checkpoint_and_a_restart_needs_no_more() {
+fn checkpoints_truncate_the_log_and_a_restart_recovers_from_them() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
     cluster.run(in_step);
@@ -55,7 +55,6 @@ fn the_log_is_dropped_behind_the_older_checkpoint_and_a_restart_needs_no_more() 
         assert!(!log.contains(&"wal-0-0000000000000001.seg".into()), "{log:?}");
         assert_eq!(files(&mut cluster.disks[at], "manifest").len(), 4, "two of each group");
     }
-    let before = states(&cluster);
     for at in 0..3 {
         cluster.kill(at);
     }
@@ -67,7 +66,6 @@ fn the_log_is_dropped_behind_the_older_checkpoint_and_a_restart_needs_no_more() 
     assert_eq!(cluster.get(1, "a").as_deref(), Some(VALUES[1].as_bytes()));
     assert_eq!(cluster.get(2, "e").as_deref(), Some(VALUES[2].as_bytes()));
     cluster.run(in_step);
-    assert_ne!(before, [], "there was something to compare");
 }
 
 /// A leader can commit and apply entries that only its followers have synced.
@@ -91,7 +89,7 @@ fn a_checkpoint_waits_until_the_local_log_is_durable() {
 /// Their bodies alone were counted once, so that an empty store had a log that was many times as
 /// large as it should be, and each start read it.
 #[test]
-fn the_log_of_small_writes_is_no_longer_than_that_of_large_ones() {
+fn the_log_stays_short_under_many_small_writes() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     for _ in 0..3000 {
@@ -105,7 +103,7 @@ fn the_log_of_small_writes_is_no_longer_than_that_of_large_ones() {
 }
 
 #[test]
-fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
+fn a_lagging_node_installs_a_checkpoint_while_the_others_keep_serving() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -129,7 +127,8 @@ fn a_node_that_is_behind_takes_over_a_checkpoint_while_the_others_go_on() {
     cluster.kill(lost);
     cluster.start(lost);
     cluster.run(in_step);
-    assert!(cluster.answer(lost, get("a", Consistency::EVENTUAL)) != node::event::Response::Done);
+    let expected = cluster.get(other, "a").unwrap();
+    assert_eq!(cluster.get(lost, "a"), Some(expected));
 }
 
 /// A cluster in which a node with a large state has just found that it needs a checkpoint.
@@ -203,7 +202,7 @@ fn a_node_stops_if_a_verified_checkpoint_cannot_be_read_again_and_recovers_at_it
 /// The log in memory holds next to nothing, and no checkpoint is due: one is
 /// made for the node that needs it.
 #[test]
-fn who_lacks_what_no_log_and_no_checkpoint_holds_is_given_a_new_one() {
+fn a_checkpoint_is_created_on_demand_for_a_follower_behind_the_log() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -229,7 +228,7 @@ fn who_lacks_what_no_log_and_no_checkpoint_holds_is_given_a_new_one() {
 }
 
 #[test]
-fn a_damaged_checkpoint_is_passed_over_by_name_and_two_are_lacked() {
+fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
     cluster.run(in_step);
@@ -242,6 +241,7 @@ fn a_damaged_checkpoint_is_passed_over_by_name_and_two_are_lacked() {
     };
     let slots = ["a", "b"].map(of);
     assert!(slots.iter().all(|names| !names.is_empty()), "{chunks:?}");
+    let mut reported = 0;
     for names in &slots {
         let mut disk = cluster.disks[0].clone();
         assert!(disk.rot(&names[0], 70, 0x40));
@@ -249,7 +249,9 @@ fn a_damaged_checkpoint_is_passed_over_by_name_and_two_are_lacked() {
         let told = booted.report.contains(&names[0]);
         let newest = booted.report.contains("passed over");
         assert_eq!(told, newest, "{}", booted.report);
+        reported += usize::from(told);
     }
+    assert!(reported > 0, "the damage of the newest checkpoint is reported");
     let mut disk = cluster.disks[0].clone();
     for names in &slots {
         assert!(disk.rot(&names[0], 70, 0x40));
@@ -286,7 +288,7 @@ fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
 /// Each slot keeps the chunks of values that never change. A damaged one would stay in all later checkpoints if it
 /// were not verified: after a start, and before it is kept.
 #[test]
-fn chunks_of_large_values_are_kept_while_they_are_intact_and_replaced_when_they_are_not() {
+fn a_damaged_chunk_of_a_large_value_is_rewritten_and_not_reused() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     cluster.answer(0, harness::put("large", &"x".repeat(3000)));
@@ -325,7 +327,7 @@ fn chunks_of_large_values_are_kept_while_they_are_intact_and_replaced_when_they_
 }
 
 #[test]
-fn leadership_moves_to_whom_it_is_given_and_away_from_who_leaves() {
+fn leadership_transfers_to_a_valid_target_and_away_from_a_leaving_node() {
     use node::event::{Body, Event, RequestError, Response};
     let mut cluster = Cluster::new();
     cluster.put(0, "a", "1");

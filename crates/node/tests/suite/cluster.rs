@@ -16,7 +16,7 @@ use node::event::{
 use node::lane::boot::{BootOptions, boot};
 
 #[test]
-fn every_node_takes_writes_and_serves_what_the_others_took() {
+fn every_node_accepts_writes_and_reads_those_of_the_others() {
     let mut cluster = Cluster::new();
     for (at, key) in [(0, "x"), (1, "y"), (2, "z")] {
         let answer = cluster.put(at, key, key);
@@ -50,7 +50,7 @@ fn a_dead_leader_is_replaced_and_catches_up_when_it_returns() {
 /// close. It sounds alive then, and whoever heard it would neither stand nor let
 /// another one stand for an election timeout.
 #[test]
-fn a_last_message_of_a_dead_leader_does_not_put_off_the_next_one() {
+fn a_late_message_from_a_dead_leader_does_not_delay_the_election() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
     let old = cluster.leader();
@@ -77,7 +77,7 @@ fn a_last_message_of_a_dead_leader_does_not_put_off_the_next_one() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_acknowledged_and_the_reason_is_told() {
+fn without_a_quorum_writes_and_linearizable_reads_fail_but_stale_reads_work() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
     let leader = cluster.leader();
@@ -101,7 +101,7 @@ fn without_a_majority_nothing_is_acknowledged_and_the_reason_is_told() {
 }
 
 #[test]
-fn a_watch_tells_the_past_then_the_present_and_never_more_than_there_is_room_for() {
+fn a_watch_delivers_history_then_new_events_within_its_credit() {
     let mut cluster = Cluster::new();
     for value in ["1", "2", "3"] {
         cluster.put(0, "k", value);
@@ -141,16 +141,14 @@ fn a_watch_tells_the_past_then_the_present_and_never_more_than_there_is_room_for
 }
 
 #[test]
-fn the_directory_learns_where_clients_reach_every_member() {
+fn every_member_publishes_its_client_urls_in_the_metadata() {
     let mut cluster = Cluster::new();
     let urls = |answer: &Response| match answer {
         Response::Members(members) => members.iter().flat_map(|it| it.client_urls.clone()).count(),
         _ => 0,
     };
-    while urls(
-        &cluster.answer(1, plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE)),
-    ) < 3
-    {}
+    let members = || plain(Body::Read(StateQuery::Members)).with(Consistency::LINEARIZABLE);
+    assert!((0..10_000).any(|_| urls(&cluster.answer(1, members())) == 3));
 }
 
 #[test]
@@ -170,7 +168,7 @@ fn a_lane_whose_disk_failed_acknowledges_nothing_more() {
 /// It was refused, with the advice to take another data directory: whoever had added a member to the
 /// list, as one does after growing, lost a voter at its next restart.
 #[test]
-fn a_node_with_data_starts_whatever_it_is_told_of_the_beginning() {
+fn a_node_with_data_ignores_changed_bootstrap_options() {
     let mut disk = MemoryDisk::new();
     let first = boot(&mut disk, &options("a", 1), Time::ZERO).unwrap();
     let moved = vec![MemberSpec { name: "z".into(), peer_urls: vec!["http://localhost:1".into()] }];
@@ -186,7 +184,7 @@ fn a_node_with_data_starts_whatever_it_is_told_of_the_beginning() {
 }
 
 #[test]
-fn a_node_that_has_applied_nothing_names_the_members_it_was_started_with() {
+fn a_node_that_has_applied_nothing_lists_its_bootstrap_members() {
     let mut cluster = Cluster::new();
     let Response::Members(members) =
         cluster.answer(0, plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL))

@@ -246,7 +246,7 @@ fn a_read_is_no_older_than_an_event_before_it() {
 }
 
 #[test]
-fn a_holder_whose_node_is_cut_off_is_disconnected_before_another_sees_its_lock_go() {
+fn a_partitioned_lock_holder_is_disconnected_before_its_lock_is_released() {
     for is_leader in [false, true] {
         let mut scene = Scene::new(3);
         let at = scene.node(is_leader);
@@ -345,7 +345,7 @@ fn the_leader_deletes_a_znode_after_its_ttl_and_a_container_after_its_last_child
 
 /// The client lost all the watches that it set again.
 #[test]
-fn a_forbidden_read_fails_alone() {
+fn a_forbidden_read_does_not_fail_the_other_reads_of_its_batch() {
     let mut scene = Scene::new(3);
     let [root, ann] = scene.with_users();
     let paths = ["/secret", "/a", "/zookeeper"];
@@ -358,7 +358,7 @@ fn a_forbidden_read_fails_alone() {
 
 /// It closed every connection that had a watch.
 #[test]
-fn a_revocation_ends_the_events_of_its_user_and_disturbs_nobody_else() {
+fn a_revocation_stops_watch_events_only_for_the_affected_user() {
     let mut scene = Scene::new(3);
     let [root, ann] = scene.with_users();
     for client in [root, ann] {
@@ -387,7 +387,7 @@ fn a_watch_from_before_authentication_was_enabled_closes_its_connection_when_it_
 }
 
 #[test]
-fn a_client_that_takes_no_events_is_closed_and_a_herd_beside_it_wakes_once() {
+fn a_client_that_reads_no_events_is_closed_while_other_watches_fire_once() {
     let mut scene = Scene::new(3);
     let (writer, deaf) = (scene.connect(0, 0), scene.connect(0, 0));
     // An event counts with its ACL.

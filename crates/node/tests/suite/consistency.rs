@@ -58,7 +58,7 @@ fn with_follower_behind() -> (Cluster, usize, [Positions; 2]) {
 }
 
 #[test]
-fn a_node_that_is_behind_serves_what_it_can_prove_and_nothing_weaker() {
+fn a_lagging_node_serves_only_the_consistency_levels_it_can_prove() {
     let (mut cluster, behind, [old, new]) = with_follower_behind();
     let mut read = |levels, seen| read(&mut cluster, behind, levels, seen);
     assert_eq!(read("eventual", &new), (Ok(Level::Eventual), 0));
@@ -83,7 +83,7 @@ fn a_session_read_waits_until_the_node_has_caught_up() {
 }
 
 #[test]
-fn a_list_falls_back_stops_waiting_for_what_is_out_of_reach_and_recovers() {
+fn a_level_list_falls_back_skips_unreachable_levels_and_recovers() {
     const LIST: &str = "linearizable<20ms,session<5ms,eventual";
     let (mut cluster, behind, [old, new]) = with_follower_behind();
     assert_eq!(read(&mut cluster, behind, LIST, &new), (Ok(Level::Eventual), 25));
@@ -96,7 +96,7 @@ fn a_list_falls_back_stops_waiting_for_what_is_out_of_reach_and_recovers() {
 }
 
 #[test]
-fn a_list_is_answered_while_the_majority_is_lost() {
+fn a_level_list_falls_back_to_session_reads_without_a_quorum() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     let leader = cluster.leader();
@@ -110,7 +110,7 @@ fn a_list_is_answered_while_the_majority_is_lost() {
 }
 
 #[test]
-fn a_token_from_the_future_is_refused_after_one_round() {
+fn a_session_token_ahead_of_the_log_is_rejected() {
     let mut cluster = Cluster::new();
     let mut seen = write(&mut cluster, 0);
     seen.advance(GroupId::DEFAULT, Index(1_000));
@@ -121,7 +121,7 @@ fn a_token_from_the_future_is_refused_after_one_round() {
 }
 
 #[test]
-fn only_reads_with_a_bound_keep_the_state_confirmed() {
+fn only_bounded_staleness_reads_trigger_freshness_refreshes() {
     let mut cluster = Cluster::new();
     let seen = write(&mut cluster, 0);
     let follower = (cluster.leader() + 1) % 3;

@@ -50,7 +50,7 @@ fn turn_the_log_over(cluster: &mut Cluster) {
 /// Each shard left its vote in the file that says where the log begins, until that file was too large
 /// to be written: then all nodes stopped, and did so again at every start.
 #[test]
-fn the_log_forgets_deleted_shards() {
+fn the_log_floor_does_not_grow_with_deleted_shards() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     for _ in 0..4 {
@@ -71,7 +71,7 @@ fn the_log_forgets_deleted_shards() {
 /// A node that has not heard of a deletion answers for the old keyspace. If there were a new one of the same
 /// name by then, what its clients write would be lost.
 #[test]
-fn a_name_is_free_when_the_old_keyspace_is_gone_everywhere() {
+fn a_deleted_keyspace_name_is_reserved_while_a_node_may_still_serve_it() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     let (away, other) = ((cluster.leader() + 1) % 3, (cluster.leader() + 2) % 3);

@@ -18,7 +18,7 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
 }
 
 #[test]
-fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
+fn a_write_during_a_leadership_transfer_is_applied_once_by_the_new_leader() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -45,7 +45,7 @@ fn a_write_that_meets_a_handover_is_done_by_the_next_leader() {
 
 /// One that has space leads, and could keep nothing on a majority of disks.
 #[test]
-fn where_too_few_disks_have_space_all_tell_their_clients() {
+fn every_node_rejects_puts_with_no_space_when_a_majority_of_disks_is_full() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "before"));
     let old = cluster.leader();
@@ -70,7 +70,7 @@ fn where_too_few_disks_have_space_all_tell_their_clients() {
 
 /// A node that has no vote yet has others do what its clients ask.
 #[test]
-fn a_remote_request_that_comes_twice_is_done_once() {
+fn a_duplicated_remote_request_is_applied_once() {
     if crate::isolation::ran_in_own_process() {
         return;
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// It fetched the chunks again as fast as the network and the disks allowed.
 #[test]
-fn chunks_that_cannot_be_read_back_are_fetched_more_and_more_rarely() {
+fn refetching_of_unreadable_chunks_backs_off() {
     let mut cluster = Cluster::new();
     cluster.put(0, "a", "old");
     let lost = (cluster.leader() + 1) % 3;

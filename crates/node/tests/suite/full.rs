@@ -58,7 +58,7 @@ fn put_until_full(cluster: &mut Cluster, at: usize) {
 
 /// It refused its own clients, while the others could take what they wrote.
 #[test]
-fn a_leader_without_room_hands_over_and_serves_through_the_others() {
+fn a_leader_with_a_full_disk_transfers_leadership_and_keeps_serving() {
     let mut cluster = settled();
     let full = cluster.leader();
     assert!(is_done(&cluster.put(full, "before", "kept")));
@@ -91,7 +91,7 @@ fn a_leader_without_room_hands_over_and_serves_through_the_others() {
 /// The others go on without the full one, and it comes back by itself, however
 /// far behind it is.
 #[test]
-fn a_follower_without_room_waits_and_catches_up() {
+fn a_follower_with_a_full_disk_catches_up_once_space_is_freed() {
     let mut cluster = settled();
     let leader = cluster.leader();
     let full = (leader + 1) % 3;
@@ -116,7 +116,7 @@ fn a_follower_without_room_waits_and_catches_up() {
 }
 
 #[test]
-fn a_cluster_without_room_reads_restarts_and_writes_again_when_there_is_room() {
+fn a_cluster_with_full_disks_serves_reads_restarts_and_resumes_writes() {
     let mut cluster = settled();
     assert!(is_done(&cluster.put(0, "before", "kept")));
     (0..3).for_each(|at| fill(&mut cluster, at));
@@ -135,7 +135,7 @@ fn a_cluster_without_room_reads_restarts_and_writes_again_when_there_is_room() {
 
 /// A checkpoint that found no room leaves nothing behind, and the older ones stay.
 #[test]
-fn a_checkpoint_without_room_is_cleared_away_and_made_later() {
+fn a_checkpoint_that_fills_the_disk_is_removed_and_retried_later() {
     let mut cluster = settled();
     let at = (cluster.leader() + 1) % 3;
     let chunks = |cluster: &mut Cluster| {

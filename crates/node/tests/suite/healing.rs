@@ -48,7 +48,7 @@ fn traces(disk: &mut MemoryDisk) -> Vec<String> {
 }
 
 #[test]
-fn a_damaged_log_is_healed_and_its_node_may_lead_again() {
+fn a_damaged_log_is_repaired_from_peers_and_its_node_votes_again() {
     let mut cluster = filled();
     let hurt = cluster.leader();
     let others = [(hurt + 1) % 3, (hurt + 2) % 3];
@@ -78,7 +78,7 @@ fn a_damaged_log_is_healed_and_its_node_may_lead_again() {
 /// A new log needs room. Without it the start is refused, wherever it ends, and nothing
 /// is lost by that.
 #[test]
-fn without_room_for_a_new_log_it_starts_when_there_is_some() {
+fn a_node_with_a_damaged_log_starts_only_with_space_for_a_new_log() {
     let mut cluster = filled();
     let hurt = (cluster.leader() + 1) % 3;
     cluster.kill(hurt);
@@ -103,7 +103,7 @@ fn without_room_for_a_new_log_it_starts_when_there_is_some() {
 
 /// Until every other node has spoken it counts for nothing, however often it starts.
 #[test]
-fn it_does_not_count_before_it_is_whole() {
+fn a_node_under_repair_counts_for_no_quorum_even_after_a_restart() {
     let mut cluster = filled();
     let hurt = (cluster.leader() + 1) % 3;
     let away = (hurt + 1) % 3;
@@ -131,7 +131,7 @@ fn it_does_not_count_before_it_is_whole() {
 
 /// A majority lost something: nobody leads, and all that was lost is still there.
 #[test]
-fn damage_on_a_majority_halts_and_destroys_nothing() {
+fn damage_on_a_majority_prevents_elections_and_keeps_the_damaged_log() {
     let mut cluster = filled();
     for at in [0, 1] {
         cluster.kill(at);
@@ -153,7 +153,7 @@ fn damage_on_a_majority_halts_and_destroys_nothing() {
 
 /// Its state is empty, which a client could not tell from data that was deleted.
 #[test]
-fn without_a_leader_it_serves_neither_local_reads_nor_partial_backups() {
+fn a_leaderless_node_under_repair_serves_no_local_reads_or_partial_backups() {
     let mut cluster = filled();
     let intact = cluster.leader();
     let (hurt, away) = ((intact + 1) % 3, (intact + 2) % 3);

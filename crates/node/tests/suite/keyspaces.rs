@@ -139,7 +139,7 @@ fn every_node_serves_every_key() {
 
 /// The watch was refused, though its client had seen that the keyspace was made.
 #[test]
-fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
+fn a_watch_waits_until_its_node_learns_of_a_new_keyspace() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     let behind = (cluster.leader() + 1) % 3;
@@ -179,7 +179,7 @@ fn a_watch_waits_until_its_node_has_heard_of_the_keyspace() {
 
 /// One cluster speaks all three: each keyspace its own, through crashes, checkpoints and starts.
 #[test]
-fn each_keyspace_speaks_its_own_protocol() {
+fn each_keyspace_keeps_its_own_protocol_across_restarts() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);
     let mut groups = Vec::new();
@@ -253,7 +253,7 @@ fn pass(cluster: &mut Cluster, seconds: u64, renewed: Option<i64>) {
 
 /// A lease lives in one shard, and keys of all shards live as long as it does.
 #[test]
-fn a_lease_reaches_all_shards() {
+fn a_lease_controls_the_lifetime_of_keys_in_all_shards() {
     let (mut cluster, keys) = sharded();
     let taken = cluster.answer(0, grant(7, 2));
     assert_eq!(taken, Response::Error(RequestError::Bad(BadRequest::SessionIdChosen)));
@@ -316,7 +316,7 @@ fn a_lease_reaches_all_shards() {
 }
 
 #[test]
-fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
+fn cross_shard_writes_are_rejected_and_single_shard_writes_succeed() {
     let (mut cluster, keys) = sharded();
     let delete = |range| Command::DeleteRange(DeleteRange { range, want_previous: false });
     let of = |start: &'static str, end: &'static str| KeyRange::Span {
@@ -362,7 +362,7 @@ fn what_one_shard_cannot_do_is_refused_and_what_it_can_is_done() {
 }
 
 #[test]
-fn shards_outlive_crashes_and_are_led_where_they_should_be() {
+fn shards_survive_crashes_and_return_to_their_planned_leaders() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
         assert!(is_done(&cluster.answer(0, put(key))));
@@ -391,7 +391,7 @@ fn shards_outlive_crashes_and_are_led_where_they_should_be() {
 }
 
 #[test]
-fn a_keyspace_that_is_deleted_leaves_nothing() {
+fn deleting_a_keyspace_removes_its_replicas_and_files() {
     let (mut cluster, keys) = sharded();
     assert!(is_done(&cluster.answer(3, put(&keys[0]))));
     let files = |cluster: &mut Cluster| -> usize {
@@ -432,7 +432,7 @@ fn a_keyspace_that_is_deleted_leaves_nothing() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason() {
+fn invalid_keyspace_changes_are_rejected_with_the_reason() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "v");
     let mut ask = |change| cluster.answer(0, plain(Body::ChangeKeyspaces(change)));
@@ -466,7 +466,7 @@ fn a_keyspace_waits_for_members_that_are_about_to_start() {
 
 /// Nobody waits for ever for a member that was let in and never comes.
 #[test]
-fn without_its_members_a_keyspace_says_how_many_replicas_it_can_have() {
+fn a_member_that_never_started_does_not_count_for_keyspace_placement() {
     let mut cluster = Cluster::new();
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: false };
     let answer = cluster.answer(0, plain(Body::ChangeMembers(add)));
@@ -528,7 +528,7 @@ fn all_is_there(cluster: &mut Cluster, at: usize, count: u64) {
 }
 
 #[test]
-fn shards_move_to_who_comes_and_from_who_goes() {
+fn shards_rebalance_when_nodes_join_drain_die_or_are_removed() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
         assert!(is_done(&cluster.answer(0, put(key))));
@@ -585,7 +585,7 @@ fn rescued(cluster: &mut Cluster, left: &[usize]) -> (Cluster, Vec<usize>) {
 }
 
 #[test]
-fn what_a_lost_majority_leaves_goes_on_alone_and_grows_again() {
+fn a_node_rescued_after_quorum_loss_keeps_the_data_and_accepts_new_members() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
         assert!(is_done(&cluster.answer(0, put(key))));
@@ -618,7 +618,7 @@ fn what_a_lost_majority_leaves_goes_on_alone_and_grows_again() {
 }
 
 #[test]
-fn a_shard_that_nobody_has_any_more_begins_empty() {
+fn a_rescue_recreates_a_shard_without_surviving_replicas_as_empty() {
     let (mut cluster, keys) = sharded();
     for key in &keys {
         assert!(is_done(&cluster.answer(0, put(key))));

@@ -62,7 +62,7 @@ fn gone(cluster: &mut Cluster, at: usize) -> Time {
 }
 
 #[test]
-fn a_lease_that_is_not_renewed_takes_its_keys_with_it_and_not_before_its_time() {
+fn an_unrenewed_lease_deletes_its_keys_no_earlier_than_its_ttl() {
     let mut cluster = Cluster::new();
     for at in 0..3 {
         let lease = grant(&mut cluster, at, 0);
@@ -79,7 +79,7 @@ fn a_lease_that_is_not_renewed_takes_its_keys_with_it_and_not_before_its_time() 
 }
 
 #[test]
-fn a_renewal_at_any_node_gives_the_full_time_again() {
+fn a_lease_renewal_at_any_node_restores_the_full_ttl() {
     let mut cluster = Cluster::new();
     let lease = grant(&mut cluster, 0, 77);
     assert_eq!(lease, 77);
@@ -96,7 +96,7 @@ fn a_renewal_at_any_node_gives_the_full_time_again() {
 }
 
 #[test]
-fn a_new_leader_gives_every_lease_its_full_time() {
+fn the_first_failover_restores_the_full_ttl_of_a_lease() {
     let mut cluster = Cluster::new();
     let lease = grant(&mut cluster, 0, 5);
     hang(&mut cluster, 0, lease);
@@ -122,7 +122,7 @@ fn fail_over(cluster: &mut Cluster) -> Duration {
 /// Once each new leader gave every lease its full time again, and the lock of a dead holder
 /// never ended if leaders died more often.
 #[test]
-fn a_lease_that_nobody_renews_ends_whoever_leads() {
+fn an_unrenewed_lease_expires_despite_repeated_failovers() {
     for every in [1, 4, 9].map(Duration::from_secs) {
         let mut cluster = Cluster::new();
         let lease = grant(&mut cluster, 0, 5);
@@ -141,7 +141,7 @@ fn a_lease_that_nobody_renews_ends_whoever_leads() {
 }
 
 #[test]
-fn a_lease_that_is_renewed_lives_whoever_leads() {
+fn a_renewed_lease_survives_repeated_failovers() {
     let mut cluster = Cluster::new();
     let lease = grant(&mut cluster, 0, 5);
     hang(&mut cluster, 0, lease);
@@ -162,7 +162,7 @@ fn a_lease_that_is_renewed_lives_whoever_leads() {
 }
 
 #[test]
-fn what_cannot_be_granted_is_refused() {
+fn granting_an_existing_lease_id_is_rejected() {
     let mut cluster = Cluster::new();
     grant(&mut cluster, 0, 5);
     let again = LeaseGrant { id: 5, ttl_s: 10 };

@@ -44,7 +44,7 @@ fn bulk(cluster: &Cluster, from: usize, to: usize) -> usize {
 }
 
 #[test]
-fn a_write_whose_connection_is_replaced_is_done_once_and_answered() {
+fn a_write_whose_connection_is_replaced_is_applied_once_and_answered() {
     let (mut cluster, leader, at) = far(20 * MS, 12_500_000);
     for (round, (lost, from, to)) in
         [(10 * MS, at, leader), (30 * MS, leader, at), (50 * MS, leader, at)]
@@ -64,7 +64,7 @@ fn a_write_whose_connection_is_replaced_is_done_once_and_answered() {
 
 /// A firewall that forgets a connection tells nobody.
 #[test]
-fn connections_that_are_open_and_dead_are_replaced() {
+fn open_connections_that_deliver_nothing_are_replaced() {
     let (_, leader, at) = far(MS, 12_500_000);
     let ways = [(leader, at), (at, leader)];
     for dead in [&ways[..1], &ways[1..], &ways] {
@@ -81,7 +81,7 @@ fn connections_that_are_open_and_dead_are_replaced() {
 
 /// What they carry would be lost, and the next ones would be late too.
 #[test]
-fn connections_that_are_only_late_are_kept() {
+fn delayed_connections_are_not_replaced() {
     let (mut cluster, _, at) = far(MS, 12_500_000);
     pass(&mut cluster, 3_000 * MS);
     // All that follows waits behind what was sent now.
@@ -97,7 +97,7 @@ fn connections_that_are_only_late_are_kept() {
 }
 
 #[test]
-fn a_question_about_a_lease_is_answered_however_late() {
+fn a_lease_renewal_over_a_slow_link_succeeds_without_a_retry() {
     let (mut cluster, leader, at) = far(200 * MS, 12_500_000);
     let command = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 60 });
     let granted = cluster.answer(leader, about(KEYSPACE, Body::Write(command.into())));
@@ -120,7 +120,7 @@ fn a_question_about_a_lease_is_answered_however_late() {
 
 /// A node without a vote has others do what its clients ask.
 #[test]
-fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
+fn a_slow_remote_request_is_not_resent_to_another_node() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
@@ -143,7 +143,7 @@ fn a_remote_request_that_is_late_is_no_remote_request_for_another_one() {
 
 /// A write may have been done by a process that is gone: the next one on that machine knows nothing of it.
 #[test]
-fn a_write_that_another_node_was_asked_for_is_not_done_again_after_its_restart() {
+fn a_remote_write_is_not_applied_again_after_its_target_restarts() {
     let mut cluster = Cluster::new();
     let before = revision(&cluster.put(0, "k", "before"));
     let add = MemberChange::Add { peer_urls: vec!["http://d:2380".into()], learner: true };
@@ -172,7 +172,7 @@ fn a_write_that_another_node_was_asked_for_is_not_done_again_after_its_restart()
 }
 
 #[test]
-fn what_a_connection_has_no_room_for_waits_in_the_log() {
+fn replication_pauses_while_a_connection_is_full_and_then_resumes() {
     let (mut cluster, leader, at) = far(MS, 12_500_000);
     let peer = cluster.nodes[at].as_ref().unwrap().me;
     let room = |free| Event::Capacity { peer, class: Class::Bulk, free };
@@ -198,7 +198,7 @@ fn larger(name: &str, seed: u64) -> BootOptions {
 
 /// A chunk takes longer than a leader may be silent.
 #[test]
-fn a_checkpoint_over_a_narrow_link_comes_once() {
+fn a_checkpoint_is_sent_only_once_over_a_low_bandwidth_link() {
     if crate::isolation::ran_in_own_process() {
         return;
     }

@@ -149,7 +149,7 @@ fn a_quiescent_replica_that_has_missed_a_write_serves_no_old_value() {
 
 /// It waited for the request's timeout, five seconds.
 #[test]
-fn a_write_that_was_sent_to_a_frozen_holder_ends_when_that_is_replaced_as_leader() {
+fn a_remote_write_to_a_partitioned_leader_fails_soon_after_the_failover() {
     let mut cluster = four_nodes();
     let shard = create(&mut cluster, 1).remove(0);
     let holders: Vec<_> = shard.nodes.iter().map(|it| position(&cluster, *it)).collect();

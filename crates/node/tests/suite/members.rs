@@ -49,7 +49,7 @@ fn until_voters(cluster: &mut Cluster, all: &[usize]) {
 }
 
 #[test]
-fn a_node_that_joins_gets_everything_and_a_vote() {
+fn a_joining_node_receives_the_data_and_becomes_a_voter() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
     let d = join(&mut cluster, 0);
@@ -74,7 +74,7 @@ fn a_node_that_joins_gets_everything_and_a_vote() {
 /// What a client hears at a node that has nothing yet is what the others have, and nothing that it
 /// hears there later is older.
 #[test]
-fn who_is_new_has_others_answer() {
+fn a_joining_node_forwards_requests_and_serves_no_stale_reads() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
     let d = join(&mut cluster, 0);
@@ -100,7 +100,7 @@ fn who_is_new_has_others_answer() {
 }
 
 #[test]
-fn what_is_only_in_a_checkpoint_comes_along_too() {
+fn a_joining_node_receives_state_that_is_only_in_a_checkpoint() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         checkpoint_bytes: 500,
         held_bytes: 500,
@@ -117,7 +117,7 @@ fn what_is_only_in_a_checkpoint_comes_along_too() {
 }
 
 #[test]
-fn a_cluster_whose_nodes_are_all_replaced_is_the_same_cluster() {
+fn data_survives_the_replacement_of_every_member() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
     for old in 0..3 {
@@ -170,7 +170,7 @@ fn a_dead_node_is_replaced() {
 }
 
 #[test]
-fn who_was_away_while_all_others_changed_finds_them() {
+fn a_node_rejoins_after_its_original_peers_were_replaced_while_it_was_down() {
     let mut cluster = Cluster::new();
     let (b, c) = (id(&cluster, 1), id(&cluster, 2));
     revision(&cluster.put(0, "k", "1"));
@@ -220,7 +220,7 @@ fn a_learner_has_no_vote_until_it_is_promoted() {
 }
 
 #[test]
-fn what_would_stop_the_cluster_is_refused() {
+fn removing_an_unknown_member_or_one_needed_for_quorum_is_rejected() {
     let mut cluster = Cluster::new();
     revision(&cluster.put(0, "k", "1"));
     let (b, c) = (id(&cluster, 1), id(&cluster, 2));

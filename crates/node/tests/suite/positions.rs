@@ -16,7 +16,7 @@ fn served(cluster: &mut Cluster, at: usize, request: Request) -> Served {
 }
 
 #[test]
-fn a_write_names_its_own_entry_and_a_read_the_state_that_it_saw() {
+fn responses_report_the_log_index_of_the_write_or_of_the_state_read() {
     let mut cluster = Cluster::new();
     let first = served(&mut cluster, 0, put("k", "v"));
     // These are applied in one batch, at the leader and at followers.
@@ -36,7 +36,7 @@ fn a_write_names_its_own_entry_and_a_read_the_state_that_it_saw() {
 }
 
 #[test]
-fn a_range_over_shards_on_other_nodes_names_each_of_them() {
+fn a_range_over_remote_shards_reports_the_log_index_of_each() {
     let mut cluster = Cluster::new();
     let (service, partition) = (ServiceKind::Etcd, Partition::default());
     let new = NewKeyspace {

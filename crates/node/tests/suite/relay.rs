@@ -185,7 +185,7 @@ fn is_error(event: &WatchEvent) -> bool {
 }
 
 #[test]
-fn a_relayed_watch_gets_what_a_watch_at_the_holder_gets() {
+fn a_relayed_watch_gets_the_same_events_as_a_local_watch() {
     let mut scene = Scene::new(1);
     let old = scene.put("a");
     assert_eq!(scene.watch(1, "a", None), WatchEvent::Opened { revision: Revision(old) });
@@ -275,7 +275,7 @@ fn a_watch_follows_its_shard_away_from_its_node_and_back() {
 }
 
 #[test]
-fn ten_thousand_watches_share_one_poll_and_leave_room_for_requests() {
+fn ten_thousand_relayed_watches_share_one_poll_and_use_few_requests() {
     const MANY: u64 = 10_000;
     let mut scene = Scene::new(1);
     let (from, relay) = (scene.put("k7"), scene.relay);
@@ -374,7 +374,7 @@ fn a_lost_poll_response_delays_events_by_about_one_request_timeout() {
 }
 
 #[test]
-fn changes_come_over_a_link_that_needs_longer_than_the_request_timeout() {
+fn watch_events_arrive_even_if_their_transfer_outlasts_the_request_timeout() {
     let mut scene = Scene::new(1);
     let written = scene.put_mebibyte("a");
     scene.cluster.links = Some(Links::new(Duration::from_millis(1), 100_000));
@@ -399,7 +399,7 @@ fn a_standby_serves_the_hash_and_the_snapshot_of_a_voter() {
 }
 
 #[test]
-fn watches_of_default_continue_when_a_voter_and_a_standby_change_places() {
+fn watches_continue_when_a_standby_replaces_a_voter() {
     let mut scene = Scene::with_standby();
     let (group, standby) = (scene.group, scene.relay);
     let voter = (0..4).find(|at| ![scene.holder, standby].contains(at)).unwrap();
@@ -436,7 +436,7 @@ fn a_deleted_keyspace_ends_its_watches_at_every_node() {
 }
 
 #[test]
-fn without_a_holder_a_watch_from_the_present_is_refused_and_the_others_wait() {
+fn without_a_reachable_replica_only_a_new_watch_without_a_revision_is_rejected() {
     let mut scene = Scene::new(1);
     scene.watch(1, "a", None);
     let from = scene.put("b") + 1;
@@ -450,7 +450,7 @@ fn without_a_holder_a_watch_from_the_present_is_refused_and_the_others_wait() {
 
 /// The metadata assigns the shard to a node that has no replica yet. That node is asked, declines, and asks too.
 #[test]
-fn a_poll_that_every_supposed_holder_declines_is_sent_once_a_tick() {
+fn a_poll_that_every_assigned_node_declines_is_rate_limited() {
     let mut scene = Scene::new(1);
     let (holder, relay, group) = (scene.holder, scene.relay, scene.group);
     let idle = scene.pass(2);
@@ -486,7 +486,7 @@ fn relayed_watches_leave_their_shard_quiescent() {
 }
 
 #[test]
-fn the_node_of_the_client_checks_the_rights_of_a_relayed_watch() {
+fn the_relaying_node_checks_the_permissions_of_a_watch() {
     let mut scene = Scene::new(1);
     users::secure(&mut scene.cluster, &[scene.relay]);
     let permission = users::permission(KeyspaceId::named(ORDERS));

@@ -76,7 +76,7 @@ fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
 }
 
 #[test]
-fn two_members_go_one_after_the_other_and_every_shard_keeps_its_copies() {
+fn removing_two_members_in_turn_never_reduces_a_shards_replica_count() {
     let (mut cluster, groups) = sharded(5);
     for at in [3, 4] {
         let (node, done) = (id(&cluster, at), &mut false);
@@ -97,7 +97,7 @@ fn two_members_go_one_after_the_other_and_every_shard_keeps_its_copies() {
 }
 
 #[test]
-fn who_asks_somebody_else_goes_on_where_the_removal_stood() {
+fn a_removal_resumes_at_another_node_after_the_metadata_leader_crashes() {
     let (mut cluster, groups) = sharded(4);
     let node = id(&cluster, 3);
     let leads = |cluster: &Cluster, at: usize| {
@@ -118,7 +118,7 @@ fn who_asks_somebody_else_goes_on_where_the_removal_stood() {
 }
 
 #[test]
-fn a_member_stays_if_the_others_are_too_few() {
+fn a_removal_is_rejected_if_too_few_nodes_remain_for_the_replicas() {
     let (mut cluster, _) = sharded(3);
     let node = id(&cluster, 2);
     let answer = cluster.answer(0, removal(node));
@@ -126,7 +126,7 @@ fn a_member_stays_if_the_others_are_too_few() {
 }
 
 #[test]
-fn a_removal_is_called_off_by_letting_the_member_hold_shards_again() {
+fn undraining_a_member_cancels_its_pending_removal() {
     let (mut cluster, groups) = sharded(4);
     let node = id(&cluster, 3);
     // Its shards stay where they are while one of the others does nothing.
@@ -144,7 +144,7 @@ fn a_removal_is_called_off_by_letting_the_member_hold_shards_again() {
 }
 
 #[test]
-fn a_dead_member_goes_at_once() {
+fn a_dead_member_is_removed_without_waiting_for_a_drain() {
     let (mut cluster, _) = sharded(4);
     let (dead, other) = (id(&cluster, 3), id(&cluster, 2));
     cluster.kill(3);
@@ -190,7 +190,7 @@ fn the_removal_of_a_dead_member_waits_for_another_holder_that_is_late() {
 }
 
 #[test]
-fn a_dead_member_stays_while_a_shard_has_no_majority_without_it() {
+fn a_dead_member_is_not_removed_while_one_of_its_shards_has_no_quorum() {
     let (mut cluster, groups) = sharded(5);
     let (one, other) = two_holders(&cluster, &groups);
     let node = id(&cluster, one);
@@ -218,7 +218,7 @@ fn farewells(nonce: Option<u64>) -> Bytes {
 }
 
 #[test]
-fn nobody_stops_a_member_by_saying_that_it_was_removed() {
+fn a_forged_removal_notice_does_not_stop_a_member() {
     let mut cluster = Cluster::new();
     cluster.put(0, "key", "value");
     for nonce in [None, Some(0), Some(7)] {

@@ -32,7 +32,7 @@ fn change(cluster: &mut Cluster, old: usize, since: Time) -> Duration {
 }
 
 #[test]
-fn nodes_of_groups_that_rest_tell_each_other_only_that_they_are_there() {
+fn quiescent_groups_send_only_node_heartbeats() {
     let (mut cluster, ..) = resting();
     let (mut frames, end) = (0, cluster.now + Duration::from_secs(5));
     cluster.run(|cluster| {
@@ -48,7 +48,7 @@ fn nodes_of_groups_that_rest_tell_each_other_only_that_they_are_there() {
 }
 
 #[test]
-fn whatever_is_wanted_wakes_them() {
+fn a_request_at_any_node_wakes_a_quiescent_group_without_delay() {
     let (mut cluster, leader, _) = resting();
     let before = cluster.now;
     for at in [leader, (leader + 1) % 3, (leader + 2) % 3] {
@@ -60,7 +60,7 @@ fn whatever_is_wanted_wakes_them() {
 }
 
 #[test]
-fn a_leader_that_dies_while_it_rests_is_missed_as_soon_as_ever() {
+fn a_crashed_quiescent_leader_is_replaced_within_half_an_election_timeout() {
     let (mut cluster, leader, _) = resting();
     cluster.kill(leader);
     let died = cluster.now;
@@ -70,7 +70,7 @@ fn a_leader_that_dies_while_it_rests_is_missed_as_soon_as_ever() {
 }
 
 #[test]
-fn one_that_falls_silent_is_missed_after_three_heartbeat_intervals() {
+fn a_silent_quiescent_leader_is_replaced_after_three_heartbeat_intervals() {
     let (mut cluster, leader, _) = resting();
     cluster.cut = Some(leader);
     let cut = cluster.now;
@@ -81,7 +81,7 @@ fn one_that_falls_silent_is_missed_after_three_heartbeat_intervals() {
 }
 
 #[test]
-fn as_long_as_one_lacks_something_its_leader_goes_on_telling_it() {
+fn a_group_does_not_quiesce_while_a_follower_lacks_entries() {
     let (mut cluster, leader, _) = resting();
     let late = (leader + 1) % 3;
     cluster.cut = Some(late);

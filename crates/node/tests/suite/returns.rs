@@ -60,7 +60,7 @@ fn write(cluster: &mut Cluster, at: usize, key: &'static str) {
 }
 
 #[test]
-fn who_came_back_does_not_vote_as_the_one_that_it_was() {
+fn a_re_added_empty_replica_does_not_help_elect_a_stale_leader() {
     let (mut cluster, group) = sharded();
     let holds =
         |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(group);
@@ -96,7 +96,7 @@ fn who_came_back_does_not_vote_as_the_one_that_it_was() {
 }
 
 #[test]
-fn who_has_nothing_yet_has_others_answer() {
+fn a_node_forwards_writes_while_its_new_replica_is_catching_up() {
     let (mut cluster, group) = sharded();
     let holds =
         |cluster: &Cluster, at: usize| cluster.nodes[at].as_ref().unwrap().lane.applied(group);

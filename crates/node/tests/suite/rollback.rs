@@ -74,7 +74,7 @@ fn record_of(disk: &MemoryDisk, value: &[u8]) -> (String, usize) {
 
 /// The log passed for one with a torn write, its node voted, and the writes were gone.
 #[test]
-fn a_log_that_lost_its_end_does_not_vote() {
+fn a_node_whose_log_lost_its_tail_does_not_vote_until_repaired() {
     let losses: [fn(&mut MemoryDisk, &str, usize); 3] = [
         |disk, file, at| disk.put(file, &disk.content(file).unwrap().to_vec()[..at]),
         |disk, file, at| {
@@ -112,7 +112,7 @@ fn end(disk: &MemoryDisk) -> Lsn {
 }
 
 #[test]
-fn the_durable_position_follows_writes_that_never_pause_and_a_stop() {
+fn the_durable_position_advances_under_constant_writes_and_at_shutdown() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         segment_bytes: 1 << 20,
         ..options(name, seed)
@@ -138,7 +138,7 @@ fn the_durable_position_follows_writes_that_never_pause_and_a_stop() {
 
 /// Its leader ignored the answers that proved the loss, so it never caught up, and still counted as a spare.
 #[test]
-fn a_follower_that_went_back_is_repaired() {
+fn a_follower_whose_disk_was_rolled_back_is_repaired() {
     // The leader's log still holds what it lacks, or does not.
     for puts in [1, 20, 1500] {
         for (mut cluster, [leader, victim, other]) in clusters() {
@@ -162,7 +162,7 @@ fn a_follower_that_went_back_is_repaired() {
 
 /// Its leader has only acknowledgements from the repair, which count for no quorum.
 #[test]
-fn a_follower_that_goes_back_right_after_a_repair_is_repaired_again() {
+fn a_follower_rolled_back_right_after_a_repair_is_repaired_again() {
     for (mut cluster, [leader, victim, _]) in clusters() {
         let copy = cluster.disks[victim].clone();
         cluster.kill(victim);
@@ -180,7 +180,7 @@ fn a_follower_that_goes_back_right_after_a_repair_is_repaired_again() {
 
 /// It may have forgotten a vote for the node that is down.
 #[test]
-fn a_follower_that_went_back_has_no_vote_until_all_have_answered() {
+fn a_rolled_back_follower_does_not_vote_until_all_peers_have_responded() {
     for (mut cluster, [leader, victim, other]) in clusters() {
         let copy = cluster.disks[victim].clone();
         fill(&mut cluster, leader, 20);
@@ -246,7 +246,7 @@ fn go_back(cluster: &mut Cluster, at: usize, copy: MemoryDisk) {
 
 /// No repair is possible there. The follower never caught up, so nothing could be written.
 #[test]
-fn one_of_two_voters_that_went_back_catches_up() {
+fn a_rolled_back_follower_in_a_two_voter_cluster_catches_up() {
     for (mut cluster, [leader, victim, other]) in clusters() {
         remove(&mut cluster, leader, other);
         let copy = cluster.disks[victim].clone();
@@ -260,7 +260,7 @@ fn one_of_two_voters_that_went_back_catches_up() {
 
 /// By the membership in its copy no repair was possible, so it never caught up, and still counted as a spare.
 #[test]
-fn a_follower_that_went_back_to_a_smaller_cluster_is_repaired() {
+fn a_follower_rolled_back_to_a_smaller_membership_is_repaired() {
     for (mut cluster, [leader, victim, other]) in clusters() {
         remove(&mut cluster, leader, other);
         let copy = cluster.disks[victim].clone();
@@ -274,7 +274,7 @@ fn a_follower_that_went_back_to_a_smaller_cluster_is_repaired() {
 
 /// It was its own majority, and acknowledged writes beside the real cluster for ever.
 #[test]
-fn a_member_that_went_back_to_being_the_only_one_stops() {
+fn a_node_rolled_back_to_a_single_member_cluster_stops_serving() {
     for (mut cluster, [first, victim, other]) in clusters() {
         remove(&mut cluster, first, victim);
         remove(&mut cluster, first, other);
@@ -364,7 +364,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
 
 /// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever.
 #[test]
-fn a_replica_whose_committed_entries_are_contradicted_stops_and_keeps_them() {
+fn a_restarted_replica_with_diverged_commits_stops_serving_and_keeps_them() {
     // Either history may be the longer one, and may have left the log for a checkpoint.
     for (lost, since) in [(60, 0), (60, 1), (0, 60), (1500, 1), (60, 1500), (1500, 3000)] {
         for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
@@ -379,7 +379,7 @@ fn a_replica_whose_committed_entries_are_contradicted_stops_and_keeps_them() {
 }
 
 #[test]
-fn so_does_one_that_was_only_cut_off() {
+fn a_partitioned_replica_with_diverged_commits_stops_serving() {
     for (mut cluster, nodes @ [leader, victim, other]) in clusters() {
         let copy = cluster.disks[victim].clone();
         cluster.kill(other);
@@ -398,7 +398,7 @@ fn so_does_one_that_was_only_cut_off() {
 
 /// The victim forgets that it has led, and leads again with the same ballot: both histories have the same positions.
 #[test]
-fn so_does_one_whose_history_has_the_same_ballots() {
+fn a_replica_that_diverged_under_identical_ballots_stops_serving() {
     for (mut cluster, _) in clusters() {
         (0..3).for_each(|at| cluster.kill(at));
         let before = cluster.disks.clone();
@@ -458,7 +458,7 @@ fn every_start_finds_a_damaged_checkpoint_in_either_slot() {
 
 /// A rescue dropped the log of every group when one of them had no usable checkpoint.
 #[test]
-fn a_group_without_a_checkpoint_costs_a_rescue_no_write_of_another() {
+fn a_rescue_keeps_the_writes_of_a_group_when_another_has_no_usable_checkpoint() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 1500);
     wait(&mut cluster, 2);
@@ -479,7 +479,7 @@ fn a_group_without_a_checkpoint_costs_a_rescue_no_write_of_another() {
 
 /// The leader offered the same damaged checkpoint for ever.
 #[test]
-fn a_checkpoint_that_goes_bad_while_its_node_runs_is_replaced() {
+fn a_checkpoint_damaged_while_its_node_runs_is_replaced() {
     for (mut cluster, [leader, victim, _]) in clusters() {
         cluster.kill(victim);
         fill(&mut cluster, leader, 1500);
@@ -495,7 +495,7 @@ fn a_checkpoint_that_goes_bad_while_its_node_runs_is_replaced() {
 
 /// It ended its repair first, and then created the shard as a voter with an empty log.
 #[test]
-fn a_shard_that_the_older_copy_lacks_is_repaired_too() {
+fn a_shard_missing_from_a_rolled_back_disk_is_repaired_too() {
     for (mut cluster, [leader, victim, _]) in clusters() {
         let copy = cluster.disks[victim].clone();
         let new = NewKeyspace {

@@ -151,7 +151,7 @@ fn twenty_nodes_join_at_once_and_seven_vote() {
 }
 
 #[test]
-fn a_lost_zone_is_replaced_and_removed_and_the_voters_never_get_fewer() {
+fn a_lost_zone_is_replaced_and_removed_without_reducing_the_voter_count() {
     let mut cluster = cluster_of(9);
     assert!(
         metadata(&cluster)
@@ -201,7 +201,7 @@ fn a_voter_that_returns_after_its_replacement_serves_nothing_from_its_old_state(
 }
 
 #[test]
-fn a_successor_that_dies_passes_the_vote_on() {
+fn a_replacement_voter_that_dies_is_replaced_in_turn() {
     let mut cluster = cluster_of(7);
     let old = id(&cluster, 0);
     cluster.kill(0);
@@ -232,7 +232,7 @@ fn without_a_standby_a_dead_voter_stays_and_a_learner_is_not_promoted() {
 }
 
 #[test]
-fn nothing_is_done_while_half_of_the_members_are_silent() {
+fn automatic_repair_pauses_while_half_of_the_members_are_silent() {
     let mut cluster = cluster_of(8);
     let before: Vec<_> = metadata(&cluster).keyspaces().shards().cloned().collect();
     (4..8).for_each(|at| cluster.kill(at));
@@ -269,7 +269,7 @@ fn an_offline_member_keeps_its_vote_and_its_shards() {
 
 /// Moves began in the order of the groups, so balancing used up the budget while other shards needed it.
 #[test]
-fn balancing_comes_after_the_moves_that_are_needed() {
+fn drain_moves_are_scheduled_before_balancing_moves() {
     let mut cluster = cluster_of(4);
     let change = |change| plain(Body::ChangeKeyspaces(change));
     // Nothing is balanced during maintenance, so the plan after it has both kinds of moves.
@@ -322,7 +322,7 @@ fn the_vote_of_a_removed_member_goes_to_a_standby() {
 
 /// It waited for ever for a voter of `default`, which it may not know or reach.
 #[test]
-fn a_removed_standby_stops_on_the_word_of_another_standby() {
+fn a_removed_standby_stops_when_another_standby_confirms_the_removal() {
     let mut cluster = cluster_of(5);
     let gone = id(&cluster, 4);
     cluster.kill(4);
@@ -336,7 +336,7 @@ fn a_removed_standby_stops_on_the_word_of_another_standby() {
 
 /// A former voter's copy was shown like any other, and a standby's empty replica as a copy without keys.
 #[test]
-fn a_rescue_tells_a_former_voter_and_a_standby_from_a_voter() {
+fn a_rescue_distinguishes_voters_former_voters_and_standbys() {
     let mut cluster = cluster_of(5);
     let old = id(&cluster, 0);
     cluster.kill(0);

@@ -100,7 +100,7 @@ fn a_counter_is_restored_from_its_log_and_from_a_checkpoint() {
 }
 
 #[test]
-fn what_is_for_another_service_is_refused() {
+fn etcd_requests_to_a_counter_keyspace_are_rejected() {
     let (mut cluster, _) = created();
     let put = Body::Write(Command::Put(pair("a", "b")).into());
     let refused = Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
@@ -111,7 +111,7 @@ fn what_is_for_another_service_is_refused() {
 
 /// The counter has no code for either.
 #[test]
-fn every_service_has_numbered_writes_and_the_revocation_fence() {
+fn a_counter_gets_write_deduplication_and_the_revocation_fence() {
     let (mut cluster, group) = created();
     let add = || of_counter(Body::Write(Add(1).into()));
     for at in 0..3 {
@@ -128,7 +128,7 @@ fn every_service_has_numbered_writes_and_the_revocation_fence() {
 }
 
 #[test]
-fn a_data_model_that_cannot_route_gets_one_shard() {
+fn a_data_model_without_routing_is_limited_to_one_shard() {
     let (name, service, partition) = (VISITS.into(), ServiceKind::Counter, Partition::default());
     let new = NewKeyspace { name, service, shards: 2, replicas: None, partition, protocol: None };
     let response =

@@ -118,7 +118,7 @@ fn an_error_while_a_checkpoint_is_written_stops_the_node_and_loses_nothing() {
 /// A chunk that cannot be read for another node is as good as gone: the node that
 /// has it goes on, and the other is helped all the same.
 #[test]
-fn an_error_while_a_chunk_is_read_for_another_node_stops_nobody() {
+fn a_read_error_while_serving_a_chunk_is_retried_and_stops_no_node() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -137,7 +137,7 @@ fn an_error_while_a_chunk_is_read_for_another_node_stops_nobody() {
 /// What was fetched is read back before it becomes the state. A chunk that cannot be
 /// read, or is not what its name says, is fetched once more, and only that one.
 #[test]
-fn a_fetched_chunk_that_went_bad_is_fetched_again() {
+fn a_fetched_chunk_that_is_corrupt_or_unreadable_is_fetched_again() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -187,7 +187,7 @@ fn manifests(disk: &mut MemoryDisk) -> Vec<(String, Vec<u8>)> {
 /// checkpoint, and dies after that is on its disk and before its log says so. The
 /// log then holds another entry at that place, and all of it is void.
 #[test]
-fn a_crash_between_a_checkpoint_that_was_taken_over_and_the_log_brings_nothing_back() {
+fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
     if crate::isolation::ran_in_own_process() {
         return;
     }
@@ -267,7 +267,7 @@ fn log_bytes(cluster: &mut Cluster, at: usize) -> usize {
 
 /// Whoever handed over for a burst would give the next leader the same one.
 #[test]
-fn a_burst_that_fills_the_queue_before_the_disk_costs_no_leader_its_place() {
+fn a_write_burst_that_fills_the_disk_queue_causes_no_leader_change() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         segment_bytes: 8 << 20,
         checkpoint_bytes: 16 << 20,
@@ -294,7 +294,7 @@ fn a_burst_that_fills_the_queue_before_the_disk_costs_no_leader_its_place() {
 /// The others choose without the leader's own disk. What waits for that is bounded,
 /// and then one of them leads, and takes what the old leader would not.
 #[test]
-fn a_leader_whose_disk_does_nothing_takes_no_more_than_it_can_hold_and_hands_over() {
+fn a_leader_with_a_stalled_disk_bounds_pending_writes_and_transfers_leadership() {
     let mut cluster = Cluster::started(|name, seed| BootOptions {
         segment_bytes: 8 << 20,
         checkpoint_bytes: 16 << 20,

@@ -49,7 +49,7 @@ fn shard(cluster: &mut Cluster, at: usize) -> ShardStatus {
 
 /// Nobody said anything, and the node was called healthy.
 #[test]
-fn a_disk_that_does_not_answer_is_told_once_and_once_again_when_it_does() {
+fn a_disk_stall_and_its_recovery_are_each_reported_once() {
     let (mut cluster, leader) = settled();
     let ill = (leader + 1) % 3;
     let id = cluster.nodes[ill].as_ref().unwrap().me;
@@ -78,7 +78,7 @@ fn a_disk_that_does_not_answer_is_told_once_and_once_again_when_it_does() {
 
 /// Two of three hang: no write can succeed, and every node knows why.
 #[test]
-fn every_node_knows_which_disks_keep_writes_waiting() {
+fn every_node_reports_the_stalled_disks_that_block_writes() {
     let (mut cluster, leader) = settled();
     let ill = [(leader + 1) % 3, (leader + 2) % 3];
     let mut ids = ill.map(|at| cluster.nodes[at].as_ref().unwrap().me);
@@ -95,7 +95,7 @@ fn every_node_knows_which_disks_keep_writes_waiting() {
 
 /// The disk of a leader is one vote among three.
 #[test]
-fn a_leader_whose_disk_hangs_for_a_minute_goes_on_and_nothing_changes_after_it() {
+fn a_leader_whose_disk_hangs_for_a_minute_keeps_serving_and_leading() {
     let (mut cluster, leader) = settled();
     cluster.stalled.insert(leader);
     for _ in 0..30 {
@@ -130,7 +130,7 @@ fn clients_of_a_follower_whose_disk_hangs_are_served() {
 
 /// Writes to the shard waited for an election timeout each time it was handed over in vain.
 #[test]
-fn a_shard_is_not_handed_to_a_node_whose_disk_hangs() {
+fn shard_leadership_is_not_transferred_to_a_node_whose_disk_hangs() {
     let (mut cluster, _) = settled();
     let partition = Partition { delimiter: b'/', depth: 0 };
     let (name, shards, replicas, protocol) = ("orders".into(), 3, None, None);
@@ -175,7 +175,7 @@ fn a_follower_that_lags_is_reported_once_and_until_it_has_caught_up() {
 
 /// The clock of a quiescent group stands still. Its times were compared with the clock of the node.
 #[test]
-fn no_follower_lags_because_its_group_was_idle() {
+fn followers_of_a_group_that_was_idle_are_not_reported_as_lagging() {
     let (mut cluster, leader) = settled();
     wait(&mut cluster, MINUTE);
     cluster.links = Some(Links::new(Duration::from_millis(50), 1_000_000));
@@ -210,7 +210,7 @@ fn writes_go_on_when_a_follower_needs_a_checkpoint_from_a_disk_that_hangs() {
 
 /// The leader took no writes for four times as long as its successor had lagged.
 #[test]
-fn a_handover_to_a_node_whose_disk_hangs_is_called_off() {
+fn a_leadership_transfer_to_a_node_whose_disk_hangs_does_not_block_writes() {
     let (mut cluster, leader) = settled();
     let hung = (leader + 1) % 3;
     cluster.stalled.insert(hung);
@@ -223,7 +223,7 @@ fn a_handover_to_a_node_whose_disk_hangs_is_called_off() {
 
 /// While one candidate wrote its vote, the two others agreed on a higher ballot.
 #[test]
-fn nobody_overtakes_a_candidate_that_waits_for_its_slow_disk() {
+fn a_candidate_waiting_for_its_slow_disk_is_not_preempted() {
     let (mut cluster, _) = settled();
     let sync = |cluster: &mut Cluster| {
         cluster.stalled.extend(0..3);

@@ -174,7 +174,7 @@ fn a_frozen_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
 /// The worst case is a leader that returns between the pre-vote and the vote: one follower has left it, and the other
 /// refuses the vote until the leader has announced that it steps down.
 #[test]
-fn a_leader_that_is_only_busy_costs_little_more_than_its_pause() {
+fn a_leader_pause_causes_an_outage_little_longer_than_the_pause() {
     let mut costly = Vec::new();
     for pause in (280..350).step_by(2).chain([500, 900]).map(ms) {
         let mut timed = Timed::near();

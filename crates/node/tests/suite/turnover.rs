@@ -338,7 +338,8 @@ fn in_orders(command: Command) -> Request {
 }
 
 #[test]
-fn nothing_is_lost_while_nodes_come_and_go() {
+#[ignore = "long"]
+fn no_write_is_lost_under_random_membership_changes_and_crashes() {
     let first = std::env::var("FIRST").map_or(0, |it| it.parse().unwrap());
     let (mut changes, mut stuck) = (0, 0);
     for seed in first..first + SEEDS {

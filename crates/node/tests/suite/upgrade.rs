@@ -155,7 +155,7 @@ fn a_rolling_upgrade_loses_no_write_and_enables_the_new_entry_only_at_its_end() 
 }
 
 #[test]
-fn all_nodes_can_go_back_until_the_version_has_risen() {
+fn all_nodes_can_be_downgraded_until_the_cluster_version_is_raised() {
     let mut cluster = old_cluster();
     roll(&mut cluster, NEW);
     roll(&mut cluster, OLD);
@@ -164,7 +164,7 @@ fn all_nodes_can_go_back_until_the_version_has_risen() {
 }
 
 #[test]
-fn the_version_never_falls() {
+fn the_cluster_version_never_decreases() {
     let mut cluster = upgraded_cluster();
     for version in [OLD.newest, NEW.newest] {
         let response = change(&mut cluster, 0, MemberChange::RaiseVersion(version));
@@ -175,7 +175,7 @@ fn the_version_never_falls() {
 }
 
 #[test]
-fn a_member_that_is_dead_or_has_never_started_holds_the_version_back() {
+fn a_dead_or_never_started_member_blocks_raising_the_cluster_version() {
     for (learner, starts) in [(false, true), (true, true), (false, false)] {
         let mut cluster = old_cluster();
         let (node, members) = add_member(&mut cluster, learner);
@@ -201,7 +201,7 @@ fn a_member_that_is_dead_or_has_never_started_holds_the_version_back() {
 }
 
 #[test]
-fn the_old_release_leaves_an_upgraded_directory_as_it_is() {
+fn the_old_release_rejects_an_upgraded_directory_without_changing_it() {
     let mut cluster = upgraded_cluster();
     write(&mut cluster, 0, Command::Reset);
     write(&mut cluster, 0, Command::Add(7));
@@ -217,7 +217,7 @@ fn the_old_release_leaves_an_upgraded_directory_as_it_is() {
 
 /// Its last report let the version rise. It learns that from the log, or from a checkpoint.
 #[test]
-fn a_node_that_went_back_while_it_was_down_stops_when_it_learns_the_version() {
+fn a_node_downgraded_while_down_stops_when_it_learns_the_cluster_version() {
     for changes in [0, 1000] {
         let mut cluster = old_cluster();
         (0..3).for_each(|at| restart(&mut cluster, at, NEW));

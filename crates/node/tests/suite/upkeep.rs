@@ -51,7 +51,7 @@ fn compact(revision: u64, physical: bool) -> Request {
 }
 
 #[test]
-fn a_watch_that_wants_what_is_compacted_is_told_so() {
+fn a_watch_from_a_compacted_revision_gets_the_oldest_retained_revision() {
     let mut cluster = Cluster::new();
     for _ in 0..9 {
         cluster.put(0, "k", "v");
@@ -67,7 +67,7 @@ fn a_watch_that_wants_what_is_compacted_is_told_so() {
 }
 
 #[test]
-fn progress_is_told_behind_all_events_and_only_when_there_are_no_more() {
+fn a_progress_notification_is_sent_only_after_all_pending_events() {
     let mut cluster = Cluster::new();
     cluster.put(0, "k", "1");
     let key = WatchKey(1);
@@ -90,7 +90,7 @@ fn progress_is_told_behind_all_events_and_only_when_there_are_no_more() {
 }
 
 #[test]
-fn without_room_writes_are_refused_until_room_is_made_and_the_alarm_called_off() {
+fn over_quota_writes_are_rejected_until_compaction_and_alarm_disarm() {
     let cluster = Cluster::started(|name, seed| {
         let mut options = options(name, seed);
         options.quota = Some(20_000);
@@ -102,7 +102,7 @@ fn without_room_writes_are_refused_until_room_is_made_and_the_alarm_called_off()
 /// Automatic compaction had got to the newest revision by then, and the way out that etcd's
 /// guide tells ended at its first step.
 #[test]
-fn the_way_out_of_no_space_is_the_same_if_history_goes_by_itself() {
+fn recovery_from_a_no_space_alarm_also_works_with_auto_compaction() {
     let cluster = Cluster::started(|name, seed| {
         let mut options = options(name, seed);
         options.quota = Some(20_000);
@@ -146,7 +146,7 @@ fn make_room(mut cluster: Cluster, key: fn(u64) -> &'static str) {
 }
 
 #[test]
-fn history_that_is_older_than_the_period_is_forgotten_by_itself() {
+fn history_older_than_the_retention_period_is_compacted_automatically() {
     let mut cluster = Cluster::started(|name, seed| {
         let mut options = options(name, seed);
         options.keep_history = Some(Duration::from_secs(20));
@@ -174,7 +174,7 @@ fn history_that_is_older_than_the_period_is_forgotten_by_itself() {
 /// Ten minutes of full load met the quota: whether history takes too much of it was
 /// looked at every tenth of the period only, however much was written meanwhile.
 #[test]
-fn history_goes_before_it_fills_the_quota_however_fast_it_grows() {
+fn auto_compaction_runs_early_when_history_would_exceed_the_quota() {
     if crate::isolation::ran_in_own_process() {
         return;
     }

@@ -80,7 +80,7 @@ fn live(cluster: &mut Cluster, time: Duration) {
 }
 
 #[test]
-fn everybody_may_do_what_their_roles_permit_and_nothing_else() {
+fn every_node_allows_only_what_the_roles_of_the_caller_permit() {
     let mut cluster = secured();
     let (ann, root) = (user("ann"), user("root"));
     for at in 0..3 {
@@ -124,7 +124,7 @@ fn a_transaction_needs_the_rights_to_both_branches() {
 /// A node asks whether the members can do without the one that is to go, before that is written down: also if the
 /// rights of whoever wants it were checked.
 #[test]
-fn members_are_kept_from_harm_while_there_are_users() {
+fn a_removal_that_risks_quorum_is_rejected_with_authentication_enabled() {
     let mut cluster = secured();
     let leader = cluster.leader();
     let gone = (leader + 1) % 3;
@@ -142,7 +142,7 @@ fn members_are_kept_from_harm_while_there_are_users() {
 
 /// The node has not heard of it, and its clients go on.
 #[test]
-fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
+fn a_revoked_permission_is_not_honoured_by_a_node_that_was_partitioned() {
     let mut cluster = secured();
     let ann = user("ann");
     let behind = (cluster.leader() + 1) % 3;
@@ -167,7 +167,7 @@ fn a_right_that_was_taken_away_is_worth_nothing_at_a_node_that_was_cut_off() {
 }
 
 #[test]
-fn who_asks_again_for_a_right_to_be_taken_away_waits_until_all_shards_know() {
+fn a_repeated_role_revocation_returns_role_not_granted() {
     let mut cluster = secured();
     change(&mut cluster, 0, revoke());
     let request = of(&user("root"), about(KEYSPACE, Body::ChangeUsers(revoke())));
@@ -184,7 +184,7 @@ fn watch(cluster: &mut Cluster, at: usize, key: u64, caller: &Caller) {
 }
 
 #[test]
-fn what_reads_a_node_s_own_state_ends_within_five_seconds() {
+fn weak_reads_and_watches_end_within_five_seconds_of_a_revocation() {
     let mut cluster = secured();
     let ann = user("ann");
     let behind = (cluster.leader() + 1) % 3;
@@ -263,7 +263,7 @@ fn a_node_that_gets_heartbeats_and_no_entries_stops_serving_within_five_seconds(
 
 /// A process that stood still finds old heartbeats of its leader when it goes on.
 #[test]
-fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new() {
+fn a_paused_node_rejects_weak_reads_until_it_reconfirms_permissions() {
     let mut cluster = secured();
     let ann = user("ann");
     let behind = (cluster.leader() + 1) % 3;
@@ -289,7 +289,7 @@ fn a_node_that_stood_still_knows_nothing_of_rights_until_it_hears_something_new(
 }
 
 #[test]
-fn a_lease_is_its_keys() {
+fn using_or_revoking_a_lease_needs_permission_on_all_its_keys() {
     let mut cluster = secured();
     let (ann, root) = (user("ann"), user("root"));
     let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
@@ -314,7 +314,7 @@ fn a_lease_is_its_keys() {
 
 /// Each request had its own list of the keys, so that a user without rights could take any amount of memory.
 #[test]
-fn requests_share_the_reading_of_a_lease_and_each_caller_gets_its_own_verdict() {
+fn concurrent_lease_requests_share_one_key_lookup_but_are_authorized_separately() {
     let mut cluster = secured();
     let (ann, root) = (user("ann"), user("root"));
     let write = |command: Command| about(KEYSPACE, Body::Write(command.into()));
@@ -344,7 +344,7 @@ fn requests_share_the_reading_of_a_lease_and_each_caller_gets_its_own_verdict() 
 
 /// What was put on it meanwhile would have been deleted.
 #[test]
-fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
+fn a_lease_revoke_fails_if_its_keys_changed_after_the_permission_check() {
     let mut cluster = secured();
     let write = |command: Command| of(&user("root"), about(KEYSPACE, Body::Write(command.into())));
     let grant = Command::LeaseGrant(LeaseGrant { id: 7, ttl_s: 600 });
@@ -359,7 +359,7 @@ fn a_lease_that_got_a_key_after_the_rights_were_checked_stays() {
 
 /// Whoever reads a backup could sign tokens with it, also for `root`.
 #[test]
-fn a_backup_has_the_users_and_not_what_makes_tokens() {
+fn a_backup_contains_the_users_but_not_the_token_signing_key() {
     let mut cluster = secured();
     let everything = Body::Read(StateQuery::Snapshot { partial: false });
     let metadata = KeyspaceId(GroupId::METADATA.0);
@@ -371,7 +371,7 @@ fn a_backup_has_the_users_and_not_what_makes_tokens() {
 }
 
 #[test]
-fn users_survive_a_start() {
+fn users_and_authentication_survive_a_cluster_restart() {
     let mut cluster = secured();
     for at in 0..3 {
         cluster.kill(at);
@@ -459,7 +459,7 @@ fn wipe(cluster: &mut Cluster, at: usize) {
 
 /// Regression: such a node wrote a client's change in the format of its own, which nothing checked.
 #[test]
-fn a_node_on_an_empty_disk_lets_nobody_in() {
+fn a_node_on_an_empty_disk_rejects_unauthenticated_requests() {
     let mut cluster = secured();
     wipe(&mut cluster, 2);
     assert_nobody_gets_in(&mut cluster, 2);
@@ -472,7 +472,7 @@ fn follows(cluster: &Cluster, at: usize) -> bool {
 }
 
 #[test]
-fn a_node_that_has_missed_the_users_lets_nobody_in() {
+fn a_node_that_missed_auth_enable_rejects_unauthenticated_requests() {
     let mut cluster = Cluster::new();
     let create = Body::ChangeKeyspaces(KeyspaceChange::Create(NewKeyspace {
         replicas: Some(3),
@@ -489,7 +489,7 @@ fn a_node_that_has_missed_the_users_lets_nobody_in() {
 
 /// A removal begins with a drain, which the node once proposed as its own change.
 #[test]
-fn a_removal_that_authentication_overtakes_drains_no_member() {
+fn an_anonymous_removal_racing_with_auth_enable_drains_no_member() {
     let mut cluster = secured();
     change(&mut cluster, 0, UsersChange::Disable);
     let create = Body::ChangeKeyspaces(KeyspaceChange::Create(keyspace("k")));
@@ -563,7 +563,7 @@ fn a_node_that_gets_data_and_no_metadata_ends_anonymous_watches() {
 
 /// Regression: the first revocation made all requests in flight fail with "revision of auth store is old".
 #[test]
-fn revocations_at_the_same_time_all_succeed() {
+fn concurrent_revocations_all_succeed() {
     for enabled in [false, true] {
         let mut cluster = if enabled { secured() } else { Cluster::new() };
         let roles = ["x", "y", "z"].map(Bytes::from);
@@ -588,7 +588,7 @@ fn revocations_at_the_same_time_all_succeed() {
 
 /// Regression: a caller got the cached reply of any client whose number it sent, or used up that client's next number.
 #[test]
-fn a_number_belongs_to_its_user() {
+fn client_sequence_numbers_are_scoped_to_their_user() {
     let mut cluster = secured();
     assert!(is_done(&cluster.answer(0, of(&user("root"), put("b1", "secret")))));
     let numbered = |caller: &Caller, sequence, request| Request {
@@ -627,7 +627,7 @@ fn a_new_token_key_does_not_enable_authentication() {
 
 /// Regression: given its client id, a user got the cached response of a deleted user of the same name.
 #[test]
-fn a_user_gets_no_response_of_an_earlier_user_of_that_name() {
+fn a_recreated_user_gets_no_cached_response_of_the_deleted_user() {
     let mut cluster = secured();
     let numbered = of(&user("ann"), Request { sequence: Some((7, 1)), ..put("a1", "x") });
     let first = cluster.answer(0, numbered.clone());

@@ -65,7 +65,7 @@ fn pages(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn a_turn_tells_a_bounded_number_and_the_next_ones_the_others() {
+fn a_turn_notifies_a_bounded_number_of_watches_and_later_turns_the_rest() {
     let mut cluster = Cluster::new();
     let revision = put_at(&mut cluster, "k");
     for key in 0..MANY {
@@ -97,7 +97,7 @@ fn a_turn_tells_a_bounded_number_and_the_next_ones_the_others() {
 }
 
 #[test]
-fn few_watches_are_not_starved_by_many() {
+fn a_lone_watch_is_not_starved_by_a_large_cohort() {
     let mut cluster = Cluster::new();
     let mut next = put_at(&mut cluster, "k") + 1;
     for key in 0..MANY {
@@ -118,7 +118,7 @@ fn few_watches_are_not_starved_by_many() {
 }
 
 #[test]
-fn each_watch_is_told_everything_once_whatever_opens_and_closes_beside_it() {
+fn each_watch_gets_every_event_once_while_others_open_and_close() {
     let mut cluster = Cluster::new();
     let mut prng = Prng::new(7);
     let (mut open_now, mut opened) = (BTreeMap::<u64, (usize, u64, u32)>::new(), 0);
@@ -171,7 +171,7 @@ fn each_watch_is_told_everything_once_whatever_opens_and_closes_beside_it() {
 }
 
 #[test]
-fn those_whose_turn_comes_later_are_told_the_same_whatever_was_written_meanwhile() {
+fn watches_served_in_later_turns_share_the_same_event_batch() {
     let mut cluster = Cluster::new();
     let revision = put_at(&mut cluster, "k");
     for key in 0..MANY {
@@ -212,7 +212,7 @@ fn spent() -> Cluster {
 }
 
 #[test]
-fn watches_take_what_time_they_are_given_and_no_more() {
+fn watches_over_their_time_budget_are_delayed_but_miss_no_events() {
     let mut cluster = spent();
     let told = pages(&cluster);
     put_at(&mut cluster, "k");
@@ -231,7 +231,7 @@ fn watches_take_what_time_they_are_given_and_no_more() {
 }
 
 #[test]
-fn a_short_page_is_not_left_to_those_for_whom_there_is_much_more() {
+fn watches_that_are_far_behind_get_large_event_batches() {
     let mut cluster = spent();
     cluster.watched.clear();
     for _ in 0..100 {
@@ -286,7 +286,7 @@ fn a_write_costs_nothing_for_the_watches_of_other_keys() {
 
 /// A compaction that was applied before the events had left cancelled a watch that was caught up.
 #[test]
-fn a_compaction_takes_nothing_from_a_watch_that_was_caught_up() {
+fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
     let mut cluster = Cluster::new();
     let (busy, idle, late) = (WatchKey(1), WatchKey(2), WatchKey(3));
     let first = put_at(&mut cluster, "k") + 1;

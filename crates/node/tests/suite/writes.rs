@@ -26,7 +26,7 @@ fn leads(cluster: &Cluster, at: usize) -> bool {
 
 /// All of them failed with "leader changed", though their node saw other entries in their places.
 #[test]
-fn what_a_leader_took_and_nobody_else_got_is_done_by_the_next_one() {
+fn uncommitted_writes_of_a_partitioned_leader_are_applied_once_by_the_next() {
     let (mut cluster, before, old, others) = led();
     cluster.cut = Some(old);
     let asks: Vec<RequestId> = (0..5).map(|_| cluster.ask(old, put("k", "after"))).collect();
@@ -43,7 +43,7 @@ fn what_a_leader_took_and_nobody_else_got_is_done_by_the_next_one() {
 
 /// It failed with "leader changed". Nobody else writes: the log must show it all the same.
 #[test]
-fn what_a_dead_leader_never_got_is_done_by_the_next_one() {
+fn a_write_that_never_reached_a_dead_leader_is_applied_once_by_the_next() {
     let (mut cluster, before, old, [at, _]) = led();
     let id = cluster.ask(at, put("k", "after"));
     cluster.kill(old);
@@ -53,7 +53,7 @@ fn what_a_dead_leader_never_got_is_done_by_the_next_one() {
 
 /// The log does not say whose an entry is, so the client must hear that nobody knows.
 #[test]
-fn what_a_dead_leader_got_into_the_log_is_not_done_again() {
+fn a_write_replicated_by_a_dead_leader_has_an_unknown_outcome_and_is_not_retried() {
     let (mut cluster, before, old, [at, other]) = led();
     let id = cluster.ask(at, put("k", "after"));
     let leader = cluster.nodes[old].as_ref().unwrap().me;

@@ -9,7 +9,8 @@ pub struct SaveRequest {
     pub partial: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecentEventsRequest {}
+pub struct RecentEventsRequest {
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecentEventsResponse {
     #[prost(message, repeated, tag = "1")]
@@ -227,7 +228,8 @@ pub struct Quorums {
     pub weights: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct UpgradeStatusRequest {}
+pub struct UpgradeStatusRequest {
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpgradeStatusResponse {
     #[prost(uint32, tag = "1")]
@@ -255,4 +257,5 @@ pub struct FinishUpgradeRequest {
     pub cluster_version: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FinishUpgradeResponse {}
+pub struct FinishUpgradeResponse {
+}

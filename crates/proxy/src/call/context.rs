@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_cannot_name_itself_and_shares_nothing_with_another_caller() {
+    fn client_cannot_forge_caller_headers_and_callers_stay_distinct() {
         let shared = Shared::new(&Config::new(vec!["http://127.0.0.1:1".into()])).unwrap();
         let head = |name, claims: &[(HeaderName, &'static str)]| {
             let claims = claims.iter().map(|(key, it)| (key.clone(), HeaderValue::from_static(it)));

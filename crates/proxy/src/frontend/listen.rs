@@ -25,6 +25,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::authority::FRAME_BYTES_MAX;
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
 use ingress::sniff::WireProtocol;
+use ingress::task;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
@@ -92,7 +93,7 @@ impl Proxy {
                 accepted = listener.accept() => match accepted {
                     Ok((socket, from)) => {
                         let (frontend, from) = (Arc::clone(&frontend), from.ip().to_canonical());
-                        tokio::spawn(frontend.serve(socket, from, closing.subscribe()));
+                        task::spawn(frontend.serve(socket, from, closing.subscribe()));
                     }
                     Err(why) => {
                         warn!(%why, "cannot accept a connection");
@@ -183,7 +184,7 @@ impl Frontend {
         Gateway::new(Arc::default(), move |stream| {
             let (frontend, client, closing) =
                 (Arc::clone(&frontend), Arc::clone(&client), closing.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 frontend.http2(Socket::in_memory(stream), &client, None, closing).await
             });
         })
@@ -243,9 +244,9 @@ impl Frontend {
                 && !gateway::has_path(path)
                 && !consul::has_path(path)
             {
-                tokio::spawn(dispatch::serve(client, request, Output::new(respond)));
+                task::spawn(dispatch::serve(client, request, Output::new(respond)));
             } else {
-                tokio::spawn(Arc::clone(self).send_page(client, gateway.clone(), request, respond));
+                task::spawn(Arc::clone(self).send_page(client, gateway.clone(), request, respond));
             }
         }
     }

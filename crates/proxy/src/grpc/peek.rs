@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_or_too_deep_is_not_taken_for_a_read() {
+    fn truncated_or_too_deeply_nested_txn_is_not_classified_as_a_read() {
         let whole = otherwise(vec![read("a", true)]).encode_to_vec();
         assert_eq!(txn(&whole[..whole.len() - 1]), None);
         let deep = (0..40).fold(otherwise(vec![]), |it, _| otherwise(vec![Op::RequestTxn(it)]));

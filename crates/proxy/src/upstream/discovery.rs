@@ -9,6 +9,7 @@ use super::retry::{Plan, Repeat};
 use crate::bounds::{DIAL_TIMEOUT, RETRY_TIME};
 use crate::grpc::message::encode;
 use client::balance::ShardMap;
+use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
 use proto::trimaranpb::{KeyspacesResponse, ListKeyspacesRequest};
@@ -29,7 +30,7 @@ impl Cluster {
         }
         let (cluster, mut head) = (Arc::clone(self), head.sibling(STATUS));
         head.headers.remove(HAS_LEADER);
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Ok(Err(why)) = timeout(RETRY_TIME, cluster.refresh(&head)).await {
                 debug!(why = why.message(), "cannot discover the members");
                 // A Consul token is no user. Each refusal is a line in the member's audit log.
@@ -47,7 +48,7 @@ impl Cluster {
             for member in self.members() {
                 let head = head.sibling(STATUS);
                 let status = async move { member.unary(&head, encode(&StatusRequest {})).await };
-                tokio::spawn(timeout(RETRY_TIME, status));
+                task::spawn(timeout(RETRY_TIME, status));
             }
         }
     }
@@ -59,7 +60,7 @@ impl Cluster {
         let voters = list.members.iter().filter(|it| !it.is_learner);
         let members = self.set_members(voters.map(|it| (it.id, &it.client_urls[..])));
         for (id, member) in members.iter().filter(|(_, it)| !it.is_verified.load(Relaxed)) {
-            tokio::spawn(timeout(2 * DIAL_TIMEOUT, verify(*id, Arc::clone(member), head.clone())));
+            task::spawn(timeout(2 * DIAL_TIMEOUT, verify(*id, Arc::clone(member), head.clone())));
         }
         let member = |id| members.get(&id).cloned();
         let Some(name) = head.keyspace() else {

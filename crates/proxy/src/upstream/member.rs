@@ -8,6 +8,7 @@ use h2::client::SendRequest;
 use h2::{Ping, PingPong};
 use http::Uri;
 use http::uri::PathAndQuery;
+use ingress::task;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -156,7 +157,7 @@ impl Member {
         let (is_closed, was_used) = Default::default();
         let connection = Arc::new(Connection { sender, is_closed, was_used });
         let weak = Arc::downgrade(&connection);
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 _ = driver => {}
                 () = until_silent(pings, &weak) => {}

@@ -4,6 +4,7 @@ use super::source::{Source, Update};
 use crate::bounds::FEED_UPDATES_MAX;
 use crate::budget::Account;
 use crate::upstream::head::{Caller, Head};
+use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::WatchCreateRequest;
 use std::collections::HashMap;
@@ -73,7 +74,7 @@ impl Feeds {
         feeds.insert(key.clone(), (sender.clone(), Arc::clone(&feed)));
         source.charge_to(&self.account);
         let (feeds, key, published) = (Arc::clone(self), key.clone(), Arc::clone(&feed));
-        tokio::spawn(async move {
+        task::spawn(async move {
             published.publish(&mut source, &sender).await;
             feeds.lock().remove(&key);
         });

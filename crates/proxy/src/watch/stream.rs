@@ -7,6 +7,7 @@ use crate::grpc::message::{Frame, Messages, encode};
 use crate::grpc::output::Output;
 use crate::metrics::Counted;
 use http::HeaderMap;
+use ingress::task;
 use prost::Message;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
@@ -147,7 +148,7 @@ impl Stream<'_> {
             notices: self.notices.clone(),
             progress_wanted: Arc::clone(&progress_wanted),
         };
-        let task = tokio::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
+        let task = task::spawn(watcher.run(Arc::clone(order).read_owned().await)).abort_handle();
         let _held = (charge, Counted::new(&self.context.cluster.metrics.watches));
         let progress = Progress::NotAsked;
         self.watches

@@ -70,7 +70,7 @@ fn read(file: &[u8]) -> Result<Vec<Found>, BackupError> {
 }
 
 #[test]
-fn what_is_written_is_read_and_ends_as_etcds_snapshots_do() {
+fn a_backup_round_trips_and_ends_with_a_checksum_like_an_etcd_snapshot() {
     for keys in [0, 1, 2000] {
         let mut snapshot = snapshot(keys);
         let file = written(snapshot.clone());
@@ -94,7 +94,7 @@ fn what_is_written_is_read_and_ends_as_etcds_snapshots_do() {
 }
 
 #[test]
-fn every_flipped_bit_is_seen() {
+fn every_flipped_bit_is_detected() {
     let file = written(snapshot(2));
     for bit in 0..file.len() * 8 {
         let mut bytes = file.clone();
@@ -104,7 +104,7 @@ fn every_flipped_bit_is_seen() {
 }
 
 #[test]
-fn every_shortening_and_every_addition_is_seen() {
+fn truncation_and_trailing_bytes_are_detected() {
     let file = written(snapshot(2));
     for cut in 0..file.len() {
         assert_eq!(read(&file[..cut]).unwrap_err(), BackupError::Short, "cut at {cut}");
@@ -114,7 +114,7 @@ fn every_shortening_and_every_addition_is_seen() {
 
 /// A valid checksum lets an altered part reach the parser.
 #[test]
-fn chunks_that_were_left_out_repeated_or_swapped_are_seen() {
+fn missing_repeated_or_swapped_chunks_are_detected() {
     let file = written(snapshot(2));
     let length = |at: usize| 36 + u32::from_le_bytes(file[at..at + 4].try_into().unwrap()) as usize;
     let first = 112..112 + length(112);
@@ -129,7 +129,7 @@ fn chunks_that_were_left_out_repeated_or_swapped_are_seen() {
 }
 
 #[test]
-fn what_others_wrote_is_named() {
+fn unsupported_header_fields_and_foreign_files_are_reported() {
     let file = written(snapshot(1));
     for (at, what) in [(10, "format"), (16, "feature bits"), (24, "cipher"), (32, "key id")] {
         let mut bytes = file.clone();
@@ -140,7 +140,7 @@ fn what_others_wrote_is_named() {
 }
 
 #[test]
-fn a_length_is_not_believed_beyond_its_bound() {
+fn an_oversized_chunk_length_is_rejected() {
     let mut file = written(snapshot(1))[..116].to_vec();
     file[112..].copy_from_slice(&u32::MAX.to_le_bytes());
     assert_eq!(read(&file), Err(BackupError::Damaged { what: "chunk length" }));

@@ -63,7 +63,7 @@ fn read(file: &[u8]) -> Result<(etcd::Machine, Users), BoltError> {
 }
 
 #[test]
-fn what_is_exported_is_imported_with_history_leases_and_users() {
+fn export_and_import_preserve_history_leases_and_users() {
     let mut bumped = data(50, 10);
     bumped.raise(1_000);
     // The last has two levels of branches.
@@ -93,7 +93,7 @@ fn a_truncated_file_is_refused() {
 
 /// Damage aims at the first bytes of pages, where their structure is. The meta pages get valid checksums.
 #[test]
-fn a_hostile_file_is_refused_or_makes_a_valid_state() {
+fn a_corrupted_file_is_rejected_or_yields_a_valid_state() {
     let good = file(&data(200, 300));
     let (mut prng, mut refused) = (Prng::new(1), 0);
     for _ in 0..4_000 {

@@ -31,7 +31,7 @@ fn written(log: &[u8]) -> usize {
 }
 
 #[test]
-fn every_snapshot_leads_to_zookeepers_digest_even_if_it_holds_later_transactions() {
+fn replay_matches_zookeepers_digest_even_from_a_fuzzy_snapshot() {
     let hashes =
         [(0, EMPTY), (0x15, SNAPSHOT), (0, SNAPSHOT), (9, SNAPSHOT)].map(|(zxid, file)| {
             let database = read(zxid, file, &[FIRST_LOG, LOG]).unwrap();

@@ -340,7 +340,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn a_token_is_of_its_cluster_and_time_and_nobody_changes_it() {
+    fn simple_token_is_rejected_if_foreign_expired_or_modified() {
         let (here, elsewhere) = (authenticator(1, HOUR), authenticator(2, HOUR));
         let token = here.token("ann", 7).expect("a token");
         let ann = Ok(Caller::User { name: "ann".into(), since: 7 });
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_of_its_cluster_though_another_one_has_the_same_keys() {
+    fn jwt_is_rejected_by_another_cluster_with_the_same_keys() {
         let [here, elsewhere] = [1, 2].map(|cluster| {
             let (sign, verify) =
                 (Some(EncodingKey::from_secret(b"k")), DecodingKey::from_secret(b"k"));

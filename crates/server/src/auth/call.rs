@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_has_a_number_or_none_and_nothing_else_passes() {
+    fn write_number_header_is_optional_and_rejected_if_malformed() {
         let (plain, mut headers) = (Call::of_node(KeyspaceId::DEFAULT), HeaderMap::new());
         assert_eq!(plain.clone().numbered(&headers), Ok(plain.clone()));
         let numbered = Call { number: Some(Number { client: 7, sequence: 3 }), ..plain.clone() };
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_names_its_keyspace_or_means_that_of_its_listener() {
+    fn call_defaults_to_the_listeners_keyspace_and_cannot_leave_a_fixed_one() {
         let orders = KeyspaceId::named("orders");
         let of = |listener, name: Option<&'static str>| {
             let origin = Origin::plain([127, 0, 0, 1].into(), listener);

@@ -549,7 +549,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_leaves_is_forgotten() {
+    async fn dropped_request_is_cancelled_in_the_lane() {
         let (dispatcher, inbox, _open) = dispatcher();
         let mut asking = Box::pin(dispatcher.request(status()));
         tokio::select! { biased; _ = &mut asking => panic!("nobody answers"), () = async {} => {} }
@@ -565,7 +565,7 @@ pub(crate) mod tests {
 
     /// A user without rights could make the node hold a list of all keys of a lease for each of its requests.
     #[tokio::test]
-    async fn few_revocations_read_keys_for_the_audit_log_at_a_time() {
+    async fn concurrent_key_lookups_for_audited_revocations_are_bounded() {
         let policy = crate::config::AuditConfig {
             writes: true,
             prefix: "none".into(),
@@ -585,7 +585,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_lane_that_is_gone_leaves_the_outcome_open() {
+    async fn request_dropped_by_the_lane_fails_with_server_stopped() {
         let (dispatcher, inbox, _open) = dispatcher();
         let asking = tokio::spawn(async move { dispatcher.request(status()).await });
         while taken(&inbox).is_empty() {
@@ -596,7 +596,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn streams_do_without_a_leader_for_a_while_only() {
+    async fn leader_lost_fires_only_after_the_leaderless_timeout() {
         const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
         let (dispatcher, _inbox, _open) = dispatcher();
         let node_view = &dispatcher.node_view;
@@ -618,7 +618,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn closing_is_seen_whether_it_was_or_will_be_said() {
+    async fn closing_resolves_for_waiters_created_before_and_after_shutdown() {
         let (dispatcher, _inbox, open) = dispatcher();
         let before = dispatcher.closing();
         open.send_replace(true);

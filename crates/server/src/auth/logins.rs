@@ -261,7 +261,7 @@ mod tests {
     use futures_util::future::join_all;
 
     #[tokio::test]
-    async fn a_password_is_itself_and_no_other_and_wrong_ones_cost_time() {
+    async fn only_the_correct_password_passes_and_guesses_are_throttled() {
         let logins = Logins::new(4, Handle::current());
         let hash = logins.hash("s3cret \u{1f511}".into()).await.expect("a hash");
         let attempts = std::cell::Cell::new(0_u16);
@@ -291,7 +291,7 @@ mod tests {
 
     /// Clients that reconnected together waited for each other's hashes until their sessions had expired.
     #[tokio::test]
-    async fn a_remembered_password_needs_no_hash_and_an_abandoned_guess_still_counts() {
+    async fn cached_password_skips_hashing_and_an_abandoned_guess_counts() {
         let logins = Logins::new(4, Handle::current());
         let (old, new) =
             (logins.hash("right".into()).await.ok(), logins.hash("new".into()).await.ok());

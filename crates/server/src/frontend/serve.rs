@@ -5,7 +5,7 @@ use super::consul;
 use super::dashboard::Dashboard;
 use super::http::{HttpRoutes, http1};
 use super::http2::connection::{Connection, ServiceContext};
-use super::http2::routes::routes;
+use super::http2::routes::Routes;
 use super::http2::unary::Method;
 use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
@@ -24,6 +24,7 @@ use bytes::Bytes;
 use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
 use ingress::gateway::{Gateway, GatewayPolicy};
 use ingress::sniff::{SniffedPrefix, WireProtocol};
+use ingress::task;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -121,7 +122,8 @@ pub(crate) async fn serve(
     }
     let budgets =
         Arc::new(Budgets::new(&dispatcher.metrics().counted, dispatcher.request_limits.bytes));
-    let (routes, mut tasks) = (routes(&dispatcher), JoinSet::new());
+    let routes = Arc::new(Routes::new(&dispatcher));
+    let mut tasks = JoinSet::new();
     let consul = consul::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
@@ -142,7 +144,7 @@ pub(crate) async fn serve(
         let slots = slots.clone();
         listen::accept(listener, move |socket, from| {
             let (endpoint, shared, slots) = (endpoint.clone(), shared.clone(), slots.clone());
-            drop(tokio::spawn(serve_connection(socket, from, endpoint, shared, slots)));
+            drop(task::spawn(serve_connection(socket, from, endpoint, shared, slots)));
         })
     });
     accepting.for_each(|task| _ = tasks.spawn(task));
@@ -236,7 +238,7 @@ fn gateway(
     let (client, shared) = (client.clone(), ServiceContext { serves_grpc: true, ..shared.clone() });
     Gateway::new(policy, move |stream| {
         let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
-        tokio::spawn(http2(stream, from, (client.clone(), None), shared.clone()));
+        task::spawn(http2(stream, from, (client.clone(), None), shared.clone()));
     })
 }
 

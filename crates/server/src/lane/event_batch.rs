@@ -64,7 +64,7 @@ mod tests {
     use base::Revision;
 
     #[test]
-    fn a_value_counts_unless_a_history_has_it_too() {
+    fn batch_is_charged_only_for_values_that_it_does_not_share() {
         let (create, modified, value) = (Revision(2), Revision(2), vec![0; 5000].into());
         let (key, extension) = Default::default();
         let kv = etcd::KeyValue { key, create, modified, version: 1, lease: 0, value, extension };
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_are_told_the_same_share_one_page() {
+    fn watches_with_the_same_changes_share_one_encoded_batch() {
         let changes = |revision| -> Arc<[Changes]> {
             vec![Changes { revision: Revision(revision), changes: Vec::new().into() }].into()
         };

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_answer_of_a_turn_rings() {
+    fn only_the_first_queued_response_wakes_the_receiver() {
         let responses = Arc::new(ResponseQueue::default());
         let slots: Vec<_> = (0..3).map(|id| ResponseSlot::new(RequestId(id), &responses)).collect();
         let wakes: Vec<_> = slots.into_iter().map(|it| it.respond(response()).is_some()).collect();
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_dropped_says_that_nobody_will_answer() {
+    fn dropped_response_slot_yields_an_unknown_outcome() {
         let responses = Arc::new(ResponseQueue::default());
         drop(ResponseSlot::new(RequestId(7), &responses));
         let mut taken = Vec::new();

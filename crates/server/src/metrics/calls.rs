@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_calls_that_exist_have_labels_of_their_own() {
+    fn only_known_grpc_methods_get_their_own_labels() {
         let meters = CallMeters::new(&Arc::default());
         assert_eq!(
             meters.of("/etcdserverpb.Watch/Watch").name,

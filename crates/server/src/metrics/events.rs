@@ -237,7 +237,7 @@ mod tests {
     use base::{GroupId, NodeId};
 
     #[test]
-    fn the_newest_are_kept_with_their_reasons() {
+    fn event_log_keeps_the_newest_events_with_their_reasons() {
         let events = Events::default();
         for term in 1..=KEPT as u64 + 1 {
             let leader = Some(NodeId(3));

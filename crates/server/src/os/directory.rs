@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_a_directory_is_known_to_others() {
+    fn holder_reports_the_process_that_locks_a_directory() {
         let path = std::env::temp_dir().join(format!("trimaran-holder-{}", std::process::id()));
         assert_eq!(holder(&path), None, "nobody has made it");
         let directory = Directory::open(&path).unwrap();

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_of_the_machine_and_all_enclosing_control_groups_counts() {
+    fn memory_limit_is_the_minimum_of_the_machine_and_enclosing_cgroups() {
         let root = std::env::temp_dir().join(format!("trimaran-cgroup-{}", std::process::id()));
         let write = |path: &str, text: &str| {
             fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();

@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_process_knows_itself() {
+    fn process_and_disk_statistics_are_plausible() {
         let (process, disk) = (process(), disk_usage(".".as_ref()));
         assert!((1..disk.size).contains(&disk.free), "{disk:?}");
         assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");

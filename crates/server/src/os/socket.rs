@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_are_given_up_after_some_elections_but_never_too_soon() {
+    fn peer_timeout_scales_with_the_election_timeout_and_has_a_minimum() {
         assert_eq!(peer_silence(Duration::from_millis(500)), PEER_SILENCE_MIN);
         assert_eq!(peer_silence(Duration::from_secs(5)), Duration::from_secs(20));
     }

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_connection_ends_the_old_one_when_it_is_used_and_not_before() {
+    async fn new_peer_connection_closes_the_old_one_only_on_first_use() {
         let inbox = Arc::new(Inbox::new());
         let counted = LiveMetrics::default();
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
@@ -278,7 +278,7 @@ mod tests {
 
     /// Two processes that had joined as one member replaced each other's connections, and no error said so.
     #[tokio::test]
-    async fn only_the_process_at_the_peer_url_is_the_member() {
+    async fn peer_connection_from_a_different_incarnation_is_rejected() {
         let options = PeerOptions { silence: Duration::from_secs(60), tls: PeerTls::default() };
         let (inbox, counted) = (Arc::new(Inbox::new()), LiveMetrics::default());
         let peers = PeerConnections::new(identity(CALLEE), options, Vec::new(), &inbox, &counted).0;

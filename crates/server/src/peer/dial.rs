@@ -9,6 +9,7 @@ use crate::metrics::class_name;
 use crate::os::{clock, socket};
 use base::prng::Prng;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use ingress::task;
 use node::event::{Class, Connections};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ pub(crate) async fn dial(peers: Arc<PeerConnections>, mut new_peers: NewPeers, s
     while let Some(remote) = new_peers.recv().await {
         for class in Class::ALL {
             let (peers, remote, prng) = (Arc::clone(&peers), Arc::clone(&remote), prng.fork());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::select! {
                     () = maintain_connection(&peers, class, &remote, prng) => {}
                     () = remote.retired() => {}
@@ -391,7 +392,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_connection_takes_over_or_goes_as_the_node_wants_it() {
+    async fn second_connection_replaces_the_first_or_is_closed_as_instructed() {
         let pair = Pair::new().await;
         let mut old = pair.handshake().await;
         pair.is_open().await;
@@ -415,7 +416,7 @@ mod tests {
 
     /// A SYN may be lost, and the kernel is slow to retransmit it.
     #[tokio::test]
-    async fn an_attempt_that_is_not_answered_does_not_hold_up_the_next_one() {
+    async fn unanswered_dial_attempt_does_not_block_the_next_one() {
         let pair = Pair::new().await;
         let mut attempts = Vec::new();
         for _ in 0..=Class::COUNT {

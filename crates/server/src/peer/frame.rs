@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_read_back_one_by_one_however_little_was_taken_at_once() {
+    async fn frames_round_trip_across_partial_writes() {
         let frames: Vec<_> = (0..600).map(|n| Bytes::from(vec![n as u8; n % 7])).collect();
         for capacity in [1, 7, 9, 1000, usize::MAX] {
             let bytes = written(&frames, capacity);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_takes_nothing_is_broken() {
+    fn zero_length_write_fails_and_keeps_the_frame() {
         let mut queue = FrameQueue::default();
         queue.push(Bytes::from_static(b"letter"));
         assert_eq!(queue.write(|_| Ok(0)).unwrap_err().kind(), ErrorKind::WriteZero);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_flipped_bit_and_every_cut_is_noticed() {
+    async fn every_bit_flip_and_truncation_is_detected() {
         let whole = written(&[Bytes::from_static(b"letter")], usize::MAX);
         for bit in 0..whole.len() * 8 {
             let mut bytes = whole.clone();

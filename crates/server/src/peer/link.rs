@@ -111,7 +111,7 @@ mod tests {
     use std::collections::VecDeque;
 
     #[test]
-    fn a_link_is_up_when_both_ways_are_and_down_when_one_is_not() {
+    fn link_is_up_only_while_both_directions_are_connected() {
         let inbox = Arc::new(Inbox::new());
         let link = LinkMonitor::new(NodeId(7), Arc::clone(&inbox));
         link.outgoing_closed();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_down_again_when_nothing_can_come_any_more() {
+    fn link_down_is_reported_again_when_the_last_incoming_connection_closes() {
         let inbox = Arc::new(Inbox::new());
         let link = LinkMonitor::new(NodeId(7), Arc::clone(&inbox));
         link.outgoing_opened();

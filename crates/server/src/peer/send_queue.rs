@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_connection_does_not_take_waits_and_what_finds_no_room_is_lost() {
+    async fn send_queue_buffers_unsent_frames_and_drops_them_when_full() {
         let (send_queue, inbox) = send_queue();
         send_queue.push(Execution::Inline, Bytes::from_static(b"before"));
         assert_eq!(notifications(&inbox), []);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_that_breaks_is_noticed_by_who_carries() {
+    async fn send_loop_returns_when_the_connection_breaks() {
         let (send_queue, _inbox) = send_queue();
         let (near, far) = pair().await;
         near.writable().await.unwrap();

@@ -31,6 +31,7 @@ use crate::transport::listen;
 use crate::transport::listen::Listeners;
 use base::limits::STATE_BYTES_MAX;
 use base::{KeyspaceId, Time};
+use ingress::task;
 use metadata::bootstrap::MemberSpec;
 use node::event::Event;
 use node::lane::Lane;
@@ -363,18 +364,18 @@ fn open_sockets(
     options: ServeOptions,
 ) -> io::Result<JoinHandle<()>> {
     let probe = Probe { dispatcher: dispatcher.clone(), keyspace: KeyspaceId::DEFAULT };
-    tokio::spawn(keep_sampling(probe.clone()));
+    task::spawn(keep_sampling(probe.clone()));
     let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(peers)).map(Arc::new);
     let reporter = Arc::new(NodeReporter(probe.clone()));
     let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter))));
     for bound in listeners.peer {
         let (calls, (listener, listen)) = (Arc::clone(&calls), bound.register()?);
-        tokio::spawn(listen::accept(listener, move |connection, from| {
+        task::spawn(listen::accept(listener, move |connection, from| {
             let calls = Arc::clone(&calls);
-            tokio::spawn(async move { calls.serve(connection, listen.secure, from).await });
+            task::spawn(async move { calls.serve(connection, listen.secure, from).await });
         }));
     }
-    tokio::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
+    task::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
     let gateway = config.gateway.clone().map(Arc::new);
     let beside_grpc = gateway.clone().filter(|_| listeners.http.is_empty());
     let mut endpoints = Vec::new();
@@ -408,5 +409,5 @@ fn open_sockets(
     }
     let zookeeper = (ports, config.zookeeper.settings.clone());
     let consul = (listeners.dns, config.consul.clone());
-    Ok(tokio::spawn(frontend::serve(endpoints, zookeeper, consul, dispatcher, options)))
+    Ok(task::spawn(frontend::serve(endpoints, zookeeper, consul, dispatcher, options)))
 }

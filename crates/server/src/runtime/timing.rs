@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_is_told_from_a_slow_quorum() {
+    fn write_phases_distinguish_a_slow_disk_from_a_slow_quorum() {
         assert_eq!(phases(499), [10, 488, 1, 21]);
         assert_eq!(phases(12), [10, 0, 489, 21]);
     }

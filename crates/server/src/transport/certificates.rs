@@ -2,6 +2,7 @@
 
 use crate::config::{Listen, PeerNames, ServerConfig};
 use crate::error::ServerError;
+use ingress::task;
 use std::sync::Arc;
 use tls::{Options, Role, Security};
 
@@ -73,7 +74,7 @@ impl TlsContexts {
     pub(crate) fn keep_fresh(&self) {
         let all = [&self.client, &self.metrics, &self.peer.security, &self.peer.dialling];
         for security in all.into_iter().flatten() {
-            tokio::spawn(Arc::clone(security).keep_fresh());
+            task::spawn(Arc::clone(security).keep_fresh());
         }
     }
 }

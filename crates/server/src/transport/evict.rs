@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_makes_room_and_who_is_done_needs_none() {
+    fn oldest_task_is_evicted_and_a_finished_task_frees_its_slot() {
         let bound = EvictOldest::new(2);
         let mut all: Vec<_> = (0..2).map(|_| Box::pin(bound.run(HERE, pending::<()>()))).collect();
         assert!(!all.iter_mut().any(is_over));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn with_grace_a_burst_waits_and_who_does_nothing_still_makes_room() {
+    async fn new_task_waits_for_the_grace_period_before_evicting_an_idle_one() {
         let bound = EvictOldest::new(1).with_grace(Duration::from_secs(1), 1);
         let mut idle = Box::pin(bound.run(HERE, pending::<()>()));
         let mut next = Box::pin(bound.run(HERE, ready(7)));
@@ -235,7 +235,7 @@ mod tests {
 
     /// One machine that opened silent connections kept all new clients and peers out.
     #[tokio::test(start_paused = true)]
-    async fn one_address_takes_neither_all_places_nor_all_of_the_queue() {
+    async fn one_address_cannot_fill_all_slots_or_the_wait_queue() {
         let bound = EvictOldest::new(4).with_grace(Duration::from_secs(1), 4);
         let in_one_network = |n: u16| [0x2001, 0xdb8, 0, 0, 0, 0, 0, n].into();
         let mut flood: Vec<_> =

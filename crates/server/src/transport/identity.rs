@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proxy_is_believed_as_far_as_it_is_listed_and_is_never_the_caller() {
+    fn caller_headers_are_trusted_only_from_listed_proxies() {
         let (own, named) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let claims = [(CALLER_NAME, "YW5u"), (CALLER_ADDRESS, "10.0.0.2"), (VIA, "7")];
         let caller = |listed: &str, claims: &[(&str, &str)]| {

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_calls_are_read_while_the_responses_to_many_cannot_be_written() {
+    fn reading_pauses_while_writes_are_blocked_and_many_calls_are_pending() {
         let traffic = Traffic::default();
         traffic.on_write(None);
         traffic.on_read(1000, STRANGER_CALLS_MAX + 1);

@@ -3,7 +3,7 @@
 use crate::world::{World, put};
 use base::checksum::{Digest, Sha256};
 use bytes::Bytes;
-use proto::client::backups_client::BackupsClient;
+use proto::client::BackupsClient;
 use proto::etcdserverpb as wire;
 use recovery::backup::{Found, Reading};
 use tonic::{Code, Streaming};
@@ -32,7 +32,7 @@ fn fill(world: &World, values: u8) {
 }
 
 #[test]
-fn a_backup_counts_down_and_ends_with_the_sum_of_itself() {
+fn backup_stream_reports_remaining_bytes_and_ends_with_its_sha256() {
     let world = World::new("backup", 1);
     fill(&world, 5);
     let file = world.run(async {
@@ -66,7 +66,7 @@ fn a_backup_counts_down_and_ends_with_the_sum_of_itself() {
 }
 
 #[test]
-fn whoever_takes_nothing_holds_up_nobody_and_too_many_are_refused() {
+fn unread_backup_streams_block_no_write_and_are_limited_in_number() {
     let world = World::new("backups", 1);
     fill(&world, 5);
     world.run(async {

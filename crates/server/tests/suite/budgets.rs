@@ -109,7 +109,7 @@ fn calls_without_a_body_block_no_response() {
 
 /// Responses that wait for memory must not use up the budget for calls.
 #[test]
-fn a_connection_with_thousands_of_unread_responses_leaves_others_their_calls() {
+fn thousands_of_unread_responses_do_not_block_other_connections() {
     let world = filled("many-unread");
     world.run(async {
         let (mut lazy, mut unread) = (connect_with_window(&world, 0).await, Vec::new());
@@ -148,7 +148,7 @@ async fn leave_unread(world: &World, headers: &[(&str, &str)]) -> Vec<ResponseFu
 
 /// 32 unread responses held all slots for large responses.
 #[test]
-fn a_user_who_reads_nothing_blocks_no_other_user_of_the_same_address() {
+fn unread_responses_of_one_user_do_not_block_another_at_the_same_address() {
     let world = filled("unread-user");
     let _unread = world.run(async {
         let mut client = connect(&world).await;
@@ -163,7 +163,7 @@ fn a_user_who_reads_nothing_blocks_no_other_user_of_the_same_address() {
 }
 
 #[test]
-fn without_users_connections_that_read_nothing_make_room_for_one_that_does() {
+fn unread_responses_do_not_block_other_connections_without_auth() {
     let world = filled("unread-anonymous");
     world.run(async {
         let _unread = leave_unread(&world, &[]).await;
@@ -216,7 +216,8 @@ fn unfinished_messages_are_refused_beyond_the_share_of_their_connection() {
 
 /// Small responses waited in the HTTP/2 library without being counted.
 #[test]
-fn small_responses_count_until_they_are_written() {
+#[ignore = "long"]
+fn small_responses_are_charged_until_they_are_written() {
     let world = World::new("small-unread", 1);
     world.ready();
     let unread = world.run(async {
@@ -265,6 +266,7 @@ fn watches_are_refused_beyond_the_share_of_their_connection() {
 
 /// Each watch could hold two batches that no budget counted: gigabytes for one stream that is not read.
 #[test]
+#[ignore = "long"]
 fn a_stream_whose_waiting_events_exceed_its_share_ends_and_can_be_resumed() {
     let world = World::new("watch-overflow", 1);
     world.ready();
@@ -323,7 +325,7 @@ fn watch_streams_that_are_not_read_are_reset_when_their_memory_is_needed() {
 
 /// Such a response counts as an eighth of the budget, and is therefore encoded while it is sent.
 #[test]
-fn a_response_that_is_larger_than_it_counts_arrives_whole() {
+fn response_larger_than_its_budget_charge_arrives_complete() {
     let world = filled("huge-response");
     let all = wire::RangeRequest { range_end: "b".into(), ..range("a") };
     let success = vec![wire::RequestOp { request: Some(Operation::RequestRange(all)) }; 16];
@@ -367,7 +369,7 @@ fn long_lists_are_refused_before_they_are_decoded() {
 
 /// A response counted only with its encoded size, a fraction of the memory that small pairs take.
 #[test]
-fn a_response_that_waits_is_charged_for_each_pair() {
+fn queued_response_is_charged_for_each_key_value_pair() {
     let world = filled("small-pairs");
     let txn = |operations: Vec<Operation>| {
         let success = operations.into_iter().map(|it| wire::RequestOp { request: Some(it) });

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use h2::client::SendRequest;
 use prost::Message;
-use proto::client::watch_client::WatchClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use std::time::Duration;
@@ -49,7 +49,7 @@ async fn first_frame(socket: &mut TcpStream, stream: u8) -> u8 {
 }
 
 #[test]
-fn a_client_may_call_the_server_what_it_likes() {
+fn any_http2_authority_is_accepted() {
     let world = World::new("authority", 1);
     world.ready();
     let names = [
@@ -122,7 +122,7 @@ async fn watch_and_put(client: &mut SendRequest<Bytes>, key: &str) {
 }
 
 #[test]
-fn a_watch_is_told_of_the_put_that_was_sent_right_behind_it() {
+fn watch_receives_a_put_pipelined_right_after_its_creation() {
     let world = World::new("behind", 1);
     world.ready();
     world.run(async {
@@ -164,7 +164,7 @@ fn calls_may_be_compressed() {
 }
 
 #[test]
-fn a_call_that_wants_a_leader_waits_for_one() {
+fn call_with_require_leader_waits_for_an_election() {
     let mut world = World::new("waits", 3);
     world.ready();
     world.nodes.iter_mut().for_each(crate::world::Node::kill);

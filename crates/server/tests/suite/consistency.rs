@@ -1,7 +1,7 @@
 //! Consistency levels and session tokens, as any gRPC client of etcd can use them.
 
 use crate::world::{World, put, range};
-use proto::client::keyspaces_client::KeyspacesClient;
+use proto::client::KeyspacesClient;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::request_op::Request::RequestRange;
 use proto::metadata::{AGE, CONSISTENCY, KEYSPACE, SESSION};
@@ -51,7 +51,7 @@ fn a_session_reads_its_writes_through_every_node_and_over_shards() {
 }
 
 #[test]
-fn a_response_names_its_level_only_when_the_call_did() {
+fn response_reports_its_consistency_level_only_if_the_read_requested_one() {
     let world = World::new("levels", 1);
     world.ready();
     let mut kv = world.kv(0);

@@ -149,7 +149,7 @@ fn register_web(consul: &Consul) {
 }
 
 #[test]
-fn every_kind_of_name_has_its_records() {
+fn service_node_address_and_reverse_lookups_return_their_records() {
     let world = world("dns-names", 1, None);
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
     register_web(&consul);
@@ -257,7 +257,7 @@ fn an_instance_comes_first_in_proportion_to_its_weight() {
 }
 
 #[test]
-fn a_response_that_lacks_records_says_so_and_tcp_has_them_all() {
+fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
     let world = world("dns-truncation", 1, None);
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
     for n in 0..100 {
@@ -300,7 +300,7 @@ fn a_response_that_lacks_records_says_so_and_tcp_has_them_all() {
 }
 
 #[test]
-fn the_token_decides_what_is_shown_also_without_a_leader() {
+fn dns_token_filters_answers_even_without_a_leader() {
     let mut world = world("dns-token", 3, Some(SECRET));
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
     register_web(&consul);
@@ -374,7 +374,7 @@ fn with_users_and_without_acls_queries_are_refused() {
 }
 
 #[test]
-fn a_bad_packet_gets_an_error_or_nothing() {
+fn malformed_packet_gets_an_error_or_is_dropped() {
     let world = world("dns-bad", 1, None);
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));
     register_web(&consul);

@@ -69,7 +69,7 @@ fn several_files_are_created_together_or_not_at_all() {
 }
 
 #[test]
-fn a_file_is_zeros_where_it_was_not_written() {
+fn unwritten_ranges_read_as_zeros() {
     let ops = [
         DiskOp::LIST,
         create("b", 10_000),
@@ -85,12 +85,12 @@ fn a_file_is_zeros_where_it_was_not_written() {
 }
 
 #[test]
-fn a_file_larger_than_one_operation_is_zeros_to_its_end() {
+fn large_new_file_reads_as_zeros_up_to_its_end() {
     same("large", &[create("a", 3_000_001), read("a", 2_999_999, 10), DiskOp::LIST]);
 }
 
 #[test]
-fn create_and_replace_take_the_place_of_what_was_there() {
+fn create_and_replace_overwrite_an_existing_file() {
     let ops = [
         create("a", 100),
         write("a", 0, &[b"first"]),
@@ -107,7 +107,7 @@ fn create_and_replace_take_the_place_of_what_was_there() {
 }
 
 #[test]
-fn a_file_goes_or_has_another_name() {
+fn remove_and_rename_match_the_memory_disk() {
     let rename = |from: &str, to: &str| DiskOp::Rename { from: from.into(), to: to.into() };
     let remove = |file: &str| DiskOp::remove(file);
     let ops = [
@@ -134,21 +134,21 @@ fn a_file_goes_or_has_another_name() {
 }
 
 #[test]
-fn a_chunk_is_replaced_and_read_at_once() {
+fn file_of_maximum_size_is_replaced_and_read_in_one_operation() {
     let content = vec![7; base::limits::DISK_FILE_BYTES_MAX];
     let whole = read("a", 0, content.len());
     same("chunk", &[replace("a", &content), whole]);
 }
 
 #[test]
-fn more_parts_than_the_system_takes_at_once_follow_each_other() {
+fn write_with_more_buffers_than_iov_max_keeps_their_order() {
     let parts: Vec<Vec<u8>> = (0..3_000u32).map(|n| vec![n as u8; n as usize % 5]).collect();
     let parts: Vec<&[u8]> = parts.iter().map(Vec::as_slice).collect();
     same("parts", &[create("a", 10_000), write("a", 7, &parts), read("a", 0, 10_000)]);
 }
 
 #[test]
-fn more_files_than_are_kept_open_are_all_written() {
+fn writes_succeed_to_more_files_than_the_descriptor_cache_holds() {
     let names: Vec<String> = (0..20).map(|n| format!("{n:04}")).collect();
     let mut ops: Vec<DiskOp> = names.iter().map(|name| create(name, 64)).collect();
     for round in [b"one", b"two"] {
@@ -158,7 +158,7 @@ fn more_files_than_are_kept_open_are_all_written() {
 }
 
 #[test]
-fn random_operations_end_alike() {
+fn random_operations_match_the_memory_disk() {
     let mut prng = Prng::new(7);
     let mut ops = vec![create("a", 5_000), create("b", 5_000), create("c", 5_000)];
     for _ in 0..200 {
@@ -195,7 +195,7 @@ fn a_missing_file_reads_as_an_empty_one_and_cannot_be_changed() {
 }
 
 #[test]
-fn after_the_first_failure_nothing_is_tried() {
+fn first_disk_error_fails_all_later_operations() {
     let mut disk = RealDisk::open(&place("sticky")).unwrap();
     assert_eq!(disk.perform(create("a", 10)), DiskDone::Synced);
     let first = disk.perform(write("b", 0, &[b"x"]));
@@ -205,7 +205,7 @@ fn after_the_first_failure_nothing_is_tried() {
 }
 
 #[test]
-fn names_lead_nowhere_else() {
+fn file_names_cannot_escape_the_directory_or_touch_the_lock() {
     for name in ["", "../a", "a/b", "/a", ".lock", "."] {
         let away = DiskOp::Rename { from: "a".into(), to: name.into() };
         for op in [create(name, 1), DiskOp::remove(name), away] {
@@ -217,7 +217,7 @@ fn names_lead_nowhere_else() {
 }
 
 #[test]
-fn only_one_process_has_a_directory() {
+fn locked_data_directory_cannot_be_opened_twice() {
     let path = place("lock");
     let first = RealDisk::open(&path).unwrap();
     assert!(matches!(RealDisk::open(&path), Err(ServerError::InUse(_))));
@@ -226,7 +226,7 @@ fn only_one_process_has_a_directory() {
 }
 
 #[test]
-fn a_file_half_made_is_gone_after_a_restart() {
+fn temporary_file_is_removed_on_open() {
     let path = place("half");
     drop(RealDisk::open(&path).unwrap());
     fs::write(path.join(".node.id.new"), b"half").unwrap();
@@ -236,7 +236,7 @@ fn a_file_half_made_is_gone_after_a_restart() {
 }
 
 #[test]
-fn a_directory_that_cannot_be_made_is_named() {
+fn open_error_names_the_directory_that_cannot_be_created() {
     let path = place("blocked");
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, b"a file").unwrap();

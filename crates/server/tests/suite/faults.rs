@@ -1,8 +1,8 @@
 //! Bad input and bad manners, with etcd's codes and words; and a disk that was emptied.
 
 use crate::world::{World, put, range};
-use proto::client::maintenance_client::MaintenanceClient;
-use proto::client::watch_client::WatchClient;
+use proto::client::MaintenanceClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use std::fs;
 use std::time::Instant;
@@ -28,7 +28,7 @@ fn operations(count: usize) -> wire::TxnRequest {
 }
 
 #[test]
-fn numbers_that_make_no_sense_are_answered_as_etcd_does() {
+fn out_of_range_limits_revisions_and_leases_behave_as_in_etcd() {
     let world = World::new("numbers", 1);
     world.ready();
     let revisions: Vec<i64> = ["a", "b", "c"].map(|key| world.put(0, key, "v")).into();
@@ -66,7 +66,7 @@ fn numbers_that_make_no_sense_are_answered_as_etcd_does() {
 }
 
 #[test]
-fn a_transaction_holds_128_operations_and_not_one_more() {
+fn transaction_is_limited_to_128_operations() {
     let world = World::new("operations", 1);
     world.ready();
     let mut kv = world.kv(0);
@@ -81,7 +81,7 @@ fn a_transaction_holds_128_operations_and_not_one_more() {
 
 /// Whoever has said all that it will say may listen on.
 #[test]
-fn a_watch_goes_on_when_its_client_has_nothing_more_to_say() {
+fn watch_continues_after_the_client_half_closes_the_stream() {
     let world = World::new("half-closed", 1);
     world.ready();
     let mut watches = WatchClient::new(world.channel(0));
@@ -118,7 +118,7 @@ fn wait_until(mut holds: impl FnMut() -> bool) {
 /// It costs its place in history and one window of its connection, and is told
 /// everything in order when it reads again.
 #[test]
-fn a_watcher_who_does_not_read_is_waited_for_by_nobody() {
+fn slow_watcher_blocks_no_write_and_later_gets_all_events_in_order() {
     const VALUES: usize = 240;
     let world = World::new("slow-reader", 1);
     world.ready();

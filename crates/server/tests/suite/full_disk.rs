@@ -1,9 +1,8 @@
-//! A disk that is really full: a small file system of its own, where the system
-//! allows this process to mount one.
+//! A disk that is really full: a small file system that the test mounts.
 
 use crate::world::{Node, World, any_ports, put, range, urls};
 use journal::segment::file_name;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb as wire;
 use server::{Listeners, Server, ServerConfig};
 use std::fs;
@@ -18,21 +17,16 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 struct Mount(PathBuf);
 
 impl Mount {
-    /// Says why there is none, if the system does not allow it.
-    fn new(name: &str, mib: u64) -> Result<Self, String> {
+    fn new(name: &str, mib: u64) -> Self {
         let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        // What a test that was killed left mounted.
+        // A test that was killed may have left it mounted.
         let _ = Command::new("umount").arg("--lazy").arg(&path).output();
-        fs::create_dir_all(&path).map_err(|why| why.to_string())?;
+        fs::create_dir_all(&path).unwrap();
         let size = format!("size={mib}m");
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path);
-        let done = mount.output().map_err(|why| why.to_string())?;
-        if done.status.success() {
-            Ok(Self(path))
-        } else {
-            Err(String::from_utf8_lossy(&done.stderr).into_owned())
-        }
+        let done = mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path).output().unwrap();
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        Self(path)
     }
 }
 
@@ -99,11 +93,9 @@ fn alarms(world: &World) -> usize {
 const FULL: &str = "the disk of this member is full";
 
 #[test]
+#[ignore = "needs the right to mount"]
 fn a_full_disk_refuses_writes_and_loses_nothing() {
-    let mount = match Mount::new("full_disk", 24) {
-        Ok(mount) => mount,
-        Err(why) => return eprintln!("skipped, no file system can be mounted here: {why}"),
-    };
+    let mount = Mount::new("full_disk", 24);
     let mut world = nodes_at(&[mount.0.join("n1")]);
     let value = "x".repeat(4096);
     let first = world.put(0, "first", "kept");
@@ -154,11 +146,9 @@ fn a_full_disk_refuses_writes_and_loses_nothing() {
 
 /// Its clients heard "database space exceeded", though the others could take what they wrote.
 #[test]
+#[ignore = "needs the right to mount"]
 fn a_member_with_a_full_disk_serves_through_the_others() {
-    let mount = match Mount::new("full_member", 24) {
-        Ok(mount) => mount,
-        Err(why) => return eprintln!("skipped, no file system can be mounted here: {why}"),
-    };
+    let mount = Mount::new("full_member", 24);
     let elsewhere = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("full_member_others");
     let _ = fs::remove_dir_all(&elsewhere);
     let world = nodes_at(&[mount.0.join("n1"), elsewhere.join("n2"), elsewhere.join("n3")]);

@@ -1,9 +1,9 @@
 //! Keyspaces beside `default`, as clients of etcd meet them.
 
 use crate::world::{World, put, range};
-use proto::client::keyspaces_client::KeyspacesClient;
-use proto::client::lease_client::LeaseClient;
-use proto::client::watch_client::WatchClient;
+use proto::client::KeyspacesClient;
+use proto::client::LeaseClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request::RequestPut;
@@ -41,7 +41,7 @@ fn watch(key: &str, start_revision: i64) -> impl Stream<Item = wire::WatchReques
 }
 
 #[test]
-fn who_lists_several_shards_and_watches_from_there_misses_nothing_in_silence() {
+fn revision_of_a_multi_shard_range_is_rejected_in_later_requests() {
     let world = world("several", "many", 4);
     let mut kv = world.kv(0);
     let mut watches = WatchClient::new(world.channel(0));
@@ -85,7 +85,7 @@ fn who_lists_several_shards_and_watches_from_there_misses_nothing_in_silence() {
 }
 
 #[test]
-fn headers_of_default_show_nothing_of_other_keyspaces() {
+fn default_keyspace_header_revision_ignores_other_keyspaces() {
     let world = world("headers", "busy", 1);
     let mut kv = world.kv(0);
     let mut leases = LeaseClient::new(world.channel(0));
@@ -100,7 +100,7 @@ fn headers_of_default_show_nothing_of_other_keyspaces() {
 }
 
 #[test]
-fn a_lease_that_is_asked_for_in_the_wrong_keyspace_is_refused_by_name() {
+fn lease_of_another_keyspace_is_rejected_with_that_keyspaces_name() {
     let world = world("stray", "orders", 4);
     let mut leases = LeaseClient::new(world.channel(0));
     world.run(async {
@@ -144,7 +144,7 @@ fn a_lease_that_is_asked_for_in_the_wrong_keyspace_is_refused_by_name() {
 
 /// It only heard that its watch was canceled.
 #[test]
-fn who_watches_a_keyspace_that_is_not_there_hears_so() {
+fn watch_on_an_unknown_keyspace_is_canceled_with_the_reason() {
     let world = world("nowhere", "orders", 1);
     let mut watches = WatchClient::new(world.channel(0));
     let told = world.run(async {

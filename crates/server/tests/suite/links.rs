@@ -2,7 +2,7 @@
 
 use crate::world::World;
 use crate::world::relay::Relay;
-use proto::client::watch_client::WatchClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use server::config::Keepalive;
 use std::time::{Duration, Instant};
@@ -36,7 +36,7 @@ fn serves_everywhere(world: &World, value: &str) {
 }
 
 #[test]
-fn a_cluster_whose_connections_were_forgotten_opens_new_ones() {
+fn peers_reconnect_after_a_firewall_drops_all_connections() {
     let (world, relays) = behind_firewalls("forgotten");
     serves_everywhere(&world, "before");
     for value in ["once", "again"] {
@@ -47,7 +47,7 @@ fn a_cluster_whose_connections_were_forgotten_opens_new_ones() {
 
 /// Each node hears the others of two, and nobody hears it: or the other way round.
 #[test]
-fn a_node_that_only_hears_or_is_only_heard_is_reached_again() {
+fn peers_reconnect_after_a_firewall_drops_one_nodes_inbound_connections() {
     let (world, relays) = behind_firewalls("one-way");
     for (node, relay) in relays.iter().enumerate() {
         serves_everywhere(&world, &format!("before {node}"));
@@ -65,7 +65,7 @@ fn number(world: &World, name: &str) -> f64 {
 
 /// The client is there no more, and its connection is open.
 #[test]
-fn a_client_that_is_gone_without_a_word_leaves_no_watch() {
+fn keepalive_removes_the_watch_of_a_vanished_client() {
     let mut world = World::new("gone", 1);
     world.nodes[0].kill();
     let (interval, timeout) = (Duration::from_millis(200), Duration::from_millis(500));
@@ -97,7 +97,7 @@ fn a_client_that_is_gone_without_a_word_leaves_no_watch() {
 
 /// gRPC's clients know this answer by its words.
 #[test]
-fn a_client_that_asks_all_the_time_whether_the_server_is_there_is_sent_away() {
+fn client_that_pings_too_often_gets_goaway_too_many_pings() {
     let world = World::new("pings", 1);
     world.ready();
     let said = world.run(async {

@@ -1,11 +1,11 @@
 //! Locks and elections over real sockets: leaders and callers go while others wait.
 
 use crate::world::World;
-use proto::client::election_client::ElectionClient;
-use proto::client::keyspaces_client::KeyspacesClient;
-use proto::client::kv_client::KvClient;
-use proto::client::lease_client::LeaseClient;
-use proto::client::lock_client::LockClient;
+use proto::client::ElectionClient;
+use proto::client::KeyspacesClient;
+use proto::client::KvClient;
+use proto::client::LeaseClient;
+use proto::client::LockClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, RangeRequest};
 use proto::metadata::KEYSPACE;
 use proto::trimaranpb::{CreateKeyspaceRequest, Partition};
@@ -77,7 +77,7 @@ impl World {
 
 /// A protocol's leader: whoever says that it leads.
 fn leader(world: &World) -> usize {
-    use proto::client::maintenance_client::MaintenanceClient;
+    use proto::client::MaintenanceClient;
     use proto::etcdserverpb::StatusRequest;
     world.run(async {
         loop {
@@ -94,7 +94,7 @@ fn leader(world: &World) -> usize {
 }
 
 #[test]
-fn who_waits_gets_the_lock_though_the_leader_dies() {
+fn lock_waiter_acquires_the_lock_after_a_leader_crash() {
     let mut world = World::new("lock-leader", 3);
     world.ready();
     let dies = leader(&world);
@@ -119,7 +119,7 @@ fn who_waits_gets_the_lock_though_the_leader_dies() {
 }
 
 #[test]
-fn one_at_a_time_has_it_wherever_they_ask() {
+fn lock_is_mutually_exclusive_across_nodes() {
     let world = World::new("lock-crowd", 3);
     world.ready();
     let (held, turns) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
@@ -153,7 +153,7 @@ fn one_at_a_time_has_it_wherever_they_ask() {
 }
 
 #[test]
-fn who_waits_at_a_member_that_stops_leaves_the_queue() {
+fn lock_waiter_is_dequeued_when_its_member_stops() {
     let mut world = World::new("lock-stop", 3);
     world.ready();
     let [stays, stops] = [0, 1].map(|node| world.at(node, "default"));
@@ -173,7 +173,7 @@ fn who_waits_at_a_member_that_stops_leaves_the_queue() {
 }
 
 #[test]
-fn who_stops_waiting_leaves_nothing() {
+fn timed_out_lock_waiter_leaves_no_key_or_implicit_lease() {
     let world = World::new("lock-patience", 1);
     world.ready();
     let at = world.at(0, "default");

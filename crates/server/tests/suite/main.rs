@@ -27,5 +27,4 @@ mod three;
 mod upkeep;
 mod world;
 mod zookeeper;
-mod zookeeper;
 mod zookeeper_access;

@@ -1,10 +1,10 @@
 //! One node, seen by clients of etcd.
 
 use crate::world::{World, put, range};
-use proto::client::cluster_client::ClusterClient;
-use proto::client::kv_client::KvClient;
-use proto::client::maintenance_client::MaintenanceClient;
-use proto::client::watch_client::WatchClient;
+use proto::client::ClusterClient;
+use proto::client::KvClient;
+use proto::client::MaintenanceClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use server::{Server, ServerError};
 use std::io::ErrorKind;
@@ -22,7 +22,7 @@ fn create(key: &str, start_revision: i64) -> wire::WatchRequest {
 }
 
 #[test]
-fn what_is_put_is_read_and_what_is_deleted_is_not() {
+fn range_returns_a_put_key_until_it_is_deleted() {
     let world = World::new("put", 1);
     world.ready();
     let mut kv = world.kv(0);
@@ -67,7 +67,7 @@ fn a_transaction_takes_one_branch() {
 }
 
 #[test]
-fn a_watch_tells_history_and_then_what_happens() {
+fn watch_delivers_history_and_then_live_events() {
     let world = World::new("watch", 1);
     world.ready();
     let first = world.put(0, "k", "old");
@@ -97,7 +97,7 @@ fn a_watch_tells_history_and_then_what_happens() {
 }
 
 #[test]
-fn a_watch_ends_with_its_server_and_the_server_ends_with_a_watch_open() {
+fn server_stops_with_an_open_watch_and_ends_it_as_unavailable() {
     let mut world = World::new("watch-end", 1);
     world.ready();
     let mut watches = WatchClient::new(world.channel(0));
@@ -114,7 +114,7 @@ fn a_watch_ends_with_its_server_and_the_server_ends_with_a_watch_open() {
 }
 
 #[test]
-fn a_restart_keeps_everything_whether_in_good_order_or_not() {
+fn writes_survive_clean_and_unclean_restarts() {
     let mut world = World::new("restart", 1);
     for round in 0..4 {
         world.ready();
@@ -134,7 +134,7 @@ fn a_restart_keeps_everything_whether_in_good_order_or_not() {
 }
 
 #[test]
-fn a_node_says_how_it_is_and_who_belongs_to_it() {
+fn status_and_member_list_describe_the_single_node() {
     let world = World::new("status", 1);
     world.ready();
     world.put(0, "k", "v");
@@ -159,10 +159,10 @@ fn a_node_says_how_it_is_and_who_belongs_to_it() {
 }
 
 #[test]
-fn what_is_refused_has_etcds_words() {
+fn invalid_requests_get_etcds_error_codes_and_messages() {
     let world = World::new("refused", 1);
     world.ready();
-    let mut kv = world.kv(0).max_encoding_message_size(usize::MAX);
+    let mut kv = world.kv(0);
     world.run(async {
         let empty = kv.put(put("", "v")).await.unwrap_err();
         assert_eq!(empty.message(), "etcdserver: key is not provided");
@@ -239,7 +239,7 @@ fn many_callers_at_once_are_all_served() {
 }
 
 #[test]
-fn a_disk_that_fails_ends_the_server_and_nothing_more_is_acknowledged() {
+fn disk_error_fails_the_write_and_stops_the_server() {
     let mut world = World::new("failing", 1);
     world.ready();
     // The next file of the log cannot be made in a directory that is gone, or,
@@ -267,7 +267,7 @@ fn a_disk_that_fails_ends_the_server_and_nothing_more_is_acknowledged() {
 }
 
 #[test]
-fn a_data_directory_has_one_server() {
+fn second_server_on_the_same_data_directory_is_rejected() {
     let world = World::new("lock", 1);
     let mut config = world.nodes[0].config.clone();
     config.listen_client.clear();
@@ -276,7 +276,7 @@ fn a_data_directory_has_one_server() {
 }
 
 #[test]
-fn an_address_that_is_taken_is_named() {
+fn startup_error_names_the_address_in_use() {
     let world = World::new("taken", 1);
     let mut config = world.nodes[0].config.clone();
     config.data_dir.set_extension("other");
@@ -286,7 +286,7 @@ fn an_address_that_is_taken_is_named() {
 }
 
 #[test]
-fn a_server_that_is_told_to_stop_ends_well() {
+fn run_returns_ok_on_shutdown_and_keeps_the_data() {
     let mut world = World::new("run", 1);
     world.ready();
     world.nodes[0].stop();

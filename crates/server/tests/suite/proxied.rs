@@ -3,13 +3,13 @@
 use crate::world::http2::{connect_to, frame, outcome, request, send};
 use crate::world::proxy::Front;
 use crate::world::{World, put, range};
-use proto::client::cluster_client::ClusterClient;
-use proto::client::election_client::ElectionClient;
-use proto::client::keyspaces_client::KeyspacesClient;
-use proto::client::kv_client::KvClient;
-use proto::client::lease_client::LeaseClient;
-use proto::client::maintenance_client::MaintenanceClient;
-use proto::client::watch_client::WatchClient;
+use proto::client::ClusterClient;
+use proto::client::ElectionClient;
+use proto::client::KeyspacesClient;
+use proto::client::KvClient;
+use proto::client::LeaseClient;
+use proto::client::MaintenanceClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::metadata::{CONSISTENCY, KEYSPACE};
@@ -74,7 +74,7 @@ async fn leader(world: &World, channel: Channel) -> usize {
 }
 
 #[test]
-fn a_dead_leader_costs_calls_watches_and_renewals_nothing() {
+fn proxy_hides_a_leader_crash_from_calls_watches_and_lease_renewals() {
     const WRITES: i64 = 200;
     let mut world = World::new("proxy-failover", 3);
     world.ready();
@@ -150,7 +150,7 @@ async fn cutter(target: SocketAddr, marker: Arc<Mutex<Option<&'static [u8]>>>) -
 }
 
 #[test]
-fn after_a_lost_response_a_put_counts_once_a_grant_is_not_repeated_and_an_observer_goes_on() {
+fn after_a_lost_response_proxy_retries_put_and_observe_but_not_lease_grant() {
     let (mut world, marker) = (World::new("proxy-once", 1), Arc::default());
     world.ready();
     let url = world.run(cutter(
@@ -228,7 +228,7 @@ fn equal_watches_share_one_upstream_and_each_gets_its_own_events() {
 }
 
 #[test]
-fn clients_get_the_keyspace_and_the_level_of_the_proxy() {
+fn proxy_applies_its_default_keyspace_and_consistency_level() {
     let world = World::new("proxy-defaults", 3);
     world.ready();
     let create = CreateKeyspaceRequest { name: "orders".into(), shards: 3, ..Default::default() };
@@ -259,7 +259,7 @@ fn clients_get_the_keyspace_and_the_level_of_the_proxy() {
 }
 
 #[test]
-fn upstreams_that_are_gone_or_the_proxy_itself_give_a_clear_error() {
+fn unreachable_or_looping_upstreams_give_a_clear_error() {
     World::new("proxy-nobody", 0).run(async {
         let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = |it: &TcpListener| vec![format!("http://{}", it.local_addr().unwrap())];
@@ -299,7 +299,7 @@ fn a_content_length_does_not_break_the_renewals_of_a_stream() {
 }
 
 #[test]
-fn half_calls_and_unread_responses_take_bounded_memory_from_nobody_else() {
+fn partial_requests_and_unread_responses_use_bounded_proxy_memory() {
     const BUFFER_BYTES: usize = 64 << 20;
     let world = World::new("proxy-hogs", 1);
     world.ready();

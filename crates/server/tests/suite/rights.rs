@@ -320,7 +320,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
 }
 
 #[test]
-fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
+fn every_rpc_enforces_the_permission_matrix() {
     let known: BTreeSet<String> = table().iter().map(|(path, ..)| (*path).to_owned()).collect();
     let all = CALLS.iter().map(|(service, method, _)| format!("{service}/{method}")).collect();
     assert_eq!(known, all, "each call needs a line in the table");
@@ -329,7 +329,7 @@ fn everybody_gets_what_they_may_have_and_no_call_is_forgotten() {
 }
 
 #[test]
-fn a_proxy_adds_no_right_and_takes_none() {
+fn permission_matrix_is_the_same_through_the_proxy() {
     let world = World::new("matrix-proxy", 1);
     check_matrix(&world, world.proxy(&world.proxy_config()).0);
 }
@@ -363,7 +363,7 @@ fn check_matrix(world: &World, address: SocketAddr) {
 
 /// Pages tell how a node is and nothing of what it keeps.
 #[test]
-fn pages_are_for_everybody_and_have_no_keys() {
+fn health_and_metrics_pages_need_no_auth_and_expose_no_keys() {
     let world = World::new("pages", 1);
     world.ready();
     world.run(async {
@@ -469,7 +469,7 @@ fn change_password(name: &str, hash: &str) -> (i32, Vec<&'static str>) {
 
 /// Regression: a change without a password stored the hash of the empty one, with which anybody could log in.
 #[test]
-fn nobody_logs_in_with_an_empty_password() {
+fn changing_to_an_empty_password_disables_password_login() {
     assert_eq!(change_password("empty-password", ""), (0, vec![]));
 }
 
@@ -490,7 +490,7 @@ fn a_hash_that_is_malformed_or_too_slow_changes_nothing() {
 /// Regression: an empty nested transaction with the number of another client got that client's reply.
 #[test]
 fn a_cached_reply_goes_only_to_its_user() {
-    let world = World::new("numbers", 1);
+    let world = World::new("cached-response", 1);
     world.ready();
     world.run(async {
         let mut client = connect(&world).await;
@@ -519,7 +519,7 @@ fn a_cached_reply_goes_only_to_its_user() {
 
 /// Regression: all but the first failed with "revision of auth store is old".
 #[test]
-fn roles_are_deleted_at_the_same_time() {
+fn concurrent_role_deletions_all_succeed() {
     let world = World::new("roles-at-once", 1);
     world.ready();
     world.run(async {
@@ -573,7 +573,7 @@ fn a_watch_ends_when_its_user_loses_the_right_or_is_deleted() {
 }
 
 #[test]
-fn a_proxy_shares_a_watch_only_within_one_caller_and_ends_it_with_the_right() {
+fn proxy_shares_a_watch_per_caller_and_cancels_it_on_role_revocation() {
     let world = World::new("shared-rights", 1);
     world.ready();
     let front = world.proxy(&world.proxy_config());

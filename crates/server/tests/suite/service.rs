@@ -21,7 +21,7 @@ async fn works(client: &mut SendRequest<Bytes>) {
 }
 
 #[test]
-fn what_is_no_message_is_refused_and_its_connection_goes_on() {
+fn malformed_message_is_rejected_and_the_connection_stays_usable() {
     let world = World::new("malformed", 1);
     world.ready();
     let large = raw_frame(0, &vec![0; 3 << 20]);
@@ -58,7 +58,7 @@ fn what_is_no_message_is_refused_and_its_connection_goes_on() {
 }
 
 #[test]
-fn what_is_no_grpc_call_is_told_so_in_http() {
+fn unknown_rpc_wrong_content_type_and_get_are_rejected() {
     let world = World::new("not-grpc", 1);
     world.ready();
     world.run(async {
@@ -81,7 +81,7 @@ fn what_is_no_grpc_call_is_told_so_in_http() {
 }
 
 #[test]
-fn a_message_may_come_in_many_pieces_and_be_larger_than_the_window() {
+fn fragmented_messages_and_messages_larger_than_the_window_are_served() {
     let world = World::new("pieces", 1);
     world.ready();
     let value = "v".repeat(1_500_000);
@@ -160,7 +160,7 @@ fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
 }
 
 #[test]
-fn a_client_that_gives_up_or_ran_out_of_time_harms_nobody() {
+fn cancelled_and_timed_out_calls_leave_the_connection_usable() {
     let world = World::new("cancel", 1);
     world.ready();
     world.run(async {
@@ -233,7 +233,7 @@ fn a_thousand_calls_at_once_on_one_connection_are_all_served() {
 }
 
 #[test]
-fn a_server_that_stops_says_goodbye() {
+fn stopped_server_closes_its_client_connections() {
     let mut world = World::new("goodbye", 1);
     world.ready();
     let mut client = world.run(connect(&world));
@@ -249,7 +249,7 @@ fn a_server_that_stops_says_goodbye() {
 }
 
 #[test]
-fn health_version_and_numbers_are_told_over_http1() {
+fn health_version_and_metrics_are_served_over_http1() {
     let world = World::new("http1", 1);
     world.ready();
     world.put(0, "k", "v");
@@ -325,7 +325,7 @@ const BY_URL: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
     \0\0\x05\0\x01\0\0\0\x01\0\0\0\0\0";
 
 #[test]
-fn a_client_that_calls_us_by_a_url_is_served() {
+fn request_with_a_url_as_its_authority_is_served() {
     let world = World::new("by-url", 1);
     world.ready();
     world.run(async {

@@ -5,8 +5,8 @@ use base::checksum::crc32c;
 use base::{ClusterId, Incarnation, NodeId};
 use node::event::Class;
 use node::peer::hello::Hello;
-use proto::client::cluster_client::ClusterClient;
-use proto::client::maintenance_client::MaintenanceClient;
+use proto::client::ClusterClient;
+use proto::client::MaintenanceClient;
 use proto::etcdserverpb as wire;
 use server::config::PeerNames;
 use std::fs;
@@ -52,7 +52,7 @@ fn every_node_takes_writes_and_every_node_reads_them() {
 }
 
 #[test]
-fn the_leader_dies_and_nothing_acknowledged_is_lost() {
+fn leader_crash_loses_no_acknowledged_write() {
     let mut world = World::new("leader", 3);
     world.ready();
     for n in 0..50 {
@@ -72,7 +72,7 @@ fn the_leader_dies_and_nothing_acknowledged_is_lost() {
 }
 
 #[test]
-fn a_follower_that_was_away_catches_up() {
+fn restarted_follower_catches_up() {
     let mut world = World::new("follower", 3);
     world.ready();
     let away = (leader(&world) + 1) % 3;
@@ -86,7 +86,7 @@ fn a_follower_that_was_away_catches_up() {
 }
 
 #[test]
-fn all_nodes_stop_and_all_come_back() {
+fn write_survives_a_crash_of_all_nodes() {
     let mut world = World::new("all", 3);
     world.ready();
     world.put(0, "k", "v");
@@ -97,8 +97,8 @@ fn all_nodes_stop_and_all_come_back() {
 }
 
 #[test]
-fn strangers_on_the_peer_port_are_turned_away() {
-    let world = World::new("stranger", 3);
+fn peer_port_closes_connections_without_a_valid_handshake() {
+    let world = World::new("peer-handshake", 3);
     world.ready();
     for words in
         [&b"GET / HTTP/1.1\r\nHost: here, and then some more to make it long\r\n\r\n"[..], b""]
@@ -109,9 +109,10 @@ fn strangers_on_the_peer_port_are_turned_away() {
         line.set_read_timeout(Some(crate::world::LONG)).unwrap();
         line.write_all(words).unwrap();
         let mut said = Vec::new();
-        // Closed, by an end or a reset, and without a word.
-        if let Ok(count) = line.read_to_end(&mut said) {
-            assert_eq!(count, 0);
+        // The connection is closed or reset, without a response.
+        match line.read_to_end(&mut said) {
+            Ok(count) => assert_eq!(count, 0),
+            Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
         }
     }
     world.put(1, "k", "v");
@@ -131,7 +132,7 @@ fn farewells() -> Vec<u8> {
 }
 
 #[test]
-fn a_stranger_who_calls_himself_a_member_removes_nobody() {
+fn forged_member_removed_notices_do_not_remove_a_member() {
     let world = World::new("forged", 3);
     world.ready();
     world.put(0, "k", "v");
@@ -167,7 +168,7 @@ async fn answered(world: &World, hello: &Hello, own: &Options) -> bool {
 
 /// Some installations sign the certificates of clients and nodes with one authority.
 #[test]
-fn only_who_shows_the_certificate_of_a_member_is_heard_on_the_peer_port() {
+fn peer_port_accepts_only_member_certificates_or_allowed_names() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("peer-certificates");
     fs::create_dir_all(&dir).unwrap();
     let year = Days { from: 0, until: 365 };

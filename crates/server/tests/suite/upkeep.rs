@@ -1,10 +1,10 @@
 //! Leases, compaction, alarms, progress and health, seen by clients of etcd.
 
 use crate::world::{World, put, range};
-use proto::client::health_client::HealthClient;
-use proto::client::lease_client::LeaseClient;
-use proto::client::maintenance_client::MaintenanceClient;
-use proto::client::watch_client::WatchClient;
+use proto::client::HealthClient;
+use proto::client::LeaseClient;
+use proto::client::MaintenanceClient;
+use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
 use proto::health::HealthCheckRequest;
 use tokio::sync::mpsc;
@@ -29,7 +29,7 @@ fn look(id: i64) -> wire::LeaseTimeToLiveRequest {
 }
 
 #[test]
-fn a_lease_is_granted_seen_and_revoked_with_its_keys() {
+fn lease_is_granted_listed_and_revoked_with_its_keys() {
     let world = ready("lease");
     let (mut kv, mut leases) = (world.kv(0), LeaseClient::new(world.channel(0)));
     world.run(async {
@@ -53,7 +53,7 @@ fn a_lease_is_granted_seen_and_revoked_with_its_keys() {
 }
 
 #[test]
-fn grants_that_cannot_be_are_refused_and_short_ones_are_raised() {
+fn lease_grant_rejects_duplicate_ids_and_huge_ttls_and_raises_short_ttls() {
     let world = ready("grants");
     let mut leases = LeaseClient::new(world.channel(0));
     world.run(async {
@@ -96,7 +96,7 @@ fn renewals_are_answered_in_order_and_the_stream_ends_with_its_client() {
 }
 
 #[test]
-fn what_is_compacted_cannot_be_read() {
+fn compacted_revisions_cannot_be_read_or_compacted_again() {
     let world = ready("compact");
     world.put(0, "k", "1");
     let newest = world.put(0, "k", "2");
@@ -117,7 +117,7 @@ fn what_is_compacted_cannot_be_read() {
 }
 
 #[test]
-fn an_alarm_stops_what_takes_room_until_it_is_called_off() {
+fn nospace_alarm_rejects_puts_until_it_is_disarmed() {
     let world = ready("alarm");
     let (mut kv, mut upkeep) = (world.kv(0), MaintenanceClient::new(world.channel(0)));
     let ask = |action| wire::AlarmRequest { action, member_id: 5, alarm: 1 };
@@ -136,7 +136,7 @@ fn an_alarm_stops_what_takes_room_until_it_is_called_off() {
 }
 
 #[test]
-fn an_alarm_is_told_with_the_status_and_by_the_health_checks() {
+fn alarms_appear_in_status_and_health_checks() {
     let world = ready("alarming");
     let mut upkeep = MaintenanceClient::new(world.channel(0));
     let mut change = |action, alarm| {
@@ -178,7 +178,7 @@ fn an_alarm_is_told_with_the_status_and_by_the_health_checks() {
 }
 
 #[test]
-fn hashes_name_what_was_hashed() {
+fn hash_kv_is_stable_for_a_revision_and_reports_that_revision() {
     let world = ready("hash");
     let first = world.put(0, "k", "1");
     let mut upkeep = MaintenanceClient::new(world.channel(0));
@@ -204,7 +204,7 @@ async fn next(answers: &mut tonic::Streaming<wire::WatchResponse>) -> wire::Watc
 }
 
 #[test]
-fn a_watch_tells_how_far_it_is_when_asked_and_now_and_then() {
+fn watch_progress_is_sent_on_request_and_periodically() {
     let world = ready("progress");
     let revision = world.put(0, "other", "v");
     let mut watches = WatchClient::new(world.channel(0));
@@ -242,7 +242,7 @@ fn with_leader<T>(message: T) -> tonic::Request<T> {
 }
 
 #[test]
-fn whoever_wants_a_leader_is_refused_without_one_and_nobody_else_is() {
+fn without_a_leader_require_leader_calls_fail_and_other_watches_stay_open() {
     let mut world = World::new("leaderless", 3);
     world.ready();
     let mut kv = world.kv(0);
@@ -296,7 +296,7 @@ fn whoever_wants_a_leader_is_refused_without_one_and_nobody_else_is() {
 }
 
 #[test]
-fn the_server_as_a_whole_serves() {
+fn grpc_health_service_reports_serving_until_shutdown() {
     let mut world = ready("health");
     let mut health = HealthClient::new(world.channel(0));
     let ask = |service: &str| HealthCheckRequest { service: service.into() };
@@ -324,7 +324,8 @@ fn number(numbers: &str, start: &str) -> Option<f64> {
 }
 
 #[test]
-fn every_queue_has_a_number() {
+#[ignore = "long"]
+fn every_queue_has_a_metric() {
     let mut world = World::new("queues", 3);
     world.ready();
     for node in 0..3 {

@@ -45,7 +45,7 @@ fn connect(address: SocketAddr, asked: Session) -> Option<(Client, Session)> {
 }
 
 #[test]
-fn a_session_can_do_nothing_until_its_login_is_checked_and_survives_if_that_is_impossible() {
+fn session_needs_a_verified_login_and_survives_a_login_without_quorum() {
     let mut world = World::new("zookeeper-login", 2);
     let address = restart(&mut world.nodes[0]);
     retry(|| connect(address, Session::default()));
@@ -76,7 +76,7 @@ fn a_session_can_do_nothing_until_its_login_is_checked_and_survives_if_that_is_i
 }
 
 #[test]
-fn a_node_without_a_leader_serves_reads_to_clients_that_accept_that_until_it_has_one() {
+fn leaderless_node_serves_read_only_sessions_until_a_leader_returns() {
     let mut world = World::new("zookeeper-read-only", 2);
     let address = restart(&mut world.nodes[0]);
     let (mut client, session) = retry(|| connect(address, Session::default()));

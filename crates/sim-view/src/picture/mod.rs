@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_holds_all_it_needs() {
+    fn html_page_is_self_contained() {
         let report = report();
         let page = html(&report, Window::first_election(&report));
         for wanted in ["seed 7 of version ", "RequestVote", "leads term", "\"nodes\":"] {
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_several_has_a_band_for_each_and_words_that_match() {
+    fn comparison_page_has_a_band_per_protocol_and_a_matching_glossary() {
         let time = Some(Duration::from_millis(600));
         let side_by_side =
             side_by_side(&Options { seed: 7, time, ..Options::default() }, ProtocolKind::ALL);

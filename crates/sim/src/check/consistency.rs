@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn each_level_allows_what_its_definition_allows() {
+    fn valid_reads_pass_at_every_consistency_level() {
         for reads in [
             vec![call(1, 100, only("linearizable"), OLD), call(1, 200, only("linearizable"), NEW)],
             vec![call(1, 200, only("session"), (0, None)), call(1, 300, only("session"), OLD)],
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn each_broken_promise_is_found() {
+    fn violations_of_every_consistency_level_are_detected() {
         let after_new =
             |access| vec![call(1, 200, only("eventual"), NEW), call(1, 300, access, OLD)];
         for (reads, complaint) in [

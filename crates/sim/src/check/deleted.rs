@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_come_back_or_are_lost_are_seen() {
+    fn resurrected_or_lost_keys_are_detected() {
         let mut contents = ExpectedContents::default();
         contents.on_write(1, true);
         contents.on_write(2, false);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_of_deleted_groups_is_seen() {
+    fn leftover_files_of_deleted_groups_are_detected() {
         let groups = |ids: &[u64]| ids.iter().copied().map(GroupId).collect::<BTreeSet<_>>();
         let check = |checkpoints: &[u64], floor: &[u64]| {
             let held = StoredGroups { checkpoints: groups(checkpoints), floor: groups(floor) };

@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_entry_is_seen() {
+    fn lost_entry_is_detected() {
         assert_eq!(check(Index(3), &[Index(3), Index(3)]), []);
         assert!(check(Index(3), &[Index(3), Index(2)])[0].what.contains("n2 holds"));
     }

@@ -139,18 +139,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_works_passes() {
+    fn recovered_cluster_passes() {
         assert!(done(&[healed(true, 5), healed(true, 5)]));
     }
 
     #[test]
-    fn a_node_that_writes_nothing_is_seen() {
+    fn node_that_acknowledges_no_write_is_detected() {
         let found = check(&[healed(true, 5), healed(false, 5)], Duration::from_secs(1));
         assert!(found[0].what.contains("n2 acknowledged no write"));
     }
 
     #[test]
-    fn a_first_commit_that_is_late_is_seen() {
+    fn late_first_commit_after_recovery_is_detected() {
         let after = |millis| {
             let (after, election) = (Duration::from_millis(millis), Duration::from_millis(100));
             RecoveryTimes {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_not_healed_is_seen() {
+    fn node_with_an_unrepaired_log_is_detected() {
         let found = check(
             &[healed(true, 5), NodeRecovery { whole: false, ..healed(true, 5) }],
             Duration::ZERO,
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stays_behind_is_seen() {
+    fn node_that_does_not_catch_up_is_detected() {
         assert!(!done(&[healed(true, 5), healed(true, 4)]));
     }
 }

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_served_without_a_user_is_seen() {
+    fn request_served_without_authentication_is_detected() {
         let refused =
             Response::Error(node::event::RequestError::Forbidden(Forbidden::Unauthenticated));
         assert!(
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_served_too_late_is_seen() {
+    fn request_served_after_permission_revocation_is_detected() {
         let mut permission = ExpectedPermission::default();
         assert!(permission.on_served(at(9), false).is_none(), "it was never lost");
         permission.on_lost(at(10));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_after_a_revocation_is_seen() {
+    fn write_applied_after_permission_revocation_is_detected() {
         let mut permission = ExpectedPermission::default();
         assert!(
             permission.on_read(at(1), &[1]).is_none()

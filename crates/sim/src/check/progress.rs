@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_without_a_leader_or_without_writes_is_seen() {
+    fn healthy_majority_without_a_leader_or_commits_is_detected() {
         let says = |found: Option<Violation>, what: &str| {
             assert!(found.is_some_and(|it| it.what.contains(what)), "{what}");
         };
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_fails_all_the_time_excuses_one_election() {
+    fn flapping_node_extends_the_election_deadline_only_once() {
         let lead = Duration::from_secs(5);
         let mut monitor = ProgressChecker::new(
             ProgressDeadlines { lead, commit: lead * 2 },

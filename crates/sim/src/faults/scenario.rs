@@ -425,7 +425,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_named_scenario_is_read_and_has_a_sentence() {
+    fn every_named_scenario_parses_and_has_a_description() {
         for (name, sentence) in named() {
             let scenario = Scenario::parse(text(name).expect("it is named")).expect(name);
             assert!(sentence.ends_with('.') && sentence.len() > 30, "{name}: {sentence}");

@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_met_by_clocks_of_any_rate_and_not_before() {
+    fn deadline_converts_to_the_earliest_simulated_time_at_any_clock_rate() {
         let mut prng = Prng::new(1);
         for seed in 0..200 {
             let params = Params { clocks: 100, ..Params::new(&mut Prng::new(seed), None, false) };

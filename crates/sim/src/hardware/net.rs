@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_stops_what_it_names_and_nothing_else() {
+    fn partition_blocks_only_the_listed_directed_links() {
         let mut net = net(0);
         net.cut(1, Cut::Links(Links::default().and(0, 1).and(2, 0)));
         let passes = |net: &SimNetwork, from, to| net.passes(Time(5), from, to);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_link_is_there_in_turns_and_a_slow_one_late() {
+    fn flapping_link_alternates_and_slow_link_adds_delay() {
         let mut net = net(0);
         net.cut(1, Cut::Flap(0, 1, MS));
         let at = |net: &SimNetwork, ms: u32| net.passes(Time::ZERO + MS * ms, 1, 0);
@@ -271,12 +271,13 @@ mod tests {
     }
 
     #[test]
-    fn a_corrupted_frame_has_another_checksum() {
+    fn corruption_changes_the_frame_checksum() {
         let frame = Bytes::from_static(b"any frame at all");
         let mut net = net(10_000);
-        for _ in 0..200 {
-            let corrupted_frame = net.corrupt(&frame).expect("every frame is corrupted");
-            assert!(corrupted_frame == frame || crc32c(&corrupted_frame) != crc32c(&frame));
-        }
+        let corrupted = (0..200).map(|_| net.corrupt(&frame).expect("every frame is corrupted"));
+        // Two flips of the same bit cancel each other.
+        let changed: Vec<Bytes> = corrupted.filter(|corrupted| *corrupted != frame).collect();
+        assert!(changed.len() > 190, "{} frames changed", changed.len());
+        assert!(changed.iter().all(|changed| crc32c(changed) != crc32c(&frame)));
     }
 }

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn drawn_quorums_are_valid() {
+    fn all_selectable_quorum_configurations_are_valid() {
         for (nodes, choice) in [(3, THREE), (5, FIVE), (7, SEVEN)] {
             for (claim, commit, first) in choice {
                 let votes =

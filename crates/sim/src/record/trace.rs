@@ -66,7 +66,7 @@ impl Trace {
         describe: impl FnOnce() -> String,
     ) {
         let mut bytes = [0; 8 * NUMBERS_MAX];
-        debug_assert!(numbers.len() + 3 <= NUMBERS_MAX, "what does not fit is not in the hash");
+        assert!(numbers.len() + 3 <= NUMBERS_MAX, "what does not fit is not in the hash");
         let all = [self.hash, now.0, kind as u64].into_iter().chain(numbers.iter().copied());
         let mut used = 0;
         for (place, number) in bytes.chunks_exact_mut(8).zip(all) {
@@ -112,12 +112,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filler_is_cut() {
+    fn brief_shortens_value_padding() {
         assert_eq!(brief("v1........., aabb"), "v1...., aabb");
     }
 
     #[test]
-    fn the_hash_is_of_the_numbers_and_their_order() {
+    fn trace_hash_is_deterministic_and_order_sensitive() {
         let tell = |numbers: &[u64]| {
             let mut trace = Trace::new(false);
             numbers.iter().for_each(|it| trace.add(Time(1), Traced::Note, &[*it], String::new));

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_bad_history_the_lost_write_is_left() {
+    fn shrinking_a_bad_history_leaves_only_the_lost_write() {
         let good = [("a", true), ("b", true), ("c", true)];
         assert_eq!(violations_of(&good), []);
         let bad = [good, [("d", true), ("lost", false), ("e", true)], good].concat();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_needed_is_left() {
+    fn minimise_keeps_only_the_items_needed_to_fail() {
         let items: Vec<u32> = (0..100).collect();
         let mut runs = 0;
         let left = minimise(items, &mut |some| {

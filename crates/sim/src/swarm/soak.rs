@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_is_one_of_the_counts() {
+    fn every_required_total_names_an_existing_counter() {
         let all = Counts::default().all().map(|(name, _)| name);
         let wanted = TOTALS.iter().flat_map(|(_, names, _)| names.iter()).chain(FAULTS);
         for name in wanted {
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn totals_count_when_there_are_as_many_seeds_as_are_wanted() {
+    fn required_totals_are_enforced_only_for_a_full_soak() {
         let counts = Counts { elections: 199_999, kills: 1_000_000, ..Counts::default() };
         assert!(soak(counts, 10).passed());
         let all = soak(counts, SEEDS_WANTED);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_swarm_without_a_fault_or_with_a_world_too_short_proves_nothing() {
+    fn soak_without_faults_or_with_a_too_short_run_fails() {
         assert!(!soak(Counts::default(), 10).passed());
         let mut short = soak(Counts { kills: 100, short: 1, ..Counts::default() }, 10);
         short.swarm.short.push(3);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_says_the_rate_and_the_time_left() {
+    fn progress_line_shows_the_rate_and_remaining_time() {
         let counts = Counts { ok: 5_000, ..Counts::default() };
         let (seed, ending) = (7, SeedOutcome::Passed);
         let now = Progress { seed, ending, done: 50, all: 200, failed: 0, counts };

@@ -229,7 +229,7 @@ fn the_good_history_passes() {
 }
 
 #[test]
-fn a_lost_write() {
+fn lost_write_is_detected() {
     assert!(says(|it| lose(it, WROTE_B)).contains("linear: it is not in the log"));
     let seen = says(|it| lose(it, 8));
     assert!(seen.contains("watch: "), "its fate is unknown, and a watch told of it: {seen}");
@@ -242,12 +242,12 @@ fn a_lost_write() {
 }
 
 #[test]
-fn a_write_that_one_node_does_not_hold_in_the_end() {
+fn write_missing_on_one_node_is_detected() {
     assert!(says(|it| it.applied_indexes[1] = Index(3)).contains("durable: n2 holds i3"));
 }
 
 #[test]
-fn a_stale_read() {
+fn stale_read_is_detected() {
     let stale = says(|it| {
         let old = answer(it, READ_OLD).clone();
         let OpResult::Range(old) = old.result.expect("a range") else { panic!("a range") };
@@ -258,7 +258,7 @@ fn a_stale_read() {
 }
 
 #[test]
-fn a_dirty_read() {
+fn dirty_read_is_detected() {
     let dirty = says(|it| pairs(it, READ_B)[0].value = "never".into());
     assert!(dirty.contains("no state gives this answer"), "{dirty}");
     let early = says(|it| it.history.ops[READ_B].applied_then = 1);
@@ -266,7 +266,7 @@ fn a_dirty_read() {
 }
 
 #[test]
-fn a_write_that_is_done_twice() {
+fn write_applied_twice_is_detected() {
     let twice = says(|it| {
         let again = it.log[WROTE_B].clone();
         it.log.insert(2, again);
@@ -276,7 +276,7 @@ fn a_write_that_is_done_twice() {
 }
 
 #[test]
-fn a_number_that_is_done_twice() {
+fn retry_with_a_different_response_is_detected() {
     let twice = says(|it| answer(it, RETRY).revision = Revision(6));
     assert!(twice.contains("retries:") && twice.contains("was done before"), "{twice}");
     let other = says(|it| answer(it, FIRST_TRY).result = Err(KvError::NoSpace));
@@ -284,7 +284,7 @@ fn a_number_that_is_done_twice() {
 }
 
 #[test]
-fn a_write_that_was_said_not_to_be_done() {
+fn applied_write_that_was_reported_as_failed_is_detected() {
     let there = says(|it| {
         it.history.ops[LOST].outcome =
             Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
@@ -294,7 +294,7 @@ fn a_write_that_was_said_not_to_be_done() {
 }
 
 #[test]
-fn a_write_that_nobody_asked_for() {
+fn write_that_no_client_requested_is_detected() {
     let there = says(|it| it.log[0].entry.body = it.log[1].entry.body.clone());
     assert!(there.contains("no client requested"), "{there}");
     let before = says(|it| it.log[0].at = at(5));
@@ -302,13 +302,13 @@ fn a_write_that_nobody_asked_for() {
 }
 
 #[test]
-fn writes_against_real_time() {
+fn writes_that_violate_real_time_order_are_detected() {
     let turned = says(|it| it.log.swap(0, 1));
     assert!(turned.contains("linear"), "{turned}");
 }
 
 #[test]
-fn a_revision_that_goes_back() {
+fn decreasing_revision_is_detected() {
     let back = says(|it| {
         let old = pairs(it, READ_KEPT).clone();
         let kvs = pairs(it, READ_ALL);
@@ -322,13 +322,13 @@ fn a_revision_that_goes_back() {
 }
 
 #[test]
-fn two_holders_of_a_lock() {
+fn two_lock_holders_are_detected() {
     let two = says(|it| answer(it, LOCKED_OUT).result = answer(it, LOCKED).result.clone());
     assert!(two.contains("linear") && two.contains("should have been answered"), "{two}");
 }
 
 #[test]
-fn a_torn_transaction() {
+fn partially_visible_transaction_is_detected() {
     let read = says(|it| pairs(it, READ_ALL).retain(|kv| kv.key != "owner"));
     assert!(read.contains("no state gives this answer"), "{read}");
     let watched = says(|it| drop(it.history.watch_histories[0].batches[2].1.pop()));
@@ -336,13 +336,13 @@ fn a_torn_transaction() {
 }
 
 #[test]
-fn an_old_revision_that_is_not_as_it_was() {
+fn wrong_historical_read_is_detected() {
     let wrong = says(|it| pairs(it, READ_OLD)[0].value = "b".into());
     assert!(wrong.contains("no state gives this answer"), "{wrong}");
 }
 
 #[test]
-fn a_compaction_that_takes_a_kept_revision() {
+fn retained_revision_reported_as_compacted_is_detected() {
     let taken = |it: &mut Evidence| {
         answer(it, READ_KEPT).result = Err(KvError::Compacted { oldest: Revision(4) });
     };
@@ -362,7 +362,7 @@ fn a_compaction_that_takes_a_kept_revision() {
 type Damage = fn(&mut WatchHistory);
 
 #[test]
-fn watch_events_that_are_out_of_order_repeated_missing_or_of_others() {
+fn reordered_duplicate_missing_or_unwatched_events_are_detected() {
     let kinds: [(&str, Damage); 12] = [
         ("out of order", |it| it.batches.swap(0, 1)),
         ("repeated", |it| it.batches.insert(1, it.batches[0].clone())),
@@ -390,7 +390,7 @@ fn watch_events_that_are_out_of_order_repeated_missing_or_of_others() {
 }
 
 #[test]
-fn a_wrong_pair_before() {
+fn wrong_prev_kv_in_a_watch_event_is_detected() {
     for batch in [0, 1, 3, 4] {
         let text = says(|it| {
             let change = &mut it.history.watch_histories[0].batches[batch].1[0];
@@ -405,7 +405,7 @@ fn a_wrong_pair_before() {
 }
 
 #[test]
-fn a_wrong_create_flag() {
+fn wrong_create_revision_or_version_in_a_watch_event_is_detected() {
     let created = says(|it| pair(it, 1, |kv| (kv.create, kv.version) = (kv.modified, 1)));
     assert!(created.contains("watch: "), "{created}");
     let changed = says(|it| pair(it, 2, |kv| (kv.create, kv.version) = (Revision(2), 2)));
@@ -415,7 +415,7 @@ fn a_wrong_create_flag() {
 }
 
 #[test]
-fn progress_that_is_told_too_early() {
+fn premature_progress_notification_is_detected() {
     let early = says(|it| it.history.watch_histories[0].progress[0] = (Revision(5), 3));
     assert!(early.contains("watch: ") && early.contains("progress at"), "{early}");
     let future = says(|it| it.history.watch_histories[1].progress = vec![(Revision(99), 1)]);
@@ -423,7 +423,7 @@ fn progress_that_is_told_too_early() {
 }
 
 #[test]
-fn the_early_death_of_a_lease() {
+fn early_lease_expiry_is_detected() {
     let last = |it: &mut Evidence, millis| {
         let line = it.log.last_mut().expect("the end of the lease");
         (line.at, line.entry.log_time) = (at(millis), millis);
@@ -438,7 +438,7 @@ fn the_early_death_of_a_lease() {
 }
 
 #[test]
-fn a_lease_that_never_dies_or_too_late() {
+fn late_or_missing_lease_expiry_is_detected() {
     let left = says(|it| lose(it, 9));
     assert!(left.contains("lease: never ended"), "{left}");
     let late = says(|it| {
@@ -449,7 +449,7 @@ fn a_lease_that_never_dies_or_too_late() {
 }
 
 #[test]
-fn a_lease_that_is_renewed_after_its_end() {
+fn renewal_of_an_expired_lease_is_detected() {
     let renewed = says(|it| {
         let mut late = it.history.ops[RENEWED].clone();
         (late.invoke, late.complete, late.applied_then) =
@@ -465,13 +465,13 @@ fn a_lease_that_is_renewed_after_its_end() {
 }
 
 #[test]
-fn log_time_that_goes_back_or_is_too_fast() {
+fn log_time_that_decreases_or_runs_too_fast_is_detected() {
     assert!(says(|it| it.log[4].entry.log_time = 1).contains("clock: "));
     assert!(says(|it| it.log[0].entry.log_time = 20).contains("clock: "));
 }
 
 #[test]
-fn a_refusal_without_a_reason() {
+fn unjustified_rejection_is_detected() {
     let refused = says(|it| {
         let mut op = it.history.ops[LOST].clone();
         (op.outcome, op.complete) =

@@ -402,7 +402,8 @@ fn event(it: &mut Evidence, prng: &mut Prng, change: fn(&mut KeyValue)) -> bool 
 }
 
 #[test]
-fn what_is_damaged_in_a_good_run_is_seen() {
+#[ignore = "long"]
+fn checkers_detect_mutations_of_a_valid_history() {
     let keep = Capture { evidence: true, ..Capture::default() };
     let runs: Vec<Evidence> = SEEDS
         .iter()

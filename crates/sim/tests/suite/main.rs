@@ -9,5 +9,6 @@ mod paxos;
 mod run_id;
 mod seeds;
 mod shards;
+mod size;
 mod swarm;
 mod zab;

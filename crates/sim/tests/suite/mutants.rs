@@ -1,14 +1,11 @@
 //! Enables one mutant at a time, and requires that some run detects it.
 //!
-//! The bugs are built in by `cargo xtask mutants` alone; in every other build
-//! they cannot be switched on, and that is what is tested there. `mutants.txt` says
-//! in which world each died last, and there the hunt begins.
-//! `TRIMARAN_MUTANT=Name,Name` hunts those alone.
+//! Only the build of `cargo xtask mutants` contains the bugs. `mutants.txt` names the run that last detected each, and
+//! the search begins there. `TRIMARAN_MUTANT=Name,Name` selects some of them.
 
-
+use crate::run_id::{self, RunId};
 use base::mutant::Mutant;
-use crate::run_id::RunId;
-use sim::run::shrink::{NotShrunk, shrink};
+use sim::run::shrink::shrink;
 use sim::{Options, run};
 use std::io::Write;
 use std::process::Command;
@@ -24,12 +21,12 @@ static ALONE: Mutex<()> = Mutex::new(());
 
 /// A process has one bug at a time, so each is hunted by one of its own.
 #[test]
+#[ignore = "needs the build of `cargo xtask mutants`"]
 fn every_mutant_is_caught() {
     let named = std::env::var(NAMED).unwrap_or_default();
     let named: Vec<&str> = named.split(',').filter(|name| !name.is_empty()).collect();
     let survived: Vec<&str> = match &named[..] {
-        [] if !can_be_switched_on() => return,
-        [] => hunt_apart(&crate::run_id::table().map(|(name, _)| name).collect::<Vec<_>>()),
+        [] => hunt_apart(&run_id::table().map(|(name, _)| name).collect::<Vec<_>>()),
         [name] => Some(*name).filter(|name| !hunt(mutant(name))).into_iter().collect(),
         names => hunt_apart(names),
     };
@@ -41,39 +38,30 @@ fn mutant(name: &str) -> Mutant {
     *found.unwrap_or_else(|| panic!("there is no mutant {name}"))
 }
 
-/// Whether the bugs are built in; where they are not, choosing one does nothing.
-fn can_be_switched_on() -> bool {
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let on = Mutant::ALL.iter().filter(|mutant| {
-        mutant.choose();
-        mutant.on()
-    });
-    let on = on.count();
-    let (name, run_id) = crate::run_id::table().next().expect("a line");
-    mutant(name).choose();
-    assert!(on > 0 || run(run_id.options()).passed(), "{name} is there and cannot be seen");
-    Mutant::None.choose();
-    assert!([0, Mutant::ALL.len()].contains(&on), "some are built in and some are not");
-    on > 0
+fn switch_on(mutant: Mutant) {
+    mutant.choose();
+    assert!(mutant.on(), "this build has no mutants: run `cargo xtask mutants`");
 }
 
 /// Hunts each in a process of its own, as many at once as there are processors;
 /// returns the survivors.
 fn hunt_apart<'a>(names: &[&'a str]) -> Vec<&'a str> {
-    let (next, survived) = (Mutex::new(names.iter()), Mutex::new(Vec::new()));
+    let test = thread::current().name().expect("the thread has its test's name").to_owned();
+    let next = Mutex::new(names.iter());
+    let survived = Mutex::new(Vec::new());
     let work = || {
         let next = || next.lock().unwrap_or_else(PoisonError::into_inner).next();
         while let Some(name) = next() {
             let program = std::env::current_exe().expect("this program has a path");
-            let words = ["--exact", "every_mutant_is_caught", "--nocapture"];
+            let words = [&test, "--exact", "--ignored", "--nocapture"];
             let done = Command::new(program).args(words).env(NAMED, name).output();
             let done = done.expect("this program starts once more");
             let output = String::from_utf8_lossy(&done.stdout);
-            let output = output
+            let lines = output
                 .lines()
                 .filter(|line| line.starts_with([' ', '*']) || line.starts_with(name));
-            output.for_each(|line| println!("{line}"));
-            if !done.status.success() {
+            lines.for_each(|line| println!("{line}"));
+            if !output.contains("test result: ok. 1 passed") {
                 survived.lock().unwrap_or_else(PoisonError::into_inner).push(*name);
             }
         }
@@ -87,6 +75,7 @@ fn hunt_apart<'a>(names: &[&'a str]) -> Vec<&'a str> {
 /// there is one.
 fn hunt(mutant: Mutant) -> bool {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    switch_on(mutant);
     std::panic::set_hook(Box::new(|_| ()));
     let name = format!("{mutant:?}");
     let caught = RunId::all(&name).find_map(|run_id| {
@@ -114,31 +103,22 @@ fn killed(name: &str, by: &str) {
 
 /// Shrinking leaves the few steps that a bug needs.
 #[test]
-fn what_a_mutant_breaks_is_made_small() {
+#[ignore = "needs the build of `cargo xtask mutants`"]
+fn shrinking_removes_most_steps_of_a_failing_run() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let bug = Mutant::ReadWithoutQuorum;
-    bug.choose();
+    switch_on(Mutant::ReadWithoutQuorum);
     // In a long run, 400 attempts do not get rid of what precedes a late failure.
     let short = |run_id: &RunId<'_>| Options {
         time: Some(Duration::from_secs(1)),
         nodes: Some(3),
         ..run_id.options()
     };
-    let fails = |run_id: &RunId<'_>| !bug.on() || !run(short(run_id)).passed();
+    let fails = |run_id: &RunId<'_>| !run(short(run_id)).passed();
     let run_id = RunId::all("ReadWithoutQuorum").find(fails).expect("some world reads what is old");
     let shrunk = shrink(&short(&run_id), 400, &mut |_, _| ());
-    let on = bug.on();
     Mutant::None.choose();
-    match shrunk {
-        Ok(shrunk) => {
-            println!("{shrunk}");
-            assert!(on, "nothing is wrong, and something was found");
-            assert!(!shrunk.report.passed(), "what is left fails");
-            assert!(shrunk.steps.len() * 2 < shrunk.before, "most of it does not matter");
-        }
-        Err(why) => {
-            assert_eq!(why, NotShrunk::Passes);
-            assert!(!on, "a bug is there and not made small");
-        }
-    }
+    let shrunk = shrunk.expect("the run fails");
+    println!("{shrunk}");
+    assert!(!shrunk.report.passed(), "the remaining steps fail");
+    assert!(shrunk.steps.len() * 2 < shrunk.before, "most steps do not matter");
 }

@@ -24,12 +24,7 @@ const SHAPES: &[(&str, &[usize])] = &[
 ];
 
 fn seeds() -> Range<u64> {
-    let chosen = std::env::var("TRIMARAN_SEEDS").ok();
-    let parsed = chosen.as_deref().and_then(|text| {
-        let (from, to) = text.split_once("..")?;
-        Some(from.parse().ok()?..to.parse().ok()?)
-    });
-    parsed.unwrap_or(0..3)
+    crate::size::selected().unwrap_or(0..3)
 }
 
 /// What the groups speak.
@@ -86,7 +81,8 @@ fn elections(percent: u64) -> String {
 }
 
 #[test]
-fn a_partial_partition_ends_with_a_leader_who_stays() {
+#[ignore = "long"]
+fn partial_partitions_settle_on_a_stable_leader() {
     let mut out = std::io::stdout();
     let (count, mut failed) = (seeds().count(), 0);
     let head = "| shape | nodes | seeds that settled | median | worst | terms with a leader |";

@@ -15,7 +15,8 @@ fn trace(seed: u64) -> u64 {
 }
 
 #[test]
-fn one_seed_is_one_world() {
+#[ignore = "long"]
+fn same_seed_produces_the_same_trace() {
     for seed in 0..8 {
         assert_eq!(trace(seed), trace(seed), "seed {seed}");
     }
@@ -23,7 +24,8 @@ fn one_seed_is_one_world() {
 }
 
 #[test]
-fn seeds_that_failed_once_pass() {
+#[ignore = "long"]
+fn regression_seeds_pass() {
     for line in include_str!("../../seeds.txt").lines().filter(|line| !line.starts_with('#')) {
         let (world, why) = line.split_once(' ').expect("a seed and a reason");
         let mut options = Options::default();
@@ -46,6 +48,7 @@ fn seeds_that_failed_once_pass() {
 /// Clusters of an even number are none that a seed draws: they survive no more than those
 /// with one node less.
 #[test]
+#[ignore = "long"]
 fn clusters_of_two_and_four_nodes_pass() {
     for (seed, nodes) in (0..8).zip([2, 4].into_iter().cycle()) {
         let report = run(Options { seed, nodes: Some(nodes), ..Options::default() });
@@ -59,7 +62,8 @@ fn theme(word: &str) -> Theme {
 
 /// The disk says "synced" when the write was only begun; then the power goes.
 #[test]
-fn a_disk_that_lies_is_found_out() {
+#[ignore = "long"]
+fn disk_that_acknowledges_unsynced_writes_is_detected() {
     let lie = |seed| run(Options { seed, lying_disk: true, ..Options::default() });
     let caught = (0..36).map(lie).find(|report| !report.passed());
     let report = caught.expect("no seed noticed that acknowledged writes were not synced");
@@ -72,7 +76,8 @@ fn a_disk_that_lies_is_found_out() {
 
 /// A disk that does not answer is the leader's: the others go on without it.
 #[test]
-fn a_hung_disk_of_the_leader_stops_nobody_else() {
+#[ignore = "long"]
+fn cluster_makes_progress_when_the_leaders_disk_hangs() {
     let text = scenario::text("hung-disk").expect("a named scenario");
     let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
     for (seed, nodes) in (0..6).zip([3, 5].into_iter().cycle()) {
@@ -85,7 +90,8 @@ fn a_hung_disk_of_the_leader_stops_nobody_else() {
 /// Once every new leader gave all leases their full time again, and those of dead holders
 /// never ended while leaders died more often.
 #[test]
-fn leases_of_dead_holders_end_though_leaders_change_all_the_time() {
+#[ignore = "long"]
+fn abandoned_leases_expire_despite_frequent_leader_changes() {
     let text = scenario::text("quick-successors").expect("a named scenario");
     let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
     for (seed, protocol) in (0..3).zip(ProtocolKind::ALL.iter().copied().cycle()) {
@@ -98,6 +104,7 @@ fn leases_of_dead_holders_end_though_leaders_change_all_the_time() {
 /// More disks lose something than a minority: nobody leads who might have forgotten
 /// a promise, and what was acknowledged is never contradicted.
 #[test]
+#[ignore = "long"]
 fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
     let excess_corruption =
         |seed| run(Options { seed, excess_corruption: true, ..Options::default() });

@@ -1,10 +1,12 @@
 //! What is spread over several shards: a keyspace that moves all the time, and what a user may do with one, while
 //! everything else goes wrong.
 
+use crate::size;
 use base::check::Mark;
 use sim::faults::scenario;
 use sim::faults::scenario::Scenario;
 use sim::params::{ProtocolKind, Theme};
+use sim::run::report::Marks;
 use sim::swarm::{SwarmReport, swarm_with};
 use sim::{Options, run};
 use std::io::Write;
@@ -21,32 +23,34 @@ const REACHED: &[Mark] = &[
 ];
 
 fn swarm(count: u64, options: &Options) -> SwarmReport {
-    let chosen = std::env::var("TRIMARAN_SEEDS").ok();
-    let parsed = chosen.as_deref().and_then(|text| {
-        let (from, to) = text.split_once("..")?;
-        Some(from.parse().ok()?..to.parse().ok()?)
-    });
-    let report = swarm_with(parsed.unwrap_or(1_000..1_000 + count), options, 2, &|_| ());
+    let report = swarm_with(size::seeds(1_000..1_000 + count), options, 2, &|_| ());
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
     assert!(report.counts.other_entries > 1_000, "the logs of shards were not checked");
     report
 }
 
+/// The average of a total for each seed.
+fn per_seed(total: u64, report: &SwarmReport) -> f64 {
+    total as f64 / report.seeds.clone().count() as f64
+}
+
 /// After the loss of a right was acknowledged nothing that needs it is done any more: also not at a node that has
 /// not heard of it, and no write that was on its way.
 #[test]
+#[ignore = "long"]
 fn a_revoked_permission_has_no_effect() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Users);
         let report = swarm(40, &Options { theme, protocol, ..Options::default() });
-        assert!(report.counts.revoked > 100, "rights were hardly taken away");
+        assert!(per_seed(report.counts.revoked, &report) > 2.5, "rights were hardly taken away");
     }
 }
 
 /// A node that was empty or behind once let a caller without a user disable authentication.
 #[test]
-fn a_node_that_knows_of_no_users_lets_nobody_in() {
+#[ignore = "long"]
+fn node_with_missing_auth_state_rejects_anonymous_requests() {
     for name in ["forgotten-users", "missed-users"] {
         let text = scenario::text(name).expect("a named scenario");
         let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
@@ -60,55 +64,58 @@ fn a_node_that_knows_of_no_users_lets_nobody_in() {
 
 /// The same on far and narrow links and slow disks, where progress is demanded all the time.
 #[test]
-fn a_cluster_with_users_goes_on_over_a_wide_area_network() {
+#[ignore = "long"]
+fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let report =
             swarm(40, &Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
-        assert!(report.counts.revoked > 30, "rights were hardly taken away");
+        assert!(per_seed(report.counts.revoked, &report) > 0.75, "rights were hardly taken away");
     }
 }
 
 #[test]
+#[ignore = "long"]
 fn moving_shards_keep_their_guarantees() {
     let report = swarm(40, &Options { theme: Some(Theme::Shards), ..Options::default() });
-    let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
-    assert!(missed.is_empty(), "never reached: {missed:?}");
-    assert!(report.counts.reassigned > 100, "shards were hardly moved");
-    assert!(report.counts.relayed > 100, "watches were hardly relayed");
+    size::assert_reached(&report.marks, REACHED);
+    assert!(per_seed(report.counts.reassigned, &report) > 2.5, "shards were hardly moved");
+    assert!(per_seed(report.counts.relayed, &report) > 2.5, "watches were hardly relayed");
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_that_repairs_itself_keeps_its_guarantees() {
-    let mut reached =
-        [Mark::VoterReplaced, Mark::DeadMemberRemoved, Mark::WatchRelayed].map(|it| (it, 0));
+    let before = Marks::now();
     for protocol in ProtocolKind::ALL.iter().copied() {
-        let report =
-            swarm(8, &Options { theme: Some(Theme::Repair), protocol, ..Options::default() });
-        reached.iter_mut().for_each(|(mark, count)| *count += report.marks.count(*mark));
+        swarm(8, &Options { theme: Some(Theme::Repair), protocol, ..Options::default() });
     }
-    assert!(reached.iter().all(|(_, count)| *count > 0), "{reached:?}");
+    let wanted = [Mark::VoterReplaced, Mark::DeadMemberRemoved, Mark::WatchRelayed];
+    size::assert_reached(&Marks::now().since(&before), &wanted);
 }
 
 #[test]
-fn the_heartbeats_of_a_node_do_not_grow_with_the_cluster() {
+#[ignore = "long"]
+fn heartbeat_peers_per_node_do_not_grow_with_cluster_size() {
     let costs = sim::run::scale::idle_costs(40, 10).expect("a cluster that works");
     assert!(costs.neighbours <= 6 && costs.neighbours_max == 39, "{costs:?}");
 }
 
 /// Sessions move between nodes, shards move under them, and clocks drift.
 #[test]
-fn every_read_gets_the_level_that_it_is_told() {
+#[ignore = "long"]
+fn every_read_satisfies_its_reported_consistency_level() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Consistency);
         let report = swarm(10, &Options { theme, protocol, ..Options::default() });
-        assert!(report.counts.weak_reads > 1_000, "hardly any read was weak");
+        assert!(per_seed(report.counts.weak_reads, &report) > 100.0, "hardly any read was weak");
     }
 }
 
 /// The file that says where the log begins once named every shard that ever was. When it was too large to be
 /// written all nodes stopped, and did so again at every start.
 #[test]
-fn hundreds_of_deleted_shards_leave_nothing() {
+#[ignore = "long"]
+fn hundreds_of_deleted_shards_leave_no_state_behind() {
     let text = scenario::text("deleted-keyspaces").expect("a named scenario");
     let scenario = Some(Scenario::parse(text).expect("a scenario that can be read"));
     for (seed, protocol) in (0..).zip(ProtocolKind::ALL.iter().copied()) {

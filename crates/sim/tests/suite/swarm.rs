@@ -1,11 +1,11 @@
 //! Hundreds of worlds, each from its seed. `TRIMARAN_SEEDS=from..to` chooses others.
 
+use crate::size;
 use base::check::Mark;
 use sim::params::Theme;
 use sim::swarm::swarm_with;
 use sim::{Options, run};
 use std::io::Write;
-use std::ops::Range;
 
 /// What the seeds must reach together, or they prove little.
 const REACHED: &[Mark] = &[
@@ -58,24 +58,15 @@ const REACHED: &[Mark] = &[
     Mark::RepairedFromPeers,
 ];
 
-fn seeds() -> Range<u64> {
-    let chosen = std::env::var("TRIMARAN_SEEDS").ok();
-    let parsed = chosen.as_deref().and_then(|text| {
-        let (from, to) = text.split_once("..")?;
-        Some(from.parse().ok()?..to.parse().ok()?)
-    });
-    parsed.unwrap_or(2_000..2_300)
-}
-
 #[test]
+#[ignore = "long"]
 fn no_seed_violates_a_guarantee() {
-    let report = swarm_with(seeds(), &Options::default(), 2, &|_| ());
+    let report = swarm_with(size::seeds(2_000..2_300), &Options::default(), 2, &|_| ());
     // Past the harness, which hides what a passing test prints: a run that
     // injected little proves little, so everybody sees how much it was.
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
-    let missed: Vec<_> = REACHED.iter().filter(|mark| report.marks.count(**mark) == 0).collect();
-    assert!(missed.is_empty() || seeds().count() < 300, "never reached: {missed:?}");
+    size::assert_reached(&report.marks, REACHED);
     run_until_a_renewal_races_with_the_expiry();
 }
 

@@ -19,6 +19,7 @@ const REACHED: &[Mark] = &[
 ];
 
 #[test]
+#[ignore = "long"]
 fn no_seed_violates_a_guarantee() {
     let options = Options { protocol: ProtocolKind::Zab, ..Options::default() };
     let report = swarm_with(1_000..1_030, &options, 2, &|_| ());

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_be_secure_or_makes_no_sense_is_refused() {
+    fn insecure_or_contradictory_versions_and_suites_are_rejected() {
         for (min, max, suites, part) in [
             ("TLS1.0", "", "", "older versions are not secure"),
             ("TLS1.3", "TLS1.2", "", "above"),

@@ -59,7 +59,7 @@ pub fn needs_tls(answer: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_frame_is_as_long_as_it_says() {
+    fn plaintext_http2_reply_has_the_right_length_and_signals_tls() {
         assert_eq!(super::HTTP2.len(), 9 + 9 + 0x25);
         assert!(super::needs_tls(super::HTTP2) && super::needs_tls(b"\x15\x03\x01"));
         assert!(!super::needs_tls(&super::HTTP2[..9]) && !super::needs_tls(b"HTTP/1.1 200"));

@@ -122,7 +122,7 @@ async fn a_client_that_offers_both_versions_of_http_gets_http2() {
 }
 
 #[tokio::test]
-async fn two_nodes_of_one_authority_know_each_other_by_name() {
+async fn mutual_tls_exposes_each_peers_common_name() {
     let home = Home::new("good");
     let (a, b) = (home.node("a", LOCAL, YEAR), home.node("b", LOCAL, YEAR));
     let (near, far) = meet(&security(&a), &security(&b), LOCAL).await;
@@ -133,7 +133,7 @@ async fn two_nodes_of_one_authority_know_each_other_by_name() {
 }
 
 #[tokio::test]
-async fn a_bad_certificate_is_named_on_both_sides() {
+async fn bad_certificate_is_explained_on_both_sides() {
     let home = Home::new("bad");
     let stranger = Home::new("stranger");
     let good = home.node("good", LOCAL, YEAR);
@@ -171,7 +171,7 @@ async fn a_bad_certificate_is_named_on_both_sides() {
 }
 
 #[tokio::test]
-async fn whoever_shows_no_certificate_is_told_that_one_is_needed() {
+async fn client_without_a_certificate_is_rejected_only_if_one_is_required() {
     let home = Home::new("none");
     let node = home.node("node", LOCAL, YEAR);
     let client = Options {
@@ -188,7 +188,7 @@ async fn whoever_shows_no_certificate_is_told_that_one_is_needed() {
 }
 
 #[tokio::test]
-async fn plain_bytes_on_a_port_with_tls_are_answered_in_their_language() {
+async fn plaintext_request_on_a_tls_port_gets_an_error_in_its_protocol() {
     let home = Home::new("plain");
     let node = security(&home.node("node", LOCAL, YEAR));
     let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
@@ -211,7 +211,7 @@ async fn plain_bytes_on_a_port_with_tls_are_answered_in_their_language() {
 }
 
 #[tokio::test]
-async fn files_are_read_again_and_only_who_is_revoked_is_cut_off() {
+async fn reload_applies_new_files_and_closes_only_revoked_connections() {
     let home = Home::new("fresh");
     let mut server = home.node("server", LOCAL, YEAR);
     server.files.revoked = Some(home.dir.join("crl.pem"));
@@ -250,7 +250,7 @@ async fn files_are_read_again_and_only_who_is_revoked_is_cut_off() {
 }
 
 #[test]
-fn what_is_wrong_with_files_names_them() {
+fn certificate_and_key_file_errors_state_the_cause() {
     let home = Home::new("files");
     let good = home.node("good", LOCAL, YEAR);
     let _ = home.node("other", LOCAL, YEAR);
@@ -271,7 +271,7 @@ fn what_is_wrong_with_files_names_them() {
 
 /// Frames of every size, more than the system takes at once.
 #[tokio::test]
-async fn one_side_writes_without_waiting_and_everything_arrives() {
+async fn nonblocking_writes_deliver_all_bytes_under_backpressure() {
     let home = Home::new("one-way");
     let (a, b) = (home.node("a", LOCAL, YEAR), home.node("b", LOCAL, YEAR));
     let (near, far) = meet(&security(&a), &security(&b), LOCAL).await;
@@ -330,7 +330,7 @@ async fn a_rejected_client_can_send_its_request_and_then_read_the_reason() {
 
 /// A certificate in the trusted file needs no chain, and everything else is still checked.
 #[tokio::test]
-async fn a_certificate_that_is_trusted_as_itself_keeps_its_dates_purpose_and_revocation() {
+async fn directly_trusted_certificate_is_checked_for_dates_purpose_and_revocation() {
     let home = Home::new("itself");
     let expired = home.node("expired", LOCAL, Days { from: -9, until: -2 });
     let early = home.node("early", LOCAL, Days { from: 2, until: 9 });
@@ -428,7 +428,7 @@ async fn a_certificate_without_extended_key_usage_is_for_every_purpose() {
 
 /// A trusted certificate is public, so showing it proves nothing.
 #[tokio::test]
-async fn a_certificate_that_is_trusted_as_itself_is_refused_without_its_key() {
+async fn directly_trusted_certificate_is_rejected_without_its_private_key() {
     let home = Home::new("stolen");
     let (node, _) = (home.node("node", LOCAL, YEAR), home.node("thief", LOCAL, YEAR));
     let trusted = CertificateDer::from_pem_file(home.dir.join("node.crt")).unwrap();

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_sources_cannot_take_all_sessions_and_many_get_no_more_than_all() {
+    fn sessions_are_limited_per_source_and_in_total() {
         let mut sources = Sources::default();
         let mut take_all = |source| {
             let take = |_: &u64| sources.admits(source).then(|| sources.add(source)).is_some();

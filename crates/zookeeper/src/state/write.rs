@@ -201,7 +201,7 @@ mod tests {
     use base::Revision;
 
     #[test]
-    fn at_their_ends_versions_wrap_around_and_sequence_numbers_stop() {
+    fn versions_wrap_around_and_sequence_numbers_fail_on_overflow() {
         let (mut data, root) = (Data::default(), Path::from("/"));
         let secret = Bytes::new();
         data.execute(&Command::Connect { id: 0, secret, timeout_ms: 1, seen: 0, source: 0 }, 0);

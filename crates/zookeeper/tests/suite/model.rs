@@ -120,7 +120,7 @@ fn an_operation_fails_with_the_first_error_in_zookeepers_order() {
 }
 
 #[test]
-fn a_failed_transaction_leaves_no_trace_and_only_creations_count_for_sequence_numbers() {
+fn failed_multi_changes_nothing_and_only_creates_advance_sequence_numbers() {
     let mut tree = Tree::new();
     tree.write(vec![create("/q"), create("/q/n-"), delete("/q/n-0000000000", 0)]);
     let (hash, next) = (tree.machine.hash(), tree.machine.revision().next());
@@ -140,7 +140,7 @@ fn a_failed_transaction_leaves_no_trace_and_only_creations_count_for_sequence_nu
 }
 
 #[test]
-fn a_session_is_taken_up_only_with_its_password_and_by_a_client_that_is_not_ahead() {
+fn session_resume_needs_the_password_and_a_zxid_that_is_not_ahead() {
     let mut tree = Tree::new();
     assert_eq!(tree.apply(&connect(1, "guess", 0)).failure(), Some(Code::SessionExpired));
     assert_eq!(tree.apply(&connect(99, "secret", 99)).failure(), Some(Code::SessionExpired));
@@ -151,7 +151,7 @@ fn a_session_is_taken_up_only_with_its_password_and_by_a_client_that_is_not_ahea
 
 /// ZOOKEEPER-4306: such a session stopped the ensemble for good.
 #[test]
-fn the_ephemerals_of_a_large_session_go_in_steps_which_a_checkpoint_does_not_interrupt() {
+fn ephemerals_of_a_large_session_are_deleted_in_batches_across_a_restore() {
     let mut tree = Tree::new();
     tree.write(vec![
         create_with("/e-", Mode::Ephemeral, Acl::world(ALL));
@@ -216,7 +216,7 @@ fn an_acl_admits_its_identities_and_the_super_user() {
 }
 
 #[test]
-fn each_kind_of_watch_gets_its_events_and_none_for_a_znode_that_it_may_not_read() {
+fn each_watch_kind_gets_its_events_except_for_unreadable_znodes() {
     let watch = |kind| Read::Watch { path: "/a".into(), kind, since: i64::MAX };
     for (read, expected) in [
         (watch(WatchKind::Data), "Data /a"),
@@ -252,7 +252,7 @@ fn each_kind_of_watch_gets_its_events_and_none_for_a_znode_that_it_may_not_read(
 
 /// Anybody could open sessions without end, also without a user.
 #[test]
-fn a_source_that_has_its_share_of_sessions_begins_no_more_until_one_ends() {
+fn source_at_its_session_limit_is_throttled_until_a_session_closes() {
     let mut tree = Tree::new();
     let is_admitted = |_: &u32| tree.apply(&connect(0, "secret", 0)).failure().is_none();
     assert_eq!((0..40_000).take_while(is_admitted).count(), 32_767);

@@ -44,7 +44,7 @@ fn fields_are_sent_as_literals_once() {
 }
 
 #[test]
-fn a_keyspace_is_named_last() {
+fn keyspace_header_is_sent_last_and_then_indexed() {
     let mut requests = Requests::new("localhost:2379", Some("orders"));
     let mut server = Decoder::new();
     for length in [true, false] {
@@ -57,7 +57,7 @@ fn a_keyspace_is_named_last() {
 }
 
 #[test]
-fn a_server_without_a_table_gets_only_literals() {
+fn server_without_an_hpack_table_gets_only_literals() {
     for known in [0, 3] {
         let (mut requests, mut server) = (Requests::new("localhost:2379", None), Decoder::new());
         for method in ALL.into_iter().take(known) {

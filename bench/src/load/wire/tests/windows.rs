@@ -7,7 +7,7 @@ const CALLS: u16 = 3;
 const WINDOW: u16 = 4;
 
 #[test]
-fn long_requests_are_sent_in_pieces() {
+fn large_request_is_split_by_frame_size_and_connection_window() {
     let mut fixture = Fixture::new(&[(WINDOW, 1 << 20)]);
     fixture.begin(&[1; 40_000]);
     assert_eq!(fixture.sent(), [(1, 16_384, false), (1, 16_384, false), (1, 7232, true)]);
@@ -22,7 +22,7 @@ fn long_requests_are_sent_in_pieces() {
 }
 
 #[test]
-fn a_stream_that_waits_holds_up_no_other() {
+fn stream_blocked_by_flow_control_does_not_block_others() {
     let mut fixture = Fixture::new(&[(WINDOW, 5)]);
     fixture.begin(b"1234567");
     fixture.begin(b"abc");
@@ -50,7 +50,7 @@ fn settings_change_the_windows_of_open_streams() {
 }
 
 #[test]
-fn a_request_that_is_answered_before_it_is_sent_is_cut_short() {
+fn early_response_resets_a_partially_sent_request() {
     let mut fixture = Fixture::new(&[(WINDOW, 5)]);
     fixture.begin(b"1234567");
     assert_eq!(fixture.receive(&response(1, b"a")), Ok(()));

@@ -1,15 +1,17 @@
 //! The rows that write and read single keys.
 
 use super::measure::{check, measure_writes, with_clients};
+use crate::harness::compaction::with_compactions;
 use crate::load::plan::{Plan, Verb};
 use crate::load::request::workload::{put, put_all, range, scattered, value};
 use crate::load::run;
 use crate::load::stats::timing::Timing;
 use crate::load::worker::clients::{Clients, Turn};
 use crate::scenario::workloads::flags::Flags;
-use crate::scenario::workloads::sample::{Sample, Unit, size};
+use crate::scenario::workloads::sample::{Sample, size};
 use crate::scenario::workloads::side::Side;
 use std::cell::Cell;
+use std::time::Duration;
 use xtask::Result;
 
 /// As many as etcd allows by default.
@@ -18,12 +20,20 @@ const ONE_CLIENT: &str = "--clients 1 --conns 1 --keys 1000";
 
 pub(super) fn puts(flags: &Flags, side: &mut Side) -> Result<Sample> {
     let plan = filled(flags, side, Verb::Put)?;
-    let memory_mib = side.memory_mib();
-    let timing = Timing::of(&run::measure(&plan)?)?;
-    let sample = Sample::throughput(format!("put of {}", size(plan.val_size)), timing);
-    let spread = timing.latency_us.p99 / timing.latency_us.p50;
-    let sample = sample.with_p50(timing).with_p99(timing);
-    Ok(sample.with("p99 divided by p50", Unit::Factor, spread).with_memory(memory_mib))
+    let name = format!("put of {}", size(plan.val_size));
+    let sample = |name: String, timing: Timing| {
+        Sample::throughput(name, timing).with_p50(timing).with_p99(timing)
+    };
+    let Some(seconds) = flags.compact_every else {
+        let memory_mib = side.memory_mib();
+        return Ok(sample(name, Timing::of(&run::measure(&plan)?)?).with_memory(memory_mib));
+    };
+    // Compactions bound the history, so the row reports the peak memory of the run.
+    let interval = Duration::from_secs(seconds);
+    let (report, compacted) = with_compactions(&side.cluster, interval, || run::measure(&plan));
+    let timing = Timing::of(&report?)?;
+    compacted?;
+    Ok(sample(format!("{name}, with a compaction every {seconds} s"), timing))
 }
 
 pub(super) fn gets(flags: &Flags, side: &mut Side) -> Result<Sample> {

@@ -1,4 +1,4 @@
-//! What the rows beside etcd share: connecting, checking, and measuring writes.
+//! What the rows of etcd's API share: connecting, checking, and measuring writes.
 
 use crate::load::run::block_on;
 use crate::load::stats::timing::Timing;

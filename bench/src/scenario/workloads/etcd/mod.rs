@@ -1,4 +1,4 @@
-//! The rows beside etcd. Every run has a new cluster.
+//! The rows that compare Trimaran with etcd. Every run has a new cluster.
 
 mod keys;
 mod leases;

@@ -105,18 +105,18 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_end_names_one_key() {
+    fn empty_range_end_selects_one_key() {
         assert_eq!(keys(b"a", b""), KeyRange::One(bytes(b"a")));
     }
 
     #[test]
-    fn a_zero_byte_as_end_names_every_key_from_there_on() {
+    fn zero_byte_range_end_selects_all_keys_from_the_start_key() {
         assert_eq!(keys(b"a", b"\0"), KeyRange::From(bytes(b"a")));
         assert_eq!(keys(b"\0", b"\0"), KeyRange::From(bytes(b"\0")));
     }
 
     #[test]
-    fn another_end_is_the_first_key_behind_the_range_even_if_that_leaves_nothing() {
+    fn other_range_end_is_kept_as_the_end_even_if_the_range_is_empty() {
         for end in [&b"b"[..], b"a", b"0", b"\0\0"] {
             let span = KeyRange::Span { start: bytes(b"a"), end: Bytes::copy_from_slice(end) };
             assert_eq!(keys(b"a", end), span);
@@ -124,20 +124,20 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_a_key_is_refused_where_a_key_is_needed() {
+    fn empty_key_is_rejected_where_a_key_is_required() {
         assert_eq!(keys_given(b"", b"\0"), Err(Status::EMPTY_KEY));
         assert_eq!(keys_given(b"a", b""), Ok(KeyRange::One(bytes(b"a"))));
     }
 
     #[test]
-    fn a_key_does_not_share_the_buffer_it_came_in() {
+    fn key_is_copied_out_of_the_receive_buffer() {
         let buffer = bytes(b"a whole receive buffer");
         let KeyRange::One(key) = keys(&buffer.slice(2..7), b"") else { panic!("one key") };
         assert!(!buffer.as_ptr_range().contains(&key.as_ptr()));
     }
 
     #[test]
-    fn revisions_alone_and_inside_a_transaction() {
+    fn negative_revision_means_latest_except_inside_a_transaction() {
         //           number  alone              inside
         let table = [
             (0, None, None),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn every_order_of_every_target() {
+    fn every_sort_order_and_target_is_converted() {
         use SortTarget::{Create, Key, Modified, Value, Version};
         for (number, target) in [Key, Version, Create, Modified, Value].into_iter().enumerate() {
             let number = number as i32;
@@ -168,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_order_or_target_is_refused() {
+    fn unknown_sort_order_or_target_is_rejected() {
         for (order, target) in [(3, 0), (-1, 0), (0, 5), (0, -1), (i32::MAX, i32::MIN)] {
             assert_eq!(sort(order, target, false), Err(Status::INVALID_SORT));
         }
     }
 
     #[test]
-    fn limits_and_bounds_that_are_negative() {
+    fn negative_limits_and_revision_bounds_are_normalized() {
         assert_eq!((limit(0), limit(-5), limit(5)), (0, 0, 5));
         assert_eq!(bounds(0, 0), (0, 0));
         assert_eq!(bounds(3, 9), (3, 9));

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_is_none_is_called_so() {
+    fn malformed_version_is_rejected() {
         for version in ["", "3", "3.", "3.x", "3.4.", "3.4.1.2", "+3.4", "-3.4", "3.4.99999999999"]
         {
             let refused = asked(DowngradeAction::Validate, version);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_minor_below_could_be_a_target() {
+    fn only_the_previous_minor_version_passes_target_validation() {
         let (major, minor) = below(VERSION).unwrap();
         for action in [DowngradeAction::Validate, DowngradeAction::Enable] {
             let ask = |major, minor| asked(action, &format!("{major}.{minor}"));
@@ -70,12 +70,12 @@ mod tests {
     }
 
     #[test]
-    fn there_is_never_one_to_cancel() {
+    fn cancel_reports_no_inflight_downgrade() {
         assert_eq!(asked(DowngradeAction::Cancel, "3.4"), Status::NO_DOWNGRADE);
     }
 
     #[test]
-    fn an_action_that_does_not_exist_is_refused() {
+    fn unknown_action_is_rejected() {
         let request = wire::DowngradeRequest { action: 9, ..Default::default() };
         assert_eq!(downgrade(&request), Status::UNKNOWN_METHOD);
     }

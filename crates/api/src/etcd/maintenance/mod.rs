@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_a_leader_shows_everything_and_no_error() {
+    fn status_with_a_leader_has_all_fields_and_no_errors() {
         let response = status(&led(), HEADER);
         assert_eq!(response.header.unwrap().revision, 9);
         assert_eq!((response.leader, response.raft_term), (3, 4));
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_leader_says_so() {
+    fn status_without_a_leader_reports_the_no_leader_error() {
         let response = status(&NodeStatus { leader: None, ..led() }, HEADER);
         assert_eq!(response.leader, 0);
         assert_eq!(response.errors, ["etcdserver: no leader"]);
     }
 
     #[test]
-    fn alarms_are_errors_behind_that_of_no_leader() {
+    fn status_errors_list_no_leader_then_disk_problems_then_alarms() {
         let alarms = vec![
             Alarm { member: 5, kind: AlarmKind::NoSpace },
             Alarm { member: u64::MAX, kind: AlarmKind::Corrupt },
@@ -233,19 +233,19 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_of_everything_is_never_zero() {
+    fn hash_response_is_never_zero() {
         assert_eq!((hash(0, HEADER).hash, hash(9, HEADER).hash), (1, 9));
         assert_eq!(hash(0, HEADER).header.unwrap().revision, 9);
     }
 
     #[test]
-    fn zero_and_less_hash_the_newest_revision() {
+    fn hash_kv_with_a_non_positive_revision_uses_the_latest() {
         let asked = |revision| hash_kv(wire::HashKvRequest { revision });
         assert_eq!((asked(0), asked(-3), asked(7)), (None, None, Some(Revision(7))));
     }
 
     #[test]
-    fn a_hash_of_history_names_what_was_hashed_under_a_header_of_now() {
+    fn hash_kv_reports_the_hashed_revision_under_the_current_header() {
         let of = HashOfKv { hash: 0, compacted: Some(Revision(3)), revision: Revision(7) };
         let response = hashed_kv(of, HEADER);
         assert_eq!(response.header.unwrap().revision, 9);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_is_never_shown_as_zero() {
+    fn hash_kv_reports_no_compaction_as_minus_one() {
         for compacted in [None, Some(Revision::ZERO)] {
             let of = HashOfKv { hash: 5, compacted, revision: Revision(7) };
             assert_eq!(hashed_kv(of, HEADER).compact_revision, -1);
@@ -264,20 +264,20 @@ mod tests {
     }
 
     #[test]
-    fn some_answers_have_no_header() {
+    fn defragment_and_move_leader_responses_have_no_header() {
         assert_eq!(defragment().header, None);
         assert_eq!(moved_leader().header, None);
         assert_eq!(move_leader(wire::MoveLeaderRequest { target_id: 4 }), NodeId(4));
     }
 
     #[test]
-    fn an_empty_store_still_has_a_size() {
+    fn empty_store_reports_a_nonzero_db_size() {
         let response = status(&NodeStatus { bytes: 0, bytes_in_use: 0, ..led() }, HEADER);
         assert_eq!((response.db_size, response.db_size_in_use), (1, 1));
     }
 
     #[test]
-    fn the_version_is_one_whose_progress_notices_kubernetes_trusts() {
+    fn reported_version_is_at_least_3_5_13_for_kubernetes() {
         let numbers: Vec<u32> = VERSION.split('.').map(|part| part.parse().unwrap()).collect();
         assert!(numbers >= vec![3, 5, 13], "{VERSION}");
     }

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_cut_is_whole_and_says_how_much_is_left() {
+    fn snapshot_blobs_reassemble_with_remaining_bytes_and_checksum() {
         for size in [0, 1, BLOB_BYTES_MAX - 1, BLOB_BYTES_MAX, 3 * BLOB_BYTES_MAX + 5] {
             let file: Vec<u8> = (0..size).map(|at| at as u8).collect();
             let mut blobs = Blobs::new((size + SHA256_BYTES) as u64);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_another_size_has_no_end() {
+    fn snapshot_of_unexpected_size_gets_no_checksum() {
         for size in [9, 11, BLOB_BYTES_MAX * 2] {
             let mut blobs = Blobs::new((10 + SHA256_BYTES) as u64);
             blobs.add(&vec![0; size]);

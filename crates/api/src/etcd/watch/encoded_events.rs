@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_are_those_of_the_whole_response() {
+    fn pre_encoded_events_match_the_encoding_of_a_whole_response() {
         let head = WatchResponse { watch_id: 300, fragment: true, ..WatchResponse::default() };
         let encoded = EncodedEvents::new(&[changes(7, false), changes(9, true)]);
         let response = Response { head, events: encoded.since(Revision(0)) };
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_begins_and_ends_with_whole_revisions() {
+    fn since_returns_whole_revisions_from_the_given_one() {
         let nothing = Changes { revision: Revision(8), changes: Vec::new().into() };
         let encoded = EncodedEvents::new(&[changes(7, false), nothing, changes(9, true)]);
         assert_eq!(encoded.last(), Some(Revision(9)));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_takes_no_bytes() {
+    fn revision_without_changes_encodes_to_nothing() {
         let none = Changes { revision: Revision(3), changes: Vec::new().into() };
         assert_eq!(EncodedEvents::new(&[none]), EncodedEvents::default());
     }

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_goes_whole() {
+    fn response_within_the_limit_is_not_fragmented() {
         let whole = response(&[10, 10, 10]);
         let limit = whole.encoded_len();
         assert_eq!(split(whole.clone(), limit), [whole]);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn all_parts_but_the_last_say_that_more_follows() {
+    fn all_fragments_but_the_last_set_the_fragment_flag() {
         let parts = split(response(&[60, 60, 60, 60, 60]), 200);
         assert!(parts.len() > 1);
         let (last, others) = parts.split_last().unwrap();
@@ -103,7 +103,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_parts_are_the_whole_and_each_is_small(
+        fn fragments_respect_the_limit_and_contain_all_events(
             sizes in prop::collection::vec(0_usize..300, 0..40),
             limit in 0_usize..1000,
         ) {

@@ -42,7 +42,7 @@ fn a_response_is_timed_from_its_own_request_although_pings_overtake_it() {
 }
 
 #[test]
-fn lists_are_grouped_and_say_what_they_leave_out() {
+fn watch_and_session_lists_are_grouped_and_count_omitted_items() {
     let listed = vec![("/a".into(), 1), ("/a".into(), 2), ("/b\n".into(), 1)];
     let watches = WatchReport { connections: 2, paths: 3, total: 4, listed };
     let session = SessionSummary { id: 1, timeout_ms: 9, ephemerals: 3, paths: vec!["/e".into()] };

@@ -69,7 +69,7 @@ fn the_most_specific_rule_of_all_policies_decides_and_lists_are_filtered() {
 }
 
 #[test]
-fn a_token_ends_with_its_time_and_without_one_nothing_is_allowed() {
+fn expired_or_missing_token_is_denied() {
     let (mut agent, root) = with_policies(&[r#"key_prefix "" { policy = "read" }"#]);
     let secret = agent.context.secret.clone().unwrap();
     assert_eq!(agent.get("acl/token/self")["Policies"][0]["Name"], "p0");
@@ -83,7 +83,7 @@ fn a_token_ends_with_its_time_and_without_one_nothing_is_allowed() {
 }
 
 #[test]
-fn rules_that_are_not_understood_are_refused() {
+fn invalid_acl_rules_are_rejected() {
     let repeated = format!("key {:?} {{ {} }}", "k".repeat(10_000), "policy = read ".repeat(1000));
     let deep = "a { ".repeat(100_000);
     for rules in [

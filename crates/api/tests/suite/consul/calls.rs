@@ -7,7 +7,7 @@ use model::contract::DataModel;
 use serde_json::json;
 
 #[test]
-fn keys_are_listed_cut_and_compared() {
+fn kv_supports_key_listing_separator_cas_and_recursive_delete() {
     let mut agent = Agent::new();
     for key in ["a/b/c", "a/b/d", "a/e", "f%20g"] {
         assert_eq!(agent.put(&format!("kv/{key}?flags=18446744073709551615&cas=0"), "v"), true);
@@ -53,7 +53,7 @@ fn a_session_lives_twice_its_ttl_and_its_lock_delay_survives_a_restart() {
 }
 
 #[test]
-fn a_check_without_heartbeats_ends_its_sessions_and_then_its_service() {
+fn expired_ttl_check_invalidates_sessions_then_deregisters_its_service() {
     let mut agent = Agent::new();
     agent.put("agent/service/register", r#"{"name":"db","id":"db/1","check":{"ttl":"5s","deregister_critical_service_after":"1m"}}"#);
     assert_eq!(agent.call("PUT", "session/create", r#"{"Checks":["service:db/1"]}"#).status, 500);
@@ -94,7 +94,7 @@ fn two_hosts_register_the_same_id_and_each_removes_its_own() {
 }
 
 #[test]
-fn only_a_second_runner_makes_a_check_critical_and_a_former_one_is_ignored() {
+fn check_turns_critical_only_when_a_second_runner_confirms_the_failure() {
     let mut agent = Agent::new();
     agent.put(
         "agent/check/register",
@@ -156,7 +156,7 @@ fn a_blocking_query_ends_only_when_its_own_result_changes() {
 }
 
 #[test]
-fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
+fn index_does_not_decrease_when_its_tombstone_is_dropped() {
     let mut agent = Agent::new();
     agent.put("kv/first", "");
     agent.call("DELETE", "kv/first", "");
@@ -183,7 +183,7 @@ fn an_index_does_not_fall_when_its_tombstone_is_dropped() {
 }
 
 #[test]
-fn bad_input_and_what_is_left_out_get_their_status_and_change_nothing() {
+fn invalid_or_unsupported_requests_get_their_status_and_change_nothing() {
     let mut agent = Agent::new();
     let checks = vec![json!({ "TTL": "1s" }); 100];
     let copied_tags = json!({ "Name": "a", "Tags": vec!["t"; 1000], "Checks": checks }).to_string();

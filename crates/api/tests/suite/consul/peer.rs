@@ -29,7 +29,7 @@ fn maintenance_keeps_its_first_reason_and_is_the_aggregated_status() {
 }
 
 #[test]
-fn checks_are_listed_by_id_and_the_single_one_of_a_registration_is_written_last() {
+fn checks_are_listed_by_id_and_the_check_field_overrides_checks() {
     let mut agent = Agent::new();
     for (service, check) in [("1", "y"), ("2", "x")] {
         let [last, first] = ["last", "first"]
@@ -43,7 +43,7 @@ fn checks_are_listed_by_id_and_the_single_one_of_a_registration_is_written_last(
 }
 
 #[test]
-fn what_is_missing_is_described_in_json() {
+fn missing_node_or_service_gets_a_json_body() {
     for (path, status, body) in [
         ("catalog/node-services/n", 200, json!({ "Node": null, "Services": null })),
         ("agent/health/service/name/a", 404, json!([])),
@@ -62,7 +62,7 @@ fn what_is_missing_is_described_in_json() {
 }
 
 #[test]
-fn an_empty_session_an_empty_transaction_body_and_a_malformed_node_id_are_refused() {
+fn empty_session_empty_txn_body_and_malformed_node_id_are_rejected() {
     for (path, body) in [
         ("kv/k?release=", ""),
         ("txn", ""),

@@ -134,7 +134,7 @@ fn whenever_a_result_changes_its_index_rises_and_its_watch_fires() {
 }
 
 #[test]
-fn damaged_requests_get_a_reply_and_leave_the_state_consistent() {
+fn mutated_requests_get_a_response_and_leave_the_state_consistent() {
     let (mut prng, mut agent) = (Prng::new(2), Agent::new());
     let pieces = [
         "",

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_ends_where_its_last_byte_is_one_higher() {
+    fn prefix_range_end_increments_the_last_byte() {
         assert_eq!(range(&["ab"], true, false), Some((b"ab".to_vec(), b"ac".to_vec())));
         assert_eq!(range(&[""], true, false), Some((vec![0], vec![0])));
     }

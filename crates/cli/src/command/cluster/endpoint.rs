@@ -7,6 +7,7 @@ use crate::failure::Failure;
 use crate::output::{Out, note, write};
 use crate::print::{self, EndpointHash, EndpointHealth, EndpointStatus, Format, Lines};
 use client::{Client, Error};
+use ingress::task;
 use std::time::Instant;
 
 pub(crate) async fn run(
@@ -57,7 +58,7 @@ where
 {
     let mut asked = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
-        asked.push((endpoint.clone(), tokio::spawn(query(context.of(endpoint)?))));
+        asked.push((endpoint.clone(), task::spawn(query(context.of(endpoint)?))));
     }
     let mut responses = Vec::with_capacity(asked.len());
     for (endpoint, response) in asked {

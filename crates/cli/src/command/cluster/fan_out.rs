@@ -3,6 +3,7 @@
 use crate::command::context::ClientContext;
 use client::Client;
 use client::wire::{Member, StatusResponse};
+use ingress::task;
 use tokio::time::timeout;
 
 /// A member that has responded with the expected id.
@@ -62,7 +63,7 @@ where
     F: Future<Output = T> + Send + 'static,
     T: Send + 'static,
 {
-    let asked: Vec<_> = queries.map(tokio::spawn).collect();
+    let asked: Vec<_> = queries.map(task::spawn).collect();
     let mut responses = Vec::with_capacity(asked.len());
     for asked in asked {
         responses.push(asked.await.ok());

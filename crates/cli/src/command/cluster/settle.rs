@@ -78,7 +78,7 @@ mod tests {
     use super::{Progress, stuck};
 
     #[test]
-    fn a_stall_is_explained() {
+    fn stall_message_names_the_shards_without_a_leader() {
         let output = stuck(&["orders 11".into()]);
         assert_eq!(
             output,

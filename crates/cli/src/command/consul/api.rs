@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use ingress::task;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::error::Error;
@@ -203,7 +204,7 @@ impl<'a> Api<'a> {
             };
             let socket = tls::dial(security.as_deref(), &url).await?;
             let (sender, driver) = handshake(TokioIo::new(socket)).await?;
-            tokio::spawn(driver);
+            task::spawn(driver);
             Ok::<_, Box<dyn Error + Send + Sync>>(sender)
         };
         match timeout(context.timeouts.dial, dial).await {

@@ -55,8 +55,8 @@ pub(super) fn collect_facts(dir: &Path) -> MachineFacts {
 
 /// The directory, or its nearest existing ancestor.
 fn nearest(dir: &Path) -> PathBuf {
-    let existing = dir.ancestors().find(|it| it.exists()).unwrap_or(dir);
-    if existing.as_os_str().is_empty() { PathBuf::from(".") } else { existing.to_owned() }
+    // The last ancestor of a relative path is empty, and stands for the working directory.
+    dir.ancestors().find(|it| it.exists()).unwrap_or(Path::new(".")).to_owned()
 }
 
 /// The latencies of write plus sync, in ascending order.
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_measured_and_nothing_stays() {
+    fn collecting_machine_facts_leaves_no_files() {
         let dir = std::env::temp_dir().join(format!("trimaran-doctor-{}", std::process::id()));
         fs::create_dir(&dir).unwrap();
         let machine = collect_facts(&dir.join("node/data"));
@@ -123,5 +123,13 @@ mod tests {
     fn a_file_is_not_accepted_as_a_directory() {
         let file = std::env::current_exe().unwrap();
         assert!(collect_facts(&file).trouble.is_some());
+    }
+
+    /// `doctor --data-dir data` reported that it cannot write there.
+    #[test]
+    fn a_missing_relative_directory_is_measured_in_the_working_directory() {
+        assert_eq!(nearest(Path::new("missing")), Path::new("."));
+        assert_eq!(nearest(Path::new("missing/data")), Path::new("."));
+        assert_eq!(nearest(Path::new("/missing/data")), Path::new("/"));
     }
 }

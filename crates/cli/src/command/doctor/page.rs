@@ -53,7 +53,7 @@ mod tests {
     use super::body;
 
     #[test]
-    fn only_a_page_that_was_found_is_read() {
+    fn http_body_is_returned_only_for_a_complete_200_response() {
         let page = "HTTP/1.0 200 OK\r\ncontent-length: 2\r\n\r\na\n";
         assert_eq!(body(page).as_deref(), Some("a\n"));
         for bad in ["", "HTTP/1.0 200 OK\r\n", "HTTP/1.0 404 Not Found\r\n\r\nno", "\r\n\r\n"] {

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_a_delimiter_and_a_depth() {
+    fn partition_flag_is_parsed_as_delimiter_and_depth() {
         let delimiter = u32::from(b'/');
         assert_eq!(partition("/").ok(), Some(Partition { delimiter, depth: 1 }));
         assert_eq!(partition("/:2").ok(), Some(Partition { delimiter, depth: 2 }));

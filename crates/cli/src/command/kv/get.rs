@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ascending_by_key_is_not_asked_for() {
+    fn sort_flags_are_parsed_and_ascending_by_key_requests_no_sort() {
         let sorted = |order, target| sorting(order, target).ok();
         assert_eq!(sorted("", ""), Some((SortOrder::None, SortTarget::Key)));
         assert_eq!(sorted("ascend", "key"), Some((SortOrder::None, SortTarget::Key)));

@@ -9,6 +9,7 @@ use crate::output::{Out, note, write};
 use crate::print::{Format, Lines};
 use client::wire::{PutRequest, RangeRequest};
 use client::{Client, Consistency};
+use ingress::task;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +92,7 @@ where
     let writers = args.clients.min(args.keys);
     let write = |first: u64| {
         let (put, keys) = (put.clone(), args.keys);
-        tokio::spawn(async move {
+        task::spawn(async move {
             for number in (first..keys).step_by(usize::try_from(writers).unwrap_or(usize::MAX)) {
                 put(number).await?;
             }

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steady_load_passes_and_a_halting_one_does_not() {
+    fn perf_check_passes_steady_latencies_and_fails_a_stall() {
         let stats = |took: &[u64]| {
             let mut stats = LoadStats::default();
             took.iter().for_each(|ms| stats.add(Duration::from_millis(*ms), Ok(())));

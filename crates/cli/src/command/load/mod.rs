@@ -7,6 +7,7 @@ mod shares;
 use crate::failure::Failure;
 use crate::output::note;
 use hdrhistogram::Histogram;
+use ingress::task;
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -70,7 +71,7 @@ impl Workload {
         let stats = Arc::new(Mutex::new(LoadStats::default()));
         let client = |_| {
             let (request, next, stats) = (request.clone(), Arc::clone(&next), Arc::clone(&stats));
-            tokio::spawn(async move {
+            task::spawn(async move {
                 while let Some((number, due)) = self.next(began, &next) {
                     let start = wait_until(due).await;
                     let outcome = request(number).await;
@@ -80,7 +81,7 @@ impl Workload {
             })
         };
         let clients: Vec<_> = (0..self.clients).map(client).collect();
-        let reporter = tokio::spawn(self.report_progress(began, Arc::clone(&next)));
+        let reporter = task::spawn(self.report_progress(began, Arc::clone(&next)));
         for client in clients {
             client.await.map_err(|error| Failure::error(error.to_string()))?;
         }
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_rate_is_kept_to_the_last_request() {
+    async fn fixed_rate_workload_sends_the_exact_number_of_requests() {
         let load = Workload { clients: 7, rate: Some(123), time: Duration::from_millis(100) };
         let stats = load.run(|_| std::future::ready(Ok(()))).await.expect("it runs");
         assert_eq!((stats.took.len(), stats.errors()), (13, 0));

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn one_side_stands_against_all_other_nodes() {
+    fn partition_with_one_side_separates_it_from_all_other_nodes() {
         let faults = parsed("n2").expect("a partition");
         assert_eq!(faults.to_string(), "partition n2 / n1 n3");
         assert_eq!(parsed("n2/n1  n3"), Ok(faults.clone()));

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_nodes_stand_on_the_ports_of_etcds_local_cluster() {
+    fn default_plan_uses_the_ports_of_etcds_local_cluster() {
         let nodes = make(3, None).expect("a plan");
         assert_eq!(endpoints(&nodes), "127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379");
         let peers: Vec<String> = nodes.iter().map(DevNode::peer).collect();
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn another_node_has_the_next_name_and_ports() {
+    fn added_node_gets_the_next_name_and_unused_ports() {
         let mut nodes = make(3, None).expect("a plan");
         nodes.remove(1);
         let next = another(&nodes).expect("a node");
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn no_node_and_too_many_are_refused() {
+    fn invalid_node_count_or_port_list_is_rejected() {
         assert!(make(0, None).is_err());
         assert!(make(8, None).is_err());
         assert!(make(2, Some("1,2,3")).is_err());
     }
 
     #[test]
-    fn more_than_half_decide() {
+    fn quorum_sizes_are_majorities_unless_configured() {
         assert_eq!([1, 2, 3, 4, 5].map(|nodes| QuorumSizes::of(nodes, &[]).elect), [1, 2, 2, 3, 3]);
         let flexible = ["protocol=paxos".to_owned(), "quorums=4/2".to_owned()];
         assert_eq!(QuorumSizes::of(5, &flexible), QuorumSizes { elect: 4, commit: 2 });

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_ports_are_all_different_and_free() {
+    fn free_ports_are_distinct() {
         let ports = free(3).expect("ports");
         let mut all: Vec<u16> = ports.iter().flat_map(|(client, peer)| [*client, *peer]).collect();
         all.sort_unstable();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_named_with_its_node() {
+    fn port_in_use_error_names_the_port_and_the_node() {
         let holder = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let taken = holder.local_addr().expect("its number").port();
         let (_, peer_port) = free(1).expect("ports").remove(0);

@@ -3,6 +3,7 @@
 use super::node::DevNode;
 use client::wire::StatusResponse;
 use client::{Client, Error, Level};
+use ingress::task;
 use std::time::Duration;
 
 /// A key that is never in use: it is not valid text and no tool creates it.
@@ -86,7 +87,7 @@ pub(crate) async fn statuses(probes: &[Probe]) -> Vec<(String, StatusResponse)> 
         .iter()
         .cloned()
         .map(|probe| {
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let status = probe.status().await?;
                 Some((probe.node.name, status))
             })

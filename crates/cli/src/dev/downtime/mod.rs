@@ -8,6 +8,7 @@ use super::cluster::probe::{LeaderInfo, Probe, leader};
 use super::cluster::state::DevState;
 use crate::failure::Failure;
 use crate::output::{Out, write};
+use ingress::task;
 use outage::{LIMIT, TIMEOUT, first_write};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -61,7 +62,7 @@ pub(super) async fn report_recovery(loss: Loss<'_>, out: Out<'_>) -> Result<(), 
     }
     let probes: Vec<Probe> = side.iter().map(|node| Probe::new(node, TIMEOUT)).collect();
     let (own, at) = (probes.clone(), loss.at);
-    let writes = tokio::spawn(async move {
+    let writes = task::spawn(async move {
         let tries: Vec<_> = own.iter().map(|probe| || writes(probe.clone())).collect();
         first_write(&tries, at).await
     });

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tries_go_on_until_one_is_accepted() {
+    async fn first_write_retries_until_a_write_is_accepted() {
         let asked = Arc::new(AtomicU64::new(0));
         let took = first_write(&[deaf_at_first(3, &asked)], Instant::now()).await;
         assert!(took.is_some_and(|took| took >= 2 * TRY_EVERY), "{took:?}");

@@ -8,6 +8,7 @@ use super::pipe::{CHUNK_BYTES, Route};
 use crate::dev::cluster::node::{BEHIND_RELAY, DevNode};
 use crate::dev::cluster::state::{ClusterDir, DevState};
 use crate::failure::Failure;
+use ingress::task;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -52,9 +53,9 @@ pub(crate) fn start(dir: &Path, name: &str) -> Result<Relay, Failure> {
     {
         let _inside = runtime.enter();
         let control = UnixListener::bind(control_address(&node)).map_err(fault)?;
-        tokio::spawn(reload_on_request(control, home, sender));
+        task::spawn(reload_on_request(control, home, sender));
         for port in [node.client_port, node.peer_port] {
-            tokio::spawn(accept(listen(port).map_err(fault)?, port, node.clone(), states.clone()));
+            task::spawn(accept(listen(port).map_err(fault)?, port, node.clone(), states.clone()));
         }
     }
     let run = move || runtime.block_on(std::future::pending::<()>());
@@ -120,7 +121,7 @@ async fn accept(
             diallers: diallers.clone(),
             dialler: OnceCell::new(),
         };
-        tokio::spawn(serve(outside, port, route));
+        task::spawn(serve(outside, port, route));
     }
 }
 

@@ -10,6 +10,7 @@ use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use ingress::forwarded::VIA;
+use ingress::task;
 use std::cmp::Reverse;
 use std::error::Error;
 use std::time::Duration;
@@ -67,7 +68,7 @@ async fn send(
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
     let stopped = stopped(home.clone(), node.clone());
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::select! {
             _ = connection => {}
             () = stopped => {}

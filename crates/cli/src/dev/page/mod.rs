@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ingress::task;
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
@@ -69,7 +70,7 @@ pub(super) async fn serve(home: ClusterDir) -> Result<(), Failure> {
     // The state names this process once the lock is free.
     drop(home.lock()?);
     let controls = Arc::new(Controls::new(home.clone()));
-    tokio::spawn(accept(listener, Arc::clone(&controls)));
+    task::spawn(accept(listener, Arc::clone(&controls)));
     let is_wanted = |state: DevState| {
         state.page.map(|(process, _)| process) == Process::own()
             && state.foreground == state.foreground()
@@ -99,7 +100,7 @@ async fn accept(listener: tokio::net::TcpListener, controls: Arc<Controls>) {
         let service = service_fn(move |request| respond(request, Arc::clone(&controls)));
         let connection =
             Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service);
-        tokio::spawn(async move { drop((connection.await, slot)) });
+        task::spawn(async move { drop((connection.await, slot)) });
     }
 }
 

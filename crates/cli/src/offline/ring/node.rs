@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_its_own_zone_and_weighs_one_unless_it_says_otherwise() {
+    fn node_spec_defaults_to_its_own_zone_and_weight_one() {
         let spec = |name: &str, zone: &str, weight| {
             Ok(Spec { name: name.into(), zone: zone.into(), weight })
         };

@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_protocol_is_the_last_word_and_only_if_asked_for() {
+    fn endpoint_status_prints_the_protocol_last_and_only_if_requested() {
         let printed = |format, protocol: Option<&str>| {
             let (endpoint, response) = ("h:1".into(), StatusResponse::default());
             let one = [EndpointStatus { endpoint, response, protocol: protocol.map(String::from) }];

@@ -2,10 +2,8 @@
 //!
 //! DNS has no member names, so each member is listed under its `HOST:PORT` until it tells the cluster its own name.
 
+use super::srv;
 use diagnosis::address::address_of;
-use rsdns::clients::{ClientConfig, std::Client};
-use rsdns::message::RCode;
-use rsdns::records::{Class, data::Srv};
 use server::config::ServerConfig;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
@@ -71,21 +69,8 @@ pub(super) fn resolve(
 fn look_up(name: &str, servers: &[SocketAddr]) -> Result<Vec<String>, String> {
     let mut failures = Vec::new();
     for server in servers {
-        let client = Client::new(ClientConfig::with_nameserver(*server));
-        match client.and_then(|mut client| client.query_rrset::<Srv>(name, Class::IN)) {
-            Ok(records) => {
-                let address = |it: &Srv| {
-                    format!(
-                        "{}:{}",
-                        it.target.as_str().trim_end_matches('.').to_lowercase(),
-                        it.port
-                    )
-                };
-                return Ok(records.rdata.iter().map(address).collect());
-            }
-            Err(rsdns::Error::NoAnswer | rsdns::Error::BadResponseCode(RCode::NXDOMAIN)) => {
-                return Ok(Vec::new());
-            }
+        match srv::query(*server, name) {
+            Ok(targets) => return Ok(targets),
             Err(why) => failures.push(format!("{server}: {why}")),
         }
     }
@@ -131,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_finds_itself_by_its_address() {
+    fn srv_discovery_identifies_the_local_node_by_its_peer_address() {
         const NO_SUCH_NAME: u8 = 3;
         const SERVER_FAILURE: u8 = 2;
         let discover = |own: &str, code| {

@@ -7,6 +7,7 @@ pub(crate) mod quorums;
 mod scaling;
 pub(super) mod security;
 pub(crate) mod settings;
+mod srv;
 pub(crate) mod urls;
 pub(crate) mod users;
 mod zookeeper;
@@ -588,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_replaced_after_a_while_or_never() {
+    fn replace_after_accepts_a_long_enough_duration_or_off() {
         let after = |text: &str| {
             resolved(&["--replace-after", text], &[]).map(|it| it.repair.replace_after)
         };
@@ -617,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn the_progress_interval_has_two_spellings() {
+    fn watch_progress_interval_accepts_the_stable_and_experimental_flag() {
         let interval = |flags: &[&str], variables: &[(&str, &str)]| {
             resolved(flags, variables).map(|config| config.progress_notices)
         };
@@ -634,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_listener_needs_the_insecure_flag() {
+    fn non_loopback_plaintext_listener_needs_the_insecure_flag() {
         let (client, peer) = ("--listen-client-urls", "--listen-peer-urls");
         let all = ["--advertise-client-urls", "http://10.0.0.1:2379"];
         for [flag, url] in [[client, "http://0.0.0.0:2379"], [peer, "http://10.0.0.1:2380"]] {
@@ -650,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_beats_our_variable_beats_etcds() {
+    fn flag_overrides_trimaran_variable_which_overrides_etcd_variable() {
         let both = [("TRIMARAN_NAME", "ours"), ("ETCD_NAME", "theirs")];
         let name = |flags, variables| resolved(flags, variables).map(|config| config.name);
         assert_eq!(name(&["--name", "flag"], &both), Ok("flag".into()));
@@ -659,7 +660,7 @@ mod tests {
     }
 
     #[test]
-    fn three_members_are_read_and_one_finds_itself() {
+    fn initial_cluster_must_list_the_local_name_and_peer_url() {
         let cluster = "a=http://h:1,b=http://h:2,c=http://h:3";
         let flags = ["--name", "b", "--initial-cluster", cluster];
         let own = ["--initial-advertise-peer-urls", "http://h:2"];
@@ -672,7 +673,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_flag_that_is_given_twice_the_last_one_counts() {
+    fn last_occurrence_of_a_repeated_flag_wins() {
         let flags = ["--name", "a", "--insecure", "--name=b", "--insecure"];
         assert_eq!(resolved(&flags, &[]).map(|config| config.name), Ok("b".into()));
     }

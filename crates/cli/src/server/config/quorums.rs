@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_value_gets_an_example() {
+    fn invalid_quorums_or_votes_error_shows_an_example() {
         for text in ["4", "4/", "a/b", "4/-1", ""] {
             assert!(read(Some(text), None).is_err_and(|why| why.contains("4/2")), "{text}");
         }

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_to_listen_on() {
+    fn listen_urls_are_parsed_into_socket_addresses() {
         let all = |text: &str| {
             let urls = parse("listen-client-urls", text)?;
             urls.iter().map(|url| listen("listen-client-urls", url)).collect::<Result<Vec<_>, _>>()

@@ -3,13 +3,19 @@
 use super::ServerArgs;
 use super::etcd::Flag;
 use clap::CommandFactory;
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
+use yaml_rust2::parser::Parser;
+use yaml_rust2::yaml::Hash;
+use yaml_rust2::{Event, ScanError, Yaml, YamlLoader};
 
 /// A larger file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Levels of mappings and lists. A valid file has three.
+const DEPTH_MAX: usize = 8;
+/// Aliases of aliases grow exponentially: this many copy a value a few hundred times at most.
+const ALIASES_MAX: usize = 12;
 
 /// Returns the values by the names of their flags. An error names every wrong key.
 pub(crate) fn read(path: &str) -> Result<BTreeMap<String, String>, String> {
@@ -29,11 +35,9 @@ pub(crate) fn read(path: &str) -> Result<BTreeMap<String, String>, String> {
 fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let indented_by_tab =
         |line: &str| line.trim_start_matches(' ').starts_with('\t') && !line.trim().is_empty();
-    // YAML 1.1 would read `proxy: off` and `name: n` as booleans.
-    let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
-    let top = match serde_saphyr::from_str_with_options(text, options) {
-        Ok(Value::Object(top)) => top,
-        Ok(Value::Null) => Default::default(),
+    let top = match load(text) {
+        Ok(Yaml::Hash(top)) => top,
+        Ok(Yaml::Null) => Default::default(),
         Ok(_) => return Err("expected lines of KEY: VALUE".into()),
         Err(why) => {
             return Err(match text.lines().position(indented_by_tab) {
@@ -47,9 +51,10 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     let command = ServerArgs::command();
     let known: Vec<&str> = command.get_arguments().filter_map(clap::Arg::get_long).collect();
     let (mut values, mut errors) = (BTreeMap::new(), Vec::new());
-    let entries = top.into_iter().flat_map(|(key, value)| match value {
-        Value::Object(section) => {
-            section.into_iter().map(|(inner, value)| (format!("{key}.{inner}"), value)).collect()
+    let entries = entries_of(top).into_iter().flat_map(|(key, value)| match value {
+        Yaml::Hash(section) => {
+            let section = entries_of(section).into_iter();
+            section.map(|(inner, value)| (format!("{key}.{inner}"), value)).collect()
         }
         value => vec![(key, value)],
     });
@@ -81,6 +86,45 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     if errors.is_empty() { Ok(values) } else { Err(errors.join("\n  ")) }
 }
 
+/// Parses one document of YAML 1.2, in which `proxy: off` and `name: n` are strings.
+fn load(text: &str) -> Result<Yaml, ScanError> {
+    let text = text.trim_start_matches('\u{feff}');
+    // The loader recurses into every level and copies the value of every alias, so both are counted first.
+    let mut parser = Parser::new_from_str(text);
+    let mut depth = 0;
+    let mut aliases = 0;
+    let mut documents = 0;
+    loop {
+        let (event, position) = parser.next_token()?;
+        match event {
+            Event::StreamEnd => break,
+            Event::DocumentStart => documents += 1,
+            Event::SequenceStart(..) | Event::MappingStart(..) => depth += 1,
+            Event::SequenceEnd | Event::MappingEnd => depth -= 1,
+            Event::Alias(_) => aliases += 1,
+            _ => {}
+        }
+        if documents > 1 || depth > DEPTH_MAX || aliases > ALIASES_MAX {
+            let why = format!(
+                "expected one document with at most {DEPTH_MAX} levels and {ALIASES_MAX} aliases"
+            );
+            return Err(ScanError::new(position, &why));
+        }
+    }
+    Ok(YamlLoader::load_from_str(text)?.pop().unwrap_or(Yaml::Null))
+}
+
+/// The entries of a mapping by name. Its own entries override those that a merge key (`<<`) brings in.
+fn entries_of(mut mapping: Hash) -> BTreeMap<String, Yaml> {
+    let mut entries = match mapping.remove(&Yaml::String("<<".into())) {
+        Some(Yaml::Hash(merged)) => entries_of(merged),
+        other => other.map(|value| ("<<".into(), value)).into_iter().collect(),
+    };
+    let name = |key: Yaml| text_of("", &key).unwrap_or_else(|| format!("{key:?}"));
+    entries.extend(mapping.into_iter().map(|(key, value)| (name(key), value)));
+    entries
+}
+
 /// The flag that a key stands for. Keys in sections are written `SECTION.KEY`.
 fn flag_of(key: &str) -> String {
     match key.split_once('.') {
@@ -100,27 +144,28 @@ fn flag_of(key: &str) -> String {
 }
 
 /// The value as a flag would have it.
-fn text_of(flag: &str, value: &Value) -> Option<String> {
+fn text_of(flag: &str, value: &Yaml) -> Option<String> {
     // Go writes durations as nanoseconds.
     let is_duration = flag.starts_with("grpc-keepalive-")
         || flag.ends_with("-duration")
         || flag.ends_with("-notify-interval");
     match value {
-        Value::Null => Some(String::new()),
-        Value::String(text) if Flag::named(flag).is_some_and(|it| it.is_boolean) => {
+        Yaml::Null => Some(String::new()),
+        Yaml::String(text) if Flag::named(flag).is_some_and(|it| it.is_boolean) => {
             Some(match text.to_lowercase().as_str() {
                 "yes" | "on" => "true".into(),
                 "no" | "off" => "false".into(),
                 _ => text.clone(),
             })
         }
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) if is_duration => Some(format!("{number}ns")),
-        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
-        Value::Array(items) => {
+        Yaml::String(text) | Yaml::Real(text) => Some(text.clone()),
+        Yaml::Integer(number) if is_duration => Some(format!("{number}ns")),
+        Yaml::Integer(number) => Some(number.to_string()),
+        Yaml::Boolean(value) => Some(value.to_string()),
+        Yaml::Array(items) => {
             Some(items.iter().map(|it| text_of(flag, it)).collect::<Option<Vec<_>>>()?.join(","))
         }
-        Value::Object(_) => None,
+        Yaml::Hash(_) | Yaml::Alias(_) | Yaml::BadValue => None,
     }
 }
 
@@ -144,7 +189,26 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn aliases_and_merge_keys_are_resolved() {
+        let values = parse(
+            "client-transport-security: &tls {cert-file: a, key-file: b}\n\
+             peer-transport-security: {<<: *tls, key-file: c}\n",
+        );
+        let values = values.unwrap();
+        assert_eq!([&values["peer-cert-file"], &values["peer-key-file"]], ["a", "c"]);
+    }
+
+    #[test]
+    fn deep_nesting_and_alias_bombs_are_rejected() {
+        let level = |n: usize| format!("a{}: &a{} [*a{n}, *a{n}]\n", n + 1, n + 1);
+        let bomb = format!("a0: &a0 x\n{}", (0..64).map(level).collect::<String>());
+        for text in [bomb, "- ".repeat(100_000), "name: a\n---\nname: b\n".into()] {
+            assert!(parse(&text).unwrap_err().contains("expected one document"));
+        }
+    }
+
+    #[test]
+    fn config_file_errors_name_the_key_or_line() {
         for (text, parts) in [
             (
                 "peer-transport-security:\n\tauto-tls: true\n",

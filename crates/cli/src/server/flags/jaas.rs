@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_users_or_without_an_end_is_refused() {
+    fn jaas_file_that_is_empty_or_unterminated_is_rejected() {
         for text in ["", "Server { user_a=\"b", "user_a=b /*"] {
             assert!(parse(text).is_err(), "{text}");
         }

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ensemble_becomes_flags() {
+    fn ensemble_config_is_translated_into_server_flags() {
         let text = "# a comment\ntickTime = 500\nmaxSessionTimeout=7000\ninitLimit=5\nsslQuorum=false\n\
                     4lw.commands.whitelist=ruok, \\\n  dump, mntr\nserver.1=a:2888:3888\n\
                     server.2=10.0.0.2:2889:3889:participant;127.0.0.1:2182\n";
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_must_find_itself() {
+    fn myid_must_exist_and_match_a_server_entry() {
         let text = "clientPort=1\nserver.1=a:1:2\nserver.2=b:1:2";
         assert!(parsed(text, None).unwrap_err().contains("myid must hold"));
         assert!(parsed(text, Some("3")).unwrap_err().contains("server.3 is missing"));

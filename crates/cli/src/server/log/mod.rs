@@ -234,7 +234,7 @@ mod tests {
     use super::filter;
 
     #[test]
-    fn only_etcds_levels_are_levels() {
+    fn unknown_log_level_is_rejected() {
         assert!(filter("info").is_some() && filter("loud").is_none());
     }
 }

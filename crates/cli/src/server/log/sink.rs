@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_find_no_room_are_counted_and_the_next_one_says_how_many() {
+    fn next_log_line_reports_the_lines_lost_on_a_full_disk() {
         let disk = Disk::default();
         disk.0.lock().unwrap().0 = 11;
         let sink = Sink::start(disk.clone()).unwrap();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_gets_its_count_at_the_end() {
+    fn nonzero_count_is_appended_to_a_text_log_line() {
         assert_eq!(with_count(b"a b=1\n".into(), "n", 7), b"a b=1 n=7\n");
         assert_eq!(with_count(b"a b=1\n".into(), "n", 0), b"a b=1\n");
     }

@@ -3,9 +3,9 @@
 //!
 //! `TRIMARAN_SOAK_NODES=30` lets it grow to so many nodes, of which seven vote.
 
-use crate::harness::{self, Output, command, directory, ports, text, wait_until};
 use super::load::{Load, Shared};
 use super::stores::{NAME, Targets};
+use crate::harness::{self, Output, command, directory, ports, text, wait_until};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::PathBuf;
@@ -40,6 +40,7 @@ struct Fleet {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_cluster_grows_loses_a_zone_repairs_itself_and_shrinks() {
     let count = std::env::var("TRIMARAN_SOAK_NODES").map_or(9, |it| it.parse().expect("a number"));
     let (dir, voters, begun) = (directory("growth"), if count > 9 { 7 } else { 3 }, Instant::now());

@@ -4,8 +4,8 @@
 //! must see the number that was acknowledged last. A write whose outcome is unknown may still
 //! take effect at any time, so its key is left alone until the end, and another one taken.
 
-use crate::harness::{PATIENCE, wait_until};
 use super::stores::{self, STORES, Store, Targets};
+use crate::harness::{PATIENCE, wait_until};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};

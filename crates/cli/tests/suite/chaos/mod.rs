@@ -6,7 +6,6 @@
 //! may fail. The other two clients do not retry, so they notice when their node leaves.
 //!
 //! `TRIMARAN_SOAK_CHAOS=60` goes on for so many minutes, `TRIMARAN_SOAK_SEED` decides what happens.
-#![expect(clippy::indexing_slicing, reason = "in a test a panic is the message")]
 
 mod growth;
 mod load;
@@ -26,7 +25,8 @@ const FAULTS: u64 = 8;
 const ORDERLY: u64 = 3;
 
 #[test]
-fn a_cluster_lives_through_everything() {
+#[ignore = "long"]
+fn cluster_under_load_survives_maintenance_and_random_faults() {
     let minutes = std::env::var("TRIMARAN_SOAK_CHAOS").ok();
     let minutes = minutes.map(|it| it.parse::<u64>().expect("minutes"));
     let seed = std::env::var("TRIMARAN_SOAK_SEED").map_or(7, |it| it.parse().expect("a number"));

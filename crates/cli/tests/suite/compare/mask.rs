@@ -166,7 +166,7 @@ fn took(text: &str) -> String {
 }
 
 #[test]
-fn only_the_number_goes() {
+fn masks_replace_only_the_values_that_vary() {
     assert_eq!(number_after("{\"hash\":12,\"x\":3}", "\"hash\":"), "{\"hash\":#,\"x\":3}");
     assert_eq!(number_after("Stddev is 0.001s", "Stddev is "), "Stddev is #s");
     assert_eq!(columns("a, 1, true, 20 kB\n+--+--+\n|  a | 1 |"), "a,#,true,#\n+-+-+\n|a|#|");

@@ -78,7 +78,7 @@ fn split(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn examples_are_read_as_written() {
+fn script_is_parsed_into_commands_marks_and_input() {
     let text = "# put\n$ put k 'a b' ''\n\n$ [lines=2] [sorted] watch -i\n< watch k\n! put k v\n";
     let examples = parse(text);
     let [put, watch] = examples.as_slice() else { panic!("two examples: {examples:?}") };

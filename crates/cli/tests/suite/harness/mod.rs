@@ -1,6 +1,4 @@
-//! Real processes for tests: a dev cluster that is gone when the test is.
-
-#![allow(dead_code, reason = "no test uses all of it")]
+//! The harness for real processes: the program, ports, directories, and a dev cluster that ends with its test.
 
 pub(crate) mod consul;
 pub(crate) mod disk;
@@ -61,17 +59,11 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// Debian's etcdctl, if it is installed.
-pub(crate) fn etcdctl() -> Option<Command> {
-    let mut probe = Command::new("etcdctl");
-    let there = probe.arg("version").env("ETCDCTL_API", "3").output().is_ok();
-    if !there {
-        println!("SKIPPED: etcdctl is not installed");
-        return None;
-    }
+/// The `etcdctl` on the PATH. A test that uses it is `#[ignore = "needs etcdctl"]`.
+pub(crate) fn etcdctl() -> Command {
     let mut etcdctl = without_our_words(Command::new("etcdctl"));
     etcdctl.env("ETCDCTL_API", "3");
-    Some(etcdctl)
+    etcdctl
 }
 
 pub(crate) fn without_our_words(mut command: Command) -> Command {
@@ -97,9 +89,15 @@ pub(crate) fn run(words: &[&str]) -> Output {
 /// Runs any program to its end.
 pub(crate) fn output(mut program: Command, words: &[&str]) -> Output {
     program.args(words).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = program.spawn().expect("the program runs");
+    let child = spawn(&mut program);
     let pid = Pid::from_child(&child);
     with_deadline(pid, || child.wait_with_output()).expect("it ends").into()
+}
+
+/// Starts a program. A test fails if the program is not installed.
+pub(crate) fn spawn(program: &mut Command) -> Child {
+    let child = program.spawn();
+    child.unwrap_or_else(|why| panic!("cannot run {}: {why}", program.get_program().display()))
 }
 
 /// Kills the process and fails the test if `wait` blocks for longer than any condition may take.
@@ -135,11 +133,11 @@ pub(crate) fn directory(name: &str) -> PathBuf {
     dir
 }
 
-/// Ports that stay free until a server of this test binds them.
+/// A port that stays free until a server of this test binds it.
 ///
 /// A port that the kernel chose would not: as soon as it is closed, another test's connection may get it. These are below
-/// the kernel's range, and the tests of all processes reserve them with abstract Unix sockets.
-pub(crate) fn ports<const N: usize>() -> [u16; N] {
+/// the kernel's range and that of `dev --ports auto`, and the tests of all processes reserve them with abstract Unix sockets.
+pub(crate) fn port() -> u16 {
     static RESERVED: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
     let reserve = |port: &u16| -> std::io::Result<()> {
         let name = SocketAddr::from_abstract_name(format!("trimaran-test-port-{port}"))?;
@@ -148,7 +146,11 @@ pub(crate) fn ports<const N: usize>() -> [u16; N] {
         RESERVED.lock().expect("nothing panics under this lock").push(reservation);
         Ok(())
     };
-    [(); N].map(|()| (24_000..32_000).find(|port| reserve(port).is_ok()).expect("a free port"))
+    (9_000..11_000).find(|port| reserve(port).is_ok()).expect("a free port")
+}
+
+pub(crate) fn ports<const N: usize>() -> [u16; N] {
+    [(); N].map(|()| port())
 }
 
 pub(crate) fn text(path: &Path) -> &str {
@@ -302,7 +304,7 @@ impl Running {
     /// Reads its stdout.
     pub(crate) fn start(mut command: Command) -> Self {
         command.stdout(Stdio::piped());
-        let mut child = command.spawn().expect("the program starts");
+        let mut child = spawn(&mut command);
         let stdout = child.stdout.take().expect("its stdout is a pipe");
         Self { child, lines: BufReader::new(Box::new(stdout)) }
     }

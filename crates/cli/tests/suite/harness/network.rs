@@ -1,6 +1,6 @@
 //! Links between real processes: far, narrow, stalled, cut, or through a firewall that forgets.
 //!
-//! A test runs [`alone`] in namespaces that end with it. There, [`Network::new`] gives each member a network
+//! A test runs [`in_namespaces`] that end with it. There, [`Network::new`] gives each member a network
 //! namespace, and each direction between two of them a queue in this process, through which all packets go. So
 //! the connections are the kernel's, and everything that TCP does about a bad link happens. It needs root, or user
 //! namespaces that may open `/dev/net/tun`, and `ip`.
@@ -8,7 +8,7 @@
 //! ```ignore
 //! #[test]
 //! fn members_far_apart_agree() {
-//!     alone("members_far_apart_agree", "", |_| {
+//!     in_namespaces("", |_| {
 //!         let network = Network::new(3);
 //!         network.shape(network.members(), Shape { delay: Duration::from_millis(50), ..Shape::default() });
 //!         Network::at(1).args(["trimaran", "server"]).spawn();     // member 1 is 10.0.0.1
@@ -17,7 +17,7 @@
 //! }
 //! ```
 
-use super::{directory, text};
+use super::{directory, spawn, text};
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,8 +27,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tun_tap::{Iface, Mode};
 
-/// Says to a test that it runs in namespaces of its own, and what for.
-const ALONE: &str = "TRIMARAN_ALONE";
+/// Set in the process that runs in the namespaces, to the argument of its test.
+const ARGUMENT: &str = "TRIMARAN_TEST_ARGUMENT";
+/// The exit code of that process. It is not 0, because a test program that finds no test exits with 0.
+const BODY_PASSED: i32 = 42;
 /// The last part of this process's own address.
 const SELF: usize = 254;
 /// What waits before a narrow link, in bytes; what comes then is dropped.
@@ -42,34 +44,33 @@ const JITTER_EVERY: Duration = Duration::from_millis(50);
 /// How soon a link notices that a stall has begun or ended.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Runs `body(what)` for the test of this name, in namespaces of its own: its processes, mounts and networks end
-/// with it. There is one network in each, so a test that wants several calls this several times. The working directory
-/// is empty, and is kept if the test fails.
-pub(crate) fn alone(test: &str, what: &str, body: impl FnOnce(&str)) {
-    if let Ok(what) = std::env::var(ALONE) {
+/// Runs the calling test again in new namespaces, where this function calls `body(argument)`. The processes, mounts and
+/// networks end with it. Each call has one network, so a test that needs several calls this several times. The working
+/// directory is empty, and is kept if the test fails.
+pub(crate) fn in_namespaces(argument: &str, body: impl FnOnce(&str)) {
+    if let Ok(argument) = std::env::var(ARGUMENT) {
         sh("mount -t tmpfs tmpfs /run");
-        body(&what);
-        // What stands behind this call in the test is for the process that began it.
-        std::process::exit(0);
+        body(&argument);
+        // The rest of the test belongs to the parent process.
+        std::process::exit(BODY_PASSED);
     }
-    if !std::path::Path::new("/dev/net/tun").exists() {
-        println!("SKIPPED: {test} needs /dev/net/tun, which a container may lack");
-        return;
-    }
+    assert!(std::path::Path::new("/dev/net/tun").exists(), "this test needs /dev/net/tun");
+    let test = thread::current().name().expect("the thread has its test's name").to_owned();
     let mut command = Command::new("unshare");
     if !rustix::process::getuid().is_root() {
         command.args(["--user", "--map-root-user"]);
     }
     command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command.arg(std::env::current_exe().expect("this program is a file"));
-    let dir = directory(&format!("{test}-{}", std::process::id()));
+    let dir = directory(&test.replace("::", "-"));
     std::fs::create_dir_all(&dir).expect("a new directory");
-    command.args([test, "--exact", "--nocapture"]).env(ALONE, what).current_dir(&dir);
+    command.args([&test, "--exact", "--include-ignored", "--nocapture"]);
+    command.env(ARGUMENT, argument).current_dir(&dir);
     let path = std::env::var("PATH").unwrap_or_default();
-    let status = command.env("PATH", format!("{path}:/usr/sbin:/sbin")).status();
-    let good = status.expect("`unshare` is there").success();
-    assert!(good, "{test} failed with {what:?}, see above; its files are in {}", text(&dir));
-    std::fs::remove_dir_all(&dir).expect("its files can go");
+    let status = spawn(command.env("PATH", format!("{path}:/usr/sbin:/sbin"))).wait();
+    let code = status.expect("it ends").code();
+    assert_eq!(code, Some(BODY_PASSED), "{argument:?}: see above, and the files in {}", text(&dir));
+    std::fs::remove_dir_all(&dir).expect("its files can be removed");
 }
 
 /// What a link does to packets, in one direction.

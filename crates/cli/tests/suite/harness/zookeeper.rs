@@ -1,11 +1,5 @@
 //! A small client of ZooKeeper's protocol, with one request at a time.
 
-#![allow(
-    clippy::indexing_slicing,
-    clippy::unwrap_used,
-    reason = "in a test a panic is the message"
-)]
-
 use super::{PATIENCE, wait_until};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

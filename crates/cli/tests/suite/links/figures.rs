@@ -1,8 +1,8 @@
 //! The scenes with their figures, for `bench links`.
 
-use crate::harness::network::{Shape, alone};
 use super::members::{Make, Members};
 use super::scenes::{self, FAST, USUAL, link};
+use crate::harness::network::{Shape, in_namespaces};
 use std::time::Duration;
 
 /// A scene's name, and what prints its figures.
@@ -37,13 +37,15 @@ const MAKES: [Make; 4] =
     [Make::Trimaran("raft"), Make::Trimaran("paxos"), Make::Trimaran("zab"), Make::Etcd];
 
 /// Runs the scenes that are asked for with the makes that are: `narrow,reads raft,etcd`. `all` are all scenes.
-pub(crate) fn run(test: &str, asked: &str) {
+pub(crate) fn run(asked: &str) {
     let (scenes, makes) = asked.split_once(' ').unwrap_or((asked, "raft,etcd"));
     let named = |list: &str, name: &str| list.split(',').any(|it| it == name || it == "all");
+    assert!(SCENES.iter().any(|(name, _)| named(scenes, name)), "unknown scenes: {scenes}");
+    assert!(MAKES.iter().any(|make| named(makes, make.name())), "unknown systems: {makes}");
     for (name, _) in SCENES.iter().filter(|(name, _)| named(scenes, name)) {
         for make in MAKES.iter().filter(|make| named(makes, make.name())) {
             let what = format!("{name} {}", make.name());
-            alone(test, &what, |what| {
+            in_namespaces(&what, |what| {
                 let (name, make) = what.split_once(' ').expect("two words");
                 let scene = SCENES.iter().find(|(it, _)| *it == name).expect("it was asked for");
                 let make = MAKES.iter().find(|it| it.name() == make).expect("it was asked for");

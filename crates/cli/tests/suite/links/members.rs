@@ -1,9 +1,9 @@
 //! Three members of ours or of etcd's on links and disks that can be made bad.
 
+use super::load::{self, Operation};
 use crate::harness::disk::SlowDisk;
 use crate::harness::network::{Network, Shape};
 use crate::harness::{wait_until, without_our_words};
-use super::load::{self, Operation};
 use client::Client;
 use client::wire::ResponseHeader;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ mod load;
 mod members;
 mod scenes;
 
-use crate::harness::network::{Network, Shape, alone};
+use crate::harness::network::{Network, Shape, in_namespaces};
 use crate::harness::{run, wait_until};
 use members::{MEMBERS, Make, Members};
 use scenes::{FAST, link};
@@ -17,19 +17,19 @@ use std::time::Duration;
 /// Longer than any answer takes, so that these are facts: here it does not matter how fast.
 const PATIENT: Duration = Duration::from_secs(60);
 
-/// Only if `TRIMARAN_LINKS` says which: see [`figures::run`].
+/// `bench links` chooses the scenes with `TRIMARAN_LINKS`: see [`figures::run`]. By default a short one runs.
 #[test]
-fn figures() {
-    if let Ok(asked) = std::env::var("TRIMARAN_LINKS") {
-        figures::run("figures", &asked);
-    }
+#[ignore = "needs network namespaces and /dev/net/tun"]
+fn benchmark_scenes_print_their_figures() {
+    figures::run(&std::env::var("TRIMARAN_LINKS").unwrap_or_else(|_| "bytes-2 raft".into()));
 }
 
 /// After ten seconds no write ended any more, until the load stopped: what a follower had not confirmed within a fixed
 /// time was sent again, behind its own copies.
 #[test]
+#[ignore = "needs network namespaces and /dev/net/tun"]
 fn ordinary_writes_over_a_narrow_link_are_all_answered() {
-    alone("ordinary_writes_over_a_narrow_link_are_all_answered", "", |_| {
+    in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(100, FAST));
         // Shorter than the election timeout: after a longer one another member may lead, and say so.
         let stall = Duration::from_millis(500);
@@ -44,8 +44,9 @@ fn ordinary_writes_over_a_narrow_link_are_all_answered() {
 
 /// A candidate gave up before two syncs could end, each time.
 #[test]
+#[ignore = "needs network namespaces and /dev/net/tun"]
 fn a_lost_leader_is_replaced_on_slow_disks() {
-    alone("a_lost_leader_is_replaced_on_slow_disks", "", |_| {
+    in_namespaces("", |_| {
         let mut members = Members::up(Make::usual(), Shape::default());
         let back = scenes::leader_lost_on_slow_disks(&mut members, Duration::from_millis(500));
         assert!(back.is_some(), "no write was taken for a minute");
@@ -54,8 +55,9 @@ fn a_lost_leader_is_replaced_on_slow_disks() {
 
 /// The question was renamed before its answer could arrive.
 #[test]
+#[ignore = "needs network namespaces and /dev/net/tun"]
 fn linearizable_reads_far_from_the_leader_are_all_answered() {
-    alone("linearizable_reads_far_from_the_leader_are_all_answered", "", |_| {
+    in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(500, 0));
         let results = scenes::reads(&members, (16, 3), PATIENT);
         assert!(results.failures().is_empty(), "{results}");
@@ -64,8 +66,9 @@ fn linearizable_reads_far_from_the_leader_are_all_answered() {
 
 /// Whatever the distance: a write goes to each follower once.
 #[test]
-fn a_write_is_sent_once() {
-    alone("a_write_is_sent_once", "", |_| {
+#[ignore = "needs network namespaces and /dev/net/tun"]
+fn write_is_sent_to_each_follower_once_on_high_latency_links() {
+    in_namespaces("", |_| {
         let members = Members::up(Make::usual(), link(300, 0));
         let (results, bytes) = scenes::bytes_for_a_put(&members);
         assert!(
@@ -77,8 +80,9 @@ fn a_write_is_sent_once() {
 
 /// The kernel gave up the old connection after a quarter of an hour, and nobody else did.
 #[test]
-fn a_connection_that_was_forgotten_on_the_way_is_replaced() {
-    alone("a_connection_that_was_forgotten_on_the_way_is_replaced", "", |_| {
+#[ignore = "needs network namespaces and /dev/net/tun"]
+fn peer_connection_dropped_by_a_firewall_is_replaced() {
+    in_namespaces("", |_| {
         let members = Members::up(Make::usual(), Shape::default());
         let leader = members.leader();
         let [follower, _] = Members::others(leader);
@@ -89,8 +93,9 @@ fn a_connection_that_was_forgotten_on_the_way_is_replaced() {
 
 /// `trimaran status` waited for the follower, which has no leader to ask, and then called everything unknown.
 #[test]
-fn a_follower_that_is_cut_off_hides_nothing_from_status() {
-    alone("a_follower_that_is_cut_off_hides_nothing_from_status", "", |_| {
+#[ignore = "needs network namespaces and /dev/net/tun"]
+fn status_reports_degraded_while_a_follower_is_partitioned() {
+    in_namespaces("", |_| {
         let members = Members::up(Make::usual(), Shape::default());
         let [follower, _] = Members::others(members.leader());
         let cut = Shape { cut: true, ..Shape::default() };

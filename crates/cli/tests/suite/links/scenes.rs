@@ -1,9 +1,9 @@
 //! What is done to three members, and what their clients see of it.
 
-use crate::harness::network::Shape;
-use crate::harness::wait_until;
 use super::load::{self, Done, Load, Operation, Plan, Results};
 use super::members::{MEMBERS, Members};
+use crate::harness::network::Shape;
+use crate::harness::wait_until;
 use std::time::{Duration, Instant};
 
 /// What etcdctl waits for an answer.

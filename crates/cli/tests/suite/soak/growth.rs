@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leak_is_seen() {
+    fn steady_growth_is_detected_as_a_leak() {
         assert!(grows(|at| 100.0 + f64::from(at) * 0.2), "slow and steady");
         assert!(grows(|at| 100.0 + f64::from(at / 60) * 15.0), "in steps");
         let sawtooth = |at: u32| f64::from(at % 20) + f64::from(at) * 0.3;
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fills_up_or_peaks_is_no_leak() {
+    fn plateaus_and_peaks_are_not_detected_as_leaks() {
         assert!(!grows(|at| f64::from(at.min(90))), "a cache that fills up");
         assert!(!grows(|at| 100.0 + f64::from(at % 50)), "a sawtooth");
         assert!(!grows(|at| if at % 5 == 4 { 900.0 } else { 100.0 }), "peaks");

@@ -2,8 +2,8 @@
 //! keyspaces that come and go, ZooKeeper's sessions and Consul's services. Every client goes on after an error, because nodes
 //! are killed.
 
-use crate::harness::Cluster;
 use super::other_apis;
+use crate::harness::Cluster;
 use client::own::CreateKeyspaceRequest;
 use client::wire::request_op::Request;
 use client::wire::{

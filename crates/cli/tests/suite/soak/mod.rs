@@ -11,8 +11,8 @@ mod mix;
 mod other_apis;
 mod probe;
 
-use growth::{Series, median};
 use crate::harness::{Cluster, send};
+use growth::{Series, median};
 use mix::Mix;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -29,7 +29,8 @@ const SMALL: [&str; 4] = ["--with", "segment-bytes=2097152", "--with", "checkpoi
 const MINUTES_FOR_LATENCY: f64 = 10.0;
 
 #[test]
-fn ordinary_work_leaves_everything_as_it_was() {
+#[ignore = "long"]
+fn steady_mixed_workload_causes_no_resource_growth() {
     let minutes =
         std::env::var("TRIMARAN_SOAK_MINUTES").map_or(1.0, |it| it.parse().expect("minutes"));
     let runtime = Runtime::new().expect("a runtime");

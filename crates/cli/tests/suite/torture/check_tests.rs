@@ -52,19 +52,19 @@ fn shows(words: &str, change: impl FnOnce(&mut History)) {
 }
 
 #[test]
-fn a_good_history_has_no_fault() {
+fn checker_accepts_a_valid_history() {
     assert_eq!(faults(&good()), Vec::<String>::new());
 }
 
 #[test]
-fn a_lost_write_is_seen() {
+fn checker_detects_a_lost_write() {
     shows("lost: t/c", |history| history.writes[4].outcome = Outcome::Done(6));
     shows("lost: t/a", |history| history.writes[0].outcome = Outcome::Done(3));
     shows("lost: t/b", |history| history.writes[3].outcome = Outcome::Done(6));
 }
 
 #[test]
-fn a_write_that_happened_twice_or_without_a_cause_is_seen() {
+fn checker_detects_a_duplicate_or_phantom_write() {
     shows("happened twice", |history| {
         history.watches[0].steps.push(told(6, "t/b", "2", 48));
     });
@@ -78,7 +78,7 @@ fn a_write_that_happened_twice_or_without_a_cause_is_seen() {
 }
 
 #[test]
-fn a_stale_read_is_seen() {
+fn checker_detects_a_stale_read() {
     shows("stale: a linearizable read", |history| {
         history.reads.push(read("t/b", 60, 4, Some(("2", 3))));
     });
@@ -88,23 +88,23 @@ fn a_stale_read_is_seen() {
 }
 
 #[test]
-fn a_read_of_what_was_never_there_is_seen() {
+fn checker_detects_a_read_that_contradicts_its_revision() {
     shows("shows Some((\"1\", 2))", |history| history.reads[0].held = Some(("1".into(), 2)));
     shows("shows None", |history| history.reads[2].held = None);
 }
 
 #[test]
-fn a_repeated_event_is_seen() {
+fn checker_detects_a_duplicate_watch_event() {
     shows("told twice", |history| history.watches[0].steps.push(told(5, "t/b", "", 48)));
 }
 
 #[test]
-fn a_step_back_is_seen() {
+fn checker_detects_watch_events_out_of_order() {
     shows("went back", |history| history.watches[0].steps.swap(1, 4));
 }
 
 #[test]
-fn a_gap_is_seen() {
+fn checker_detects_a_missing_watch_event() {
     let lagging = |steps| Watched { prefix: "t/".into(), steps, upto: 5 };
     shows("never told of t/b at revision 3", |history| {
         let steps = vec![
@@ -129,7 +129,7 @@ fn a_gap_is_seen() {
 }
 
 #[test]
-fn only_compaction_excuses_a_gap_and_only_up_to_its_revision() {
+fn checker_allows_a_watch_gap_only_below_the_compacted_revision() {
     let lagging = |steps| Watched { prefix: "t/".into(), steps, upto: 5 };
     let mut history = good();
     let steps = vec![
@@ -148,7 +148,7 @@ fn only_compaction_excuses_a_gap_and_only_up_to_its_revision() {
 }
 
 #[test]
-fn a_counter_that_skips_or_repeats_is_seen() {
+fn checker_detects_a_counter_that_skips_or_repeats() {
     let counts = |values: [&str; 2]| {
         let mut history = good();
         for (revision, value) in (6..).zip(values) {
@@ -163,7 +163,7 @@ fn a_counter_that_skips_or_repeats_is_seen() {
 }
 
 #[test]
-fn two_watches_must_agree() {
+fn checker_detects_watches_that_disagree_on_a_revision() {
     shows("differently", |history| {
         let steps = vec![Step::From(4), told(4, "t/a", "1", 28), told(5, "t/b", "", 38)];
         history.watches.push(Watched { prefix: "t/".into(), steps, upto: 5 });
@@ -171,7 +171,7 @@ fn two_watches_must_agree() {
 }
 
 #[test]
-fn a_lease_that_ends_early_is_seen() {
+fn checker_detects_a_lease_that_expires_early() {
     let lease = |renewals| Leased { key: "t/b".into(), revision: 3, ttl: 30, renewals };
     let mut history = good();
     history.leases.push(lease(vec![(0, 5)]));

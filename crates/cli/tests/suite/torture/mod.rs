@@ -14,9 +14,9 @@ mod history;
 mod nodes;
 mod proof;
 
+use crate::harness::wait_until;
 use base::prng::Prng;
 use clients::{PREFIX, Shared, World};
-use crate::harness::wait_until;
 use nodes::{NODES, Nodes};
 use proof::Proof;
 use std::collections::BTreeMap;
@@ -43,7 +43,8 @@ const TOLD_EVERY: u64 = 5;
 const STOP_GAP_MAX: Duration = Duration::from_millis(2500);
 
 #[test]
-fn nothing_that_was_promised_is_broken() {
+#[ignore = "long"]
+fn client_history_stays_consistent_under_random_faults() {
     let rounds = asked("TRIMARAN_SOAK_TORTURE");
     let seed = asked("TRIMARAN_SOAK_SEED").unwrap_or(1);
     torture("torture", rounds.unwrap_or(FEW), seed, rounds.is_some());
@@ -51,7 +52,7 @@ fn nothing_that_was_promised_is_broken() {
 
 /// A leader that is frozen keeps its sockets, so that only silence tells.
 #[test]
-fn writes_go_on_without_a_frozen_leader() {
+fn writes_resume_while_the_old_leader_is_paused() {
     let rounds = asked("TRIMARAN_SOAK_STOP");
     let runtime = Runtime::new().expect("a runtime");
     let mut nodes = Nodes::up("torture-stop");

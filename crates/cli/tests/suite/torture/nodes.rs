@@ -4,10 +4,8 @@
 use crate::harness::{self, directory, send, text, wait_until};
 use client::Client;
 use rustix::process::Signal;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 pub(crate) const NODES: usize = 3;
@@ -21,25 +19,11 @@ pub(crate) struct Nodes {
     children: Vec<Option<Child>>,
 }
 
-/// A port that no client is given while the node that has it is down: from below those
-/// that the system hands out, and never twice to the tests of this process.
-fn lasting_port() -> TcpListener {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 20_000 + std::process::id() % 100 * 100;
-    let tries = 0..10_000;
-    let mut ports = tries.map(|_| u32::from(NEXT.fetch_add(1, Ordering::Relaxed)) + first);
-    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, u16::try_from(port).ok()?)).ok();
-    ports.find_map(bind).expect("a free port")
-}
-
 impl Nodes {
     pub(crate) fn up(name: &str) -> Self {
         let dir = directory(name);
         std::fs::create_dir_all(&dir).expect("a directory");
-        // Held until all are known, so that they differ.
-        let held: Vec<TcpListener> = (0..2 * NODES).map(|_| lasting_port()).collect();
-        let ports = held.iter().map(|one| one.local_addr().expect("bound").port()).collect();
-        drop(held);
+        let ports = harness::ports::<{ 2 * NODES }>().into();
         let help = harness::run(&["server", "--help"]).ok();
         let known = OFTEN.iter().filter(|(flag, _)| help.contains(flag));
         let more = known.map(|(flag, value)| format!("{flag}={value}")).collect();

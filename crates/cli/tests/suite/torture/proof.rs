@@ -123,7 +123,7 @@ impl std::fmt::Display for Proof {
 }
 
 #[test]
-fn a_run_in_which_nothing_happened_is_no_proof() {
+fn coverage_check_lists_the_events_that_a_run_never_reached() {
     let nothing = Proof::default();
     assert_eq!(nothing.missing(1).len(), 2);
     assert!(nothing.missing(ENOUGH).contains(&"no checkpoint was made"));

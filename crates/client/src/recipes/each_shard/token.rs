@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_read_as_it_was_written_and_a_damaged_one_is_refused() {
+    fn watch_token_round_trips_and_a_corrupt_one_is_rejected() {
         let token = WatchToken { keyspace: 0xabc, next: vec![2, 170, i64::MAX] };
         let text = token.to_string();
         assert_eq!(text.parse().ok(), Some(token));

@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_is_one_message() {
+    fn probing_allows_one_message_in_flight() {
         let mut progress = Progress::new(Index(5), Time::ZERO);
         assert!(progress.ready());
         progress.on_sent(Index(9), 100);
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_answered_is_asked_for_and_not_sent_again() {
+    fn unacknowledged_entries_are_probed_with_backoff_instead_of_resent() {
         let mut progress = replicating();
         assert_eq!(asked_after(&mut progress), None, "all is answered");
         progress.on_sent(Index(7), 1);
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_connection_goes_what_was_not_answered_and_nothing_else() {
+    fn lost_bulk_connection_starts_probing_only_if_entries_are_in_flight() {
         let mut progress = replicating();
         progress.on_lost(true);
         assert!(!probing(&progress), "all was answered");
@@ -601,7 +601,7 @@ mod tests {
 
     /// An answer to what left before says that the logs agree, and not that the probe was lost.
     #[test]
-    fn a_probe_is_not_repeated_by_an_old_answer() {
+    fn response_to_an_earlier_message_does_not_resend_the_probe() {
         for answer in [
             |it: &mut Progress| it.on_held(Index(4)),
             |it: &mut Progress| {
@@ -618,7 +618,7 @@ mod tests {
     /// Where the logs part was asked twice, and the second answer comes when all that is lacking
     /// is on its way.
     #[test]
-    fn a_late_refusal_repeats_nothing() {
+    fn stale_rejection_does_not_resend_entries() {
         let mut progress = Progress::new(Index(30), Time::ZERO);
         progress.on_sent(Index(39), 100);
         assert!(progress.on_reject(Index(29), Index(4)));
@@ -633,7 +633,7 @@ mod tests {
     /// The end of the log was asked for, then found to be lacking and sent again. The answers to the
     /// questions come after that.
     #[test]
-    fn late_refusals_of_questions_repeat_nothing() {
+    fn stale_gap_responses_to_probes_do_not_resend_entries() {
         for questions in 1..4 {
             let mut progress = Progress::new(Index(30), Time::ZERO);
             progress.on_sent(Index(39), 100);
@@ -660,7 +660,7 @@ mod tests {
 
     /// The resent messages end at the same indexes as the first copies, whose responses are still arriving.
     #[test]
-    fn a_gap_that_is_being_filled_is_not_filled_again_but_a_later_one_is() {
+    fn gap_being_resent_is_ignored_but_a_later_gap_is_resent() {
         let mut progress = replicating();
         let send_all =
             |progress: &mut Progress| (6..=9).for_each(|it| progress.on_sent(Index(it), 1));
@@ -677,7 +677,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_what_was_lost_and_is_found_once() {
+    fn reported_gap_triggers_one_retransmission() {
         let mut progress = replicating();
         for last in [6, 7, 8] {
             progress.on_sent(Index(last), 1);
@@ -690,7 +690,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_is_told_once_and_not_behind_many_entries() {
+    fn commit_index_is_sent_once_and_separately_behind_large_batches() {
         let mut progress = replicating();
         assert_eq!(progress.commit_to_send(Index(9)), Some(Index(4)), "no more than was sent");
         assert_eq!(progress.commit_to_send(Index(9)), None);
@@ -705,7 +705,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_closes_by_messages_and_by_bytes() {
+    fn inflight_window_is_limited_by_messages_and_by_bytes() {
         let mut progress = replicating();
         for last in 5..5 + INFLIGHT_MESSAGES_MAX as u64 {
             assert!(progress.ready());
@@ -722,7 +722,7 @@ mod tests {
 
     /// Its disk hangs: what it has in memory is not on its way any more, and is bounded too.
     #[test]
-    fn what_is_held_in_memory_leaves_room_for_more() {
+    fn received_but_unsynced_entries_free_the_window_up_to_a_limit() {
         let mut progress = replicating();
         let messages = |progress: &mut Progress, bytes| {
             let first = progress.next().0;
@@ -752,7 +752,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reject_jumps_to_the_hint_and_a_stale_one_does_nothing() {
+    fn rejection_moves_next_index_to_the_hint_unless_it_is_stale() {
         let mut progress = Progress::new(Index(50), Time::ZERO);
         assert!(!progress.on_reject(Index(48), Index(2)));
         assert!(progress.on_reject(Index(49), Index(7)));
@@ -765,7 +765,7 @@ mod tests {
     /// What it had is gone, what it says counts for nothing, and what it said
     /// before was true then.
     #[test]
-    fn a_non_voting_follower_gets_messages_and_has_no_voice() {
+    fn non_voting_follower_is_replicated_to_but_its_acks_do_not_count() {
         let mut progress = replicating();
         progress.on_round(3);
         progress.hear(Time(7), true);
@@ -797,7 +797,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_gets_nothing_until_the_logs_connect() {
+    fn follower_that_needs_a_checkpoint_gets_no_entries_until_its_log_matches() {
         let mut progress = behind();
         assert_eq!(
             (progress.ready(), progress.next(), progress.pin()),
@@ -816,7 +816,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_begins_later_is_tried_at_its_beginning() {
+    fn log_compaction_past_next_index_probes_at_the_first_entry() {
         let mut progress = replicating();
         progress.on_sent(Index(7), 1);
         progress.on_trimmed(Index(8), Index(9));
@@ -830,7 +830,7 @@ mod tests {
 
     /// A pin that the log has left behind is of no use; another checkpoint is.
     #[test]
-    fn who_is_behind_for_long_is_given_a_newer_checkpoint() {
+    fn pin_moves_to_a_newer_checkpoint_when_compaction_passes_it() {
         let mut progress = behind();
         progress.on_trimmed(Index(46), Index(60));
         assert_eq!((progress.next(), progress.pin()), (Index(46), Some(Index(45))));
@@ -839,7 +839,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_answer_moves_a_probe_forward() {
+    fn late_acknowledgement_ends_probing() {
         let mut progress = replicating();
         progress.on_sent(Index(9), 1);
         progress.on_lost(true);

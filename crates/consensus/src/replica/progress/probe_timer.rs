@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_up_to_a_bound() {
+    fn probe_interval_doubles_up_to_a_limit() {
         let mut probe_timer = ProbeTimer::default();
         let mut next = || {
             (1_u32..).find(|_| {

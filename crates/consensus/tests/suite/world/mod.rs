@@ -34,6 +34,15 @@ pub fn choose_mutant() {
     wanted.copied().unwrap_or(Mutant::None).choose();
 }
 
+/// All protocols, or the one that `TRIMARAN_PROTOCOL` names. Also switches on the mutant, if one is named.
+pub fn protocols() -> Vec<ProtocolKind> {
+    choose_mutant();
+    match std::env::var("TRIMARAN_PROTOCOL").unwrap_or_default().as_str() {
+        "" => ProtocolKind::ALL.into(),
+        name => vec![ProtocolKind::named(name).expect("TRIMARAN_PROTOCOL names a protocol")],
+    }
+}
+
 /// A message on its way.
 #[derive(Clone, Debug)]
 pub struct Flight {

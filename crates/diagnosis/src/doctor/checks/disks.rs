@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_slow_if_more_than_one_sync_of_a_hundred_is() {
+    fn disk_is_reported_as_slow_by_its_p99_sync_latency() {
         let last = (f64::INFINITY, 1000.0);
         assert_eq!(with(&[(0.032, 991.0), (0.064, 999.0), last]), Some(Vec::new()));
         let slow = with(&[(0.016, 10.0), (0.032, 900.0), (0.064, 980.0), (0.128, 999.0), last]);

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_must_be_free_and_writable() {
+    fn unwritable_or_locked_data_directory_is_critical() {
         let found = reported(directory, |it| it.trouble = Some("it is a file".into()));
         assert_eq!(found, (Severity::Critical, "cannot write to data: it is a file".into()));
         let found = reported(holder, |it| it.holder = Some("process 7".into()));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_local_disk_is_suitable() {
+    fn network_memory_and_container_file_systems_are_reported() {
         let on = |home| reported(file_system, |it| it.home = home);
         assert_eq!(on(FileSystem::Network("NFS")).1, "data is on a network file system (NFS)");
         assert_eq!(on(FileSystem::Memory).1, "data is in memory");
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_machine_is_reported() {
+    fn low_file_limit_memory_or_cpu_count_is_reported() {
         assert_eq!(
             reported(files, |it| it.files = Some(1024)).1,
             "the limit of open files is 1024"

@@ -254,7 +254,7 @@ mod tests {
 
     /// With two of three logs damaged it said "until that is over", of a repair that could never begin.
     #[test]
-    fn a_repair_without_a_leader_is_not_promised() {
+    fn damaged_log_remedy_points_to_manual_recovery_without_a_leader() {
         let mut some = nodes(3);
         some[0].status.as_mut().unwrap().errors = vec![format!("{DAMAGED} and is left out")];
         assert!(!errors(&cluster(some.clone())).unwrap()[0].remedy.contains("damage.md"));

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_with_far_more_than_its_share_of_many_requests_is_reported() {
+    fn hot_shard_is_reported() {
         use proto::trimaranpb::{Held, Load};
         // Two members serve these reads each.
         let found = |reads: &[u64]| {

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_differ_only_if_slow_answers_do_not_explain_it() {
+    fn clock_skew_is_reported_only_beyond_the_measurement_uncertainty() {
         assert_eq!(with(&[(7.0, 0.1), (7.2, 0.1), (6.9, 0.1)]), Some(Vec::new()));
         assert_eq!(with(&[(0.0, 0.1), (2.0, 1.5), (0.0, 0.1)]), Some(Vec::new()));
         let found = with(&[(0.3, 0.0), (0.0, 0.0), (-9.0, 0.0)]).unwrap();

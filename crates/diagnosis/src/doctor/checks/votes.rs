@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_has_caught_up_should_vote() {
+    fn caught_up_learner_is_suggested_for_promotion() {
         let mut some = nodes(4);
         some[3].member.is_learner = true;
         let found = learners(&cluster(some.clone())).unwrap();

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_with_a_majority_is_named_with_what_it_holds() {
+    fn zone_that_holds_a_majority_of_votes_or_replicas_is_reported() {
         assert_eq!(problems(&["", "", ""]), [""; 0]);
         assert_eq!(problems(&["a", "b", "c", "a", "a"]), [""; 0]);
         assert_eq!(

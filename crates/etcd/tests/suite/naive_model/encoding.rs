@@ -23,7 +23,7 @@ fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
 
 proptest! {
     #[test]
-    fn a_command_comes_back_as_it_went(
+    fn command_round_trips(
         envelope in strategy::envelope(),
         command in strategy::command(),
     ) {
@@ -32,7 +32,7 @@ proptest! {
     }
 
     #[test]
-    fn every_cut_is_an_error(envelope in strategy::envelope(), command in strategy::command()) {
+    fn truncated_commands_and_trailing_bytes_are_rejected(envelope in strategy::envelope(), command in strategy::command()) {
         let body = encode(&envelope, &command);
         for cut in 0..body.len() {
             prop_assert!(decode(body.slice(..cut)).is_err(), "cut at {}", cut);
@@ -43,7 +43,7 @@ proptest! {
 
     /// What changed bytes say, if anything, has exactly those bytes for its encoding.
     #[test]
-    fn changed_bytes_never_panic(
+    fn corrupted_command_is_rejected_or_round_trips(
         envelope in strategy::envelope(),
         command in strategy::command(),
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
@@ -79,7 +79,7 @@ fn nested(depth: usize) -> Command {
 }
 
 #[test]
-fn the_depth_is_bounded() {
+fn decoder_limits_txn_nesting_depth() {
     let body = |depth| encode(&Envelope::default(), &nested(depth));
     assert!(decode(body(TXN_DEPTH_MAX)).is_ok());
     let refused = decode(body(TXN_DEPTH_MAX + 1));
@@ -87,14 +87,14 @@ fn the_depth_is_bounded() {
 }
 
 #[test]
-fn a_count_without_its_items_is_refused_before_room_is_made() {
+fn count_larger_than_the_input_is_rejected_before_allocation() {
     let mut bytes = vec![2, 0, 0, 0, 0, 0, 1, 3];
     bytes.extend([0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01]);
     assert!(matches!(decode(bytes.into()), Err(CodecError::Short { wanted: usize::MAX, left: 0 })));
 }
 
 #[test]
-fn unknown_kinds_and_formats_are_named() {
+fn unknown_command_kind_or_format_is_rejected() {
     let body = |format, kind| Bytes::from(vec![format, 0, 0, 0, 0, 0, 1, kind]);
     assert_eq!(decode(body(2, 99)), Err(CodecError::Invalid { what: "kind of command", got: 99 }));
     assert_eq!(decode(body(1, 1)), Err(CodecError::Invalid { what: "command format", got: 1 }));
@@ -102,7 +102,7 @@ fn unknown_kinds_and_formats_are_named() {
 
 /// Stored logs depend on these bytes: a change here is a new format.
 #[test]
-fn a_put_to_the_byte() {
+fn put_matches_its_golden_bytes() {
     let envelope = Envelope { wall_ms: 300, sequence: Some((7, 8)), ..Envelope::default() };
     let put = Put {
         key: Bytes::from_static(b"k"),
@@ -119,7 +119,7 @@ fn a_put_to_the_byte() {
 
 /// The same for everything but data.
 #[test]
-fn the_other_commands_to_the_byte() {
+fn compact_lease_and_alarm_commands_match_their_golden_bytes() {
     let alarm = Alarm { member: 3, kind: AlarmKind::Corrupt };
     let table: [(Command, &[u8]); 6] = [
         (Command::Compact(Compact { revision: Revision(300), physical: true }), &[5, 0xac, 2, 1]),
@@ -142,7 +142,7 @@ fn the_other_commands_to_the_byte() {
 }
 
 #[test]
-fn an_expiry_of_too_many_leases_is_refused() {
+fn expiry_of_too_many_leases_is_rejected() {
     let mut bytes = vec![2, 0, 0, 0, 0, 0, 1, 8, 0xf5, 3];
     bytes.extend([0; 8 * 501]);
     let refused = decode(bytes.into());
@@ -150,7 +150,7 @@ fn an_expiry_of_too_many_leases_is_refused() {
 }
 
 #[test]
-fn what_is_read_points_into_the_body() {
+fn decoded_keys_share_the_entry_buffer() {
     let range = KeyRange::One(Bytes::from_static(b"a key that is long enough"));
     let delete = etcd::DeleteRange { range, want_previous: false };
     let body = encode(&Envelope::default(), &Command::DeleteRange(delete));

@@ -73,7 +73,7 @@ fn count(cell: &Cell<u32>, met: bool) {
 }
 
 #[test]
-fn the_machine_does_what_the_naive_one_does() {
+fn state_machine_matches_the_naive_model() {
     let met = Met::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..3];
     let step = (strategy::command(), strategy::query(), strategy::numbering(), sweeps);
@@ -219,7 +219,7 @@ proptest! {
 
     /// Pages of any size, one after the other, are the whole filtered history.
     #[test]
-    fn pages_of_a_watch_make_the_history(
+    fn watch_pages_of_any_size_add_up_to_the_filtered_history(
         commands in vec(strategy::command(), 1..30),
         filter in strategy::filter(),
         from in 0u64..10,

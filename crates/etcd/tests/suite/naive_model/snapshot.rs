@@ -69,7 +69,7 @@ struct Met {
 /// Three machines hear the same: one sweeps now and then, one never does, and
 /// one is frozen and thawed now and then.
 #[test]
-fn a_thawed_machine_is_the_one_that_was_frozen() {
+fn restored_snapshot_behaves_like_the_original_state_machine() {
     let met = Met::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..4];
     let thaws = prop::bool::weighted(0.15);
@@ -129,7 +129,7 @@ fn resealed(bytes: &[u8]) -> Bytes {
 }
 
 #[test]
-fn changed_chunks_are_refused_or_are_another_state() {
+fn corrupted_chunks_are_rejected_or_restore_a_valid_state() {
     let met = Met::default();
     let step = (strategy::command(), strategy::numbering());
     let change = (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 1u8..=255);
@@ -162,7 +162,7 @@ fn changed_chunks_are_refused_or_are_another_state() {
 
 proptest! {
     #[test]
-    fn random_bytes_are_no_chunk(tail in vec(any::<u8>(), 0..300), kind in 0u8..7) {
+    fn random_bytes_are_rejected_as_chunks(tail in vec(any::<u8>(), 0..300), kind in 0u8..7) {
         prop_assert!(restore(&[tail.clone().into()]).is_err());
         // Behind a head that is right, to get deeper.
         let empty = chunks(&Machine::new(KeyspaceId(0)));

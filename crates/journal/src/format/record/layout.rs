@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_seen() {
+    fn every_flipped_bit_is_detected() {
         let whole = stored(b"a promise");
         assert_eq!(whole.len(), HEADER_BYTES + 16);
         for bit in 0..whole.len() * 8 {
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_ends_early_still_says_whose_it_was() {
+    fn record_with_a_truncated_body_still_reports_its_lsn() {
         let whole = Bytes::from(stored(b"a promise"));
         for cut in HEADER_BYTES..whole.len() {
             let DecodedRecord::BadBody { link, .. } = decode(&whole.slice(..cut), &seal()) else {
@@ -327,14 +327,14 @@ mod tests {
     }
 
     #[test]
-    fn zeros_are_nothing() {
+    fn zeroed_bytes_decode_as_no_record() {
         for length in [0, 8, HEADER_BYTES, 4096] {
             assert_eq!(decode(&vec![0; length].into(), &seal()), DecodedRecord::Nothing);
         }
     }
 
     #[test]
-    fn what_a_newer_build_wrote_is_named() {
+    fn record_of_a_newer_format_is_reported_with_the_field_name() {
         let whole = stored(&[1; 200]);
         for (at, what) in [(4, "record format"), (6, "record kind"), (104, "record flags")] {
             let mut bytes = whole.clone();
@@ -349,7 +349,7 @@ mod tests {
     proptest! {
         /// A valid checksum lets arbitrary input reach the parser.
         #[test]
-        fn a_header_of_any_fields_is_read_or_refused(
+        fn arbitrary_header_with_a_valid_checksum_is_parsed_without_panic(
             mut bytes in proptest::collection::vec(any::<u8>(), 256..400),
             words in 14u8..32,
             known in any::<bool>(),

@@ -575,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_read_back() {
+    fn a_frame_round_trips() {
         let (bytes, envelopes) = frame();
         assert_eq!(decode_frame(bytes.into()), Ok(envelopes));
     }

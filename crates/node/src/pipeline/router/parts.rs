@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn responses_that_nobody_fetches_take_bounded_room_for_a_bounded_time() {
+    fn unfetched_responses_are_bounded_in_bytes_and_expire() {
         let (mut parts, response) = (Parts::default(), Bytes::from(vec![0; PARTED_BYTES_MAX / 64]));
         let mut send =
             |node| parts.send((NodeId(node), CALL.1), (1, Time(9)), response.clone(), None);

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_of_one_turn_share_a_question_and_wait_for_its_index() {
+    fn reads_of_one_turn_share_a_read_index_and_wait_until_it_is_applied() {
         let mut reads = Reads::default();
         reads.gather(read(1));
         reads.gather(read(2));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_question_is_asked_again_under_another_name() {
+    fn a_rejected_read_index_request_is_retried_with_a_new_id() {
         let mut reads = Reads::default();
         reads.gather(read(1));
         let rejected = reads.start_batch(Time(7));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_applies_nothing_remembers_few_refreshes() {
+    fn pending_refreshes_are_bounded_when_nothing_is_applied() {
         let mut reads = Reads::default();
         for index in 1..=2 * REFRESHES_MAX as u64 {
             reads.refresh();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_is_never_served() {
+    fn a_dropped_read_is_never_served() {
         let mut reads = Reads::default();
         reads.gather(read(1));
         let question = reads.start_batch(Time(7));

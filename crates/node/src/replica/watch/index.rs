@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn it_finds_what_a_scan_of_all_ranges_finds() {
+    fn the_index_finds_the_same_ranges_as_a_linear_scan() {
         let mut prng = Prng::new(3);
         let (mut index, mut all) = (RangeIndex::default(), BTreeMap::<u64, KeyRange>::new());
         for _ in 0..4000 {
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_that_do_not_contain_the_key_cost_almost_nothing() {
+    fn a_lookup_visits_a_logarithmic_number_of_nodes() {
         let range = |id: u64| match id % 2 {
             0 => KeyRange::One(key(id)),
             _ => KeyRange::Span { start: key(id), end: key(id + 1) },

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_saved_is_spent_at_once_and_then_only_what_comes_in() {
+    fn the_limiter_allows_one_burst_and_then_only_the_refill_rate() {
         let mut limiter = RateLimiter::default();
         let second = 1_000_000_000;
         let saved = usize::try_from(BURST_MAX).unwrap();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn little_work_is_paid_as_little() {
+    fn small_work_is_charged_by_its_size_and_not_as_a_full_turn() {
         let mut limiter = RateLimiter::default();
         let now = Time(1_000_000_000);
         for _ in 0..BURST_MAX - WORK_PER_TURN as u64 {

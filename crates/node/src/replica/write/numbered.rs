@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_leadership_reads_the_log_anew() {
+    fn the_log_is_scanned_again_under_a_new_ballot() {
         let mut numbered = Numbered::default();
         assert_eq!(find(&mut numbered, (7, 1), BEFORE, 0, &log(&[(7, 1), (8, 1)])), Some(1));
         let replaced = log(&[(8, 1), (7, 2)]);

@@ -445,7 +445,7 @@ mod tests {
     const NEXT: Ballot = Ballot::new(4, NodeId(2));
 
     #[test]
-    fn a_place_is_won_by_the_ballot_that_is_applied_there() {
+    fn only_the_write_whose_ballot_is_applied_at_its_index_succeeds() {
         let mut writes = Writes::new(1);
         writes.place(CLIENT, Index(5), BALLOT, BODY);
         writes.place(WriteOrigin::Housekeeping, Index(5), Ballot::new(2, NodeId(2)), BODY);
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_whose_place_went_to_another_entry_is_served_by_the_next_leader() {
+    fn a_write_whose_entry_was_overwritten_is_parked_for_a_retry() {
         let mut writes = Writes::new(1);
         writes.place(CLIENT, Index(5), BALLOT, BODY);
         assert_eq!(applied(&mut writes, 5, NEXT), []);
@@ -478,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn the_word_of_the_leader_may_come_after_the_entry() {
+    fn a_forwarded_write_completes_if_its_position_arrives_after_it_is_applied() {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LED, BODY, Index(3));
         assert_eq!(applied(&mut writes, 4, BALLOT), []);
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_lacks_when_the_next_leadership_begins_was_not_done() {
+    fn a_forwarded_write_missing_from_the_log_at_a_leader_change_is_retried() {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LED, BODY, Index(3));
         writes.forward(WriteOrigin::Housekeeping, LED, BODY, Index(3));
@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_may_hold_is_in_doubt_until_its_leader_says_more() {
+    fn a_write_that_may_be_in_the_log_has_an_unknown_outcome_once_its_leader_is_lost() {
         let lost = [WriteOutcome {
             owner: CLIENT,
             result: Err(RequestError::Unknown(UnknownOutcome::LeaderChanged)),
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_did_not_propose_is_tried_again() {
+    fn a_not_leader_rejection_is_retried_after_a_delay_or_a_leader_change() {
         let mut writes = Writes::new(1);
         let id = writes.forward(CLIENT, LED, BODY, Index(3));
         let why = NotProposed::NotLeader;
@@ -590,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_can_take_nothing_is_not_asked_again() {
+    fn a_busy_or_no_space_rejection_fails_the_write_without_a_retry() {
         let mut writes = Writes::new(1);
         for (why, rejected) in [
             (NotProposed::Busy, RequestError::Unavailable(Unavailable::TooManyRequests)),
@@ -604,7 +604,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_proposed_is_told_apart() {
+    fn dropping_writes_returns_those_that_were_never_proposed() {
         let mut writes = Writes::new(1);
         writes.park(CLIENT, Bytes::new());
         writes.place(WriteOrigin::Client(RequestId(8)), Index(1), BALLOT, BODY);

@@ -80,7 +80,7 @@ fn span(start: &'static str, end: &'static str) -> KeyRange {
 }
 
 #[test]
-fn the_roles_of_a_user_permit_together_what_none_does_alone() {
+fn a_user_has_the_union_of_the_permissions_of_its_roles() {
     let users = users();
     let denied = Err(RequestError::Forbidden(Forbidden::Denied));
     let revision = Ok(users.revision());
@@ -118,7 +118,7 @@ fn the_roles_of_a_user_permit_together_what_none_does_alone() {
 }
 
 #[test]
-fn rights_to_a_deleted_keyspace_are_none_to_the_next_one() {
+fn deleting_a_keyspace_revokes_the_permissions_on_it() {
     let mut users = users();
     let get = |users: &Users| may(users, &ann(), read(KeyRange::One(name("a"))));
     assert!(get(&users).is_ok());
@@ -131,7 +131,7 @@ fn rights_to_a_deleted_keyspace_are_none_to_the_next_one() {
 }
 
 #[test]
-fn a_token_of_an_earlier_user_or_password_is_void() {
+fn a_password_change_or_user_deletion_invalidates_tokens() {
     let mut users = users();
     let status = |users: &Users| match users.query(&UsersQuery::Status) {
         Ok(UsersResponse::Status { revision, .. }) => revision,
@@ -155,7 +155,7 @@ fn a_token_of_an_earlier_user_or_password_is_void() {
 
 /// The rules of etcd's service, one by one.
 #[test]
-fn a_change_is_made_or_refused_as_etcd_does() {
+fn user_and_role_changes_follow_the_rules_of_etcd() {
     use UsersError as Why;
     let mut users = Users::default();
     let revoke = |user, role| UsersChange::RevokeRole { user: name(user), role: name(role) };
@@ -231,7 +231,7 @@ fn users_and_changes_are_read_back_and_truncations_refused() {
 }
 
 #[test]
-fn what_users_take_has_a_bound_and_is_given_back() {
+fn user_storage_is_bounded_and_freed_on_deletion() {
     let mut users = Users::default();
     let user = |at: usize| Bytes::from(format!("user-{at}"));
     let add = |at| UsersChange::AddUser { name: user(at), password: Some(vec![0; 60].into()) };
@@ -243,7 +243,7 @@ fn what_users_take_has_a_bound_and_is_given_back() {
 
 /// Merged spans against a list of permissions that is looked through key by key.
 #[test]
-fn merged_permissions_hold_what_the_single_ones_hold() {
+fn merged_permissions_agree_with_a_key_by_key_check() {
     let mut prng = Prng::new(7);
     let key = |prng: &mut Prng| Bytes::from(vec![b'a' + prng.below(6) as u8]);
     for _ in 0..2_000 {

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn no_source_takes_the_share_of_another_and_strangers_take_none_of_users() {
+    fn audit_budget_is_per_source_and_addresses_cannot_use_up_that_of_users() {
         let mut budget = LineBudget::default();
         let address = |last| Source::address(Some([192, 0, 2, last].into()));
         assert_eq!(flood(&mut budget, &address(0), 0), 64);

@@ -586,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_the_disk_does_not_take_is_counted_and_spoils_no_other() {
+    fn failed_audit_write_is_counted_and_does_not_corrupt_the_next_line() {
         let lost = Lost { unreported: AtomicU64::new(0), all: Counter::default() };
         let mut disk = Disk::default();
         write(&mut disk, ["one", "last", "more"].map(String::from), &lost);
@@ -595,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_away_is_begun_anew() {
+    fn audit_file_is_reopened_after_rotation() {
         let dir = std::env::temp_dir().join(format!("trimaran-audit-{}", std::process::id()));
         std::fs::create_dir(&dir).unwrap();
         let (path, moved) = (dir.join("log"), dir.join("log.1"));
@@ -609,7 +609,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_is_written_down_like_a_read_of_its_keys() {
+    fn watch_is_audited_as_a_read_of_its_key_range() {
         let policy = AuditConfig { reads: true, prefix: b"a".to_vec(), ..AuditConfig::default() };
         let (audit, _written) = audit_with(policy);
         let record = |range| {
@@ -660,7 +660,7 @@ mod tests {
 
     /// Sixteen reads at the beginning of a transaction kept its write out of the line.
     #[test]
-    fn padding_hides_no_key() {
+    fn txn_with_many_keys_is_audited_on_continuation_lines() {
         let (audit, written) = audit();
         let key = |name: String| std::borrow::Cow::Owned(KeyRange::One(name.into()));
         let lines = |result| {

@@ -3,7 +3,6 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::frontend::grpc::call_of;
 use crate::metrics::events::RecordedEvent;
-use proto::server::events_server::Events;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
@@ -11,9 +10,8 @@ pub(crate) struct EventsService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Events for EventsService {
-    async fn recent(
+impl EventsService {
+    pub(crate) async fn recent(
         &self,
         request: Request<wire::RecentEventsRequest>,
     ) -> Result<Response<wire::RecentEventsResponse>, Status> {

@@ -10,7 +10,6 @@ use base::{GroupId, KeyspaceId, NodeId};
 use metadata::keyspace::{Keyspace, KeyspaceChange, NewKeyspace, Partition};
 use node::event::{self, Body, Consistency, ShardStatus, StateQuery};
 use node::lane::boot::ProtocolKind;
-use proto::server::keyspaces_server::Keyspaces;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
@@ -20,9 +19,11 @@ pub(crate) struct KeyspacesService {
 
 type KeyspacesResult = Result<Response<wire::KeyspacesResponse>, Status>;
 
-#[tonic::async_trait]
-impl Keyspaces for KeyspacesService {
-    async fn create(&self, request: Request<wire::CreateKeyspaceRequest>) -> KeyspacesResult {
+impl KeyspacesService {
+    pub(crate) async fn create(
+        &self,
+        request: Request<wire::CreateKeyspaceRequest>,
+    ) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::CreateKeyspaceRequest { name, shards, replicas, partition, protocol } =
             request.into_inner();
@@ -35,27 +36,33 @@ impl Keyspaces for KeyspacesService {
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Create(new))).await
     }
 
-    async fn remove(&self, request: Request<wire::RemoveKeyspaceRequest>) -> KeyspacesResult {
+    pub(crate) async fn remove(
+        &self,
+        request: Request<wire::RemoveKeyspaceRequest>,
+    ) -> KeyspacesResult {
         let call = call_of(&request)?;
         let id = KeyspaceId::named(&request.get_ref().name);
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Remove(id))).await
     }
 
-    async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
+    pub(crate) async fn drain(&self, request: Request<wire::DrainRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::DrainRequest { member, on } = request.into_inner();
         let node = NodeId(member);
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })).await
     }
 
-    async fn offline(&self, request: Request<wire::OfflineRequest>) -> KeyspacesResult {
+    pub(crate) async fn offline(&self, request: Request<wire::OfflineRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::OfflineRequest { member, on } = request.into_inner();
         let node = NodeId(member);
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Offline { node, on })).await
     }
 
-    async fn replicate(&self, request: Request<wire::ReplicateRequest>) -> KeyspacesResult {
+    pub(crate) async fn replicate(
+        &self,
+        request: Request<wire::ReplicateRequest>,
+    ) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::ReplicateRequest { name, replicas } = request.into_inner();
         let (keyspace, replicas) = (KeyspaceId::named(&name), replicas as usize);
@@ -63,14 +70,17 @@ impl Keyspaces for KeyspacesService {
             .await
     }
 
-    async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
+    pub(crate) async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::PlaceRequest { group, members } = request.into_inner();
         let (group, nodes) = (GroupId(group), members.into_iter().map(NodeId).collect());
         self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })).await
     }
 
-    async fn list(&self, request: Request<wire::ListKeyspacesRequest>) -> KeyspacesResult {
+    pub(crate) async fn list(
+        &self,
+        request: Request<wire::ListKeyspacesRequest>,
+    ) -> KeyspacesResult {
         let call = call_of(&request)?;
         let level = if request.get_ref().serializable {
             Consistency::EVENTUAL
@@ -79,9 +89,7 @@ impl Keyspaces for KeyspacesService {
         };
         self.respond(&call, call.read(StateQuery::Keyspaces).with(level)).await
     }
-}
 
-impl KeyspacesService {
     async fn execute(&self, call: &Call, body: Body) -> KeyspacesResult {
         self.respond(call, call.request(body)).await
     }

@@ -5,7 +5,6 @@ use crate::auth::status::{member_status, mismatch, refusal};
 use crate::frontend::grpc::call_of;
 use metadata::version::{NodeVersions, Version};
 use node::event::{self, Body, MemberChange, MemberError, StateQuery};
-use proto::server::upgrades_server::Upgrades;
 use proto::trimaranpb as wire;
 use tonic::{Request, Response, Status};
 
@@ -13,9 +12,8 @@ pub(crate) struct UpgradesService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Upgrades for UpgradesService {
-    async fn status(
+impl UpgradesService {
+    pub(crate) async fn status(
         &self,
         request: Request<wire::UpgradeStatusRequest>,
     ) -> Result<Response<wire::UpgradeStatusResponse>, Status> {
@@ -29,7 +27,7 @@ impl Upgrades for UpgradesService {
         }))
     }
 
-    async fn finish(
+    pub(crate) async fn finish(
         &self,
         request: Request<wire::FinishUpgradeRequest>,
     ) -> Result<Response<wire::FinishUpgradeResponse>, Status> {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use dashboard::view::Survey;
 use diagnosis::summary::sort_members;
 use futures_util::future::join_all;
+use ingress::task;
 use metadata::keyspace::Keyspace;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +55,7 @@ impl Surveyor {
             return cached.view.clone();
         }
         // A task, so that a caller cannot cause one survey after the other by going away.
-        let refresh = tokio::spawn(async move {
+        let refresh = task::spawn(async move {
             let refreshed = self.refresh(last.as_ref().map_or(0, |it| it.hash_revision)).await;
             let failed = |why| CachedView {
                 view: Err(why),

@@ -15,7 +15,6 @@ use node::event::{Body, Need, StateQuery};
 use proto::authpb;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as wire;
-use proto::server::auth_server::Auth;
 use std::ops::RangeInclusive;
 use tonic::{Request, Response, Status};
 
@@ -35,9 +34,8 @@ macro_rules! done {
     };
 }
 
-#[tonic::async_trait]
-impl Auth for AuthService {
-    async fn auth_enable(
+impl AuthService {
+    pub(crate) async fn auth_enable(
         &self,
         request: Request<wire::AuthEnableRequest>,
     ) -> Done<wire::AuthEnableResponse> {
@@ -45,14 +43,14 @@ impl Auth for AuthService {
         done!(AuthEnableResponse, self.change(&request, change).await?)
     }
 
-    async fn auth_disable(
+    pub(crate) async fn auth_disable(
         &self,
         request: Request<wire::AuthDisableRequest>,
     ) -> Done<wire::AuthDisableResponse> {
         done!(AuthDisableResponse, self.change(&request, UsersChange::Disable).await?)
     }
 
-    async fn auth_status(
+    pub(crate) async fn auth_status(
         &self,
         _: Request<wire::AuthStatusRequest>,
     ) -> Done<wire::AuthStatusResponse> {
@@ -64,7 +62,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthStatusResponse { header, enabled, auth_revision }))
     }
 
-    async fn authenticate(
+    pub(crate) async fn authenticate(
         &self,
         request: Request<wire::AuthenticateRequest>,
     ) -> Done<wire::AuthenticateResponse> {
@@ -75,7 +73,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthenticateResponse { header: Some(header.wire()), token }))
     }
 
-    async fn user_add(
+    pub(crate) async fn user_add(
         &self,
         request: Request<wire::AuthUserAddRequest>,
     ) -> Done<wire::AuthUserAddResponse> {
@@ -93,7 +91,7 @@ impl Auth for AuthService {
         done!(AuthUserAddResponse, self.change(&request, change).await?)
     }
 
-    async fn user_get(
+    pub(crate) async fn user_get(
         &self,
         request: Request<wire::AuthUserGetRequest>,
     ) -> Done<wire::AuthUserGetResponse> {
@@ -102,7 +100,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthUserGetResponse { header: Some(header.wire()), roles }))
     }
 
-    async fn user_list(
+    pub(crate) async fn user_list(
         &self,
         request: Request<wire::AuthUserListRequest>,
     ) -> Done<wire::AuthUserListResponse> {
@@ -110,7 +108,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthUserListResponse { header: Some(header.wire()), users }))
     }
 
-    async fn user_delete(
+    pub(crate) async fn user_delete(
         &self,
         request: Request<wire::AuthUserDeleteRequest>,
     ) -> Done<wire::AuthUserDeleteResponse> {
@@ -118,7 +116,7 @@ impl Auth for AuthService {
         done!(AuthUserDeleteResponse, self.change(&request, change).await?)
     }
 
-    async fn user_change_password(
+    pub(crate) async fn user_change_password(
         &self,
         request: Request<wire::AuthUserChangePasswordRequest>,
     ) -> Done<wire::AuthUserChangePasswordResponse> {
@@ -131,7 +129,7 @@ impl Auth for AuthService {
         done!(AuthUserChangePasswordResponse, self.change(&request, change).await?)
     }
 
-    async fn user_grant_role(
+    pub(crate) async fn user_grant_role(
         &self,
         request: Request<wire::AuthUserGrantRoleRequest>,
     ) -> Done<wire::AuthUserGrantRoleResponse> {
@@ -140,7 +138,7 @@ impl Auth for AuthService {
         done!(AuthUserGrantRoleResponse, self.change(&request, change).await?)
     }
 
-    async fn user_revoke_role(
+    pub(crate) async fn user_revoke_role(
         &self,
         request: Request<wire::AuthUserRevokeRoleRequest>,
     ) -> Done<wire::AuthUserRevokeRoleResponse> {
@@ -149,7 +147,7 @@ impl Auth for AuthService {
         done!(AuthUserRevokeRoleResponse, self.change(&request, change).await?)
     }
 
-    async fn role_add(
+    pub(crate) async fn role_add(
         &self,
         request: Request<wire::AuthRoleAddRequest>,
     ) -> Done<wire::AuthRoleAddResponse> {
@@ -157,7 +155,7 @@ impl Auth for AuthService {
         done!(AuthRoleAddResponse, self.change(&request, change).await?)
     }
 
-    async fn role_get(
+    pub(crate) async fn role_get(
         &self,
         request: Request<wire::AuthRoleGetRequest>,
     ) -> Done<wire::AuthRoleGetResponse> {
@@ -170,7 +168,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthRoleGetResponse { header: Some(header.wire()), perm }))
     }
 
-    async fn role_list(
+    pub(crate) async fn role_list(
         &self,
         request: Request<wire::AuthRoleListRequest>,
     ) -> Done<wire::AuthRoleListResponse> {
@@ -178,7 +176,7 @@ impl Auth for AuthService {
         Ok(Response::new(wire::AuthRoleListResponse { header: Some(header.wire()), roles }))
     }
 
-    async fn role_delete(
+    pub(crate) async fn role_delete(
         &self,
         request: Request<wire::AuthRoleDeleteRequest>,
     ) -> Done<wire::AuthRoleDeleteResponse> {
@@ -186,7 +184,7 @@ impl Auth for AuthService {
         done!(AuthRoleDeleteResponse, self.change(&request, change).await?)
     }
 
-    async fn role_grant_permission(
+    pub(crate) async fn role_grant_permission(
         &self,
         request: Request<wire::AuthRoleGrantPermissionRequest>,
     ) -> Done<wire::AuthRoleGrantPermissionResponse> {
@@ -199,7 +197,7 @@ impl Auth for AuthService {
         done!(AuthRoleGrantPermissionResponse, self.change(&request, change).await?)
     }
 
-    async fn role_revoke_permission(
+    pub(crate) async fn role_revoke_permission(
         &self,
         request: Request<wire::AuthRoleRevokePermissionRequest>,
     ) -> Done<wire::AuthRoleRevokePermissionResponse> {
@@ -210,9 +208,7 @@ impl Auth for AuthService {
         let change = UsersChange::RevokePermission { role: role.into(), scope };
         done!(AuthRoleRevokePermissionResponse, self.change(&request, change).await?)
     }
-}
 
-impl AuthService {
     /// The hash to store: that of `password`, or without one the bcrypt hash that `hashed` holds in base 64.
     async fn new_hash(&self, password: String, hashed: &str) -> Result<Bytes, Status> {
         if !password.is_empty() || hashed.is_empty() {

@@ -11,16 +11,14 @@ use base::{KeyspaceId, NodeId};
 use metadata::member::{Presence, Role};
 use node::event::{self, Body, Consistency, MemberChange, StateQuery};
 use proto::etcdserverpb as wire;
-use proto::server::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
 pub(crate) struct ClusterService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Cluster for ClusterService {
-    async fn member_add(
+impl ClusterService {
+    pub(crate) async fn member_add(
         &self,
         request: Request<wire::MemberAddRequest>,
     ) -> Result<Response<wire::MemberAddResponse>, Status> {
@@ -34,7 +32,7 @@ impl Cluster for ClusterService {
         Ok(Response::new(wire::MemberAddResponse { header, member, members }))
     }
 
-    async fn member_remove(
+    pub(crate) async fn member_remove(
         &self,
         request: Request<wire::MemberRemoveRequest>,
     ) -> Result<Response<wire::MemberRemoveResponse>, Status> {
@@ -44,7 +42,7 @@ impl Cluster for ClusterService {
         Ok(Response::new(wire::MemberRemoveResponse { header, members }))
     }
 
-    async fn member_update(
+    pub(crate) async fn member_update(
         &self,
         request: Request<wire::MemberUpdateRequest>,
     ) -> Result<Response<wire::MemberUpdateResponse>, Status> {
@@ -56,7 +54,7 @@ impl Cluster for ClusterService {
         Ok(Response::new(wire::MemberUpdateResponse { header, members }))
     }
 
-    async fn member_list(
+    pub(crate) async fn member_list(
         &self,
         request: Request<wire::MemberListRequest>,
     ) -> Result<Response<wire::MemberListResponse>, Status> {
@@ -73,7 +71,7 @@ impl Cluster for ClusterService {
         }))
     }
 
-    async fn member_promote(
+    pub(crate) async fn member_promote(
         &self,
         request: Request<wire::MemberPromoteRequest>,
     ) -> Result<Response<wire::MemberPromoteResponse>, Status> {
@@ -82,9 +80,7 @@ impl Cluster for ClusterService {
         let (_, members, header) = self.change(&call, change).await?;
         Ok(Response::new(wire::MemberPromoteResponse { header, members }))
     }
-}
 
-impl ClusterService {
     /// Applies a membership change. Returns the added node, if any, and all members.
     async fn change(
         &self,

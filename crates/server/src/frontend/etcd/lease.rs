@@ -10,14 +10,12 @@ use api::etcd::lease as etcd_api;
 use base::KeyspaceId;
 use bytes::Bytes;
 use etcd::{KvError, LeaseQuery, LeaseStatus, OpResult, Query};
-use futures_util::stream::Empty;
 use node::event;
 use node::event::StateQuery;
 use proto::etcdserverpb as wire;
-use proto::server::lease_server::Lease;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 /// How many other keyspaces are searched for a missing lease.
 const SEARCHED_MAX: usize = 64;
@@ -34,11 +32,8 @@ pub(crate) struct LeaseService {
 
 pub(super) type Renewed = Result<wire::LeaseKeepAliveResponse, Status>;
 
-#[tonic::async_trait]
-impl Lease for LeaseService {
-    type LeaseKeepAliveStream = Empty<Renewed>;
-
-    async fn lease_grant(
+impl LeaseService {
+    pub(crate) async fn lease_grant(
         &self,
         request: Request<wire::LeaseGrantRequest>,
     ) -> Result<Response<wire::LeaseGrantResponse>, Status> {
@@ -48,7 +43,7 @@ impl Lease for LeaseService {
         etcd_api::granted(response, header).map(Response::new).map_err(refusal)
     }
 
-    async fn lease_revoke(
+    pub(crate) async fn lease_revoke(
         &self,
         request: Request<wire::LeaseRevokeRequest>,
     ) -> Result<Response<wire::LeaseRevokeResponse>, Status> {
@@ -62,15 +57,7 @@ impl Lease for LeaseService {
         etcd_api::revoked(response, header).map(Response::new).map_err(refusal)
     }
 
-    /// `keep_alive` serves this call, without tonic.
-    async fn lease_keep_alive(
-        &self,
-        _: Request<Streaming<wire::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        Err(mismatch())
-    }
-
-    async fn lease_time_to_live(
+    pub(crate) async fn lease_time_to_live(
         &self,
         request: Request<wire::LeaseTimeToLiveRequest>,
     ) -> Result<Response<wire::LeaseTimeToLiveResponse>, Status> {
@@ -81,7 +68,7 @@ impl Lease for LeaseService {
         Ok(Response::new(etcd_api::time_to_live(request, status, keys, header)))
     }
 
-    async fn lease_leases(
+    pub(crate) async fn lease_leases(
         &self,
         request: Request<wire::LeaseLeasesRequest>,
     ) -> Result<Response<wire::LeaseLeasesResponse>, Status> {

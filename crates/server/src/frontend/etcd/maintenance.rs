@@ -17,7 +17,6 @@ use node::event;
 use node::event::{Body, Consistency, ServiceResponse, Summary};
 use proto::etcdserverpb as wire;
 use proto::metadata::PROTOCOL;
-use proto::server::maintenance_server::Maintenance;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
@@ -27,9 +26,8 @@ pub(crate) struct MaintenanceService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Maintenance for MaintenanceService {
-    async fn status(
+impl MaintenanceService {
+    pub(crate) async fn status(
         &self,
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
@@ -41,7 +39,7 @@ impl Maintenance for MaintenanceService {
         Ok(response)
     }
 
-    async fn alarm(
+    pub(crate) async fn alarm(
         &self,
         request: Request<wire::AlarmRequest>,
     ) -> Result<Response<wire::AlarmResponse>, Status> {
@@ -57,7 +55,7 @@ impl Maintenance for MaintenanceService {
         .map(Response::new)
     }
 
-    async fn defragment(
+    pub(crate) async fn defragment(
         &self,
         request: Request<wire::DefragmentRequest>,
     ) -> Result<Response<wire::DefragmentResponse>, Status> {
@@ -66,7 +64,7 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(etcd_api::defragment()))
     }
 
-    async fn hash(
+    pub(crate) async fn hash(
         &self,
         request: Request<wire::HashRequest>,
     ) -> Result<Response<wire::HashResponse>, Status> {
@@ -74,7 +72,7 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(etcd_api::hash(of.hash, header)))
     }
 
-    async fn hash_kv(
+    pub(crate) async fn hash_kv(
         &self,
         request: Request<wire::HashKvRequest>,
     ) -> Result<Response<wire::HashKvResponse>, Status> {
@@ -83,16 +81,14 @@ impl Maintenance for MaintenanceService {
         Ok(Response::new(etcd_api::hashed_kv(of, header)))
     }
 
-    type SnapshotStream = ReceiverStream<Result<wire::SnapshotResponse, Status>>;
-
-    async fn snapshot(
+    pub(crate) async fn snapshot(
         &self,
         request: Request<wire::SnapshotRequest>,
-    ) -> Result<Response<Self::SnapshotStream>, Status> {
+    ) -> Result<Response<ReceiverStream<Result<wire::SnapshotResponse, Status>>>, Status> {
         snapshot::for_etcd(&self.dispatcher, &call_of(&request)?).await.map(Response::new)
     }
 
-    async fn move_leader(
+    pub(crate) async fn move_leader(
         &self,
         request: Request<wire::MoveLeaderRequest>,
     ) -> Result<Response<wire::MoveLeaderResponse>, Status> {
@@ -104,7 +100,7 @@ impl Maintenance for MaintenanceService {
         }
     }
 
-    async fn downgrade(
+    pub(crate) async fn downgrade(
         &self,
         request: Request<wire::DowngradeRequest>,
     ) -> Result<Response<wire::DowngradeResponse>, Status> {
@@ -113,9 +109,7 @@ impl Maintenance for MaintenanceService {
             .await?;
         Err(refusal(downgrade(request.get_ref())))
     }
-}
 
-impl MaintenanceService {
     async fn alarms(
         &self,
         call: &Call,

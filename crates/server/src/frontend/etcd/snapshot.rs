@@ -11,12 +11,12 @@ use crate::os::clock;
 use api::etcd::error;
 use api::etcd::maintenance::snapshot::Blobs;
 use base::KeyspaceId;
+use ingress::task;
 use metadata::state::Metadata;
 use model::{Unavailable, UnknownOutcome};
 use node::event::{RequestError, Response, StateQuery};
 use node::request::snapshot::Snapshot;
 use proto::etcdserverpb::SnapshotResponse;
-use proto::server::backups_server::Backups;
 use proto::trimaranpb::SaveRequest;
 use recovery::backup::{Encoder, Writing};
 use recovery::bolt::EtcdExport;
@@ -47,14 +47,11 @@ pub(crate) struct BackupsService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Backups for BackupsService {
-    type SaveStream = ReceiverStream<BlobResult>;
-
-    async fn save(
+impl BackupsService {
+    pub(crate) async fn save(
         &self,
         request: Request<SaveRequest>,
-    ) -> Result<tonic::Response<Self::SaveStream>, Status> {
+    ) -> Result<tonic::Response<ReceiverStream<BlobResult>>, Status> {
         let SaveRequest { group, partial } = *request.get_ref();
         let call = call_of(&request)?.about(KeyspaceId(group));
         if call.listener() != KeyspaceId::DEFAULT {
@@ -128,7 +125,7 @@ fn stream(
     info!(group = call.keyspace.0, "streaming a backup");
     let (blobs, sent) = mpsc::channel(BLOBS_WAITING);
     let is_default = call.keyspace == KeyspaceId::DEFAULT;
-    tokio::spawn(serve(
+    task::spawn(serve(
         BackupWriter(Some(encoder)),
         blobs,
         (dispatcher.clone(), is_default),

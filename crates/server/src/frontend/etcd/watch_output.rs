@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn small_messages_go_out_together_and_large_events_as_they_are() {
+    fn small_responses_are_coalesced_and_large_events_are_not_copied() {
         let mut outgoing = WatchOutput::default();
         let (small, large) = (Bytes::from(vec![1; 20]), Bytes::from(vec![2; 5000]));
         let all = [(1, &small), (2, &small), (3, &large), (4, &large), (5, &small)];
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_says_how_it_came() {
+    fn stream_ends_with_status_trailers_after_the_pending_data() {
         for (end, code) in [(trailers::ok(), "0"), (trailers::failed(&Status::NO_LEADER), "14")] {
             let mut outgoing = WatchOutput::default();
             outgoing.put(response(1, &Bytes::new()));

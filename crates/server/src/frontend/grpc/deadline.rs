@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_unit_is_known_and_nothing_else_is() {
+    fn grpc_timeout_accepts_every_unit_and_rejects_malformed_values() {
         let table = [
             ("1H", Some(Duration::from_secs(3600))),
             ("2M", Some(Duration::from_secs(120))),
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_wait_is_one_that_the_clock_can_count() {
+    fn largest_grpc_timeout_does_not_overflow_the_deadline() {
         let mut headers = HeaderMap::new();
         headers.insert(GRPC_TIMEOUT, http::HeaderValue::from_static("99999999H"));
         assert!(deadline(&headers).unwrap().is_some());

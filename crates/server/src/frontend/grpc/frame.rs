@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_may_come_in_any_pieces() {
+    fn message_is_reassembled_from_chunks() {
         let whole: &[&[u8]] = &[b"\0\0\0\0\x03abc"];
         let pieces: &[&[u8]] = &[b"\0\0", b"", b"\0\0\x03a", b"b", b"c"];
         for pieces in [whole, pieces] {
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_named() {
+    fn malformed_frames_get_specific_errors() {
         type Row = (&'static [&'static [u8]], Code, &'static str);
         let table: [Row; 7] = [
             (&[], Code::Internal, "without a message"),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_out_can_be_read() {
+    fn outgoing_frame_round_trips() {
         let message = proto::etcdserverpb::PutRequest { key: "k".into(), ..Default::default() };
         let mut incoming = MessageBuffer::default();
         let frame = outgoing(&message, &mut BytesMut::new()).unwrap();

@@ -29,7 +29,7 @@ mod tests {
     use http::HeaderValue;
 
     #[test]
-    fn only_true_wants_a_leader() {
+    fn only_hasleader_true_requires_a_leader() {
         let wanted = |value| {
             let value = HeaderValue::from_static(value);
             is_wanted(&HeaderMap::from_iter([(HAS_LEADER, value)]))

@@ -79,13 +79,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_goes_through_a_header_whatever_is_in_it() {
+    fn grpc_message_is_percent_encoded() {
         assert_eq!(encoded("etcdserver: too large"), "etcdserver: too large");
         assert_eq!(encoded("100%\n\u{e9}"), "100%25%0A%C3%A9");
     }
 
     #[test]
-    fn a_refusal_is_a_well_kept_call_over_http() {
+    fn grpc_error_is_http_200_with_status_headers() {
         let refusal = refusal(&Status::EMPTY_KEY);
         assert_eq!(refusal.status(), StatusCode::OK);
         assert_eq!(refusal.headers()["grpc-status"], "3");

@@ -221,7 +221,7 @@ mod tests {
 
     /// Regression: without a leader the response took 6.8 s, longer than probes wait.
     #[tokio::test(start_paused = true)]
-    async fn a_probe_has_its_response_before_it_gives_up() {
+    async fn health_probes_fail_within_a_second_if_the_lane_does_not_respond() {
         let (dispatcher, _open) = without_lane(&crate::ServerConfig::new("", ""));
         let probe = Probe { dispatcher, keyspace: KeyspaceId::DEFAULT };
         let second = Duration::from_secs(1);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_may_come_more_than_once_in_a_query() {
+    fn repeated_query_parameter_yields_all_values() {
         let query = "verbose&exclude=a&x=exclude&exclude=b";
         assert_eq!(values(query, "exclude").collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(values(query, "verbose").collect::<Vec<_>>(), [""]);

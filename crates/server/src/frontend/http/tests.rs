@@ -7,7 +7,7 @@ use crate::{Listeners, Server, ServerConfig};
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use proto::client::auth_client::AuthClient;
+use proto::client::AuthClient;
 use proto::etcdserverpb::{AuthUserAddRequest, AuthenticateRequest, PutRequest};
 use std::fs;
 use std::net::SocketAddr;
@@ -99,7 +99,7 @@ async fn put(State(dispatcher): State<Dispatcher>, call: Call) -> String {
 
 /// A route that was written like its neighbours acted as the node, also on the metrics port.
 #[tokio::test]
-async fn a_route_has_the_rights_of_its_caller_and_is_not_on_the_metrics_port() {
+async fn route_runs_with_the_callers_permissions_and_not_on_the_metrics_port() {
     let node = TestNode::start(
         "rights",
         true,
@@ -173,7 +173,7 @@ async fn long_polls_and_probes_do_not_evict_each_other() {
 
 /// Browsers use HTTP/2 with TLS. Its POSTs were taken for gRPC, so nobody could log in there.
 #[tokio::test]
-async fn the_dashboard_makes_its_calls_over_http2_too() {
+async fn dashboard_api_is_served_over_http2() {
     let node = TestNode::start("ui", false, Router::new()).await;
     let (mut client, connection) =
         h2::client::handshake(TcpStream::connect(node.client).await.unwrap()).await.unwrap();

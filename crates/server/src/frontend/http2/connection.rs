@@ -3,6 +3,7 @@
 
 use super::relay::{HttpRequest, Relay};
 use super::response::{UnaryResponse, take_in_time};
+use super::routes::Routes;
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
@@ -47,7 +48,6 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::unconstrained;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
-use tonic::service::Routes;
 use tracing::debug;
 
 /// How often to check for cancelled calls. Deadlines are timed separately.
@@ -70,7 +70,7 @@ const UNAUTHENTICATED_PATHS: [&str; 2] =
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceContext {
     pub(crate) dispatcher: Arc<Dispatcher>,
-    pub(crate) routes: Routes,
+    pub(crate) routes: Arc<Routes>,
     pub(in crate::frontend) http: HttpRoutes,
     /// By [`Method`].
     pub(in crate::frontend) hot_meters: [Arc<CallMeter>; Method::ALL.len()],

@@ -65,7 +65,7 @@ mod tests {
     use proto::etcdserverpb::PutResponse;
 
     #[test]
-    fn the_pieces_are_small_and_make_up_the_message() {
+    fn txn_response_is_encoded_in_small_pieces_that_decode_to_it() {
         let kv = KeyValue { key: "k".into(), value: vec![7; 300].into(), ..Default::default() };
         let kvs = vec![kv.clone(), KeyValue::default(), kv.clone()];
         let range = RangeResponse { kvs: kvs.clone(), more: true, count: 9, ..Default::default() };

@@ -2,6 +2,7 @@
 //! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
 use super::response::take_in_time;
+use super::routes::Routes;
 use super::unary::{KV, MessageReader};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
@@ -36,8 +37,6 @@ use std::sync::Arc;
 use std::task::Poll;
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
-use tonic::service::Routes;
-use tower_service::Service;
 
 /// Unary calls whose responses are large or grow with the data.
 const LARGE: [&str; 7] = [
@@ -62,7 +61,7 @@ type Responding<'a> = Pin<&'a mut (dyn Future<Output = Response<Body>> + Send + 
 
 /// One call or page request, and what is needed to serve it.
 pub(super) struct Relay {
-    pub(super) routes: Routes,
+    pub(super) routes: Arc<Routes>,
     pub(super) dispatcher: Arc<Dispatcher>,
     pub(super) share: Arc<Share>,
     pub(super) respond: SendResponse<Bytes>,
@@ -173,7 +172,7 @@ impl Relay {
         let message = message?;
         lists::check(parts.uri.path(), &message)?;
         let body = Body::new(Full::new(frame::framed(&message)?));
-        let response = pin!(route(self.routes.clone(), call, parts, body));
+        let response = pin!(route(Arc::clone(&self.routes), call, parts, body));
         self.serve(response, shape, demands).await
     }
 
@@ -262,12 +261,11 @@ impl Relay {
     }
 }
 
-/// Passes a call to its service in tonic.
-async fn route(mut routes: Routes, call: Call, mut parts: Parts, body: Body) -> Response<Body> {
+/// Passes a call to its handler.
+async fn route(routes: Arc<Routes>, call: Call, mut parts: Parts, body: Body) -> Response<Body> {
     parts.extensions.insert(call);
     parts.headers.remove(ENCODING);
-    let Ok(response) = routes.call(Request::from_parts(parts, body)).await;
-    response
+    routes.serve(Request::from_parts(parts, body)).await
 }
 
 /// What a call's path and headers ask for.

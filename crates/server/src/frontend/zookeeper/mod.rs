@@ -12,6 +12,7 @@ use crate::transport::identity::Origin;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
 use api::zookeeper::{Settings, word_in};
+use ingress::task;
 use service::Service;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ pub(super) fn serve(
         let (service, slots) = (Arc::clone(&service), slots.clone());
         tasks.spawn(listen::accept(listener, move |socket, from| {
             let (service, slots, port) = (Arc::clone(&service), slots.clone(), port.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::select! {
                     _ = serve_connection(socket, from, &port, (&service, &slots)) => {}
                     () = service.dispatcher.closing() => {}

@@ -215,7 +215,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn of_asks_that_come_together_those_that_find_no_room_stay() {
+    fn batch_push_leaves_requests_over_the_limit_with_the_caller() {
         let inbox = Inbox::new();
         let mut requests = vec![request(REQUEST_BYTES_IN_FLIGHT_MAX - 1), request(1), request(1)];
         inbox.push_requests(Execution::Deferred, &mut requests);
@@ -227,7 +227,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn asks_beyond_the_bound_are_refused_until_the_lane_takes_them() {
+    fn requests_over_the_limit_are_rejected_until_the_inbox_is_drained() {
         let inbox = Inbox::new();
         assert_eq!(inbox.push_request(request(REQUEST_BYTES_IN_FLIGHT_MAX)), Ok(()));
         assert_eq!(inbox.push_request(request(1)), Err(Full));
@@ -239,7 +239,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn bulk_that_waits_keeps_no_urgent_frame_out() {
+    async fn full_bulk_queue_does_not_block_urgent_frames() {
         let inbox = Inbox::new();
         let large = Bytes::from(vec![0; INBOX_FRAME_BYTES_MAX / 2]);
         for _ in 0..2 {

@@ -166,7 +166,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     #[tokio::test]
-    async fn nobody_waits_for_a_lane_that_is_gone() {
+    async fn stopped_lane_fails_requests_and_does_not_block_frames() {
         let inbox = Arc::new(Inbox::new());
         let requests: Vec<_> = (0..2).map(|_| oneshot::channel::<LaneResponse>()).collect();
         let mut end = Some(LaneEnd::new(&inbox, script([]).0));
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn who_brings_little_turns_and_who_brings_much_or_has_no_time_calls_the_lane() {
+    fn small_requests_run_inline_and_large_or_deferred_ones_on_the_lane_thread() {
         let lane = Sleeping::with(|_| Vec::new());
         lane.bring(Execution::Inline);
         assert_eq!(lane.turns.try_recv(), Ok((current().id(), 1)), "before it comes back");
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn when_much_is_under_way_the_lane_is_called() {
+    fn requests_run_on_the_lane_thread_under_load() {
         let lane = Sleeping::with(|_| vec![Then::Crowd(true), Then::Crowd(false)]);
         lane.bring(Execution::Inline);
         lane.bring(Execution::Inline);
@@ -305,14 +305,14 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_while_somebody_turns_is_left_to_the_lane() {
+    fn items_that_arrive_during_an_inline_turn_run_on_the_lane_thread() {
         let lane = Sleeping::with(|inbox| vec![Then::Bring(Arc::clone(inbox))]);
         lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 1)]);
     }
 
     #[test]
-    fn a_deadline_that_comes_nearer_by_a_turn_is_kept_by_the_lane() {
+    fn deadline_set_by_an_inline_turn_wakes_the_lane_thread() {
         let lane = Sleeping::with(|_| vec![Then::Due(Time::ZERO)]);
         lane.bring(Execution::Inline);
         assert_eq!([lane.next(), lane.next()], [(false, 1), (true, 0)]);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_told_to_the_lane_whoever_turned() {
+    fn stop_or_panic_in_an_inline_turn_ends_the_lane_thread() {
         let lane = Sleeping::with(|_| vec![Then::Stop]);
         lane.bring(Execution::Inline);
         assert!(lane.lane.join().unwrap().is_ok());

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_gets_a_third_a_user_two_thirds_and_an_address_seven_eighths() {
+    fn budget_caps_the_share_of_each_connection_user_and_address() {
         let budget = budget();
         let connection = account(&budget, "ann", 1);
         assert_eq!(take_all(|_| Arc::clone(&connection)).len(), TOTAL / 3);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_at_its_limit_leaves_room_for_the_largest_item_of_another_one() {
+    fn user_at_its_limit_leaves_capacity_for_another_users_largest_item() {
         let budget = budget();
         let held = take_all(|_| account(&budget, "ann", 1));
         assert!(held[0].account.is_scarce() && held[0].account.is_full());

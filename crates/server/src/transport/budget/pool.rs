@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reservation_covers_the_charges_beyond_the_allowance_and_ends_with_them() {
+    fn pool_reservation_tracks_the_charges_above_the_allowance() {
         let meter = BudgetMeter::default();
         let budget = Budget::new(Limit { total: 3000, connection: 3000 }, meter.clone());
         let pool = Pool::new(budget.account(None, [10, 0, 0, 1].into()), 100);

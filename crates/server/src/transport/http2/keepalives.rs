@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_answers_no_ping_is_gone_and_one_that_does_is_not() {
+    async fn only_a_client_that_ignores_keepalive_pings_times_out() {
         // Uses simulated time.
         let silent = gone_after(false, INTERVAL).await;
         assert!(silent < INTERVAL + 2 * TIMEOUT, "{silent:?}");

@@ -88,13 +88,13 @@ mod tests {
     }
 
     #[test]
-    fn without_calls_there_is_nothing_to_ask_for() {
+    fn idle_connection_must_ping_less_often() {
         assert_eq!(too_many(false, PAUSE, PONG_BYTES), Some(4));
         assert_eq!(too_many(false, IDLE_PAUSE, PONG_BYTES), None);
     }
 
     #[test]
-    fn the_farewell_is_one_whole_frame() {
+    fn goaway_frame_length_matches_its_header() {
         let [a, b, c, ..] = GOAWAY_FRAME else { panic!("no frame") };
         let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;
         assert_eq!(GOAWAY_FRAME.len(), 9 + length);

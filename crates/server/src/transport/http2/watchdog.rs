@@ -77,7 +77,7 @@ mod tests {
     use tokio::time::timeout;
 
     #[tokio::test(start_paused = true)]
-    async fn a_small_response_that_is_never_taken_ends_its_connection() {
+    async fn unread_small_response_times_out_its_connection() {
         let (budgets, traffic) = (Budgets::new(&LiveMetrics::default(), 1 << 20), Arc::default());
         let shares = Shares::new(budgets.into(), Arc::clone(&traffic));
         let mut watchdog = Watchdog::new();

@@ -74,6 +74,7 @@ fn each_kind_of_check_gets_its_status_from_a_real_target() {
 }
 
 #[test]
+#[ignore = "long"]
 fn checks_are_spread_over_the_nodes_and_move_when_one_dies() {
     let mut world = World::with_consul("consul-runners", 3, |_| {});
     let (consul, status) = (world.consul(0), Arc::new(AtomicU16::new(200)));

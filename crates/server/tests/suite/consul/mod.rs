@@ -61,6 +61,7 @@ fn blocking_queries_sessions_and_services_outlive_the_leader() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_node_without_a_leader_ends_its_blocking_queries_and_serves_stale_reads() {
     let mut world = World::with_consul("consul-alone", 3, |_| {});
     let consul = world.consul(0);
@@ -75,7 +76,7 @@ fn a_node_without_a_leader_ends_its_blocking_queries_and_serves_stale_reads() {
 }
 
 #[test]
-fn a_session_that_is_not_renewed_releases_its_lock_and_a_large_body_gets_its_error() {
+fn unrenewed_session_expires_and_an_oversized_value_gets_413() {
     let world = World::with_consul("consul-expiry", 1, |_| {});
     let consul = world.consul(0);
     let session = consul.ok("PUT", "session/create", r#"{"TTL":"100ms"}"#);
@@ -101,7 +102,7 @@ fn only_a_trusted_proxy_names_the_host_of_its_caller() {
 }
 
 #[test]
-fn with_users_enabled_only_root_opens_the_api_and_a_token_is_good_for_nothing_else() {
+fn with_auth_only_root_enables_the_consul_api_and_acl_tokens_work_only_there() {
     let home = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("consul-users-files");
     let _ = fs::remove_dir_all(&home);
     fs::create_dir_all(&home).unwrap();

@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each test file uses its part of it")]
 
-use proto::client::kv_client::KvClient;
+use proto::client::KvClient;
 use proto::etcdserverpb as wire;
 use server::config::{Listen, PeerNames, ProtocolKind};
 use server::{Listeners, Server, ServerConfig};

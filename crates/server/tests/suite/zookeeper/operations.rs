@@ -3,7 +3,7 @@
 use super::{Client, get, int, string};
 use crate::world::{LONG, World};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use proto::client::auth_client::AuthClient;
+use proto::client::AuthClient;
 use proto::etcdserverpb as wire;
 use serde_json::{Value, json};
 use server::config::ZOOKEEPER_WORDS;
@@ -112,7 +112,7 @@ fn enable_users(world: &World) -> [String; 3] {
 }
 
 #[test]
-fn words_and_metrics_describe_the_clients_and_hide_them_once_there_are_users() {
+fn four_letter_words_and_metrics_describe_clients_until_auth_is_enabled() {
     let mut world = World::new("zookeeper-words", 1);
     assert!(!world.get_page("/metrics").1.contains("num_alive_connections"));
     assert!(!world.get_page("/readyz?verbose").1.contains("zookeeper"));
@@ -189,7 +189,7 @@ fn readiness_needs_a_quorum_of_the_keyspace_once_it_exists() {
 }
 
 #[test]
-fn the_dashboard_shows_what_the_world_may_read_and_to_root_everything() {
+fn dashboard_shows_world_readable_znodes_to_users_and_all_to_root() {
     let mut world = World::new("zookeeper-dashboard", 1);
     let mut client = Client::connect(listen(&mut world)[0]);
     create(&mut client, "/app", WORLD, 0);

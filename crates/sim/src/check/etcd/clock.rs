@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn log_time_is_no_faster_than_the_fastest_clock_and_never_goes_back() {
+    fn log_time_that_decreases_or_outruns_the_fastest_clock_is_detected() {
         assert!(good([100, 200], 1_000));
         assert!(good([7, 7], 1_000), "it may stand still");
         assert!(!good([50, 49], 1_000));

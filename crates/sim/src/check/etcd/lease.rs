@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lives_its_time_from_the_moment_it_was_asked_for() {
+    fn lease_must_last_its_ttl_from_the_grant_request() {
         assert!(good(1_010, &[], 1_000));
         assert!(!good(1_009, &[], 1_000));
         assert!(good(920, &[], 1_100), "the clock of a leader may be fast");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_was_acknowledged_counts() {
+    fn only_an_acknowledged_renewal_extends_the_required_lifetime() {
         assert!(good(1_500, &[renewal(500, 1)], 1_000));
         assert!(!good(1_499, &[renewal(500, 1)], 1_000));
         assert!(good(1_499, &[renewal(500, 0)], 1_000), "it was told that there is none");
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_ends_too_late_is_seen() {
+    fn late_lease_expiry_is_detected() {
         let slack = Duration::from_millis(100);
         let granted = |number, end, quiet: u64, renewals: &[Op]| {
             let ops = [&[unknown(Operation::Write(GRANT, number), 10)], renewals].concat();
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_new_leaders_prolong_is_seen() {
+    fn lease_prolonged_by_leader_changes_is_detected() {
         let cost = Duration::from_millis(100);
         let late = |end, leaders: &[u64], renewals: &[Op]| {
             let ops = [&[unknown(Operation::Write(GRANT, None), 10)], renewals].concat();
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_never_ends_is_seen() {
+    fn lease_that_never_expires_is_detected() {
         assert!(all_gone(&replay(&lines(20)[..1])).unwrap().what.contains("[7]"));
     }
 }

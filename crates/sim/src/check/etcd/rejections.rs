@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_has_a_reason() {
+    fn unjustified_rejection_is_detected() {
         assert!(
             good(RequestError::Unavailable(Unavailable::NoLeader), false)
                 && good(RequestError::Unavailable(Unavailable::TooManyRequests), false)

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_to_another_user_is_seen() {
+    fn cached_response_returned_to_another_user_is_detected() {
         let reply = OpResult::Put { previous: None };
         assert!(
             check_own_reply(true, &reply).is_none() && check_own_reply(false, &reply).is_some()

@@ -170,40 +170,40 @@ mod tests {
     }
 
     #[test]
-    fn a_true_watch_history_passes() {
+    fn correct_watch_history_passes() {
         assert!(check_all(vec![]));
         assert!(check_all(vec![batch(2, &["a"]), batch(3, &["a"])]));
         assert!(check_all(vec![batch(2, &["a"]), batch(3, &["a"]), batch(5, &["a"])]));
     }
 
     #[test]
-    fn a_gap_is_seen() {
+    fn missing_event_is_detected() {
         assert!(!check_all(vec![batch(3, &["a"])]));
         assert!(!check_all(vec![batch(2, &["a"]), batch(5, &["a"])]));
     }
 
     #[test]
-    fn a_repetition_is_seen() {
+    fn duplicate_event_is_detected() {
         assert!(!check_all(vec![batch(2, &["a"]), batch(2, &["a"]), batch(3, &["a"])]));
     }
 
     #[test]
-    fn a_wrong_order_is_seen() {
+    fn reordered_events_are_detected() {
         assert!(!check_all(vec![batch(3, &["a"]), batch(2, &["a"])]));
     }
 
     #[test]
-    fn a_change_of_another_key_is_seen() {
+    fn event_of_an_unwatched_key_is_detected() {
         assert!(!check_all(vec![batch(2, &["a"]), batch(3, &["a", "b"])]));
     }
 
     #[test]
-    fn a_change_that_never_was_is_seen() {
+    fn event_that_never_happened_is_detected() {
         assert!(!check_all(vec![batch(2, &["a"]), batch(3, &["a"]), batch(9, &["a"])]));
     }
 
     #[test]
-    fn a_torn_revision_is_seen() {
+    fn partially_delivered_revision_is_detected() {
         let (range, from) = (crate::workload::generate::everything(), Some(Revision(3)));
         let mut watch_history =
             WatchHistory { want_previous: false, ..WatchHistory::new(0, range, from) };
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pair_before_may_be_gone_at_a_compacted_revision_only() {
+    fn prev_kv_may_be_missing_only_at_the_compacted_revision() {
         let mut watch_history = watch_history(vec![batch(2, &["a"]), batch(3, &["a"])]);
         watch_history.want_previous = true;
         assert!(check(&watch_history, &history(false)).is_some());
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_that_overtakes_events_is_seen() {
+    fn progress_notification_ahead_of_events_is_detected() {
         let mut watch_history = watch_history(vec![batch(2, &["a"]), batch(3, &["a"])]);
         watch_history.progress = vec![(Revision(2), 1), (Revision(4), 2)];
         assert!(check(&watch_history, &history(false)).is_none());
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_compacted_is_said_to_be() {
+    fn false_compaction_error_is_detected() {
         let mut watch_history = watch_history(vec![]);
         watch_history.compacted = Some((Revision(3), 5));
         assert!(check(&watch_history, &history(true)).is_none());

@@ -89,7 +89,7 @@ mod tests {
     const GROUP: GroupId = GroupId::DEFAULT;
 
     #[test]
-    fn two_states_at_one_index_are_seen() {
+    fn divergent_states_at_one_index_are_detected() {
         let mut agree = AgreementChecker::default();
         assert_eq!(agree.state(1, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.state(2, GROUP, (Index(5), 7)), None);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn two_checkpoints_of_one_place_are_seen() {
+    fn divergent_checkpoints_at_one_index_are_detected() {
         let mut agree = AgreementChecker::default();
         assert_eq!(agree.checkpoint(1, GROUP, (Index(5), 7)), None);
         assert_eq!(agree.checkpoint(2, GROUP, (Index(5), 7)), None);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_of_one_term_are_seen() {
+    fn two_leaders_in_one_term_are_detected() {
         let mut agree = AgreementChecker::default();
         assert_eq!(agree.leader(1, GROUP, 3, 1), None);
         assert_eq!(agree.leader(2, GROUP, 3, 1), None);

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_that_is_lost_without_an_operator_is_seen() {
+    fn voter_removal_without_an_operator_request_is_detected() {
         let mut voters = VoterCountChecker::default();
         let falls_to = |voters: &mut VoterCountChecker, count| {
             voters.on_members(
@@ -115,13 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_dropped_before_there_is_another_is_seen() {
+    fn replica_dropped_before_its_replacement_exists_is_detected() {
         assert!(!allowed(&[&[1, 2, 3], &[1, 2]]));
         assert!(!allowed(&[&[1, 2, 4], &[1, 2], &[1]]), "one was dead, and the other was not");
     }
 
     #[test]
-    fn a_shard_that_is_first_seen_on_its_way_may_get_there() {
+    fn shard_first_observed_during_a_move_may_complete_it() {
         let mut copies = ReplicaCountChecker::default();
         let voters = |ids: &[u64]| Voters::majority(ids.iter().copied().map(NodeId));
         let two = Members::new(voters(&[1, 2])).since(5);

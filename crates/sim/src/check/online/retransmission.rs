@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_are_sent_again_over_the_same_connection_are_seen() {
+    fn excess_retransmission_on_one_connection_is_detected() {
         let mut retransmission = RetransmissionChecker::default();
         assert_eq!(sent(&mut retransmission, 0..100), None);
         assert_eq!(sent(&mut retransmission, 90..110), None, "a tenth is no waste");

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_has_two_slots() {
+    fn other_slot_alternates_between_a_and_b() {
         assert_eq!(other_slot("state-1-a").as_deref(), Some("state-1-b"));
         assert_eq!(other_slot("state-1-b").as_deref(), Some("state-1-a"));
     }

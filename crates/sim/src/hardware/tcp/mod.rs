@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_carries_no_more_than_its_width_and_keeps_the_order_of_a_connection() {
+    fn link_limits_bandwidth_and_keeps_frames_in_order() {
         let mut tcp = tcp();
         for bytes in [500_000, 1, 500_000] {
             assert_eq!(tcp.push(tcp_frame(BULK, bytes)), SendResult::Queued);
@@ -575,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_that_are_lost_hold_up_all_that_is_behind_them() {
+    fn lost_packet_blocks_later_frames_of_its_connection() {
         let mut tcp = tcp();
         let arrives = |tcp: &mut Tcp, bytes, passes| {
             let mut tcp_frame = tcp_frame(BULK, bytes);

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_have_their_names_from_the_paper() {
+    fn messages_are_labelled_with_their_raft_paper_names() {
         let place = Place { index: Index(7), ..Place::default() };
         let content = |content| message(&Message { term: 3, non_voting: false, content });
         let (kind, term, text) = content(Content::Vote { last: place });
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_on_its_way_is_marked() {
+    fn events_of_a_lost_frame_are_marked_as_lost() {
         let mut timeline = Timeline::new(true, ProtocolKind::Raft);
         let event =
             |content: &str| TimelineEvent::new(EventKind::Note, Time(1), Some(0), content.into());

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_stays_with_its_node_until_that_goes_down() {
+    fn connection_keeps_its_node_until_that_node_goes_down() {
         let (mut connection, mut prng) = (Connection::new(Some(2)), Prng::new(1));
         assert_eq!(connection.connect(&[1], &mut prng), Some(1));
         connection.close(0);

@@ -83,21 +83,21 @@ fn assert_found(checker: &str, spoil: impl FnOnce(&mut History, &mut Log)) {
 }
 
 #[test]
-fn a_session_or_a_check_that_expires_early_is_found() {
+fn early_expiry_of_a_session_or_check_is_detected() {
     assert_found("expiry", |_, log| log.expiries[1].at = at(39));
     assert_found("expiry", |_, log| log.expiries[0].at = at(19));
     assert_found("expiry", |_, log| log.expiries[0].at = at(36));
 }
 
 #[test]
-fn two_holders_and_a_lock_delay_that_is_cut_short_are_found() {
+fn two_lock_holders_or_a_shortened_lock_delay_are_detected() {
     assert_found("lock", |history, _| history.holds[2].from = at(54));
     assert_found("lock", |history, _| history.holds[3].lock = 0);
     assert_found("delay", |history, _| history.holds[1].from = at(49));
 }
 
 #[test]
-fn a_wrong_or_old_result_and_an_index_that_falls_are_found() {
+fn wrong_or_stale_result_or_decreasing_index_is_detected() {
     assert_found("reads", |history, _| history.polls[2].index = Revision(4));
     assert_found("reads", |history, _| history.polls[4].index = Revision(7));
     assert_found("reads", |history, _| history.polls[4] = poll(0, (80, 81), 3, 300));
@@ -108,7 +108,7 @@ fn a_wrong_or_old_result_and_an_index_that_falls_are_found() {
 }
 
 #[test]
-fn a_query_that_misses_a_change_or_ends_without_one_is_found() {
+fn blocking_query_that_misses_a_change_or_wakes_spuriously_is_detected() {
     assert_found("missed", |history, _| history.waits[0].woken_by = Some(Revision(5)));
     assert_found("missed", |history, _| history.waits[1].woken_by = None);
     assert_found("missed", |history, _| history.waits[1] = wait(1, 3, Some(5)));
@@ -119,6 +119,7 @@ fn a_query_that_misses_a_change_or_ends_without_one_is_found() {
 }
 
 #[test]
+#[ignore = "long"]
 fn locks_checks_and_blocking_queries_keep_their_guarantees_under_faults() {
     let mut sum = Counts::default();
     for (protocol, seed) in ProtocolKind::ALL.iter().copied().zip(0..) {

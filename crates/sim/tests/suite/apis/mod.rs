@@ -1,12 +1,58 @@
-//! The themes of the APIs beside etcd's. They share one test binary, because linking takes longer than running them.
+//! Simulations of each client API under each protocol.
 
 mod consul;
 mod zookeeper;
 
 use sim::params::{ProtocolKind, Theme};
+use sim::record::counts::Counts;
 use sim::{Options, run};
+use std::time::Duration;
+
+/// One short run with faults. `work` counts what only the clients of this theme do.
+fn simulate(theme: Theme, protocol: ProtocolKind, work: fn(&Counts) -> u64) {
+    let time = Some(Duration::from_secs(2));
+    let report = run(Options {
+        seed: 1,
+        theme: Some(theme),
+        protocol,
+        nodes: Some(3),
+        time,
+        ..Options::default()
+    });
+    assert!(report.passed(), "{report}");
+    assert!(report.counts.faults() > 0 && work(&report.counts) > 0, "{report}");
+}
+
+/// Defines one test for each protocol.
+macro_rules! under_each_protocol {
+    ($module:ident, $theme:ident, $work:expr) => {
+        mod $module {
+            use super::*;
+
+            #[test]
+            fn under_raft() {
+                simulate(Theme::$theme, ProtocolKind::Raft, $work);
+            }
+
+            #[test]
+            fn under_paxos() {
+                simulate(Theme::$theme, ProtocolKind::Paxos, $work);
+            }
+
+            #[test]
+            fn under_zab() {
+                simulate(Theme::$theme, ProtocolKind::Zab, $work);
+            }
+        }
+    };
+}
+
+under_each_protocol!(etcd_keeps_its_guarantees, Mixed, |counts| counts.elections);
+under_each_protocol!(zookeeper_keeps_its_guarantees, ZooKeeper, |counts| counts.sessions_moved);
+under_each_protocol!(consul_keeps_its_guarantees, Consul, |counts| counts.queries_woken);
 
 #[test]
+#[ignore = "long"]
 fn the_clients_of_all_three_apis_share_a_cluster() {
     for (seed, protocol) in (0..).zip(ProtocolKind::ALL.iter().copied()) {
         let report =

@@ -102,7 +102,7 @@ fn assert_found(checker: &str, damage: impl FnOnce(&mut History, &mut Log)) {
 }
 
 #[test]
-fn a_write_that_is_lost_repeated_reordered_or_refused_and_done_is_found() {
+fn lost_duplicate_reordered_or_rejected_but_applied_write_is_detected() {
     assert_found("writes", |_, log| log.transactions.truncate(2));
     assert_found("writes", |_, log| log.transactions.extend_from_within(2..));
     assert_found("writes", |_, log| log.transactions.swap(1, 2));
@@ -120,7 +120,7 @@ fn a_write_that_is_lost_repeated_reordered_or_refused_and_done_is_found() {
 }
 
 #[test]
-fn a_response_that_goes_back_is_found() {
+fn response_with_an_out_of_order_zxid_is_detected() {
     assert_found("zxids", |history, _| history.connections[1].calls.push(children(4, 1)));
     assert_found("zxids", |history, _| history.connections[2].calls.insert(0, children(5, 2)));
     assert_found("zxids", |history, _| history.connections[1].calls[2].newest = Revision(7));
@@ -133,7 +133,7 @@ fn a_response_that_goes_back_is_found() {
 }
 
 #[test]
-fn a_session_that_is_served_too_long_or_refused_too_early_is_found() {
+fn session_served_after_its_end_or_rejected_before_it_is_detected() {
     assert_found("sessions", |history, _| history.connections[0].calls.push(children(7, 0)));
     assert_found("sessions", |history, _| history.connections[1].calls.push(children(8, 0)));
     assert_found("sessions", |_, log| log.transactions[2].reply.zxid = Revision(8));
@@ -143,7 +143,7 @@ fn a_session_that_is_served_too_long_or_refused_too_early_is_found() {
 }
 
 #[test]
-fn a_read_of_another_state_than_its_zxid_is_found() {
+fn read_that_does_not_match_its_zxid_is_detected() {
     assert_found("reads", |history, _| history.connections[1].calls[1] = children(5, 1));
     for outcome in [Code::NoNode.into(), Outcome::Stat { stat: stat(3) }] {
         let read = Asked::Read(vec![Read::Exists { path: FIRST.into(), watch: false }]);
@@ -154,7 +154,7 @@ fn a_read_of_another_state_than_its_zxid_is_found() {
 }
 
 #[test]
-fn an_ephemeral_znode_that_goes_early_late_or_never_is_found() {
+fn ephemeral_znode_deleted_early_late_or_never_is_detected() {
     assert_found("ephemerals", |_, log| log.changes[5].zxid = Revision(6));
     assert_found("ephemerals", |_, log| drop(log.changes.remove(6)));
     assert_found("ephemerals", |_, log| log.changes[6..].iter_mut().for_each(|it| it.zxid.0 += 1));
@@ -162,14 +162,14 @@ fn an_ephemeral_znode_that_goes_early_late_or_never_is_found() {
 }
 
 #[test]
-fn a_sequence_number_that_is_used_twice_is_found() {
+fn duplicate_sequence_number_is_detected() {
     assert_found("sequence", |_, log| {
         log.transactions[2].reply.outcomes = log.transactions[1].reply.outcomes.clone();
     });
 }
 
 #[test]
-fn an_event_that_is_lost_late_repeated_or_not_watched_is_found() {
+fn lost_late_duplicate_or_unwatched_event_is_detected() {
     let event = |zxid| change(zxid, Event::Children, "/q");
     assert_found("watch", |history, _| history.connections[1].calls[1].events.clear());
     assert_found("watch", |history, _| {
@@ -187,12 +187,13 @@ fn an_event_that_is_lost_late_repeated_or_not_watched_is_found() {
 }
 
 #[test]
-fn two_holders_and_a_session_that_expires_while_it_is_trusted_are_found() {
+fn two_lock_holders_or_early_session_expiry_are_detected() {
     assert_found("lock", |history, _| history.holds[1].until = Time(9));
     assert_found("trust", |history, _| history.connections[0].trusted_until = Time(8));
 }
 
 #[test]
+#[ignore = "long"]
 fn sessions_keep_their_guarantees_while_they_move_expire_and_lose_leaders() {
     let mut sum = Counts::default();
     for protocol in ProtocolKind::ALL.iter().copied() {

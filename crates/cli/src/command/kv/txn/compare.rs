@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_target_and_every_sign() {
+    fn every_compare_target_and_operator_is_parsed() {
         for (line, target, union, result) in [
             ("ver(\"k\") > \"1\"", CompareTarget::Version, TargetUnion::Version(1), ">"),
             ("version(\"k\") = \"1\"", CompareTarget::Version, TargetUnion::Version(1), "="),

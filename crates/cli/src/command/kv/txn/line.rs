@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_split_and_quotes_taken_away() {
+    fn line_is_split_into_arguments_and_unquoted() {
         let words = split(r#"  put "a b" 'c "d' e"#);
         let expected = ["put", "a b", "c \"d", "e"].map(OsString::from);
         assert_eq!(words, Some(expected.to_vec()));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_those_of_the_commands() {
+    fn txn_requests_accept_the_flags_of_put_and_get() {
         let request = |line| parse(line).expect("it is well formed").request;
         let Some(Request::RequestPut(put)) = request("put k \"a\\nb\" --prev-kv --lease 1f") else {
             panic!("no put");

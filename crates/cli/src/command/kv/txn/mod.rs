@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn three_parts_with_an_empty_line_after_each() {
+    fn txn_input_is_parsed_into_compares_success_and_failure() {
         let (request, out) =
             output("mod(\"k\") > \"0\"\n\nput k v\nget k\n\ndel k --prefix\n\n", true);
         let request = request.expect("it is well formed");

@@ -68,7 +68,7 @@ mod tests {
     use super::leading;
 
     #[test]
-    fn a_string_and_what_follows() {
+    fn leading_quoted_string_is_unescaped_and_the_rest_returned() {
         for (text, inside, rest) in [
             (r#""k") = "v""#, &b"k"[..], r#") = "v""#),
             (r#""a\"b\\c\n\x00\101\u00fc"!"#, "a\"b\\c\n\0Aü".as_bytes(), "!"),

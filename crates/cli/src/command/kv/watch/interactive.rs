@@ -11,6 +11,7 @@ use crate::print::Printer;
 use clap::Parser;
 use client::WatchStream;
 use client::wire::WatchResponse;
+use ingress::task;
 use std::ffi::OsString;
 use std::io::BufRead;
 use tokio::sync::{broadcast, mpsc};
@@ -95,7 +96,7 @@ async fn start(
     }
     let mut watch = context.client.send_watch(request(args, &ProcessEnv)?);
     watch.next().await.map_err(ended)?;
-    tokio::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
+    task::spawn(follow(watch, args.command.clone(), progress.subscribe(), updates.clone()));
     Ok(())
 }
 

@@ -112,7 +112,7 @@ mod tests {
     use crate::args::env::tests::FakeEnv;
 
     #[test]
-    fn a_variable_names_the_key_if_no_word_does() {
+    fn watch_key_comes_from_the_environment_if_no_argument_is_given() {
         let made = FakeEnv::of(&[("ETCDCTL_WATCH_KEY", "a"), ("ETCDCTL_WATCH_RANGE_END", "c")]);
         let range = |words: &[&str]| {
             let words = words.iter().map(OsString::from).collect();

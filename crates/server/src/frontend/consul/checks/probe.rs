@@ -323,7 +323,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_check_reaches_only_what_its_author_may() {
+    fn health_check_targets_are_restricted_by_the_registering_address() {
         let prober =
             Prober::new(vec!["10.9.0.0/16".parse().unwrap(), "127.0.0.0/8".parse().unwrap()]);
         let (remote, local) =

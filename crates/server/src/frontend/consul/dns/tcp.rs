@@ -6,6 +6,7 @@ use crate::os::socket::tune_client;
 use crate::transport::evict::EvictOldest;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
+use ingress::task;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,7 @@ pub(super) async fn serve(listener: Listener, resolver: Arc<Resolver>, slots: Co
     let open = Arc::new(EvictOldest::new(CONNECTIONS_MAX));
     let take = move |socket, from: std::net::SocketAddr| {
         let (resolver, slots, open) = (Arc::clone(&resolver), slots.clone(), Arc::clone(&open));
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 _ = open.run(from.ip(), serve_connection(socket, from.ip(), &resolver, &slots)) => {}
                 () = resolver.dispatcher.closing() => {}

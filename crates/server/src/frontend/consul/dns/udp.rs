@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_gets_a_bounded_excess_in_each_second() {
+    fn amplification_is_limited_per_address_and_window() {
         let (start, victim) = (Instant::now(), IpAddr::from([192, 0, 2, 1]));
         let mut limit = AmplificationLimit::new(start);
         let mut admitted = |now, to| (0..2000).filter(|_| limit.admit(now, to, 1024)).count();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn sources_that_no_client_has_are_forged() {
+    fn implausible_source_ports_and_multicast_sources_count_as_forged() {
         let sources = ["192.0.2.1:0", "192.0.2.1:19", "[::ffff:224.0.0.1]:5353", "192.0.2.1:53"];
         assert_eq!(sources.map(|it| it.parse().is_ok_and(is_forged)), [true, true, true, false]);
     }

@@ -5,9 +5,9 @@ use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::{refusal, refused};
 use api::etcd::recipe::election as etcd_api;
 use api::etcd::recipe::observer::Observer;
+use ingress::task;
 use model::UnknownOutcome;
 use node::event::RequestError;
-use proto::server::election_server::Election;
 use proto::v3electionpb as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,11 +22,8 @@ pub(crate) struct ElectionService {
 
 type Observed = Result<wire::LeaderResponse, Status>;
 
-#[tonic::async_trait]
-impl Election for ElectionService {
-    type ObserveStream = ReceiverStream<Observed>;
-
-    async fn campaign(
+impl ElectionService {
+    pub(crate) async fn campaign(
         &self,
         request: Request<wire::CampaignRequest>,
     ) -> Result<Response<wire::CampaignResponse>, Status> {
@@ -35,7 +32,7 @@ impl Election for ElectionService {
         Ok(Response::new(etcd_api::elected(won, header)))
     }
 
-    async fn proclaim(
+    pub(crate) async fn proclaim(
         &self,
         request: Request<wire::ProclaimRequest>,
     ) -> Result<Response<wire::ProclaimResponse>, Status> {
@@ -44,7 +41,7 @@ impl Election for ElectionService {
         etcd_api::proclaimed(response, header).map(Response::new).map_err(refusal)
     }
 
-    async fn leader(
+    pub(crate) async fn leader(
         &self,
         request: Request<wire::LeaderRequest>,
     ) -> Result<Response<wire::LeaderResponse>, Status> {
@@ -53,15 +50,15 @@ impl Election for ElectionService {
         etcd_api::leads(response, header).map(Response::new).map_err(refusal)
     }
 
-    async fn observe(
+    pub(crate) async fn observe(
         &self,
         request: Request<wire::LeaderRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
+    ) -> Result<Response<ReceiverStream<Observed>>, Status> {
         let (responses, receiver) = mpsc::channel(RESPONSES_WAITING);
         let runner = RecipeRunner::of(&self.dispatcher, &request)?;
         let observer = Observer::new(&request.get_ref().name);
         let closing = self.dispatcher.closing();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let end = tokio::select! {
                 end = observe(runner, observer, &responses) => end,
                 () = responses.closed() => return,
@@ -73,7 +70,7 @@ impl Election for ElectionService {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
-    async fn resign(
+    pub(crate) async fn resign(
         &self,
         request: Request<wire::ResignRequest>,
     ) -> Result<Response<wire::ResignResponse>, Status> {

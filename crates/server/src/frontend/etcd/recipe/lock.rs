@@ -4,7 +4,6 @@ use super::{RecipeRunner, ask, claim};
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::status::refusal;
 use api::etcd::recipe::lock as etcd_api;
-use proto::server::lock_server::Lock;
 use proto::v3lockpb as wire;
 use tonic::{Request, Response, Status};
 
@@ -12,9 +11,8 @@ pub(crate) struct LockService {
     pub(crate) dispatcher: Dispatcher,
 }
 
-#[tonic::async_trait]
-impl Lock for LockService {
-    async fn lock(
+impl LockService {
+    pub(crate) async fn lock(
         &self,
         request: Request<wire::LockRequest>,
     ) -> Result<Response<wire::LockResponse>, Status> {
@@ -23,7 +21,7 @@ impl Lock for LockService {
         Ok(Response::new(etcd_api::locked(won, header)))
     }
 
-    async fn unlock(
+    pub(crate) async fn unlock(
         &self,
         request: Request<wire::UnlockRequest>,
     ) -> Result<Response<wire::UnlockResponse>, Status> {

@@ -17,6 +17,7 @@ use api::etcd::recipe::{Next, Outcome, Watch, refused};
 use base::WatchKey;
 use etcd::WatchFilter;
 use futures_util::FutureExt;
+use ingress::task;
 use model::UnknownOutcome;
 use node::event::{Events, Filter, RequestError, Response, ServiceResponse, WatchEvent};
 use prost::Message;
@@ -151,7 +152,7 @@ pub(super) async fn claim(
     // Spawned tasks start in any order, so the first write is submitted here. A cancelled claim that ran after
     // the client's next one with the same lease would take over its key and delete it.
     if task.as_mut().now_or_never().is_none() {
-        tokio::spawn(task);
+        task::spawn(task);
     }
     let stopped = || Err(refused(RequestError::Unknown(UnknownOutcome::Stopped)));
     receiver.await.unwrap_or_else(|_| stopped()).map_err(refusal)

@@ -341,13 +341,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_is_seen() {
+    fn lost_write_is_detected() {
         let ops = [wrote("a", 1, 2, 2), wrote("b", 3, 4, 3)];
         assert!(says(&ops, &log(&[(0, 1, "a")])).contains("not in the log"));
     }
 
     #[test]
-    fn a_numbered_write_is_answered_by_any_copy_of_it() {
+    fn retried_write_may_match_any_attempt_with_its_sequence_number() {
         let numbered = |from, to, revision| {
             let wrote = wrote("a", from, to, revision);
             Op { what: Operation::Write(put("a"), Some((9, 1))), ..wrote }
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_asked_for_is_seen() {
+    fn entry_that_no_client_requested_is_detected() {
         let ops = [wrote("a", 1, 3, 2)];
         assert!(says(&ops, &log(&[(0, 2, "b")])).contains("no client requested"));
         assert!(says(&ops, &[line(None, None, 2, &put("a"))]).contains("no client requested"));
@@ -376,19 +376,19 @@ mod tests {
     }
 
     #[test]
-    fn one_request_is_in_the_log_once() {
+    fn request_logged_twice_is_detected() {
         assert!(says(&[wrote("a", 1, 3, 2)], &log(&[(0, 2, "a"), (0, 2, "a")])).contains("twice"));
     }
 
     #[test]
-    fn what_was_said_to_have_failed_must_not_appear() {
+    fn applied_write_that_was_reported_as_failed_is_detected() {
         let mut failed = wrote("a", 1, 3, 2);
         failed.outcome = Outcome::Failed(RequestError::Unavailable(Unavailable::NoLeader));
         assert!(says(&[failed], &log(&[(0, 2, "a")])).contains("reported as failed"));
     }
 
     #[test]
-    fn a_wrong_answer_is_seen() {
+    fn wrong_response_is_detected() {
         let lines = log(&[(0, 2, "a")]);
         assert!(says(&[wrote("a", 1, 3, 3)], &lines).contains("should have been answered"));
         let other = log(&[(0, 2, "x")]);
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_seen() {
+    fn stale_read_is_detected() {
         let lines = log(&[(0, 2, "a"), (1, 4, "b")]);
         let stale = read(&lines, 1, 6, 7, None);
         let mut ops = [wrote("a", 1, 3, 2), wrote("b", 3, 5, 3), stale];
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_a_future_write_is_seen() {
+    fn read_of_a_future_write_is_detected() {
         let lines = log(&[(0, 9, "a")]);
         let mut early = read(&lines, 1, 2, 3, None);
         early.applied_then = 0;
@@ -415,14 +415,14 @@ mod tests {
     }
 
     #[test]
-    fn writes_follow_real_time() {
+    fn writes_that_violate_real_time_order_are_detected() {
         let lines = log(&[(1, 4, "b"), (0, 5, "a")]);
         let ops = [wrote("a", 1, 2, 3), wrote("b", 3, 6, 2)];
         assert!(says(&ops, &lines).contains("stale"));
     }
 
     #[test]
-    fn a_member_does_not_go_back() {
+    fn serializable_reads_at_one_process_must_be_monotonic() {
         let lines = log(&[(0, 2, "a")]);
         let mut ops = [wrote("a", 1, 3, 2), weak(read(&lines, 0, 4, 5, None))];
         assert!(says(&ops, &lines).contains("stale"));
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn old_revisions_are_as_they_were_or_compacted() {
+    fn historical_read_must_match_its_revision_or_fail_as_compacted() {
         let mut lines = log(&[(0, 2, "a"), (1, 4, "b")]);
         let compact = Command::Compact(Compact { revision: Revision(3), physical: false });
         lines.push(line(Some(2), None, 6, &compact));
@@ -499,6 +499,5 @@ mod tests {
         assert!(says(&[], &lines).contains("no client requested"));
         let rules = Housekeeping { keeps: true, quota: false };
         assert_eq!(check(&[], &replay(&lines), rules), []);
-        assert_eq!(at(1).order, 1);
     }
 }

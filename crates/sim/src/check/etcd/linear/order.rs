@@ -32,7 +32,7 @@ mod tests {
     use base::Time;
 
     #[test]
-    fn only_what_is_over_counts() {
+    fn real_time_bound_counts_only_completed_operations() {
         let at = |order| Timestamp { time: Time(order), order };
         let mut floor = RealTimeBound::default();
         floor.add(at(5), 7);

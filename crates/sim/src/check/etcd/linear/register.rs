@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_may_be_in_any_order() {
+    fn concurrent_calls_may_linearize_in_any_order() {
         let came = call(CheckpointSwitch { from: false }, 1, 9);
         assert!(good(&[came, call(Read(false), 2, 3), call(Read(true), 4, 5)]));
         assert!(!good(&[

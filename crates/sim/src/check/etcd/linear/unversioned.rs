@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_was_seen_to_be_gone_is_not_renewed() {
+    fn renewal_of_a_lease_observed_as_expired_is_detected() {
         assert!(good(&[granted(1, 2), renewed(1, 3, 4), listed(vec![], 5, 6), renewed(0, 7, 8)]));
         assert!(!good(&[granted(1, 2), listed(vec![], 5, 6), renewed(1, 7, 8)]));
         assert!(!good(&[granted(1, 2), renewed(0, 3, 4), listed(vec![7], 5, 6)]));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_revoked_once() {
+    fn double_revocation_of_a_lease_is_detected() {
         let revoke =
             |from, to| wrote(Command::LeaseRevoke { id: 7 }, from, to, Ok(OpResult::LeaseRevoke));
         assert!(good(&[granted(1, 2), revoke(3, 4)]));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_stands_until_it_is_called_off() {
+    fn alarm_must_stay_active_until_it_is_deactivated() {
         let off = AlarmChange { alarm: ALARM, raise: false };
         let off = wrote(Command::Alarm(off), 3, 4, Ok(OpResult::Alarm(vec![ALARM])));
         let has_alarm = |alarms, from, to| {

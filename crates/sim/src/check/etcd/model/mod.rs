@@ -260,7 +260,7 @@ mod tests {
 
     /// The naive keyspace and the real one agree, command by command.
     #[test]
-    fn the_model_agrees_with_the_machine() {
+    fn reference_model_agrees_with_the_state_machine() {
         let mut prng = Prng::new(1);
         let mut machine = etcd::Machine::new(KeyspaceId(1));
         let mut model = Model::default();

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_is_never_folded_into_failed() {
+    fn unknown_outcome_is_never_classified_as_failure() {
         for why in [
             Unavailable::NoLeader.into(),
             Unavailable::TooManyRequests.into(),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_the_kind_of_its_text_and_the_details_of_the_lane() {
+    fn error_kind_comes_from_the_status_and_details_from_the_lane() {
         let lane_error = |why| {
             Response::Service(ServiceResponse::Etcd(etcd::Response {
                 revision: Revision(9),

@@ -106,7 +106,7 @@ fn a_bad_frame_in_a_session_gets_an_error_or_ends_its_connection() {
 }
 
 #[test]
-fn a_client_with_the_session_of_another_or_a_higher_zxid_is_refused_and_disturbs_nobody() {
+fn wrong_session_password_or_future_zxid_is_rejected() {
     let (_server, address) = start("refused");
     let mut owner = Client::open(address, &Session::default().request(0));
     let session = owner.session().unwrap();
@@ -119,7 +119,7 @@ fn a_client_with_the_session_of_another_or_a_higher_zxid_is_refused_and_disturbs
 }
 
 #[test]
-fn megabytes_of_watches_are_set_again() {
+fn set_watches_restores_megabytes_of_watches() {
     let (_server, address) = start("watches");
     let (mut watcher, mut writer) = (Client::connect(address), Client::connect(address));
     let paths: Vec<String> = (0..60_000).map(|number| format!("/{number:040}")).collect();
@@ -133,7 +133,7 @@ fn megabytes_of_watches_are_set_again() {
 }
 
 #[test]
-fn the_ephemerals_of_a_large_session_all_go_when_it_closes() {
+fn closing_a_large_session_deletes_all_its_ephemeral_znodes() {
     let (_server, address) = start("ephemerals");
     let (mut owner, mut watcher) = (Client::connect(address), Client::connect(address));
     let one = [int(CREATE), vec![0], int(-1), create_with("/", b"", ["world", "anyone"], 3)];

@@ -1,4 +1,4 @@
-//! The binary `trimaran`: a server, a dev cluster, the commands of etcdctl, the simulator and a
+//! The program `trimaran`: a server, a dev cluster, the commands of etcdctl, the simulator and a
 //! load generator.
 
 mod args;
@@ -19,12 +19,8 @@ use os::program::Program;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// Several threads allocate and free requests at once, which is slow with the system allocator.
-/// `.cargo/config.toml` configures it.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-fn main() -> ExitCode {
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
     let mut words: Vec<OsString> = std::env::args_os().skip(1).collect();
     if words.first().is_some_and(|word| word == "ctl") {
         words.remove(0);

@@ -1,0 +1,283 @@
+//! Builds the documentation as a book, and checks the links in its HTML.
+//!
+//! The pages are written for a repository browser: their links lead from file to file, and some chapters are outside
+//! `docs`. mdBook calls [`preprocess`], which gives those chapters a path in the book and adapts the links.
+
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::{fs, io};
+use xtask::{Result, shell};
+
+/// `build-dir` in book.toml.
+const OUTPUT: &str = "target/book";
+
+const SUMMARY: &str = "docs/SUMMARY.md";
+
+/// Builds the book. Fails if a link is broken or a page is missing from the table of contents.
+pub(crate) fn build() -> Result {
+    shell::output("mdbook --version").map_err(|_| "mdbook 0.5 is missing from the PATH")?;
+    shell::run(&[], "mdbook build")?;
+    let output = shell::root().join(OUTPUT);
+    let mut pages = BTreeMap::new();
+    for path in files(&output, ".", "html")? {
+        let html = fs::read_to_string(output.join(&path))?;
+        pages.insert(path, html);
+    }
+    let mut problems = broken_links(&pages, &|path| output.join(path).is_file());
+    problems.extend(unlisted(&shell::read(SUMMARY)?, &files(shell::root(), "docs", "md")?));
+    if !problems.is_empty() {
+        return Err(problems.join("\n").into());
+    }
+    println!("book: {} pages in {OUTPUT}, no broken link", pages.len());
+    Ok(())
+}
+
+/// mdBook's protocol for preprocessors: it asks `supports RENDERER`, then sends `[context, book]` and reads the book.
+pub(crate) fn preprocess(args: &[&str]) -> Result {
+    if let ["supports", _] = args {
+        return Ok(());
+    }
+    let mut input: Value = serde_json::from_reader(io::stdin().lock())?;
+    let book = input.get_mut(1).ok_or("expected mdBook's input")?;
+    let repository = Repository {
+        chapters: chapters(&shell::read(SUMMARY)?),
+        exists: &|path| shell::root().join(path).exists(),
+    };
+    repository.adapt_items(book.get_mut("items").ok_or("expected a book of mdBook 0.5")?);
+    Ok(serde_json::to_writer(io::stdout().lock(), book)?)
+}
+
+/// The files with this extension anywhere in `folder`, as sorted paths from `root`.
+pub(super) fn files(root: &Path, folder: &str, extension: &str) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(root.join(folder))? {
+        let entry = entry?;
+        let path = normalize(&format!("{folder}/{}", entry.file_name().display()));
+        if entry.file_type()?.is_dir() {
+            found.extend(files(root, &path, extension)?);
+        } else if Path::new(&path).extension().is_some_and(|it| it == extension) {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// The files that the table of contents lists, as paths from the root.
+fn chapters(summary: &str) -> BTreeSet<String> {
+    let links = summary.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    links.filter(|link| !link.is_empty()).map(|link| resolve(SUMMARY, link)).collect()
+}
+
+fn unlisted(summary: &str, pages: &[String]) -> Vec<String> {
+    let listed = chapters(summary);
+    let missing = pages.iter().filter(|page| *page != SUMMARY && !listed.contains(*page));
+    missing.map(|page| format!("{page} is missing from {SUMMARY}")).collect()
+}
+
+/// What a link can lead to. All paths are from the root.
+struct Repository<'a> {
+    chapters: BTreeSet<String>,
+    exists: &'a dyn Fn(&str) -> bool,
+}
+
+impl Repository<'_> {
+    fn adapt_items(&self, items: &mut Value) {
+        let items = items.as_array_mut().into_iter().flatten();
+        for chapter in items.filter_map(|item| item.get_mut("Chapter")?.as_object_mut()) {
+            // A heading without a page has no path.
+            if let Some(path) = chapter.get("path").and_then(Value::as_str) {
+                let file = resolve(SUMMARY, path);
+                let text = chapter.get("content").and_then(Value::as_str).unwrap_or_default();
+                chapter.insert("content".into(), self.adapt_links(&file, text).into());
+                chapter.insert("path".into(), book_path(&file).into());
+            }
+            if let Some(children) = chapter.get_mut("sub_items") {
+                self.adapt_items(children);
+            }
+        }
+    }
+
+    /// Rewrites each `[label](link)` that is not in a code span or a code block.
+    fn adapt_links(&self, file: &str, mut text: &str) -> String {
+        let mut adapted = String::new();
+        // The positions in `adapted` of the brackets that are open.
+        let mut brackets = Vec::new();
+        while let Some(first) = text.chars().next() {
+            let mut length = first.len_utf8();
+            match first {
+                '`' => length = code_length(text),
+                '[' => brackets.push(adapted.len()),
+                ']' => {
+                    let link = text.strip_prefix("](").and_then(|rest| rest.split_once(')'));
+                    if let Some((start, (link, rest))) = brackets.pop().zip(link) {
+                        let label = adapted.split_off(start + 1);
+                        adapted.pop();
+                        adapted += &self.adapt_link(file, &label, link);
+                        text = rest;
+                        continue;
+                    }
+                }
+                _ => {}
+            }
+            let (copied, rest) = text.split_at(length);
+            adapted += copied;
+            text = rest;
+        }
+        adapted
+    }
+
+    /// A link to a file that the book lacks becomes its path. A broken link stays, so that [`build`] reports it.
+    fn adapt_link(&self, file: &str, label: &str, link: &str) -> String {
+        let (path, fragment) = link.split_at(link.find('#').unwrap_or(link.len()));
+        let mut target = resolve(file, path);
+        if path.is_empty() || is_external(link) || !(self.exists)(&target) {
+            return format!("[{label}]({link})");
+        }
+        let index = format!("{target}/README.md");
+        if self.chapters.contains(&index) {
+            target = index;
+        }
+        let is_asset = target.starts_with("docs/") && Path::new(&target).extension().is_some();
+        if is_asset || self.chapters.contains(&target) {
+            let up = "../".repeat(book_path(file).matches('/').count());
+            format!("[{label}]({up}{}{fragment})", book_path(&target))
+        } else if Path::new(label.trim_matches('`')).file_name() == Path::new(&target).file_name() {
+            format!("`{target}`")
+        } else {
+            format!("{label} (`{target}`)")
+        }
+    }
+}
+
+/// The length of the code span or block at the start of the text: up to the next run of as many backticks.
+fn code_length(text: &str) -> usize {
+    let rest = text.trim_start_matches('`');
+    let ticks = text.len() - rest.len();
+    ticks + rest.find(&"`".repeat(ticks)).map_or(0, |end| end + ticks)
+}
+
+/// Where a file of the repository is in the book.
+fn book_path(file: &str) -> String {
+    let path = file.strip_prefix("docs/").map_or(format!("repository/{file}"), String::from);
+    path.strip_suffix("README.md").map_or(path.clone(), |folder| format!("{folder}index.md"))
+}
+
+fn is_external(link: &str) -> bool {
+    link.contains("://") || link.starts_with("mailto:")
+}
+
+/// The path to which a link in `file` leads.
+fn resolve(file: &str, link: &str) -> String {
+    normalize(&format!("{file}/../{link}"))
+}
+
+/// Removes `.` and `..`. A path that leaves its root keeps `..` at its start.
+fn normalize(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/').filter(|part| !matches!(*part, "" | ".")) {
+        if part == ".." && parts.last().is_some_and(|last| *last != "..") {
+            parts.pop();
+        } else {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
+/// Checks each link, anchor and image. `pages` has the HTML for each path, and `exists` knows the other files.
+fn broken_links(pages: &BTreeMap<String, String>, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let mut broken = Vec::new();
+    for (page, html) in pages {
+        let links = attributes(html, " href=\"").chain(attributes(html, " src=\""));
+        for link in links.filter(|link| !is_external(link)) {
+            let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if path.is_empty() { page.clone() } else { resolve(page, path) };
+            let works = match pages.get(&target) {
+                Some(html) => anchor.is_empty() || html.contains(&format!(" id=\"{anchor}\"")),
+                None => !target.starts_with("..") && exists(&target),
+            };
+            if !works {
+                broken.push(format!("{OUTPUT}/{page}: `{link}` does not exist"));
+            }
+        }
+    }
+    broken
+}
+
+/// The values that follow `start` inside tags.
+fn attributes<'a>(html: &'a str, start: &'a str) -> impl Iterator<Item = &'a str> {
+    let tags = html.split('<').filter_map(|rest| rest.split('>').next());
+    tags.filter_map(move |tag| tag.split_once(start)?.1.split('"').next())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Repository, broken_links, chapters, unlisted};
+    use serde_json::json;
+
+    const SUMMARY: &str =
+        "[A](README.md)\n- [B]()\n  - [C](tour/README.md)\n- [D](../SECURITY.md)\n- [E](a/b.md)";
+
+    fn repository() -> Repository<'static> {
+        Repository { chapters: chapters(SUMMARY), exists: &|path| !path.contains("missing") }
+    }
+
+    #[test]
+    fn links_lead_to_the_path_in_the_book() {
+        let adapt = |text| repository().adapt_links("docs/a/b.md", text);
+        assert_eq!(adapt("[x](../../SECURITY.md#y)"), "[x](../repository/SECURITY.md#y)");
+        assert_eq!(adapt("[`x`\ny](../README.md)"), "[`x`\ny](../index.md)");
+        assert_eq!(adapt("[x](../tour/)"), "[x](../tour/index.md)");
+        assert_eq!(adapt("![x [1]](c.svg)"), "![x [1]](../a/c.svg)");
+    }
+
+    #[test]
+    fn links_to_source_files_become_code() {
+        let adapt = |text| repository().adapt_links("docs/a/b.md", text);
+        assert_eq!(adapt("[`kv/a.rs`](../../crates/kv/src/a.rs):"), "`crates/kv/src/a.rs`:");
+        assert_eq!(adapt("a [unit](../../deploy/a.service)"), "a unit (`deploy/a.service`)");
+    }
+
+    #[test]
+    fn code_and_other_links_stay() {
+        for text in [
+            "`[x](../README.md)` ``a ` [x](../README.md)``",
+            "```text\n` [x](../README.md)\n```",
+            "[x](#y) [x](https://example.com) [x](../../missing.rs) [é] (z) ] `",
+        ] {
+            assert_eq!(repository().adapt_links("docs/a/b.md", text), text);
+        }
+    }
+
+    #[test]
+    fn a_chapter_outside_docs_moves_into_the_book() {
+        let book = |path, content| {
+            let chapter = json!({"Chapter": {"path": path, "content": content}});
+            json!([{"PartTitle": "A"}, {"Chapter": {"path": null, "sub_items": [chapter]}}])
+        };
+        let mut items = book("../SECURITY.md", "[x](docs/a/b.md)");
+        repository().adapt_items(&mut items);
+        assert_eq!(items, book("repository/SECURITY.md", "[x](../a/b.md)"));
+    }
+
+    #[test]
+    fn a_page_must_be_in_the_summary() {
+        let pages = ["docs/SUMMARY.md", "docs/a/b.md", "docs/a/c.md"].map(String::from);
+        assert_eq!(unlisted(SUMMARY, &pages), ["docs/a/c.md is missing from docs/SUMMARY.md"]);
+    }
+
+    #[test]
+    fn broken_links_anchors_and_images_are_found() {
+        let count = |html: &str| {
+            let pages = [("a/b.html", html), ("c.html", r#"<h1 id="d">"#)];
+            let pages = pages.map(|(path, html)| (path.into(), html.into())).into();
+            broken_links(&pages, &|path| path.ends_with("e.svg")).len()
+        };
+        assert_eq!(count(r#"<a href="../c.html#d"> href="x" <img src="e.svg">"#), 0);
+        assert_eq!(count(r#"<a href="https://example.com/x">"#), 0);
+        assert_eq!(count(r##"<a href="c.html"><a href="../c.html#x"><a href="#d">"##), 3);
+        assert_eq!(count(r#"<img src="f.svg"><img src="../../e.svg">"#), 2);
+    }
+}

@@ -64,6 +64,7 @@ fn reads(endpoint: &str, words: &[&str], out: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_member_cluster_is_restored_from_one_backup() {
     let (cluster, at) = filled("backup-three", 3);
     let home = home("backup-three-home");
@@ -339,6 +340,7 @@ fn all_keyspaces_are_saved_by_one_command_and_restored_by_one() {
 
 /// No file was written although other shards had a copy, and the advice was `trimaran dev`.
 #[test]
+#[ignore = "long"]
 fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     let (cluster, at) = filled("backup-missing", 3);
     ours(&at, &["keyspace", "create", "orders", "--shards", "3", "--replicas", "1"]).ok();

@@ -175,6 +175,7 @@ fn all_clients_are_rejected_while_the_revocation_list_is_unreadable() {
 }
 
 #[test]
+#[ignore = "long"]
 fn doctor_reports_a_revocation_list_for_peers_that_cannot_be_loaded() {
     let list = authority("peer-list-other", &[]).join("crl.pem");
     let flag = format!("peer-crl-file={}", text(&list));

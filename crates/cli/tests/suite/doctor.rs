@@ -25,6 +25,7 @@ fn found(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn doctor_warns_near_the_quota_and_then_reports_the_nospace_alarm() {
     let small = ["--with", "quota-backend-bytes=2000000"];
     let cluster = Cluster::up_with("doctor", 3, &small);

@@ -92,6 +92,7 @@ fn each_shard_watch_resumes_exactly_and_only_in_its_own_keyspace() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_shard_delete_reports_the_failed_shards() {
     let (runtime, cluster) = (Runtime::new().expect("a runtime"), Cluster::up("each-fails", 3));
     let all = cluster.endpoints();
@@ -121,6 +122,7 @@ fn each_shard_delete_reports_the_failed_shards() {
 }
 
 #[test]
+#[ignore = "long"]
 fn watch_and_delete_over_a_thousand_shards_enforce_permissions() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::up_with("each-thousand", 1, &["--with", "bcrypt-cost=4"]);

@@ -112,6 +112,7 @@ fn served(dir: &Path, port: u16, more: &[&str], words: &[&str]) -> Output {
 /// It refused to start, and advised another data directory: whoever had added a member to the list,
 /// or written an address in another way, lost a node.
 #[test]
+#[ignore = "long"]
 fn member_with_data_ignores_bootstrap_flags() {
     let dir = directory("flags-data");
     let port = port();

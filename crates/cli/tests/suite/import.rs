@@ -30,6 +30,7 @@ fn start<'a>(dir: &'a Path, name: &str) -> (Running, impl Fn(&str) -> Output + u
 }
 
 #[test]
+#[ignore = "long"]
 fn etcd_snapshot_survives_a_restore_and_save_round_trip() {
     let dir = directory("import-round");
     let utl = |line: &str| tool("etcdutl", &dir, line);

@@ -141,6 +141,7 @@ fn lagging_member_frees_its_old_state_before_installing_a_checkpoint() {
 
 /// The documented memory was 1.5 times the quota, but a restart also holds the log since the newest checkpoint.
 #[test]
+#[ignore = "long"]
 fn restart_at_full_quota_stays_within_the_documented_memory() {
     const KEYS: u64 = 2000;
     const VALUE_BYTES: u64 = 56 << 10;

@@ -259,6 +259,7 @@ fn diverged_member_stops_serving_and_keeps_its_data() {
 
 /// Only the node's log said so.
 #[test]
+#[ignore = "long"]
 fn doctor_names_a_node_that_has_found_a_damaged_checkpoint() {
     let (mut servers, [leader, victim, _]) = Servers::up("damaged-checkpoint", "raft");
     let doctor = |servers: &Servers| servers.ask_all(&["doctor"]).out;

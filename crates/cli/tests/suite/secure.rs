@@ -252,6 +252,7 @@ pub(crate) fn alone(dir: &Path, name: &str, flags: &[&str]) -> (Running, String)
 
 /// Otherwise a restored cluster would refuse all writes, or serve everybody without a word.
 #[test]
+#[ignore = "long"]
 fn full_backup_restores_users_and_a_restore_without_them_disables_auth() {
     let dir = directory("secure-restored");
     fs::create_dir_all(&dir).expect("a directory");

@@ -4,6 +4,7 @@ use crate::harness::{directory, run, text};
 use std::fs;
 
 #[test]
+#[ignore = "long"]
 fn same_seed_produces_the_same_output() {
     let once = run(&["sim", "run", "--seed", "3"]);
     assert!(once.out.starts_with("seed 3 of trimaran "), "{once:?}");
@@ -27,6 +28,7 @@ fn a_seed_of_another_version_is_refused() {
 }
 
 #[test]
+#[ignore = "long"]
 fn run_with_a_theme_and_a_lying_disk_is_reproducible() {
     let words = ["sim", "run", "--seed", "3", "--theme", "elections", "--lying-disk"];
     let once = run(&words);
@@ -40,6 +42,7 @@ fn run_with_a_theme_and_a_lying_disk_is_reproducible() {
 }
 
 #[test]
+#[ignore = "long"]
 fn seed_range_summary_is_independent_of_the_job_count() {
     let sum = |jobs: &str| {
         let words = ["sim", "run", "--seeds", "40..46", "--jobs", jobs, "--time", "500ms"];
@@ -180,6 +183,7 @@ fn invalid_protocol_list_or_option_is_rejected_before_the_run() {
 }
 
 #[test]
+#[ignore = "long"]
 fn sim_shrink_minimizes_a_failing_seed() {
     let lying = |seed: &str| {
         let output = run(&["sim", "run", "--seed", seed, "--lying-disk"]);

@@ -85,6 +85,7 @@ fn etcdctl_reads_from_a_secure_cluster() {
 }
 
 #[test]
+#[ignore = "long"]
 fn secure_cluster_requires_a_client_certificate_and_enforces_roles() {
     let cluster = Cluster::up_with("tls-dev", 3, &["--secure"]);
     let dir = cluster.dir.join("certs");

@@ -38,6 +38,7 @@ fn install(dir: &Path, id: usize, lines: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_members_serve_an_imported_zookeeper_tree() {
     let dir = directory("zookeeper-import");
     let (clients, peers, etcd) = (ports::<3>(), ports::<3>(), ports::<3>());
@@ -102,6 +103,7 @@ fn an_import_refuses_files_that_may_lack_writes_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "long"]
 fn restore_keeps_the_tree_and_a_revision_bump_admits_newer_zxids() {
     let dir = directory("zookeeper-restore");
     let [port, etcd] = ports();

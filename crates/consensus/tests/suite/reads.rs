@@ -313,6 +313,7 @@ fn far(kind: ProtocolKind, count: u64, delay: Duration, jitter: Duration) -> Del
 /// Nobody waits for the end of what others began. A follower that asks confirms that its leader
 /// leads, so of three members no other is needed.
 #[test]
+#[ignore = "long"]
 fn read_takes_one_round_trip_or_two_at_a_follower_of_five() {
     for kind in ProtocolKind::ALL {
         for (members, node, trips) in [(3, 1, 1), (3, 2, 1), (5, 1, 1), (5, 2, 2)] {

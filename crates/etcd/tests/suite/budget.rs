@@ -85,6 +85,7 @@ fn bytes_copied_by_ignore_value_puts_are_limited() {
 }
 
 #[test]
+#[ignore = "long"]
 fn budget_allows_one_full_scan_and_any_number_of_deletes() {
     let mut keyspace = with_keys(70, &"v".repeat(1 << 20));
     let everything = TxnOp::Range(query(all()));

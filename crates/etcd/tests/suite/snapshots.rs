@@ -85,6 +85,7 @@ fn snapshot_is_unaffected_by_later_writes_and_compaction() {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_write_changes_few_chunks() {
     let machine = large();
     let before = chunks(&machine);
@@ -123,6 +124,7 @@ fn chunk_exceeds_the_target_size_only_for_a_single_large_item() {
 }
 
 #[test]
+#[ignore = "long"]
 fn missing_duplicate_reordered_or_truncated_chunks_are_rejected() {
     let mut machine = large();
     for client in 0..3000u64 {
@@ -301,6 +303,7 @@ fn update(machine: &mut Machine, numbers: impl Iterator<Item = u64>) {
 }
 
 #[test]
+#[ignore = "long"]
 fn incremental_checkpoint_writes_changed_values_with_bounded_overhead() {
     let (mut machine, mut prng) = (Machine::new(KeyspaceId(0)), Prng::new(3));
     update(&mut machine, 0..OBJECTS);

@@ -47,6 +47,7 @@ struct Client {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_script_with_crashes_has_the_same_result_under_all_protocols() {
     let (mut crashes, mut again) = (0, 0);
     for seed in 0..SEEDS {

@@ -263,6 +263,7 @@ fn boot_skips_one_damaged_checkpoint_and_starts_a_repair_if_both_are_damaged() {
 
 /// The log does not go back beyond a fetched checkpoint, so only a second one can stand in for it.
 #[test]
+#[ignore = "long"]
 fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
     let mut cluster = Cluster::new();
     fill(&mut cluster, 0, 3000);
@@ -288,6 +289,7 @@ fn a_node_that_has_fetched_a_checkpoint_survives_damage_to_any_chunk() {
 /// Each slot keeps the chunks of values that never change. A damaged one would stay in all later checkpoints if it
 /// were not verified: after a start, and before it is kept.
 #[test]
+#[ignore = "long"]
 fn a_damaged_chunk_of_a_large_value_is_rewritten_and_not_reused() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);

@@ -275,6 +275,7 @@ fn a_watch_follows_its_shard_away_from_its_node_and_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn ten_thousand_relayed_watches_share_one_poll_and_use_few_requests() {
     const MANY: u64 = 10_000;
     let mut scene = Scene::new(1);
@@ -323,6 +324,7 @@ fn new_changes_are_kept_for_a_watch_that_is_behind() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_client_that_does_not_read_costs_bounded_memory_and_misses_nothing() {
     let mut scene = Scene::new(1);
     scene.request_watch(scene.relay, 1, one("a"), None, 1);

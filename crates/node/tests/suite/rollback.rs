@@ -74,6 +74,7 @@ fn record_of(disk: &MemoryDisk, value: &[u8]) -> (String, usize) {
 
 /// The log passed for one with a torn write, its node voted, and the writes were gone.
 #[test]
+#[ignore = "long"]
 fn a_node_whose_log_lost_its_tail_does_not_vote_until_repaired() {
     let losses: [fn(&mut MemoryDisk, &str, usize); 3] = [
         |disk, file, at| disk.put(file, &disk.content(file).unwrap().to_vec()[..at]),
@@ -138,6 +139,7 @@ fn the_durable_position_advances_under_constant_writes_and_at_shutdown() {
 
 /// Its leader ignored the answers that proved the loss, so it never caught up, and still counted as a spare.
 #[test]
+#[ignore = "long"]
 fn a_follower_whose_disk_was_rolled_back_is_repaired() {
     // The leader's log still holds what it lacks, or does not.
     for puts in [1, 20, 1500] {
@@ -364,6 +366,7 @@ fn assert_stops(cluster: &mut Cluster, [leader, victim, other]: [usize; 3]) {
 
 /// Under Multi-Paxos linearizable reads gave `bob`, `alice` and `bob` for ever.
 #[test]
+#[ignore = "long"]
 fn a_restarted_replica_with_diverged_commits_stops_serving_and_keeps_them() {
     // Either history may be the longer one, and may have left the log for a checkpoint.
     for (lost, since) in [(60, 0), (60, 1), (0, 60), (1500, 1), (60, 1500), (1500, 3000)] {

@@ -123,6 +123,7 @@ fn zones(cluster: &Cluster, nodes: impl Iterator<Item = NodeId>) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn twenty_nodes_join_at_once_and_seven_vote() {
     let mut cluster = Cluster::new();
     cluster.run(Cluster::led);

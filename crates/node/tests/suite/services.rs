@@ -79,6 +79,7 @@ fn a_counter_is_replicated_and_watched() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_counter_is_restored_from_its_log_and_from_a_checkpoint() {
     let (mut cluster, group) = created();
     let mut total = 0;

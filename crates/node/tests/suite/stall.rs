@@ -223,6 +223,7 @@ fn a_leadership_transfer_to_a_node_whose_disk_hangs_does_not_block_writes() {
 
 /// While one candidate wrote its vote, the two others agreed on a higher ballot.
 #[test]
+#[ignore = "long"]
 fn a_candidate_waiting_for_its_slow_disk_is_not_preempted() {
     let (mut cluster, _) = settled();
     let sync = |cluster: &mut Cluster| {

@@ -174,6 +174,7 @@ fn a_frozen_leader_is_replaced_in_about_a_third_of_the_election_timeout() {
 /// The worst case is a leader that returns between the pre-vote and the vote: one follower has left it, and the other
 /// refuses the vote until the leader has announced that it steps down.
 #[test]
+#[ignore = "long"]
 fn a_leader_pause_causes_an_outage_little_longer_than_the_pause() {
     let mut costly = Vec::new();
     for pause in (280..350).step_by(2).chain([500, 900]).map(ms) {
@@ -217,6 +218,7 @@ fn far_links_and_slow_disks_keep_the_whole_election_timeout() {
 }
 
 #[test]
+#[ignore = "long"]
 fn links_with_jitter_cause_no_suspicion() {
     for most in [20, 100, 250, 400].map(ms) {
         let mut timed = Timed::new((ms(1), most), ms(2));

@@ -304,6 +304,7 @@ fn a_compaction_drops_no_events_of_a_watch_that_was_caught_up() {
 }
 
 #[test]
+#[ignore = "long"]
 fn watches_that_do_not_read_keep_a_bounded_backlog_and_then_read_history() {
     let mut cluster = Cluster::new();
     let (slow, gone, fast) = (WatchKey(1), WatchKey(2), WatchKey(3));

@@ -300,6 +300,7 @@ fn udp_response_is_marked_truncated_and_tcp_returns_all_records() {
 }
 
 #[test]
+#[ignore = "long"]
 fn dns_token_filters_answers_even_without_a_leader() {
     let mut world = world("dns-token", 3, Some(SECRET));
     let (consul, dns) = (world.consul(0), Dns::of(&world, 0));

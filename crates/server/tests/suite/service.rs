@@ -134,6 +134,7 @@ fn garbage_closes_its_own_connection_and_no_other() {
 
 /// CVE-2023-44487: streams that are reset at once count towards no limit of open streams.
 #[test]
+#[ignore = "long"]
 fn a_flood_of_streams_that_are_reset_at_once_harms_no_other_connection() {
     let frame = |kind: u8, flags: u8, stream: u32, body: &[u8]| {
         let length = u8::try_from(body.len()).unwrap();

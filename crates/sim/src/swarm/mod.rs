@@ -196,17 +196,3 @@ impl fmt::Display for SwarmReport {
         write!(f, "{} failed", self.failed.len())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use core::time::Duration;
-
-    #[test]
-    fn swarm_result_does_not_depend_on_the_thread_count() {
-        let options = Options { time: Some(Duration::from_millis(300)), ..Options::default() };
-        let [one, two] = [1, 2].map(|jobs| swarm_with(20..26, &options, jobs, &|_| ()));
-        assert_eq!((one.counts, one.trace, one.failed), (two.counts, two.trace, two.failed));
-        assert!(one.counts.steps > 1_000);
-    }
-}

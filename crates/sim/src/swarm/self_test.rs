@@ -84,16 +84,3 @@ impl fmt::Display for SelfTest {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_known_bad_runs_are_detected() {
-        let self_test = SelfTest::run_both();
-        assert!(self_test.caught(), "{self_test}");
-        let blind = SelfTest { history: None, ..self_test };
-        assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));
-    }
-}

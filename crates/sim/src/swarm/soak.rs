@@ -212,14 +212,25 @@ pub fn progress(progress: &Progress, passed: Duration, most: Option<Duration>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Violation;
     use crate::run::Options;
-    use crate::swarm::{SeedOutcome, swarm_with};
+    use crate::run::report::Marks;
+    use crate::swarm::SeedOutcome;
+    use crate::swarm::self_test::SelfTest;
 
     fn soak(counts: Counts, seeds: u64) -> Soak {
-        let options = Options { time: Some(Duration::from_millis(1)), ..Options::default() };
-        let mut swarm = swarm_with(0..1, &options, 1, &|_| ());
-        (swarm.counts, swarm.seeds) = (counts, 0..seeds);
-        swarm.failed.clear();
+        let violation = Violation::new("test", "a known-bad run was detected".into());
+        let swarm = SwarmReport {
+            seeds: 0..seeds,
+            options: Options::default(),
+            counts,
+            marks: Marks::now(),
+            trace: 0,
+            progress: Default::default(),
+            self_test: SelfTest { disk: Some((0, violation.clone())), history: Some(violation) },
+            failed: Vec::new(),
+            short: Vec::new(),
+        };
         Soak { swarm, cpu: Duration::from_secs(2), wall: Duration::from_secs(1), jobs: 2 }
     }
 

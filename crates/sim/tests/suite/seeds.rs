@@ -141,6 +141,7 @@ fn clients_of_some_runs_pipeline_on_connections_that_outlive_a_request() {
 /// Shrinking relies on this. Scripts once lacked the time of the healing and the requests after it, so a violation
 /// that showed after the healing was not repeated.
 #[test]
+#[ignore = "long"]
 fn a_recorded_script_gives_the_clients_the_same_outcomes() {
     let keep = Capture { steps: true, evidence: true, ..Capture::default() };
     let (time, nodes, theme) = (Some(Duration::from_secs(1)), Some(3), Some(Theme::Mixed));

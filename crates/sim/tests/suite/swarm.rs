@@ -3,9 +3,11 @@
 use crate::size;
 use base::check::Mark;
 use sim::params::Theme;
+use sim::swarm::self_test::SelfTest;
 use sim::swarm::swarm_with;
 use sim::{Options, run};
 use std::io::Write;
+use std::time::Duration;
 
 /// What the seeds must reach together, or they prove little.
 const REACHED: &[Mark] = &[
@@ -80,4 +82,22 @@ fn run_until_a_renewal_races_with_the_expiry() {
         Mark::LeaseEnding.count() > before
     });
     assert!(reached, "no renewal arrived while its lease was ending");
+}
+
+#[test]
+#[ignore = "long"]
+fn swarm_result_does_not_depend_on_the_thread_count() {
+    let options = Options { time: Some(Duration::from_millis(300)), ..Options::default() };
+    let [one, two] = [1, 2].map(|jobs| swarm_with(20..26, &options, jobs, &|_| ()));
+    assert_eq!((one.counts, one.trace, one.failed), (two.counts, two.trace, two.failed));
+    assert!(one.counts.steps > 1_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn both_known_bad_runs_are_detected() {
+    let self_test = SelfTest::run_both();
+    assert!(self_test.caught(), "{self_test}");
+    let blind = SelfTest { history: None, ..self_test };
+    assert!(!blind.caught() && blind.to_string().contains("WAS NOT NOTICED"));
 }

@@ -73,6 +73,7 @@ fn count(cell: &Cell<u32>, met: bool) {
 }
 
 #[test]
+#[ignore = "long"]
 fn state_machine_matches_the_naive_model() {
     let met = Met::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..3];

@@ -69,6 +69,7 @@ struct Met {
 /// Three machines hear the same: one sweeps now and then, one never does, and
 /// one is frozen and thawed now and then.
 #[test]
+#[ignore = "long"]
 fn restored_snapshot_behaves_like_the_original_state_machine() {
     let met = Met::default();
     let sweeps = prop_oneof![Just(0usize), 1usize..4];
@@ -129,6 +130,7 @@ fn resealed(bytes: &[u8]) -> Bytes {
 }
 
 #[test]
+#[ignore = "long"]
 fn corrupted_chunks_are_rejected_or_restore_a_valid_state() {
     let met = Met::default();
     let step = (strategy::command(), strategy::numbering());

@@ -264,7 +264,7 @@ const fn weak(op: &Op) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::{at, line, op, put, replay, unknown};
+    use super::super::fixtures::{line, op, put, replay, unknown};
     use super::*;
     use crate::record::applied_log::AppliedEntry;
     use crate::record::history::without_revision;

@@ -7,7 +7,7 @@ use xtask::{Result, shell};
 /// The environment variable that selects the protocol of test clusters.
 pub(crate) const PROTOCOL: &str = "TRIMARAN_SOAK_PROTOCOL";
 
-/// The environment variable, with its value, that makes tests run all their seeds and schedules.
+/// The environment variable, with its value, that makes the simulator's tests run all their seeds.
 pub(crate) const FULL_SIZE: (&str, &str) = ("TRIMARAN_FULL_SIZE", "1");
 
 /// Builds what a `cargo test` command line would run. Returns each binary's root source file and path.

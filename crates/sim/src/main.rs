@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Far from the seeds that every `cargo test` runs.
+/// Far from the seeds that the tests run.
 const FROM: u64 = 1_000_000;
 
 /// The interval between progress reports.

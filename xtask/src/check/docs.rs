@@ -108,6 +108,9 @@ fn read_pages(files: &[&str]) -> Result<Vec<Page>> {
             pages.push(Page { name, examples });
         }
     }
+    if pages.is_empty() {
+        return Err("no page has a `console` block".into());
+    }
     pages.sort_by_key(|page| std::cmp::Reverse(page.examples.len()));
     Ok(pages)
 }

@@ -1,6 +1,7 @@
 //! Tests compatibility with third-party clients: the crate `etcd-client` and etcd's Go client, also through
 //! `trimaran proxy`. Whole programs, such as Kubernetes, have a script each in `interop/programs`.
 
+use std::path::PathBuf;
 use xtask::{Result, etcd, shell};
 
 /// The Rust client's tests are a workspace of their own.
@@ -20,20 +21,23 @@ const PROGRAMS: [&str; 9] = [
     "zookeeper",
 ];
 
-/// Runs the script of a program. `TRIMARAN_PROGRAM` names a build to use in place of a new one.
+/// The program that `TRIMARAN_PROGRAM` names, or else a new build that is fast enough for the timeouts of real programs.
+fn trimaran() -> Result<PathBuf> {
+    if let Some(program) = std::env::var_os("TRIMARAN_PROGRAM") {
+        return Ok(std::path::absolute(program)?);
+    }
+    shell::run(&[], "cargo build --locked --profile checked --features jemalloc --bin trimaran")?;
+    Ok(shell::target()?.join("checked/trimaran"))
+}
+
+/// Runs the script of a program.
 pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
     if !PROGRAMS.contains(&name) {
         return Err(
             format!("unknown program `{name}`; expected clients, {}", PROGRAMS.join(", ")).into()
         );
     }
-    let trimaran = match std::env::var_os("TRIMARAN_PROGRAM") {
-        Some(program) => std::path::absolute(program)?,
-        None => {
-            shell::run(&[], "cargo build --locked --bin trimaran")?;
-            shell::target()?.join("debug/trimaran")
-        }
-    };
+    let trimaran = trimaran()?;
     shell::execute(
         shell::command(&format!("python3 -B interop/programs/{name}.py")).arg(trimaran).args(flags),
     )
@@ -41,10 +45,8 @@ pub(crate) fn program(name: &str, flags: &[&str]) -> Result {
 
 pub(crate) fn clients() -> Result {
     let target = shell::target()?.display().to_string();
-    let (etcd, trimaran) = (etcd::install()?, format!("{target}/debug/trimaran"));
-    let programs = [("TRIMARAN_ETCD", &*etcd.to_string_lossy()), ("TRIMARAN", &trimaran)];
-    shell::run(&[], "cargo build --locked --bin trimaran")?;
-    let [etcd, trimaran] = programs;
+    let etcd = ("TRIMARAN_ETCD", &*etcd::install()?.display().to_string());
+    let trimaran = ("TRIMARAN", &*trimaran()?.display().to_string());
     // The build script of etcd-client needs a `protoc`, so a stand-in is built first.
     let dir = ("CARGO_TARGET_DIR", &*format!("{target}/interop"));
     let protoc = ("PROTOC", &*format!("{target}/interop/debug/protoc"));

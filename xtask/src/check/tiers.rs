@@ -15,12 +15,12 @@ Usage: cargo xtask test [--ignored] [FILTER | FLAG OF NEXTEST]...
 
   Runs every test, also the long ones and those that need a tool, in the profile `checked`.
   Then repeats the tests of `node` under Multi-Paxos and Zab, and compares traces.
-  CONTRIBUTING.md lists the tools.
+  CONTRIBUTING.md lists the tools. Only `cargo xtask mutants` runs the search for mutants.
 
   --ignored  leaves out the tests that `cargo test --workspace` runs
   FILTER     runs only the tests whose names contain it
 
-  TRIMARAN_FULL_SIZE=1 runs all seeds and schedules, as `cargo xtask prove` does.
+  TRIMARAN_FULL_SIZE=1 runs all of the simulator's seeds, as `cargo xtask prove` does.
   TRIMARAN_SOAK_PROTOCOL=paxos or zab selects the protocol of test clusters.
 
 Examples:

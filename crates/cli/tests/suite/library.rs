@@ -7,10 +7,16 @@ use client::wire::AuthUserAddRequest;
 use client::{Client, Error, Level, Policy};
 
 #[test]
-fn client_examples_work_and_lock_and_watch_survive_a_failover() {
+#[ignore = "needs the built examples"]
+fn client_examples_work() {
+    let cluster = Cluster::up("library-examples", 3);
+    scenes::examples(&cluster.endpoints().join(","));
+}
+
+#[test]
+fn client_calls_work_and_lock_and_watch_survive_a_failover() {
     let cluster = Cluster::up("library", 3);
     let endpoints = cluster.endpoints().join(",");
-    scenes::examples(&endpoints);
     scenes::calls(&endpoints);
     let leader = cluster.leader();
     block_on(async {

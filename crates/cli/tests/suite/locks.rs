@@ -12,10 +12,11 @@ fn ask(at: &str, words: &[&str]) -> Output {
     command.args(["--endpoints", at]).args(words).output().expect("the program runs").into()
 }
 
-/// The program leaves a signal ignored that it inherits so, as it would if the tests ran under `nohup`.
 fn start(at: &str, words: &[&str]) -> Running {
-    let mut command = without_our_words(Command::new("env"));
-    command.args(["--default-signal=HUP", &program()]);
+    start_with(command(), at, words)
+}
+
+fn start_with(mut command: Command, at: &str, words: &[&str]) -> Running {
     command.args(["--endpoints", at]).args(words);
     Running::start(command)
 }
@@ -98,7 +99,11 @@ fn start_job(at: &str, ttl: &str, stubborn: bool) -> (Running, i32) {
     let worker =
         format!("trap \"{on_term}\" TERM; echo $$; while kill -0 {test}; do {pause}; done");
     let script = format!("setsid sh -c '{worker}' & wait");
-    let mut running = start(at, &["lock", "job", "--ttl", ttl, "--", "sh", "-c", &script]);
+    // The program leaves a signal ignored that it inherits so, as it would if the tests ran under `nohup`.
+    let mut env = without_our_words(Command::new("env"));
+    env.args(["--default-signal=HUP", &program()]);
+    let mut running =
+        start_with(env, at, &["lock", "job", "--ttl", ttl, "--", "sh", "-c", &script]);
     let worker = running.line().parse().expect("a pid");
     (running, worker)
 }

@@ -56,7 +56,7 @@ pub enum Sync {
 /// How many states a world has under one protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Size {
-    /// Exhausted by `cargo test`.
+    /// Exhausted by `cargo xtask test`.
     Short,
     /// Exhausted by `cargo xtask explore`.
     Long,

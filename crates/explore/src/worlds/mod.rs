@@ -25,7 +25,7 @@ fn up_to(largest: Size) -> impl Iterator<Item = &'static WorldSpec> {
     WORLDS.iter().filter(move |(size, _)| *size <= largest).map(|(_, scope)| scope)
 }
 
-/// The worlds of `cargo test`: some seconds together.
+/// The worlds of `cargo xtask test`: some seconds together.
 pub fn short() -> impl Iterator<Item = &'static WorldSpec> {
     up_to(Size::Short)
 }

@@ -24,7 +24,7 @@ const SHAPES: &[(&str, &[usize])] = &[
 ];
 
 fn seeds() -> Range<u64> {
-    crate::size::selected().unwrap_or(0..3)
+    crate::size::selected_or(0..3)
 }
 
 /// What the groups speak.

@@ -23,7 +23,7 @@ const REACHED: &[Mark] = &[
 ];
 
 fn swarm(count: u64, options: &Options) -> SwarmReport {
-    let report = swarm_with(size::seeds(1_000..1_000 + count), options, 2, &|_| ());
+    let report = swarm_with(size::selected_or(1_000..1_000 + count), options, 2, &|_| ());
     writeln!(std::io::stdout(), "{report}").expect("a place to write to");
     assert!(report.passed(), "{report}");
     assert!(report.counts.other_entries > 1_000, "the logs of shards were not checked");
@@ -42,7 +42,7 @@ fn per_seed(total: u64, report: &SwarmReport) -> f64 {
 fn a_revoked_permission_has_no_effect() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Users);
-        let report = swarm(40, &Options { theme, protocol, ..Options::default() });
+        let report = swarm(size::scaled(40), &Options { theme, protocol, ..Options::default() });
         assert!(per_seed(report.counts.revoked, &report) > 2.5, "rights were hardly taken away");
     }
 }
@@ -67,8 +67,10 @@ fn node_with_missing_auth_state_rejects_anonymous_requests() {
 #[ignore = "long"]
 fn cluster_with_auth_makes_progress_over_a_wide_area_network() {
     for protocol in ProtocolKind::ALL.iter().copied() {
-        let report =
-            swarm(40, &Options { theme: Some(Theme::Wan), protocol, ..Options::default() });
+        let report = swarm(
+            size::scaled(40),
+            &Options { theme: Some(Theme::Wan), protocol, ..Options::default() },
+        );
         assert!(per_seed(report.counts.revoked, &report) > 0.75, "rights were hardly taken away");
     }
 }
@@ -106,7 +108,7 @@ fn heartbeat_peers_per_node_do_not_grow_with_cluster_size() {
 fn every_read_satisfies_its_reported_consistency_level() {
     for protocol in ProtocolKind::ALL.iter().copied() {
         let theme = Some(Theme::Consistency);
-        let report = swarm(10, &Options { theme, protocol, ..Options::default() });
+        let report = swarm(size::scaled(10), &Options { theme, protocol, ..Options::default() });
         assert!(per_seed(report.counts.weak_reads, &report) > 100.0, "hardly any read was weak");
     }
 }

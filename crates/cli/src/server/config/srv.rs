@@ -1,6 +1,6 @@
 //! Asks a name server for SRV records (RFC 2782), over UDP and, if the response is truncated, over TCP (RFC 7766).
 
-use simple_dns::rdata::RData;
+use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::error::Error;
 use std::io::{Read, Write};
@@ -10,6 +10,10 @@ use std::time::Duration;
 /// For each attempt, and for each step over TCP.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const UDP_ATTEMPTS: usize = 5;
+/// The largest response over UDP that the query asks for (RFC 6891). It fits into one packet of IPv6.
+const UDP_BYTES: u16 = 1232;
+
+const ANOTHER_QUERY: &str = "the response belongs to another query";
 
 /// Returns each target as `HOST:PORT`; none if the name does not exist.
 pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<dyn Error>> {
@@ -21,6 +25,7 @@ pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<d
         CLASS::IN.into(),
         false,
     ));
+    *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: UDP_BYTES, version: 0 });
     let request = query.build_bytes_vec()?;
     let mut bytes = over_udp(server, &request)?;
     if simple_dns::header_buffer::has_flags(&bytes, PacketFlag::TRUNCATION)? {
@@ -28,7 +33,7 @@ pub(super) fn query(server: SocketAddr, name: &str) -> Result<Vec<String>, Box<d
     }
     let response = Packet::parse(&bytes)?;
     if response.id() != query.id() || !response.has_flags(PacketFlag::RESPONSE) {
-        return Err("the response belongs to another query".into());
+        return Err(ANOTHER_QUERY.into());
     }
     if !matches!(response.rcode(), RCODE::NoError | RCODE::NameError) {
         return Err(format!("the response code is {:?}", response.rcode()).into());
@@ -48,7 +53,12 @@ fn over_udp(server: SocketAddr, request: &[u8]) -> std::io::Result<Vec<u8>> {
     socket.connect(server)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     let mut response = vec![0; u16::MAX.into()];
-    let mut attempt = || socket.send(request).and_then(|_| socket.recv(&mut response));
+    let mut attempt = || {
+        socket.send(request)?;
+        let length = socket.recv(&mut response)?;
+        let has_same_id = response.get(..2) == request.get(..2);
+        if has_same_id { Ok(length) } else { Err(std::io::Error::other(ANOTHER_QUERY)) }
+    };
     let length = (1..UDP_ATTEMPTS).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))?;
     response.truncate(length);
     Ok(response)

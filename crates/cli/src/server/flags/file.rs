@@ -14,7 +14,7 @@ use yaml_rust2::{Event, ScanError, Yaml, YamlLoader};
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Levels of mappings and lists. A valid file has three.
 const DEPTH_MAX: usize = 8;
-/// Aliases of aliases grow exponentially: this many copy a value a few hundred times at most.
+/// Aliases of aliases grow exponentially: with this many, a value is copied at most a few hundred times.
 const ALIASES_MAX: usize = 12;
 
 /// Returns the values by the names of their flags. An error names every wrong key.
@@ -60,7 +60,9 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     });
     for (key, value) in entries {
         let flag = flag_of(&key);
-        if flag.ends_with("-transport-security") && value.is_null() {
+        if flag.ends_with("-transport-security")
+            && text_of(&flag, &value).is_some_and(|it| it.is_empty())
+        {
             continue;
         }
         if !known.contains(&flag.as_str()) || key.contains('.') && Flag::named(&flag).is_none() {
@@ -116,10 +118,18 @@ fn load(text: &str) -> Result<Yaml, ScanError> {
 
 /// The entries of a mapping by name. Its own entries override those that a merge key (`<<`) brings in.
 fn entries_of(mut mapping: Hash) -> BTreeMap<String, Yaml> {
-    let mut entries = match mapping.remove(&Yaml::String("<<".into())) {
-        Some(Yaml::Hash(merged)) => entries_of(merged),
-        other => other.map(|value| ("<<".into(), value)).into_iter().collect(),
+    let mut entries = BTreeMap::new();
+    let merged = match mapping.remove(&Yaml::String("<<".into())) {
+        Some(Yaml::Array(list)) => list,
+        single => single.into_iter().collect(),
     };
+    // Of a list of mappings, the first wins.
+    for value in merged.into_iter().rev() {
+        match value {
+            Yaml::Hash(mapping) => entries.extend(entries_of(mapping)),
+            value => entries.extend([("<<".into(), value)]),
+        }
+    }
     let name = |key: Yaml| text_of("", &key).unwrap_or_else(|| format!("{key:?}"));
     entries.extend(mapping.into_iter().map(|(key, value)| (name(key), value)));
     entries
@@ -149,8 +159,15 @@ fn text_of(flag: &str, value: &Yaml) -> Option<String> {
     let is_duration = flag.starts_with("grpc-keepalive-")
         || flag.ends_with("-duration")
         || flag.ends_with("-notify-interval");
+    let is_number = is_duration || flag.ends_with("-bytes") || flag.ends_with("-count");
     match value {
         Yaml::Null => Some(String::new()),
+        Yaml::String(text) if text == "Null" || text == "NULL" => Some(String::new()),
+        // etcd reads YAML 1.1, in which underscores may group digits.
+        Yaml::String(text) if is_number && text.contains('_') => {
+            let number = text.replace('_', "").parse().ok();
+            number.map_or(Some(text.clone()), |number| text_of(flag, &Yaml::Integer(number)))
+        }
         Yaml::String(text) if Flag::named(flag).is_some_and(|it| it.is_boolean) => {
             Some(match text.to_lowercase().as_str() {
                 "yes" | "on" => "true".into(),
@@ -192,10 +209,18 @@ mod tests {
     fn aliases_and_merge_keys_are_resolved() {
         let values = parse(
             "client-transport-security: &tls {cert-file: a, key-file: b}\n\
-             peer-transport-security: {<<: *tls, key-file: c}\n",
+             peer-transport-security: {<<: [*tls, {cert-file: x}], key-file: c}\n",
         );
         let values = values.unwrap();
         assert_eq!([&values["peer-cert-file"], &values["peer-key-file"]], ["a", "c"]);
+    }
+
+    #[test]
+    fn nulls_and_grouped_digits_are_read_as_etcd_reads_them() {
+        let text =
+            "data-dir: NULL\npeer-transport-security: Null\nquota-backend-bytes: 8_000_000\n";
+        let values: Vec<_> = parse(text).unwrap().into_iter().collect();
+        assert_eq!(values, [("quota-backend-bytes".into(), "8000000".into())]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Links between real processes: far, narrow, stalled, cut, or through a firewall that forgets.
 //!
-//! A test runs [`in_namespaces`] that end with it. There, [`Network::new`] gives each member a network
+//! [`in_namespaces`] runs a test in namespaces that end with it. There, [`Network::new`] gives each member a network
 //! namespace, and each direction between two of them a queue in this process, through which all packets go. So
 //! the connections are the kernel's, and everything that TCP does about a bad link happens. It needs root, or user
 //! namespaces that may open `/dev/net/tun`, and `ip`.

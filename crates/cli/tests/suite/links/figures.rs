@@ -40,8 +40,12 @@ const MAKES: [Make; 4] =
 pub(crate) fn run(asked: &str) {
     let (scenes, makes) = asked.split_once(' ').unwrap_or((asked, "raft,etcd"));
     let named = |list: &str, name: &str| list.split(',').any(|it| it == name || it == "all");
-    assert!(SCENES.iter().any(|(name, _)| named(scenes, name)), "unknown scenes: {scenes}");
-    assert!(MAKES.iter().any(|make| named(makes, make.name())), "unknown systems: {makes}");
+    for name in scenes.split(',').filter(|name| *name != "all") {
+        assert!(SCENES.iter().any(|(it, _)| *it == name), "unknown scene: {name}");
+    }
+    for name in makes.split(',').filter(|name| *name != "all") {
+        assert!(MAKES.iter().any(|it| it.name() == name), "unknown system: {name}");
+    }
     for (name, _) in SCENES.iter().filter(|(name, _)| named(scenes, name)) {
         for make in MAKES.iter().filter(|make| named(makes, make.name())) {
             let what = format!("{name} {}", make.name());

@@ -4,7 +4,7 @@
 //! Two of three nodes are killed in turn and started again. The first one is never killed, so that
 //! whatever its process collects is seen.
 //!
-//! `cargo test` does this for a minute, `cargo xtask soak --minutes 60` for an hour.
+//! `cargo xtask test` does this for a minute, `cargo xtask soak --minutes 60` for an hour.
 
 mod growth;
 mod mix;

@@ -1,7 +1,7 @@
 //! Torture of real processes: nodes are killed and frozen while clients write,
 //! read, watch, compact and hold leases; then what the clients saw is judged.
 //!
-//! `cargo test` runs a few rounds; `cargo xtask soak torture` and `soak stop`
+//! `cargo xtask test` runs a few rounds; `cargo xtask soak torture` and `soak stop`
 //! many. The seed decides which fault hits whom; it is printed first. When
 //! things happen is the machine's business, so a seed repeats the faults and not
 //! the run.
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-/// Rounds of `cargo test`.
+/// Rounds of `cargo xtask test`.
 const FEW: u64 = 4;
 /// Writers of shared keys, and as many with a key of their own.
 const OWN: usize = 4;

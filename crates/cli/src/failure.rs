@@ -132,7 +132,9 @@ impl From<client::Error> for Failure {
                     true => {
                         "--cacert FILE to verify the server; --cert FILE and --key FILE for a client certificate"
                     }
-                    false => "--endpoints HOST:PORT, or start a cluster with `trimaran dev`",
+                    false => {
+                        "--endpoints HOST:PORT with a member that runs. `trimaran dev` starts a local cluster, and `trimaran dev ps` lists its endpoints"
+                    }
                 };
                 Self::connection(format!("{text}\n  try: {hint}"))
             }

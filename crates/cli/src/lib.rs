@@ -51,6 +51,10 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),
         Some((first, rest)) if first == "ring" => offline::ring::run(rest),
         Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
+        Some((first, _)) if ["start", "stop", "kill", "ps"].iter().any(|it| first == it) => {
+            let name = first.display();
+            Err(Failure::arguments(format!("unknown command `{name}`\n  try: trimaran dev {name}")))
+        }
         _ => client_command(words),
     }
 }

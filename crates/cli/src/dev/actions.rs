@@ -49,8 +49,13 @@ async fn lose(
     out: Out<'_>,
 ) -> Result<(), Failure> {
     let state = home.load_existing()?;
-    let process = alive(&state, name)?;
     let before = current_leader(&state).await;
+    let name = match (name, &before) {
+        ("leader", Some(leader)) => leader.name.clone(),
+        ("leader", None) => return Err(Failure::error("the cluster has no leader")),
+        _ => name.to_owned(),
+    };
+    let process = alive(home, &state, &name)?;
     let led = before.as_ref().is_some_and(|leader| leader.name == name);
     let size = state.nodes.len() - removed(&state).await.len();
     let at = Instant::now();
@@ -146,7 +151,7 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
 /// SIGCONT.
 pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
-    let process = alive(&state, name)?;
+    let process = alive(home, &state, name)?;
     if process.condition() != Condition::Paused {
         return Err(Failure::error(format!("{name} is not paused")));
     }
@@ -154,11 +159,11 @@ pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Resul
     write(out, format!("{name} resumed\n"))
 }
 
-fn alive(state: &DevState, name: &str) -> Result<Process, Failure> {
-    state
-        .member(name)?
-        .alive()
-        .ok_or_else(|| Failure::error(format!("{name} is down\n  try: `start {name}`")))
+fn alive(home: &ClusterDir, state: &DevState, name: &str) -> Result<Process, Failure> {
+    state.member(name)?.alive().ok_or_else(|| {
+        let start = if state.any_alive() { format!("start {name}") } else { "-d".into() };
+        Failure::error(format!("{name} is down\n  try: `{}`", home.command(&start)))
+    })
 }
 
 /// The nodes that can answer.

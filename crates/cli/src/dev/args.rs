@@ -50,6 +50,7 @@ pub(crate) struct DevArgs {
 #[derive(Subcommand, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum DevCommand {
     /// List the nodes
+    #[command(alias = "status")]
     Ps,
     /// Stop all nodes and keep their data
     Stop,
@@ -57,17 +58,17 @@ pub(crate) enum DevCommand {
     Rm,
     /// Kill a node (SIGKILL) and measure how long writes are unavailable
     Kill {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
     },
-    /// Start a node that is down
+    /// Start a node that is down; `trimaran dev` starts a stopped cluster
     Start {
         /// Name of the node, such as n1
         node: String,
     },
     /// Pause a node (SIGSTOP) and measure how long writes are unavailable
     Pause {
-        /// Name of the node, such as n1
+        /// Name of the node, such as n1, or `leader`
         node: String,
     },
     /// Resume a paused node (SIGCONT)

@@ -22,6 +22,7 @@ const HELP: &str = "\
 Nodes:
   ps            List the nodes
   kill NODE     Kill a node (SIGKILL) and measure how long writes are unavailable
+  kill leader   Kill the node that leads
   start NODE    Start a node that is down
   pause NODE    Pause a node (SIGSTOP) and measure how long writes are unavailable
   resume NODE   Resume a paused node (SIGCONT)
@@ -128,10 +129,15 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
         return true;
     };
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if matches!(words.as_slice(), ["stop" | "exit" | "quit"]) {
+    // A line may be pasted from a shell.
+    let words = match words.as_slice() {
+        ["trimaran", "dev" | "ctl", rest @ ..] | ["trimaran" | "etcdctl", rest @ ..] => rest,
+        all => all,
+    };
+    if matches!(words, ["stop" | "exit" | "quit"]) {
         return false;
     }
-    if let Err(failure) = runtime.block_on(act_on(&words, home)) {
+    if let Err(failure) = runtime.block_on(act_on(words, home)) {
         note!("{}", failure.words());
     }
     true

@@ -56,6 +56,9 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     }
     known.iter().for_each(stop::page);
     let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
+    if known.is_some() {
+        check_protocol(args, home, kept.as_deref().unwrap_or("raft"))?;
+    }
     let protocol = args.protocol.clone().or(kept);
     let zones = known
         .as_ref()
@@ -108,6 +111,19 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
         page: None,
         nodes,
     })
+}
+
+/// An existing cluster keeps its protocol. Its nodes would refuse another one too, but only after it has been stored.
+fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: &str) -> Result<(), Failure> {
+    let with = args.more.iter().filter_map(|flag| flag.strip_prefix("protocol="));
+    if args.protocol.as_deref().into_iter().chain(with).all(|asked| asked == kept) {
+        return Ok(());
+    }
+    Err(Failure::arguments(format!(
+        "{} holds a cluster that uses {kept}\n  try: omit the protocol; or `{}` first, or --dir with another directory",
+        home.dir.display(),
+        home.command("rm"),
+    )))
 }
 
 /// Nodes whose foreground was killed are about to end by themselves.

@@ -98,12 +98,33 @@ fn two_node_cluster_accepts_writes() {
     cluster.dev(&["stop"]).ok();
 }
 
+/// The refused protocol was stored, and every later start failed with it.
+#[test]
+fn a_refused_protocol_leaves_the_cluster_startable() {
+    let cluster = Cluster::up_with("dev-protocol", 1, &["--protocol", "raft"]);
+    cluster.dev(&["stop"]).ok();
+    for flag in ["--protocol=zab", "--with=protocol=paxos"] {
+        let refused = cluster.dev(&["-d", flag]);
+        assert!(refused.err.contains("holds a cluster that uses raft"), "{refused:?}");
+    }
+    assert!(cluster.dev(&["-d"]).ok().contains("raft"));
+}
+
+#[test]
+fn kill_leader_finds_the_node_that_leads() {
+    let cluster = Cluster::up("dev-kill-leader", 3);
+    cluster.leader();
+    let output = cluster.dev(&["kill", "leader"]).ok();
+    assert!(output.contains("killed (SIGKILL); it was the leader"), "{output}");
+    assert_eq!(cluster.pids().len(), 2);
+}
+
 #[test]
 fn invalid_dev_commands_fail_with_an_explanation() {
     let cluster = Cluster::up("dev-refused", 1);
     for (words, part) in [
         (&["-d"][..], "is already running"),
-        (&["rm"], "is already running"),
+        (&["rm"], "is still running"),
         (&["kill", "n9"], "the nodes are n1"),
         (&["start", "n1"], "is already running"),
         (&["resume", "n1"], "is not paused"),

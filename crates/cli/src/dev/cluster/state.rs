@@ -220,7 +220,7 @@ impl ClusterDir {
     pub(crate) fn running(&self) -> Failure {
         Failure::error(format!(
             "a dev cluster is already running in {}\n  \
-             try: `{}`, `{}`, or --dir with another directory",
+             try: `{}`, `{}`, or `--dir DIR --ports auto` for a second cluster",
             self.dir.display(),
             self.command("ps"),
             self.command("stop"),

@@ -51,9 +51,12 @@ fn run(words: &[OsString]) -> Result<(), Failure> {
         Some((first, rest)) if first == "certs" => offline::certs::run(rest),
         Some((first, rest)) if first == "ring" => offline::ring::run(rest),
         Some((first, rest)) if first == "unsafe-recover" => offline::recover::run(rest),
-        Some((first, _)) if ["start", "stop", "kill", "ps"].iter().any(|it| first == it) => {
+        Some((first, rest)) if ["start", "stop", "kill", "ps"].iter().any(|it| first == it) => {
+            let meant = if first == "start" && rest.is_empty() { rest } else { words };
+            let meant: String =
+                meant.iter().flat_map(|it| [" ".into(), it.to_string_lossy()]).collect();
             let name = first.display();
-            Err(Failure::arguments(format!("unknown command `{name}`\n  try: trimaran dev {name}")))
+            Err(Failure::arguments(format!("unknown command `{name}`\n  try: trimaran dev{meant}")))
         }
         _ => client_command(words),
     }

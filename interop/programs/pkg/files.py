@@ -46,7 +46,8 @@ def archive(_: Lab, packages: Path) -> None:
     with step("the bill of materials has the program's crates with their licences, and none of the tests'"):
         (bom,) = packages.glob("*.cdx.json")
         licences = {it["name"]: it["licenses"][0]["expression"] for it in json.loads(bom.read_text())["components"]}
-        check("rustls" in licences and "proptest" not in licences and all(licences.values()), str(licences))
+        check({"rustls", "tikv-jemallocator"} <= licences.keys(), str(licences))
+        check("proptest" not in licences and all(licences.values()), str(licences))
     with step("the archive installs the program, man pages and completions under /usr/local"):
         run(
             "tar",

@@ -14,7 +14,7 @@ type Crates<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
 
 pub(super) fn build(release: &Release) -> Result<PathBuf> {
     let tree = shell::output(
-        "cargo tree --locked --package cli --edges normal --prefix none --format {p}|{l}|",
+        "cargo tree --locked --package cli --features jemalloc --edges normal --prefix none --format {p}|{l}|",
     )?;
     let crates: Crates<'_> = tree.lines().filter_map(parse_crate).collect();
     let directory = release.scratch.join("bom");

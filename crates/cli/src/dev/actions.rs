@@ -130,9 +130,7 @@ fn start_process(home: &ClusterDir, name: &str) -> Result<(DevState, DevMember),
             _ => format!("{name} is already running"),
         }));
     }
-    // A killed node has left its process behind in the state; a stopped one has not.
-    let stopped = state.nodes.iter().all(|member| member.process.is_none());
-    if stopped && state.foreground().is_none() {
+    if state.is_stopped() {
         return Err(Failure::error(format!(
             "the cluster is stopped\n  try: `{}` starts all nodes",
             home.command("-d")
@@ -161,7 +159,7 @@ pub(super) async fn resume(home: &ClusterDir, name: &str, out: Out<'_>) -> Resul
 
 fn alive(home: &ClusterDir, state: &DevState, name: &str) -> Result<Process, Failure> {
     state.member(name)?.alive().ok_or_else(|| {
-        let start = if state.any_alive() { format!("start {name}") } else { "-d".into() };
+        let start = if state.is_stopped() { "-d".into() } else { format!("start {name}") };
         Failure::error(format!("{name} is down\n  try: `{}`", home.command(&start)))
     })
 }

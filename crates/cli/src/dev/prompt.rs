@@ -131,6 +131,7 @@ fn execute_line(line: &str, home: &ClusterDir, runtime: &Runtime) -> bool {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     // A line may be pasted from a shell.
     let words = match words.as_slice() {
+        ["trimaran", "dev", "--dir", dir, rest @ ..] if home.dir.as_os_str() == *dir => rest,
         ["trimaran", "dev" | "ctl", rest @ ..] | ["trimaran" | "etcdctl", rest @ ..] => rest,
         all => all,
     };

@@ -82,11 +82,11 @@ pub(super) fn summary(count: usize) -> String {
 /// `dev rm`: deletes what `dev` made in the directory, and nothing else.
 pub(super) fn remove(home: &ClusterDir, out: Out<'_>) -> Result<(), Failure> {
     let state = home.load_existing()?;
-    // Refused while a foreground has it, or nodes run in the background.
     if state.any_alive() {
         let stop = home.command("stop");
         return Err(Failure::error(format!("the cluster is still running\n  try: `{stop}` first")));
     }
+    // Another command may have started the cluster meanwhile.
     let _up = home.lock_up()?;
     if home.load()?.is_some_and(|state| state.any_alive()) {
         return Err(home.running());

@@ -8,6 +8,7 @@ use super::prompt;
 use super::{banner, page, stop};
 use crate::failure::Failure;
 use crate::os::process::Process;
+use server::config::ProtocolKind;
 use std::fs::File;
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -56,9 +57,7 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     }
     known.iter().for_each(stop::page);
     let kept = known.as_ref().and_then(DevState::protocol).map(ToString::to_string);
-    if known.is_some() {
-        check_protocol(args, home, kept.as_deref().unwrap_or("raft"))?;
-    }
+    check_protocol(args, home, known.as_ref().map(|_| kept.as_deref().unwrap_or("raft")))?;
     let protocol = args.protocol.clone().or(kept);
     let zones = known
         .as_ref()
@@ -113,12 +112,17 @@ fn planned(args: &DevArgs, home: &ClusterDir) -> Result<DevState, Failure> {
     })
 }
 
-/// An existing cluster keeps its protocol. Its nodes would refuse another one too, but only after it has been stored.
-fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: &str) -> Result<(), Failure> {
+/// Refuses an unknown protocol, and another one than an existing cluster has. The nodes would too, but only after it
+/// has been stored.
+fn check_protocol(args: &DevArgs, home: &ClusterDir, kept: Option<&str>) -> Result<(), Failure> {
     let with = args.more.iter().filter_map(|flag| flag.strip_prefix("protocol="));
-    if args.protocol.as_deref().into_iter().chain(with).all(|asked| asked == kept) {
-        return Ok(());
+    let mut asked = args.protocol.as_deref().into_iter().chain(with);
+    if let Some(unknown) = asked.clone().find(|name| ProtocolKind::named(name).is_none()) {
+        return Err(Failure::arguments(format!(
+            "there is no protocol {unknown:?}\n  try: raft, paxos or zab"
+        )));
     }
+    let Some(kept) = kept.filter(|kept| asked.any(|name| name != *kept)) else { return Ok(()) };
     Err(Failure::arguments(format!(
         "{} holds a cluster that uses {kept}\n  try: omit the protocol; or `{}` first, or --dir with another directory",
         home.dir.display(),

@@ -71,6 +71,11 @@ impl DevState {
         self.more.iter().rev().find_map(|flag| flag.strip_prefix("protocol="))
     }
 
+    /// Whether the whole cluster was stopped. A killed node has left its process behind in the state.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.nodes.iter().all(|member| member.process.is_none()) && self.foreground().is_none()
+    }
+
     /// The nodes' `--ui`.
     pub(crate) fn ui(&self) -> &str {
         let has_gateway = !self.more.iter().any(|flag| flag == "enable-grpc-gateway=false");

@@ -159,7 +159,10 @@ fn text_of(flag: &str, value: &Yaml) -> Option<String> {
     let is_duration = flag.starts_with("grpc-keepalive-")
         || flag.ends_with("-duration")
         || flag.ends_with("-notify-interval");
-    let is_number = is_duration || flag.ends_with("-bytes") || flag.ends_with("-count");
+    let is_number = is_duration
+        || ["-bytes", "-count", "-entries", "-interval", "-ops", "-timeout"]
+            .iter()
+            .any(|it| flag.ends_with(it));
     match value {
         Yaml::Null => Some(String::new()),
         Yaml::String(text) if text == "Null" || text == "NULL" => Some(String::new()),

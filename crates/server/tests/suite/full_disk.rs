@@ -59,7 +59,7 @@ fn nodes_at(data: &[PathBuf]) -> World {
         Node { config, server: Some(server) }
     };
     let nodes = data.iter().zip(sockets).map(start).collect();
-    let world = World { nodes, runtime: tokio::runtime::Runtime::new().unwrap() };
+    let world = World { nodes, runtime: tokio::runtime::Runtime::new().unwrap(), _home: None };
     world.ready();
     world
 }

@@ -6,6 +6,7 @@ pub(crate) mod network;
 pub(crate) mod zookeeper;
 
 use rustix::process::{Pid, Signal, kill_process};
+use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
@@ -122,9 +123,34 @@ pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// An empty directory of this test's own.
+/// The directories of the test on this thread.
+struct Directories(Vec<PathBuf>);
+
+thread_local! {
+    static DIRECTORIES: RefCell<Directories> = const { RefCell::new(Directories(Vec::new())) };
+}
+
+impl Drop for Directories {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|dir| remove_segments(dir));
+    }
+}
+
+/// Removes the segments of write-ahead logs: those of all tests take over 10 GB. The other files help after a failure.
+fn remove_segments(dir: &Path) {
+    for entry in dir.read_dir().into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|it| it.is_dir()) {
+            remove_segments(&entry.path());
+        } else if entry.file_name().to_string_lossy().starts_with("wal-") {
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// An empty directory of this test's own. Its write-ahead logs are removed when the calling thread ends.
 pub(crate) fn directory(name: &str) -> PathBuf {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    DIRECTORIES.with_borrow_mut(|all| all.0.push(dir.clone()));
     if dir.exists() {
         // Left by a test that was stopped in the middle.
         let _ = run(&["dev", "--dir", text(&dir), "stop"]);
@@ -201,7 +227,14 @@ impl Cluster {
     pub(crate) fn relayed(name: &str, nodes: usize, words: &[&str]) -> Self {
         let cluster = Self { dir: directory(name) };
         let count = nodes.to_string();
-        let all = [&["-d", "--ports", "auto", "-n", &count], words].concat();
+        let mut all = [&["-d", "--ports", "auto", "-n", &count], words].concat();
+        // `dev` does not pass its environment on to the nodes.
+        let protocol = std::env::var("TRIMARAN_SOAK_PROTOCOL").ok();
+        if let Some(name) = &protocol
+            && !words.iter().any(|word| word.contains("protocol"))
+        {
+            all.extend(["--protocol", name]);
+        }
         let output = cluster.dev(&all).ok();
         assert!(output.contains("ready in"), "{output}");
         cluster

@@ -36,6 +36,19 @@ pub(crate) struct Node {
 pub(crate) struct World {
     pub(crate) nodes: Vec<Node>,
     pub(crate) runtime: Runtime,
+    /// Dropped after the nodes.
+    pub(crate) _home: Option<Home>,
+}
+
+/// The parent of the nodes' data directories. It is removed if the test passes.
+pub(crate) struct Home(PathBuf);
+
+impl Drop for Home {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            let _ = fs::remove_dir_all(&self.0);
+        }
+    }
 }
 
 /// A free port for clients, and one for peers.
@@ -132,7 +145,7 @@ impl World {
             Node { config, server: Some(server) }
         };
         let nodes = sockets.into_iter().zip(&members).map(start).collect();
-        Self { nodes, runtime }
+        Self { nodes, runtime, _home: Some(Home(home)) }
     }
 
     /// Runs a caller's story; one that hangs fails.

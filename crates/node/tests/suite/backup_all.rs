@@ -68,7 +68,7 @@ fn backups(cluster: &mut Cluster) -> Vec<Vec<Found>> {
 }
 
 /// All but the sum that a file ends with.
-fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
+pub(crate) fn backup(cluster: &mut Cluster, group: GroupId) -> Vec<Found> {
     let has = |at: &usize| cluster.nodes[*at].as_ref().unwrap().lane.applied(group).is_some();
     let at = (0..3).find(has).unwrap();
     let keyspace = KeyspaceId(group.0);
@@ -122,12 +122,13 @@ fn restore(
     Ok(disk)
 }
 
-fn restored(backups: &[Vec<Found>], only: Option<&str>) -> Cluster {
+pub(crate) fn restored(
+    backups: &[Vec<Found>],
+    only: Option<&str>,
+    options: fn(&str, u64) -> BootOptions,
+) -> Cluster {
     let disks = ["a", "b", "c"].map(|name| restore(backups, name, only).unwrap());
-    Cluster::with(disks.into(), |name, seed| BootOptions {
-        token: "restored".into(),
-        ..options(name, seed)
-    })
+    Cluster::with(disks.into(), options)
 }
 
 /// What all nodes say of a key, at a revision or now.
@@ -150,7 +151,7 @@ fn get(
 fn a_restore_keeps_the_shards_history_and_leases_of_every_keyspace() {
     let (mut old, lease) = sharded();
     let backups = backups(&mut old);
-    let mut new = restored(&backups, None);
+    let mut new = restored(&backups, None, options);
     for key in KEYS {
         let [(value, modified)] = &get(&mut old, 0, key, None)[..] else { panic!("{key}") };
         assert_eq!(value, "new");
@@ -181,7 +182,7 @@ fn a_restore_keeps_the_shards_history_and_leases_of_every_keyspace() {
 fn one_keyspace_can_be_restored_alone_but_not_with_a_shard_missing() {
     let (mut old, _) = sharded();
     let mut backups = backups(&mut old);
-    let mut new = restored(&backups, Some("orders"));
+    let mut new = restored(&backups, Some("orders"), options);
     assert_eq!(get(&mut new, 1, "a", None)[0].0, "new");
     assert_eq!(new.get(1, "k"), None, "default begins empty");
     let none = restore(&backups, "a", Some("invoices")).map(drop);

@@ -28,6 +28,7 @@ mod keyspaces;
 mod leases;
 mod lost;
 mod many_shards;
+mod matrix;
 mod members;
 mod moves;
 mod positions;

@@ -58,7 +58,7 @@ fn removal(node: NodeId) -> Request {
 }
 
 /// Asks until a node is no member, as callers do; says what they heard meanwhile.
-fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
+pub(crate) fn remove(cluster: &mut Cluster, by: usize, node: NodeId) -> BTreeSet<String> {
     let (mut heard, mut tries) = (BTreeSet::new(), 0);
     loop {
         match cluster.answer(by, removal(node)) {

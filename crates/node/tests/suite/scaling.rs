@@ -26,16 +26,16 @@ fn in_zones(name: &str, seed: u64) -> BootOptions {
     BootOptions { site: Site { zone, weight: 1 }, repair, ..options(name, seed) }
 }
 
-fn lane(cluster: &Cluster, at: usize) -> &Lane {
+pub(crate) fn lane(cluster: &Cluster, at: usize) -> &Lane {
     &cluster.nodes[at].as_ref().unwrap().lane
 }
 
-fn id(cluster: &Cluster, at: usize) -> NodeId {
+pub(crate) fn id(cluster: &Cluster, at: usize) -> NodeId {
     cluster.nodes[at].as_ref().unwrap().me
 }
 
 /// The newest metadata of any node.
-fn metadata(cluster: &Cluster) -> &Metadata {
+pub(crate) fn metadata(cluster: &Cluster) -> &Metadata {
     let all = cluster.nodes.iter().flatten().filter_map(|it| it.lane.metadata());
     all.max_by_key(|it| it.applied()).unwrap()
 }
@@ -46,7 +46,7 @@ fn add(at: usize, learner: bool) -> node::event::Request {
 }
 
 /// Adds nodes, all at once, until there are `count`.
-fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
+pub(crate) fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
     let asked: Vec<_> =
         (cluster.nodes.len()..count).map(|at| cluster.ask(0, add(at, learner))).collect();
     cluster.run(|cluster| asked.iter().all(|id| cluster.responses.contains_key(id)));
@@ -89,19 +89,19 @@ fn write_everywhere(cluster: &mut Cluster) {
     }
 }
 
-fn wait(cluster: &mut Cluster, time: Duration) {
+pub(crate) fn wait(cluster: &mut Cluster, time: Duration) {
     let until = cluster.now + time;
     cluster.run(|cluster| cluster.now >= until);
 }
 
 /// The voters of a group, as its leader has them.
-fn voters(cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
+pub(crate) fn voters(cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
     let leader = cluster.nodes.iter().flatten().find(|it| it.lane.leads(group))?;
     Some(leader.lane.members(group)?.voters())
 }
 
 /// Whether both groups have the voters that the metadata names, and no shard moves.
-fn is_settled(cluster: &Cluster) -> bool {
+pub(crate) fn is_settled(cluster: &Cluster) -> bool {
     let wanted: Vec<NodeId> = metadata(cluster).with_role(Role::Voter).map(|it| it.id).collect();
     [GroupId::METADATA, GroupId::DEFAULT]
         .iter()

@@ -33,15 +33,19 @@ pub(crate) const NAMES: [&str; 26] = [
     "t", "u", "v", "w", "x", "y", "z",
 ];
 
-pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
+fn specs(count: usize) -> Vec<MemberSpec> {
     let spec = |name: &&str| MemberSpec {
         name: (*name).into(),
         peer_urls: vec![format!("http://{name}:2380")],
     };
+    NAMES[..count].iter().map(spec).collect()
+}
+
+pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
     BootOptions {
         name: name.into(),
         token: "test".into(),
-        members: ["a", "b", "c"].iter().map(spec).collect(),
+        members: specs(3),
         protocol: Some(protocol()),
         quorums: None,
         joining: None,
@@ -120,6 +124,10 @@ pub(crate) struct Cluster {
     pub(crate) unsupported: Vec<(usize, Unsupported)>,
     /// Every frame that was sent since this was set.
     pub(crate) traffic: Option<Vec<Bytes>>,
+    /// The links, each in one direction, that lose everything.
+    severed: BTreeSet<(usize, usize)>,
+    /// The number of initial members, if it is not that of the options.
+    founders: Option<usize>,
     asks: u64,
     kills: u64,
     options: fn(&str, u64) -> BootOptions,
@@ -144,6 +152,14 @@ impl Cluster {
     /// A new cluster with other options.
     pub(crate) fn started(options: fn(&str, u64) -> BootOptions) -> Self {
         Self::with((0..3).map(|_| MemoryDisk::new()).collect(), options)
+    }
+
+    /// A new cluster of so many members.
+    pub(crate) fn founded(count: usize, options: fn(&str, u64) -> BootOptions) -> Self {
+        let mut cluster = Self::of((0..count).map(|_| MemoryDisk::new()).collect(), options);
+        cluster.founders = Some(count);
+        (0..count).for_each(|at| cluster.start(at));
+        cluster
     }
 
     /// A cluster of one node, which has this disk already.
@@ -186,6 +202,8 @@ impl Cluster {
             releases: BTreeMap::new(),
             unsupported: Vec::new(),
             traffic: None,
+            severed: BTreeSet::new(),
+            founders: None,
             asks: 0,
             kills: 0,
             options,
@@ -196,7 +214,8 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self, at: usize) {
-        let options = (self.options)(NAMES[at], self.seed(at));
+        let mut options = (self.options)(NAMES[at], self.seed(at));
+        options.members = self.founders.map_or(options.members, specs);
         self.boot(at, &options);
     }
 
@@ -228,6 +247,18 @@ impl Cluster {
         }
         for class in Class::ALL {
             self.step(from, Event::Lost { peer, class });
+        }
+    }
+
+    /// Nothing gets through between these two nodes until [`Self::heal`], and neither is told.
+    pub(crate) fn sever(&mut self, one: usize, other: usize) {
+        self.severed.extend([(one, other), (other, one)]);
+    }
+
+    /// Replaces the severed connections.
+    pub(crate) fn heal(&mut self) {
+        for (from, to) in std::mem::take(&mut self.severed) {
+            self.reconnect(from, to);
         }
     }
 
@@ -345,6 +376,9 @@ impl Cluster {
         let unknown = !self.peers[at].contains(&to);
         let cut = |it: &usize| unknown || self.cut == Some(*it) || self.cut == Some(at);
         let Some(other) = self.position(to).filter(|it| !cut(it)) else { return };
+        if self.severed.contains(&(at, other)) {
+            return;
+        }
         if self.repeats == Some(at) {
             self.outgoing.push_back((other, frame.clone()));
         }

@@ -1,0 +1,54 @@
+//! The cluster repairs itself, and every move ends.
+
+use super::site::REPLACE_AFTER;
+use super::{Keyspace, Site, WayIn, rows};
+use crate::scaling::{id, metadata, voters};
+use base::GroupId;
+use base::limits::REPLICAS_USUAL;
+use metadata::member::Presence;
+use std::time::Duration;
+
+rows!(
+    replicas_follow_the_size_of_the_cluster,
+    dead_holders_are_replaced_while_members_are_left,
+    member_that_only_the_metadata_leader_cannot_hear_is_not_dead,
+);
+
+fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let wanted = match keyspace {
+            Keyspace::Default | Keyspace::ZooKeeper | Keyspace::Consul => {
+                site.running().len().min(7)
+            }
+            Keyspace::OneShard | Keyspace::ManyShards => REPLICAS_USUAL,
+        };
+        assert_eq!(site.voters(keyspace), wanted, "{keyspace:?}");
+    }
+}
+
+/// The largest cluster loses one member, and then two at once although only one is spare.
+fn dead_holders_are_replaced_while_members_are_left(site: &mut Site) {
+    let rounds: &[usize] = if site.running().len() == 9 { &[1, 2] } else { &[1] };
+    for deaths in rounds {
+        let holders = site.nodes(Keyspace::Consul, WayIn::Follower);
+        holders.into_iter().take(*deaths).for_each(|at| site.cluster.kill(at));
+        site.wait(REPLACE_AFTER + Duration::from_secs(2));
+        site.settle();
+        let running: Vec<_> = site.running().into_iter().map(|at| id(&site.cluster, at)).collect();
+        for keyspace in Keyspace::ALL {
+            let all = voters(&site.cluster, site.group(keyspace)).unwrap();
+            let alive = all.iter().filter(|node| running.contains(node)).count();
+            assert_eq!(alive, all.len().min(running.len()), "{keyspace:?}");
+        }
+    }
+    site.assert_serves();
+}
+
+fn member_that_only_the_metadata_leader_cannot_hear_is_not_dead(site: &mut Site) {
+    let leads =
+        |at: &usize| site.cluster.nodes[*at].as_ref().unwrap().lane.leads(GroupId::METADATA);
+    let (leaders, others): (Vec<_>, Vec<_>) = site.running().into_iter().partition(leads);
+    site.cluster.sever(leaders[0], others[others.len() - 1]);
+    site.wait(2 * REPLACE_AFTER);
+    assert!(metadata(&site.cluster).all().all(|it| it.presence == Presence::Up));
+}

@@ -1,0 +1,65 @@
+//! Every member serves, by what is true and not by what was planned.
+
+use super::driver::KEY;
+use super::{Client, Keyspace, Site, WayIn, rows};
+use node::event::{Consistency, WatchEvent};
+use std::time::Duration;
+
+rows!(
+    every_way_in_writes_reads_and_watches,
+    writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers,
+    weak_reads_at_one_node_never_go_back,
+);
+
+/// Long enough for a leader to notice that it has no quorum, and for its followers to elect another.
+const FAILOVER: Duration = Duration::from_secs(3);
+
+fn every_way_in_writes_reads_and_watches(site: &mut Site) {
+    for client in site.clients() {
+        let watch = client.watch(site, KEY);
+        let value = format!("{client:?}");
+        assert_eq!(client.write(site, KEY, &value), Ok(()), "{client:?}");
+        assert_eq!(client.read(site, KEY, Consistency::LINEARIZABLE), Ok(Some(value.into())));
+        site.cluster.run(|it| {
+            let mut events = it.watched.iter().filter(|(key, _)| *key == watch);
+            events.any(|(_, event)| matches!(event, WatchEvent::Changes { .. }))
+        });
+    }
+}
+
+fn writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
+        let leader = site.nodes(keyspace, WayIn::Leader)[0];
+        for follower in site.nodes(keyspace, WayIn::Follower) {
+            site.cluster.sever(leader, follower);
+        }
+        site.wait(FAILOVER);
+        assert_eq!(client.write(site, KEY, "after the cut"), Ok(()), "{client:?}");
+        site.cluster.heal();
+        site.settle();
+    }
+}
+
+/// The client loses the replicas that have the new value, and reaches only one that has the old.
+fn weak_reads_at_one_node_never_go_back(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let Some(client) = site.client(keyspace, WayIn::WithoutReplica) else { continue };
+        let mut current = site.nodes(keyspace, WayIn::Follower);
+        let behind = current.remove(0);
+        let writer = Client { keyspace, at: site.nodes(keyspace, WayIn::Leader)[0] };
+        current.push(writer.at);
+        current.iter().for_each(|at| site.cluster.sever(behind, *at));
+        assert_eq!(writer.write(site, KEY, "new"), Ok(()), "{writer:?}");
+        assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("new".into())));
+
+        current.iter().for_each(|at| site.cluster.sever(client.at, *at));
+        site.wait(Duration::from_secs(1));
+        if let Ok(value) = client.read(site, KEY, Consistency::EVENTUAL) {
+            assert_eq!(value, Some("new".into()), "{client:?}");
+        }
+        site.cluster.heal();
+        site.settle();
+        assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("new".into())));
+    }
+}

@@ -1,0 +1,177 @@
+//! The clusters of the matrix: their histories, and the ways into them.
+
+use super::driver::KEY;
+use super::{Client, Keyspace};
+use crate::backup_all::{backup, restored};
+use crate::harness::{Cluster, options, plain};
+use crate::removal::remove;
+use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
+use base::GroupId;
+use metadata::keyspace::KeyspaceChange;
+use node::event::{Body, Consistency, KeyRange, Response};
+use node::lane::boot::{BootOptions, RepairPolicy};
+use std::time::Duration;
+
+/// How long a member may be silent before others take its place.
+pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(10);
+
+/// How a cluster came to be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum History {
+    /// It was founded with four members.
+    Founded,
+    /// It got its keyspaces as one member, and grew to nine.
+    Grown,
+    /// It got them as seven members, and shrank to five.
+    Shrunk,
+    /// It was restored to three members from the backup of one, and got a fourth.
+    Restored,
+}
+
+/// What the node of a client is to the shard of [`KEY`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WayIn {
+    Leader,
+    Follower,
+    WithoutReplica,
+}
+
+impl WayIn {
+    pub(super) const ALL: [Self; 3] = [Self::Leader, Self::Follower, Self::WithoutReplica];
+}
+
+/// A settled cluster that has all keyspaces.
+pub(super) struct Site {
+    pub(super) cluster: Cluster,
+}
+
+fn site_options(name: &str, seed: u64) -> BootOptions {
+    let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
+    BootOptions { repair, ..options(name, seed) }
+}
+
+impl Site {
+    pub(super) fn new(history: History) -> Self {
+        let mut site = Self::founded(match history {
+            History::Founded => 4,
+            History::Shrunk => 7,
+            History::Grown | History::Restored => 1,
+        });
+        match history {
+            History::Founded => {}
+            History::Grown => grow(&mut site.cluster, 9, false),
+            History::Shrunk => {
+                for at in [6, 5] {
+                    let node = id(&site.cluster, at);
+                    remove(&mut site.cluster, 0, node);
+                    site.cluster.run(|it| it.removed.contains(&at));
+                }
+            }
+            History::Restored => {
+                site.restore();
+                grow(&mut site.cluster, 4, false);
+            }
+        }
+        site.settle();
+        site
+    }
+
+    fn founded(members: usize) -> Self {
+        let mut site = Self { cluster: Cluster::founded(members, site_options) };
+        site.cluster.run(Cluster::led);
+        for keyspace in Keyspace::ALL {
+            if let Some(new) = keyspace.definition() {
+                let create = plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
+                let made = site.cluster.answer(0, create);
+                assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
+            }
+            Client { keyspace, at: 0 }.write(&mut site, KEY, "first").unwrap();
+        }
+        site
+    }
+
+    fn restore(&mut self) {
+        let shards = metadata(&self.cluster).keyspaces().shards().map(|it| it.group);
+        let groups: Vec<_> =
+            [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards).collect();
+        let backups: Vec<_> = groups.into_iter().map(|it| backup(&mut self.cluster, it)).collect();
+        self.cluster = restored(&backups, None, site_options);
+        self.cluster.run(Cluster::led);
+    }
+
+    /// Waits until no vote and no shard has moved for some seconds, in which the leaders take their places too.
+    pub(super) fn settle(&mut self) {
+        for _ in 0..20 {
+            self.cluster.run(is_settled);
+            let before = metadata(&self.cluster).applied();
+            self.wait(Duration::from_secs(4));
+            if metadata(&self.cluster).applied() == before {
+                return;
+            }
+        }
+        panic!("the metadata keeps changing:{}", self.cluster.summary());
+    }
+
+    pub(super) fn wait(&mut self, time: Duration) {
+        wait(&mut self.cluster, time);
+    }
+
+    /// The nodes that run.
+    pub(super) fn running(&self) -> Vec<usize> {
+        (0..self.cluster.nodes.len()).filter(|at| self.cluster.nodes[*at].is_some()).collect()
+    }
+
+    /// The group that holds [`KEY`].
+    pub(super) fn group(&self, keyspace: Keyspace) -> GroupId {
+        let Some(it) = metadata(&self.cluster).keyspaces().get(keyspace.id()) else {
+            return GroupId::DEFAULT;
+        };
+        it.shards[it.spread().of_range(&KeyRange::One(KEY.into())).unwrap()].group
+    }
+
+    /// The number of that group's voters.
+    pub(super) fn voters(&self, keyspace: Keyspace) -> usize {
+        voters(&self.cluster, self.group(keyspace)).expect("the group has a leader").len()
+    }
+
+    /// The running nodes that are this way in.
+    pub(super) fn nodes(&self, keyspace: Keyspace, way: WayIn) -> Vec<usize> {
+        let group = self.group(keyspace);
+        let way_at = |at: usize| match lane(&self.cluster, at) {
+            lane if lane.leads(group) => WayIn::Leader,
+            lane if lane.holds(group) => WayIn::Follower,
+            _ => WayIn::WithoutReplica,
+        };
+        self.running().into_iter().filter(|at| way_at(*at) == way).collect()
+    }
+
+    /// A client at the first such node. A cell does not apply if every member has a replica, and then says so.
+    pub(super) fn client(&self, keyspace: Keyspace, way: WayIn) -> Option<Client> {
+        let at = self.nodes(keyspace, way).first().copied();
+        if at.is_none() {
+            assert_eq!(way, WayIn::WithoutReplica, "{keyspace:?}{}", self.cluster.summary());
+            println!("{keyspace:?} {way:?} does not apply: every member has a replica");
+        }
+        at.map(|at| Client { keyspace, at })
+    }
+
+    /// A client for each keyspace and each way in that applies.
+    pub(super) fn clients(&self) -> Vec<Client> {
+        let cells =
+            Keyspace::ALL.into_iter().flat_map(|it| WayIn::ALL.map(|way| self.client(it, way)));
+        cells.flatten().collect()
+    }
+
+    /// Asserts that every keyspace takes a write at every running node, and reads it back.
+    pub(super) fn assert_serves(&mut self) {
+        for at in self.running() {
+            for keyspace in Keyspace::ALL {
+                let client = Client { keyspace, at };
+                let value = format!("{at} at {}", self.cluster.now.0);
+                assert_eq!(client.write(self, KEY, &value), Ok(()), "{client:?}");
+                let read = client.read(self, KEY, Consistency::LINEARIZABLE);
+                assert_eq!(read, Ok(Some(value.into())), "{client:?}");
+            }
+        }
+    }
+}

@@ -167,6 +167,12 @@ impl Protocol {
         dispatch!(self, it => it.behind(now))
     }
 
+    /// The followers that have said that they count for no quorum, as far as this replica leads.
+    #[must_use]
+    pub fn non_voting_peers(&self) -> Vec<NodeId> {
+        dispatch!(self, it => it.non_voting_peers())
+    }
+
     /// Whether this replica has begun a ballot of its own, and can still win it with the nodes that it `reaches`.
     #[must_use]
     pub fn is_candidate(&self, reaches: impl Fn(NodeId) -> bool) -> bool {

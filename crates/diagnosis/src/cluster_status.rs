@@ -142,6 +142,19 @@ impl ClusterStatus {
         self.keyspaces.iter().flat_map(of).collect()
     }
 
+    /// The moves that have taken no step for long, each with its reason.
+    pub fn stalled_moves(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for Keyspace { name, shards, .. } in &self.keyspaces {
+            for (number, shard) in shards.iter().enumerate() {
+                if let Some(it) = self.of(shard.group).and_then(|held| held.stalled_move.as_ref()) {
+                    all.push(format!("shard {number} of {name} has not moved on for {} s: {}", it.seconds, it.obstacle));
+                }
+            }
+        }
+        all
+    }
+
     /// Whether a member reports a replica of this group.
     pub fn holds(&self, id: u64, group: u64) -> bool {
         self.holders.contains(&(id, group))

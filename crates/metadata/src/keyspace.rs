@@ -25,6 +25,8 @@ pub struct Keyspace {
     pub protocol: ProtocolKind,
     /// The replication factor.
     pub replicas: usize,
+    /// No operator has set `replicas`, so it follows the members: see [`crate::state::Metadata::usual_replicas`].
+    pub has_automatic_replicas: bool,
     /// Its shards; they share the slots evenly, in this order.
     pub shards: Vec<Shard>,
 }
@@ -85,7 +87,7 @@ pub struct NewKeyspace {
     pub service: ServiceKind,
     /// How many shards it has.
     pub shards: usize,
-    /// How many nodes hold each; `None`: three, or as many as there are.
+    /// How many nodes hold each; `None` leaves that to the cluster, now and as it grows or shrinks.
     pub replicas: Option<usize>,
     /// The part of a key that selects its shard.
     pub partition: Partition,

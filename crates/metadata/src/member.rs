@@ -22,6 +22,8 @@ pub struct Member {
     pub role: Role,
     /// Whether the cluster expects it to answer.
     pub presence: Presence,
+    /// No voter has heard it for some seconds. That is reported to clients, and moves neither its vote nor its shards.
+    pub is_silent: bool,
     /// Its zone and weight.
     pub site: Site,
 }
@@ -71,7 +73,7 @@ impl Member {
     #[must_use]
     pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
         let (role, presence, site) = (Role::Voter, Presence::Up, Site::default());
-        Self { id, name, peer_urls, client_urls: Vec::new(), role, presence, site }
+        Self { id, name, peer_urls, client_urls: Vec::new(), role, presence, is_silent: false, site }
     }
 
     /// Whether it has started, or is one of the first members.

@@ -2,7 +2,7 @@
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
-    KeyspaceLoad, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
+    FollowerCounts, KeyspaceLoad, KeyspaceStatus, MoveObstacle, StalledMove, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
     WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
@@ -350,6 +350,20 @@ pub enum Note {
     Failover(Failover),
     /// The leader of `default` that this node names to its clients changed.
     DefaultLeader(Option<NodeId>),
+    /// This node knows that no shard of a named keyspace has a leader, or no longer does.
+    KeyspaceLeader {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// False while it is known to have none.
+        has_leader: bool,
+    },
+    /// The move of a shard that this node leads has taken no step for long.
+    MoveStalled {
+        /// The group of the shard.
+        group: GroupId,
+        /// What it waits for.
+        obstacle: MoveObstacle,
+    },
     /// This node, as the metadata leader, has taken a step to keep the cluster whole.
     Repair(RepairStep),
     /// Another node is no longer a member, and the metadata forgets its name.

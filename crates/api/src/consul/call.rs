@@ -113,9 +113,9 @@ pub struct ClusterMember {
     pub host: String,
     /// The port of its peer URL.
     pub port: u16,
-    /// Whether it votes.
+    /// Whether it votes in the group of the keyspace.
     pub is_voter: bool,
-    /// Whether the cluster expects it to answer.
+    /// Whether the other members hear it.
     pub is_present: bool,
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct KeyspaceCreateArgs {
     /// Number of shards; only a single shard has etcd's exact semantics across all keys
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub(crate) shards: u32,
-    /// Number of replicas of each shard [default: 3, or all nodes if there are fewer]
+    /// Number of replicas of each shard [default: 3, and for `zookeeper` and `consul` as many as the cluster has voters; fewer while there are fewer nodes]
     #[arg(long, value_name = "COUNT")]
     pub(crate) replicas: Option<u32>,
     /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence

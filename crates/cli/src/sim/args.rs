@@ -168,6 +168,8 @@ pub(super) enum ThemeName {
     Consul,
     /// The clients of etcd, ZooKeeper and Consul at once
     Apis,
+    /// Nine members, all three APIs, and moving shards with up to seven replicas
+    Large,
 }
 
 impl From<ThemeName> for Theme {
@@ -186,6 +188,7 @@ impl From<ThemeName> for Theme {
             ThemeName::Zookeeper => Self::ZooKeeper,
             ThemeName::Consul => Self::Consul,
             ThemeName::Apis => Self::Apis,
+            ThemeName::Large => Self::Large,
         }
     }
 }

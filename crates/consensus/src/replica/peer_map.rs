@@ -94,6 +94,11 @@ impl<T: AsRef<Progress>> PeerMap<T> {
         late.map(|(id, _)| *id).collect()
     }
 
+    /// The peers that count for no quorum.
+    pub(crate) fn non_voting(&self) -> Vec<NodeId> {
+        self.iter().filter(|(_, known)| known.as_ref().is_non_voting()).map(|(id, _)| *id).collect()
+    }
+
     /// The most up-to-date peer that is live and `able`.
     pub(crate) fn best_placed(
         &self,

@@ -87,6 +87,11 @@ pub(crate) trait Replicate: Roles {
         self.leading().map_or_else(Vec::new, |leader| leader.peers.late(now))
     }
 
+    /// See `Protocol::non_voting_peers`.
+    fn non_voting_peers(&self) -> Vec<NodeId> {
+        self.leading().map_or_else(Vec::new, |leader| leader.peers.non_voting())
+    }
+
     /// See `Protocol::acknowledged`.
     fn acknowledged(&self, peer: NodeId) -> Option<Place> {
         // What it acknowledged during a repair counts for no quorum, but the leader relies on it all the same.

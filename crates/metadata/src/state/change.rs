@@ -19,7 +19,7 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
 
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 const KIND_BOOTSTRAP: u8 = 1;
 const KIND_PUBLISH: u8 = 2;
 const KIND_INCARNATION: u8 = 3;
@@ -43,6 +43,8 @@ const KIND_LIMIT_VOTERS: u8 = 25;
 const KIND_OFFLINE: u8 = 26;
 const KIND_DEAD: u8 = 27;
 const KIND_RAISE_VERSION: u8 = 28;
+const KIND_SILENT: u8 = 40;
+const KIND_LEAVE: u8 = 41;
 /// In place of [`KIND_OFFLINE`] if [`IS_NEXT_RELEASE`].
 const KIND_OFFLINE_NEXT: u8 = 255;
 
@@ -98,6 +100,15 @@ pub enum Change {
         /// Whether it is dead.
         on: bool,
     },
+    /// Records that no voter hears a member, or that one does again.
+    Silent {
+        /// Which member.
+        node: NodeId,
+        /// Whether it is silent.
+        on: bool,
+    },
+    /// Drains a member that is about to be removed, if the others can hold what operators have asked for.
+    Leave(NodeId),
     /// Removes a member permanently.
     Remove {
         /// Which member.
@@ -193,6 +204,8 @@ impl Change {
             | Self::LimitVoters(_)
             | Self::Offline { .. }
             | Self::Dead { .. }
+            | Self::Silent { .. }
+            | Self::Leave(_)
             | Self::Remove { .. }
             | Self::Move { .. }
             | Self::Describe { .. }
@@ -255,6 +268,7 @@ impl Change {
                 put_switch(&mut bytes, kind, *node, *on);
             }
             Self::Dead { node, on } => put_switch(&mut bytes, KIND_DEAD, *node, *on),
+            Self::Silent { node, on } => put_switch(&mut bytes, KIND_SILENT, *node, *on),
             Self::Describe { node, name, site } => {
                 bytes.put_u8(KIND_DESCRIBE);
                 bytes.put_u64(node.0);
@@ -298,6 +312,10 @@ impl Change {
                 bytes.put_u64(assigned.0);
             }
             Self::Drain { node, on } => put_switch(bytes, KIND_DRAIN, *node, *on),
+            Self::Leave(node) => {
+ bytes.put_u8(KIND_LEAVE);
+ bytes.put_u64(node.0);
+ }
             Self::Replicate { keyspace, replicas } => {
                 bytes.put_u8(KIND_REPLICATE);
                 bytes.put_u64(keyspace.0);
@@ -390,6 +408,8 @@ impl Change {
                 Self::Offline { node: NodeId(reader.u64()?), on: reader.u8()? != 0 }
             }
             KIND_DEAD => Self::Dead { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
+            KIND_SILENT => Self::Silent { node: NodeId(reader.u64()?), on: reader.u8()? != 0 },
+            KIND_LEAVE => Self::Leave(NodeId(reader.u64()?)),
             KIND_CREATE_KEYSPACE => Self::CreateKeyspace(take_keyspace(&mut reader)?),
             KIND_DELETE_KEYSPACE => Self::DeleteKeyspace(KeyspaceId(reader.u64()?)),
             KIND_CLEARED => {

@@ -17,7 +17,7 @@ use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
 /// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 8;
+const FORMAT: u8 = 9;
 /// The format from [`Version::NEXT`] on if [`IS_NEXT_RELEASE`].
 const FORMAT_NEXT: u8 = 255;
 
@@ -46,8 +46,9 @@ impl Metadata {
             let client_urls = take_strings(reader)?;
             let incarnation = Incarnation(reader.u64()?);
             let (role, presence) = (take_role(reader)?, take_presence(reader)?);
+            let is_silent = reader.u8()? != 0;
             let site = take_site(reader)?;
-            Ok((Member { client_urls, role, presence, site, ..member }, incarnation))
+            Ok((Member { client_urls, role, presence, is_silent, site, ..member }, incarnation))
         })?;
         let roles_changed = Index(reader.u64()?);
         let voters_max = Some(reader.u8()?).filter(|count| *count > 0);
@@ -82,7 +83,7 @@ impl Metadata {
             put_member(bytes, member);
             put_strings(bytes, &member.client_urls);
             bytes.put_u64(self.incarnation(member.id).unwrap_or_default().0);
-            bytes.extend([member.role as u8, member.presence as u8]);
+            bytes.extend([member.role as u8, member.presence as u8, u8::from(member.is_silent)]);
             put_site(bytes, &member.site);
         }
         bytes.put_u64(self.roles_changed.0);

@@ -1,5 +1,8 @@
 //! Validates keyspace changes against the membership and applies them.
 
+use crate::keyspace::{Keyspace, ServiceKind};
+use alloc::vec::Vec;
+use base::limits::REPLICAS_USUAL;
 use super::{ChangeOutcome, Metadata};
 use crate::keyspace::KeyspaceError;
 use crate::member::{Member, Presence, Role};
@@ -35,6 +38,12 @@ impl Metadata {
             Change::Drain { node, on } => {
                 let drained = self.drain(node, on);
                 Some(self.keyspaces_or(drained))
+            }
+            Change::Leave(node) => {
+                if self.has(node) && self.can_leave(node) {
+                    self.keyspaces.drain(node, true);
+                }
+                None
             }
             Change::Offline { node, on } => {
                 let presence = if on { Presence::Offline } else { Presence::Up };
@@ -87,9 +96,31 @@ impl Metadata {
     }
 
     /// Whether the others are enough to hold everything.
-    pub fn can_drain(&self, node: NodeId) -> bool {
+    fn can_drain(&self, node: NodeId) -> bool {
+        self.holders().filter(|member| member.id != node).count() >= self.keyspaces.replicas()
+    }
+
+    /// The same for a node that leaves the cluster. Automatic numbers of replicas fall with the number of members.
+    pub fn can_leave(&self, node: NodeId) -> bool {
         let staying = self.holders().filter(|member| member.id != node).count();
-        staying >= self.keyspaces.replicas()
+        let needed = |it: &Keyspace| if it.has_automatic_replicas { 1 } else { it.replicas };
+        self.keyspaces.all().all(|it| staying >= needed(it))
+    }
+
+    /// The number of replicas that a keyspace has unless an operator sets one, if there are enough members. A service
+    /// without shards stands for a whole cluster of its own kind, and tolerates as many failures as `default`.
+    pub fn usual_replicas(&self, service: ServiceKind) -> usize {
+        if service.is_sharded() { REPLICAS_USUAL } else { self.voters_max() }
+    }
+
+    /// Makes the automatic numbers of replicas follow the members. The planner then adds or removes replicas.
+    pub(super) fn adjust_replicas(&mut self) {
+        let holders = self.holders().count().max(1);
+        let automatic = self.keyspaces.all().filter(|it| it.has_automatic_replicas);
+        let wanted = |it: &Keyspace| (it.id, self.usual_replicas(it.service).min(holders));
+        for (id, replicas) in automatic.map(wanted).collect::<Vec<_>>() {
+            self.keyspaces.all.entry(id).and_modify(|it| it.replicas = replicas);
+        }
     }
 
     /// The members that may hold shards.

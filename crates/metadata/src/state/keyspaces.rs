@@ -159,7 +159,9 @@ impl Keyspaces {
         id: KeyspaceId,
         replicas: usize,
     ) -> Result<(), KeyspaceError> {
-        self.all.get_mut(&id).ok_or(KeyspaceError::Unknown)?.replicas = replicas;
+        let keyspace = self.all.get_mut(&id).ok_or(KeyspaceError::Unknown)?;
+        keyspace.replicas = replicas;
+        keyspace.has_automatic_replicas = false;
         Ok(())
     }
 
@@ -338,6 +340,7 @@ pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
     bytes.put_u8(keyspace.partition.depth);
     bytes.extend([keyspace.protocol as u8, keyspace.service as u8]);
     bytes.put_varint(keyspace.replicas as u64);
+    bytes.put_u8(u8::from(keyspace.has_automatic_replicas));
     bytes.put_varint(keyspace.shards.len() as u64);
     for shard in &keyspace.shards {
         put_nodes(bytes, &shard.nodes);
@@ -353,13 +356,14 @@ pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError>
         ProtocolKind::from_u8(protocol).map_or_else(|| invalid("protocol", protocol), Ok)?;
     let service = ServiceKind::from_u8(service).map_or_else(|| invalid("service", service), Ok)?;
     let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+    let has_automatic_replicas = reader.u8()? != 0;
     let shards = take_list(reader, GROUPS_MAX, |reader| {
         let nodes = take_nodes(reader)?;
         let leader = NodeId(reader.u64()?);
         Ok(Shard::new(nodes, leader))
     })?;
     let id = KeyspaceId::named(&name);
-    Ok(Keyspace { id, name, service, partition, protocol, replicas, shards })
+    Ok(Keyspace { id, name, service, partition, protocol, replicas, has_automatic_replicas, shards })
 }
 
 #[cfg(test)]
@@ -381,7 +385,7 @@ pub(super) mod tests {
         let id = KeyspaceId::named(&name);
         let mut all = Keyspaces::default();
         let service = ServiceKind::Etcd;
-        let keyspace = Keyspace { id, name, service, partition, protocol, replicas: 3, shards };
+        let keyspace = Keyspace { id, name, service, partition, protocol, replicas: 3, has_automatic_replicas: false, shards };
         all.create(Index(5), keyspace, |_| true).unwrap();
         all
     }

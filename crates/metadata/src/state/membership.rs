@@ -1,5 +1,6 @@
 //! Applies membership changes: joins, roles, removals and new addresses.
 
+use alloc::collections::BTreeMap;
 use super::Metadata;
 use crate::member::{Member, MemberError, Presence, Role};
 use alloc::string::String;
@@ -21,9 +22,29 @@ impl Metadata {
         self.members.get(&node).is_some_and(|member| member.role == role)
     }
 
-    /// How many members vote at most.
-    pub fn voters_max(&self) -> usize {
+    /// The limit on voters that operators have set.
+    pub fn voters_limit(&self) -> usize {
         self.voters_max.map_or(VOTERS_MAX, usize::from).min(VOTERS_MAX)
+    }
+
+    /// How many members vote at most. It is below the limit if that many votes would give half of them or more to one
+    /// zone, and fewer would not: zones of 4, 2 and 1 members have 5 votes.
+    pub fn voters_max(&self) -> usize {
+        let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+        for member in self.all().filter(|member| member.may_hold()) {
+            *sizes.entry(&member.site.zone).or_default() += 1;
+        }
+        // A member without a zone may be about to publish one.
+        if sizes.contains_key("") {
+            return self.voters_limit();
+        }
+        let survives_any_zone = |votes: &usize| {
+            let per_zone = (votes - 1) / 2;
+            sizes.values().map(|size| per_zone.min(*size)).sum::<usize>() >= *votes
+        };
+        let most = self.voters_limit().min(sizes.values().sum());
+        let best = (1..=most).rev().find(survives_any_zone);
+        best.filter(|best| *best < most).unwrap_or(self.voters_limit())
     }
 
     /// Whether one more member may vote.

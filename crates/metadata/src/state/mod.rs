@@ -186,7 +186,13 @@ impl Metadata {
     /// unknown members are ignored. Returns the outcome if the change has one.
     pub fn apply(&mut self, index: Index, change: Option<Change>) -> Option<ChangeOutcome> {
         self.applied = index;
-        let changed = match change? {
+        let outcome = self.apply_change(index, change?);
+        self.adjust_replicas();
+        outcome
+    }
+
+    fn apply_change(&mut self, index: Index, change: Change) -> Option<ChangeOutcome> {
+        let changed = match change {
             Change::Bootstrap(record) if self.members.is_empty() => {
                 self.members = record.members.into_iter().map(|it| (it.id, it)).collect();
                 return None;
@@ -211,6 +217,10 @@ impl Metadata {
             }
             Change::Dead { node, on } => {
                 self.mark_dead(node, on);
+                return None;
+            }
+            Change::Silent { node, on } => {
+                self.members.get_mut(&node)?.is_silent = on;
                 return None;
             }
             Change::Incarnation { node, incarnation } if self.members.contains_key(&node) => {
@@ -298,7 +308,10 @@ impl Metadata {
             new.users.forget_secret();
         }
         new.apply(Index(1), Some(Change::Bootstrap(bootstrap)));
-        new.keyspaces = self.keyspaces.refounded(new.applied, &members);
+        new.keyspaces = self.keyspaces;
+        new.keyspaces.drained.clear();
+        new.adjust_replicas();
+        new.keyspaces = new.keyspaces.refounded(new.applied, &members);
         new
     }
 

@@ -11,7 +11,6 @@ impl Keyspaces {
     /// Assigns shards and leaders to `members` round-robin, as of `index`. Groups keep their ids, which are part of
     /// their states.
     pub(in crate::state) fn refounded(mut self, index: Index, members: &[NodeId]) -> Self {
-        self.drained.clear();
         self.tombstones = Tombstones::default();
         let mut first = 0;
         for keyspace in self.all.values_mut() {

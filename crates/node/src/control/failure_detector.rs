@@ -36,6 +36,9 @@ use core::time::Duration;
 /// A lagging follower that is silent for longer counts as unreachable.
 const LAGGING_SILENCE_MAX: Duration = Duration::from_secs(30);
 
+/// The metadata leader asks the other voters about silent members once in so many ticks.
+const PROBE_TICKS: u32 = 4;
+
 /// Keeps [`ReplicaHost::connectivity`] current, suspects silent peers, and has silent connections replaced.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
@@ -54,6 +57,9 @@ impl FailureDetector {
     pub(crate) fn tick(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         // Quiescent groups keep their members, so it is enough to look at them before their monitors expire.
         monitor_peers(host, now, self.ticks.is_multiple_of(MONITOR_TICKS / 5));
+        if self.ticks.is_multiple_of(PROBE_TICKS) {
+            probe_indirectly(host, now);
+        }
         self.ticks = self.ticks.wrapping_add(1);
         let silent = host
             .connectivity
@@ -218,6 +224,30 @@ pub(crate) fn on_capacity(
     host.connectivity.on_capacity(peer, class, free);
     if free && class == Class::Bulk {
         host.for_replicas(Selection::Awake, now, out, |replica, _| replica.log.dirty = true);
+    }
+}
+
+/// As the metadata leader, asks the other voters whether they hear the members that it does not. This is the indirect
+/// probe of SWIM (Das, Gupta and Motivala, DSN 2002, section 3.1): one broken link must not make a member dead.
+fn probe_indirectly(host: &mut ReplicaHost, now: Time) {
+    let Some(replica) = host.groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else { return };
+    let nodes: Vec<NodeId> = host.peers.ids().filter(|it| host.connectivity.is_silent(now, *it)).collect();
+    if nodes.is_empty() {
+        return;
+    }
+    for voter in replica.log.members().voters() {
+        if host.connectivity.reaches(now, voter) {
+            host.send(voter, PeerMessage::LivenessQuery { nodes: nodes.clone() });
+        }
+    }
+}
+
+/// Answers that question, and monitors the nodes so that the next answer is current.
+pub(crate) fn on_liveness_query(host: &mut ReplicaHost, now: Time, from: NodeId, mut nodes: Vec<NodeId>) {
+    nodes.iter().for_each(|node| host.monitor(now, *node));
+    nodes.retain(|node| host.connectivity.reaches(now, *node));
+    if !nodes.is_empty() {
+        host.send(from, PeerMessage::LivenessResponse { nodes });
     }
 }
 

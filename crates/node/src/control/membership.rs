@@ -1,5 +1,8 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
 
+use crate::replica::MoveWait;
+use crate::request::response::MoveObstacle;
+use consensus::members::ChangeError;
 use crate::event::{Action, Halt, Member, Note, Peer};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
@@ -20,6 +23,9 @@ use metadata::state::{DesiredMembers, MemberRole, Metadata};
 
 /// How many election timeouts a removed node that does not vote in `default` waits for that group's notice.
 const NOTICE_ELECTIONS: u32 = 20;
+
+/// After so many election timeouts without a step, a move is reported as stalled.
+const STALLED_MOVE_ELECTIONS: u32 = 20;
 
 /// How far this node has carried out the membership that the metadata describes.
 #[derive(Debug, Default)]
@@ -65,6 +71,7 @@ impl MembershipReconciler {
                 host.groups.get_mut(group).filter(|it| has_members(&it.log, &wanted))
             {
                 replica.reconciled = applied;
+                replica.move_wait = None;
             } else {
                 all_match = false;
                 host.with_replica(now, out, group, |it, turn| {
@@ -315,6 +322,7 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
 /// If the replica leads, proposes one change towards the wanted configuration.
 fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted: &DesiredMembers) {
     if !replica.log.protocol().status().serves {
+        replica.move_wait = None;
         return;
     }
     let members = replica.log.members();
@@ -330,20 +338,73 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
     }
     let changes = wanted.roles.iter().filter_map(|(node, role)| next_change(members, *node, *role));
     let mut changes: Vec<_> = changes.collect();
-    // A shard gets its new replica before it loses the old one. In the other groups a removal is urgent: a member
-    // that is gone still counts in their quorums.
-    let grows = |change: &members::Change| !matches!(change, members::Change::Remove(_));
-    if replica.log.sender.group > GroupId::DEFAULT && changes.iter().any(grows) {
-        changes.retain(grows);
+    // In the groups of all members a removal is urgent: a member that is gone still counts in their quorums.
+    let is_shard = replica.log.sender.group > GroupId::DEFAULT;
+    if is_shard {
+        order_move(&mut changes, turn, members, wanted);
     }
     replace_instead_of_removing(&mut changes, members, wanted);
-    for change in changes {
-        if replica.change_members(turn, change) {
+    for change in &changes {
+        if replica.change_members(turn, *change) {
             if matches!(change, members::Change::Replace { .. }) {
                 base::sometimes!(VoterReplaced);
             }
+            replica.move_wait = None;
             return;
         }
+    }
+    if is_shard {
+        note_obstacle(replica, turn, changes.first().copied());
+    }
+}
+
+/// A shard gets each new replica before it loses an old one, and loses those that do not answer first. Once it has as
+/// many voters as it should, a new one takes the vote of an old one, so that a move never needs more than
+/// [`base::limits::VOTERS_MAX`].
+fn order_move(
+    changes: &mut Vec<members::Change>,
+    turn: &TurnContext<'_>,
+    members: &Members,
+    wanted: &DesiredMembers,
+) {
+    let removed = |change: &members::Change| match *change {
+        members::Change::Remove(node) => Some(node),
+        _ => None,
+    };
+    changes.sort_by_key(|change| {
+        removed(change).map(|node| (node == turn.own.me, turn.connectivity.reaches(turn.now, node)))
+    });
+    let leaving = changes.iter().filter_map(removed).find(|node| members.votes(*node));
+    if changes.iter().any(|change| removed(change).is_none()) {
+        changes.retain(|change| removed(change).is_none());
+    }
+    let replicas = wanted.roles.iter().filter(|(_, role)| *role != MemberRole::Gone).count();
+    let Some(old) = leaving.filter(|_| members.voters().len() >= replicas) else { return };
+    for change in changes {
+        if let members::Change::Promote(new) = *change {
+            *change = members::Change::Replace { old, new };
+        }
+    }
+}
+
+/// Records why a shard's leader cannot take the next step of a move, and logs that once it has lasted.
+fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, next: Option<members::Change>) {
+    let refusal = next.and_then(|it| replica.log.protocol().would(turn.group_time, it).err());
+    let obstacle = match refusal {
+        Some(ChangeError::Behind(node)) if !turn.connectivity.reaches(turn.now, node) => {
+            MoveObstacle::Unreachable(node)
+        }
+        Some(ChangeError::Behind(node)) if turn.space.is_full(node) => MoveObstacle::DiskFull(node),
+        Some(ChangeError::Behind(node)) => MoveObstacle::CatchingUp(node),
+        Some(ChangeError::Quorum) => MoveObstacle::NoQuorum,
+        _ => MoveObstacle::Uncommitted,
+    };
+    let since = replica.move_wait.map_or(turn.now, |it| it.since);
+    let is_stalled = turn.now.since(since) >= replica.log.election_timeout * STALLED_MOVE_ELECTIONS;
+    let wait = MoveWait { since, obstacle, is_stalled };
+    if replica.move_wait.replace(wait) != Some(wait) && is_stalled {
+        let group = replica.log.sender.group;
+        turn.out.push(Action::Note(Note::MoveStalled { group, obstacle }));
     }
 }
 

@@ -97,6 +97,7 @@ impl ShardReconciler {
             let is_current = base::mutant!(BootstrapFromStaleMetadata, is_current, true);
             let obsolete = obsolete_replicas(host);
             self.forget_deleted(host);
+            host.forget_deleted();
             if is_current {
                 self.create_missing(host);
             }
@@ -260,6 +261,7 @@ impl ShardReconciler {
             watches.fail(|it| it == group, replica.log.term(), why, out);
         } else {
             watches.relay(group, &mut replica.watches);
+            host.on_shown(group, replica.machine().applied());
         }
         let (retained, machine) = replica.into_parts();
         self.retained_votes.insert(group, retained);

@@ -4,8 +4,12 @@
 
 pub(crate) mod factory;
 pub(crate) mod groups;
+pub(crate) mod leaders;
 mod load;
+mod status;
 
+use alloc::collections::BTreeMap;
+use base::Index;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
@@ -61,6 +65,10 @@ pub(crate) struct ReplicaHost {
     pub(crate) requests: Requests,
     pub(crate) meter: LoadMeter,
     pub(crate) votes: VoteProgress,
+    pub(crate) leaders: leaders::Leaders,
+    status: status::StatusTracker,
+    /// For each group, the highest index that this process has shown to clients other than from a present replica.
+    shown: BTreeMap<GroupId, Index>,
     pub(crate) prng: Prng,
     /// Set when the lane must stop.
     pub(crate) halt: Option<Halt>,
@@ -94,6 +102,9 @@ impl ReplicaHost {
             requests: Requests::new(request_timeout),
             meter: LoadMeter::default(),
             votes: VoteProgress::default(),
+            leaders: leaders::Leaders::default(),
+            status: status::StatusTracker::default(),
+            shown: BTreeMap::new(),
             prng,
             halt: None,
         }
@@ -305,6 +316,24 @@ impl ReplicaHost {
     pub(crate) fn served_locally(&self, group: GroupId) -> Option<Served> {
         let replica = self.groups.get(group)?;
         Some(replica.log.served(replica.machine().applied(), Freshness::UNKNOWN))
+    }
+
+    /// The highest index of a group that clients have seen from other nodes or from a removed replica, if any.
+    pub(crate) fn shown(&self, group: GroupId) -> Option<Index> {
+        self.shown.get(&group).copied()
+    }
+
+    /// Clients may have seen a group at this index.
+    pub(crate) fn on_shown(&mut self, group: GroupId, index: Index) {
+        let shown = self.shown.entry(group).or_default();
+        *shown = index.max(*shown);
+    }
+
+    /// Forgets what was shown of deleted shards.
+    pub(crate) fn forget_deleted(&mut self) {
+        if let Some(metadata) = self.groups.metadata() {
+            self.shown.retain(|group, _| !metadata.keyspaces().is_gone(*group));
+        }
     }
 
     /// Whether the local replica of a group can serve requests without delay. A follower with a full or stalled

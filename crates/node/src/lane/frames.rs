@@ -1,5 +1,6 @@
 //! Decodes frames from other nodes, and passes each message to a component of the lane or to a replica.
 
+use crate::control::failure_detector::on_liveness_query;
 use super::Lane;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
@@ -102,6 +103,13 @@ impl Lane {
                 router.on_quiescence_response(host, subrequests, now, (from, call_id), groups);
                 self.run_subrequests(now, out);
             }
+            PeerMessage::LeadersQuery { groups } => host.on_leaders_query(from, &groups),
+            PeerMessage::LeadersResponse { reports } => {
+                host.leaders.on_reports(now, from, reports);
+                host.complete_statuses(now);
+            }
+            PeerMessage::LivenessQuery { nodes } => on_liveness_query(host, now, from, nodes),
+            PeerMessage::LivenessResponse { nodes } => host.connectivity.on_heard_by_other(now, &nodes),
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {
                 control.repair.on_you_are(host, now, from, asked, known, out)

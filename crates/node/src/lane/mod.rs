@@ -144,6 +144,7 @@ impl Lane {
             Event::Link { peer, up } => {
                 if on_link(host, now, peer, up, out) && !up {
                     self.detector.suspicions.forget(peer);
+                    host.leaders.forget(peer);
                     router.remote.on_link_down(host, now, peer);
                 }
             }

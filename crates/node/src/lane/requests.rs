@@ -97,6 +97,7 @@ impl Lane {
                     control.repair.divergence(),
                 )
             }
+            Body::KeyspaceStatus => execute::keyspace_status(host, now, admitted),
             Body::Shards => Ok(Some(execute::shards(host, now))),
             Body::Load => Ok(Some(Response::Load(host.keyspace_loads(now)))),
             Body::Watches { bytes_max } => {
@@ -155,6 +156,9 @@ impl Lane {
     /// Starts the subrequests that are retried or repeated at a tick.
     pub(super) fn retry_requests(&mut self, now: Time, out: &mut Vec<Action>) {
         let Self { host, router, revocations, subrequests, .. } = self;
+        host.query_leaders(now);
+        host.complete_statuses(now);
+        host.report_leaderless(now, out);
         router.remote.tick(host, subrequests, now);
         router.retry_quiescent_reads(host, subrequests, now);
         router.references.verify(host, subrequests, now);

@@ -27,6 +27,8 @@ pub(crate) struct Connectivity {
     heartbeat_ttl: Duration,
     links: BTreeMap<NodeId, bool>,
     heard: BTreeMap<NodeId, Time>,
+    /// When another node last said that it reaches a monitored peer which this one does not hear.
+    heard_by_others: BTreeMap<NodeId, Time>,
     /// Heartbeats received since a link was reported closed, counted while the peer hears this node.
     ticks: BTreeMap<NodeId, u8>,
     /// Connections that can take no more for now.
@@ -55,6 +57,7 @@ impl Connectivity {
             heartbeat_ttl,
             links,
             heard,
+            heard_by_others: BTreeMap::new(),
             ticks,
             full,
             lagging,
@@ -85,6 +88,7 @@ impl Connectivity {
     pub(crate) fn expire_monitors(&mut self, now: Time) {
         self.monitored.retain(|_, (_, until)| now < *until);
         self.monitoring.retain(|_, until| now < *until);
+        self.heard_by_others.retain(|peer, _| self.monitored.contains_key(peer));
     }
 
     /// The peers that this node monitors.
@@ -148,6 +152,22 @@ impl Connectivity {
     pub(crate) fn silence(&self, now: Time, peer: NodeId) -> Duration {
         let since = self.monitored.get(&peer).map_or(now, |(since, _)| *since);
         now.since(self.heard(peer).map_or(since, |heard| heard.max(since)))
+    }
+
+    /// Another node says that it reaches these peers.
+    pub(crate) fn on_heard_by_other(&mut self, now: Time, peers: &[NodeId]) {
+        self.heard_by_others.extend(peers.iter().map(|peer| (*peer, now)));
+    }
+
+    /// Whether another node has said lately that it reaches this peer.
+    pub(crate) fn is_heard_by_others(&self, now: Time, peer: NodeId) -> bool {
+        self.heard_by_others.get(&peer).is_some_and(|at| now.since(*at) < self.heartbeat_ttl)
+    }
+
+    /// How long a peer has been silent for this node and for those that it has asked.
+    pub(crate) fn silence_everywhere(&self, now: Time, peer: NodeId) -> Duration {
+        let own = self.silence(now, peer);
+        self.heard_by_others.get(&peer).map_or(own, |at| own.min(now.since(*at)))
     }
 
     /// Whether a peer's heartbeats are overdue. A peer that was not monitored until now is neither heard nor silent.

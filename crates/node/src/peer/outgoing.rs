@@ -73,6 +73,10 @@ impl Outgoing {
             PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }
+            | PeerMessage::LeadersQuery { .. }
+            | PeerMessage::LeadersResponse { .. }
+            | PeerMessage::LivenessQuery { .. }
+            | PeerMessage::LivenessResponse { .. }
             | PeerMessage::Stamp(_) => Class::Urgent,
             PeerMessage::PositionQuery { .. }
             | PeerMessage::PositionAnswer(_)

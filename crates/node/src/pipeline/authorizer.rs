@@ -354,6 +354,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         _ if request.auth_revision.is_some() => None,
         // Operators need these to find out why a node has no leader. They hold no keys and no users.
         Body::Status
+        | Body::KeyspaceStatus
         | Body::Shards
         | Body::Load
         | Body::Watches { .. }

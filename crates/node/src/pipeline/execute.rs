@@ -1,5 +1,6 @@
 //! The last stage of the request pipeline: validates a request, admits it and passes it to the local replica.
 
+use crate::event::StalledMove;
 use crate::event::{
     Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
 };
@@ -137,7 +138,12 @@ pub(crate) fn read(
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     // Metadata never waits: operators need the list of members most when there is no leader.
     if group == GroupId::METADATA && request.consistency == Consistency::EVENTUAL {
-        return read_locally(host, request, replica, &query).map(Some);
+        let mut response = read_locally(host, request, replica, &query)?;
+        // Without a leader, nothing records in the metadata who has fallen silent.
+        if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
+            members.iter_mut().for_each(|it| it.is_silent = host.connectivity.is_silent(now, it.id) || it.is_silent && !host.reaches(now, it.id));
+        }
+        return Ok(Some(response));
     }
     if request.consistency != Consistency::LINEARIZABLE {
         return read_weakly(host, now, (id, request), group, query, out);
@@ -167,7 +173,7 @@ fn read_weakly(
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let Replica { reads, log, state, .. } = replica;
     let consistency = request.consistency;
-    let start = ReadStart::new(&reads.pending, now, request.session_floor());
+    let start = read_start(host, now, request, replica);
     let refreshes = is_refresh_due(&reads.pending, now, consistency);
     let freshness = reads.progress(state).freshness(start);
     if let Some(freshness) = freshness.filter(|it| it.meets(consistency.first().level)) {
@@ -188,6 +194,12 @@ fn read_weakly(
     Ok(None)
 }
 
+/// What a weak read must see: all that its session has seen, and all that the node of its client has shown.
+fn read_start(host: &ReplicaHost, now: Time, request: &Request, replica: &Replica) -> ReadStart {
+    let shown = request.shown.max(host.shown(replica.log.sender.group).unwrap_or_default());
+    ReadStart::new(&replica.reads.pending, now, request.session_floor()).after(shown)
+}
+
 /// Answers a weak read of one shard if that needs neither a wait nor a refresh.
 pub(crate) fn read_if_fresh(
     host: &ReplicaHost,
@@ -203,7 +215,7 @@ pub(crate) fn read_if_fresh(
     {
         return None;
     }
-    let start = ReadStart::new(&reads.pending, now, request.session_floor());
+    let start = read_start(host, now, request, replica);
     let freshness = reads.progress(state).freshness(start)?;
     let auth_revision = request.auth_revision.unwrap_or_default();
     freshness
@@ -321,7 +333,7 @@ pub(crate) fn status(
     Ok(Some(Response::Status(Box::new(Status {
         version: VersionStatus { cluster: host.version, supported, members_behind },
         disk_full: host.space.is_short(),
-        full_disks: blocking_full_disks(host, replica),
+        full_disks: host.blocking_full_disks(replica),
         disk_wait: host.stall.wait(now),
         lagging: host.connectivity.lagging.len(),
         disk_stalled: host.stall.stalled(now),
@@ -335,6 +347,20 @@ pub(crate) fn status(
         queues: Queues { requests, request_bytes, log_bytes, messages, ..status.queues },
         ..status
     }))))
+}
+
+/// Reports the health of the request's keyspace, at once if this node knows it.
+pub(crate) fn keyspace_status(
+    host: &mut ReplicaHost,
+    now: Time,
+    (id, request): (RequestId, &Request),
+) -> ExecuteResult {
+    if let Some(status) = host.keyspace_status(now, request.keyspace)? {
+        return Ok(Some(status.into()));
+    }
+    host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<RequestId>())?;
+    host.await_status(id, request.keyspace);
+    Ok(None)
 }
 
 /// The status of every shard on this node, `default` first.
@@ -354,13 +380,17 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             voters: members.voters(),
             reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
             non_voting: replica.log.protocol().status().non_voting,
-            read_only: state.is_read_only() || !blocking_full_disks(host, replica).is_empty(),
+            read_only: host.refuses_growth(replica),
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),
             weights: if voters.is_majority() { Vec::new() } else { voters.votes().to_vec() },
             quorums: (voters.least(Quorum::Claim), voters.least(Quorum::Commit)),
             load: host.meter.per_second(now, group),
+            stalled_move: replica
+                .move_wait
+                .filter(|it| it.is_stalled)
+                .map(|it| StalledMove { waited: now.since(it.since), obstacle: it.obstacle }),
         }
     };
     Response::Shards(
@@ -368,12 +398,3 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
     )
 }
 
-/// The members whose full disks stop the writes of a group; empty if a quorum has space.
-fn blocking_full_disks(host: &ReplicaHost, replica: &Replica) -> Vec<NodeId> {
-    let (me, members) = (host.own.me, replica.log.members());
-    if replica.is_dormant || host.space.is_enough(me, members) {
-        Vec::new()
-    } else {
-        host.space.full_of(me, members)
-    }
-}

@@ -359,7 +359,7 @@ impl WatchTable {
                 respond(turn.requests, replica, answers);
             }
         });
-        let served = |group| router.remote.served_index(group);
+        let served = |group| host.shown(group).unwrap_or_default();
         for closed in self.relays.end_turn(subrequests, now, (host.own.me, &served), out) {
             self.all.remove(&closed);
         }

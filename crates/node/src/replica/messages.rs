@@ -95,6 +95,10 @@ impl Replica {
             | PeerMessage::Timeline(_)
             | PeerMessage::QuiescenceQuery { .. }
             | PeerMessage::QuiescenceResponse { .. }
+            | PeerMessage::LeadersQuery { .. }
+            | PeerMessage::LeadersResponse { .. }
+            | PeerMessage::LivenessQuery { .. }
+            | PeerMessage::LivenessResponse { .. }
             | PeerMessage::IncarnationQuery
             | PeerMessage::IncarnationResponse { .. }
             | PeerMessage::Heartbeat { .. }

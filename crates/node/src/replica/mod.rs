@@ -20,6 +20,7 @@ pub(crate) mod turn;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+use crate::request::response::MoveObstacle;
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
 use crate::event::{
@@ -67,6 +68,16 @@ pub(crate) struct Limits {
     pub(crate) pending_bytes: usize,
 }
 
+/// What the next step of a shard's move waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct MoveWait {
+    /// The time of the last step.
+    pub(crate) since: Time,
+    pub(crate) obstacle: MoveObstacle,
+    /// Whether it has waited so long that operators are told.
+    pub(crate) is_stalled: bool,
+}
+
 /// One group's copy on this node.
 #[derive(Debug)]
 pub(crate) struct Replica {
@@ -83,6 +94,8 @@ pub(crate) struct Replica {
     initial_members: Members,
     /// The applied index of the metadata at which the members last matched it.
     pub(crate) reconciled: Index,
+    /// Set while it leads a shard whose move cannot go on.
+    pub(crate) move_wait: Option<MoveWait>,
     /// It is the replica of `default` on a node that the group does not keep current. It serves no client.
     pub(crate) is_dormant: bool,
     /// Nodes that send heartbeats of this group although the local members do not include them, and when they last
@@ -120,6 +133,7 @@ impl Replica {
             quiescence: Quiescence::default(),
             initial_members,
             reconciled: Index::ZERO,
+            move_wait: None,
             is_dormant: false,
             unlisted_peers: Vec::new(),
             non_voting: setup.non_voting,

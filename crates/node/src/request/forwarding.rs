@@ -44,6 +44,15 @@ pub(crate) fn is_idempotent(group: GroupId, request: &Request) -> bool {
     }
 }
 
+/// Whether only a replica that knows a leader can serve a request.
+pub(crate) fn needs_leader(request: &Request) -> bool {
+    match &request.body {
+        Body::Write(_) | Body::Fence(_) => true,
+        Body::Read(StateQuery::Service(_)) => !request.consistency.is_weak(),
+        _ => false,
+    }
+}
+
 /// Whether a request is about this node's replica, so that it is forwarded only if the node does not hold the shard.
 pub(crate) fn is_about_replica(request: &Request) -> bool {
     match &request.body {
@@ -54,13 +63,14 @@ pub(crate) fn is_about_replica(request: &Request) -> bool {
 }
 
 /// Encodes a request; `None` if it cannot be forwarded. Its deadline stays with the node that has the client, but a
-/// read that may give up a level takes along the time that is left at `now`.
-pub(crate) fn encode_request(request: &Request, now: Time) -> Option<Bytes> {
+/// read that may give up a level takes along the time that is left at `now`, and the index that this node has `shown`.
+pub(crate) fn encode_request(request: &Request, now: Time, shown: Index) -> Option<Bytes> {
     let mut bytes = Vec::with_capacity(128);
     Envelope { caller: encode_caller(&request.caller), ..request.envelope() }.put(&mut bytes);
     request.consistency.put(&mut bytes);
     if request.consistency != Consistency::LINEARIZABLE {
         bytes.put_varint(request.deadline.0.saturating_sub(now.0));
+        bytes.put_varint(shown.0);
         bytes.put_u8(u8::from(request.session_floor().is_some()));
         request.session_floor().into_iter().for_each(|floor| bytes.put_varint(floor.0));
     }
@@ -117,8 +127,10 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
         Envelope::take(&mut reader)?;
     let consistency = Consistency::take(&mut reader)?;
     let (mut deadline, mut session) = (Time(u64::MAX), None);
+    let mut shown = Index::ZERO;
     if consistency != Consistency::LINEARIZABLE {
         deadline = Time(now.0.saturating_add(reader.varint()?));
+        shown = Index(reader.varint()?);
         let mut seen = Positions::default();
         match read_flags(&mut reader, 1, "mark of a session's position")? {
             0 => seen = Positions::OVERFLOWED,
@@ -143,6 +155,7 @@ pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
     Ok(Request {
         consistency,
         session,
+        shown,
         deadline,
         sequence,
         wall_ms,
@@ -261,7 +274,7 @@ mod tests {
             weak("eventual", Positions::OVERFLOWED),
             weak("linearizable<20ms,session<5ms,bounded=2s", seen),
         ] {
-            let body = encode_request(&request, now).unwrap();
+            let body = encode_request(&request, now, Index::ZERO).unwrap();
             assert_eq!(decode_request(&body, now), Ok(request));
             for cut in 0..body.len() {
                 assert!(decode_request(&body.slice(..cut), now).is_err(), "cut at {cut}");

@@ -36,6 +36,8 @@ pub struct Request {
     pub consistency: Consistency,
     /// What the caller's session has seen; `None` is a new session.
     pub session: Option<Arc<Positions>>,
+    /// For a weak read that another node has forwarded: the highest index of the shard that its clients have seen.
+    pub shown: Index,
     /// The (client, sequence) pair of a write. Retries with the same pair take effect once.
     pub sequence: Option<(u64, u64)>,
     /// The caller's Unix time in milliseconds. Informational only.
@@ -77,6 +79,9 @@ pub enum Body {
     MoveLeader(NodeId),
     /// Report the status of this node and its replica of the keyspace, from local state.
     Status,
+    /// Report the health of the keyspace, as this node knows it. That may take an election timeout if the node has no
+    /// replica of some shard.
+    KeyspaceStatus,
     /// List the shards that this node holds, from local state.
     Shards,
     /// Report what this node has served of each keyspace, from local state.
@@ -174,6 +179,7 @@ impl Request {
             shard: None,
             consistency: Consistency::LINEARIZABLE,
             session: None,
+            shown: Index::ZERO,
             sequence: None,
             wall_ms: 0,
             from: None,
@@ -239,7 +245,7 @@ impl Request {
     pub(crate) fn group(&self) -> GroupId {
         match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
-            (None, Body::Status | Body::Shards | Body::Load | Body::Watches { .. })
+            (None, Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load | Body::Watches { .. })
             | (None, Body::MoveLeader(_)) => GroupId::DEFAULT,
             (None, _) => GroupId::METADATA,
         }

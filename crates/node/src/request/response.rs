@@ -86,6 +86,8 @@ pub enum Response {
     Users(Result<UsersResponse, UsersError>),
     /// The status of this node.
     Status(Box<Status>),
+    /// The health of a keyspace.
+    KeyspaceStatus(Box<KeyspaceStatus>),
     /// A whole state.
     Snapshot(Snapshot),
     /// Changes for the watches of another node.
@@ -207,6 +209,93 @@ pub struct ShardStatus {
     pub quorums: (u32, u32),
     /// What this replica has lately served, per second.
     pub load: Load,
+    /// Set at the leader if the shard's move has taken no step for long.
+    pub stalled_move: Option<StalledMove>,
+}
+
+/// A move of a shard that has taken no step for long.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StalledMove {
+    /// The time since its last step.
+    pub waited: Duration,
+    /// What the next one waits for.
+    pub obstacle: MoveObstacle,
+}
+
+/// What the next step of a move waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MoveObstacle {
+    /// A new holder does not answer.
+    Unreachable(NodeId),
+    /// A new holder has no disk space.
+    DiskFull(NodeId),
+    /// A new holder does not have the data yet.
+    CatchingUp(NodeId),
+    /// Too few of the voters that would remain answer.
+    NoQuorum,
+    /// The last step is not committed yet.
+    Uncommitted,
+}
+
+impl core::fmt::Display for MoveObstacle {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Unreachable(node) => write!(f, "its new holder {node} does not answer"),
+            Self::DiskFull(node) => write!(f, "the disk of its new holder {node} is full"),
+            Self::CatchingUp(node) => write!(f, "its new holder {node} does not have the data yet"),
+            Self::NoQuorum => f.write_str("too few of its remaining voters answer"),
+            Self::Uncommitted => f.write_str("its last change of members is not committed yet"),
+        }
+    }
+}
+
+/// The health of a keyspace as one node knows it, from its own replicas or from the nodes that have some. Every API words
+/// its answers about health from this value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeyspaceStatus {
+    /// The leader of its first shard; `None` unless every shard has a leader.
+    pub leader: Option<NodeId>,
+    /// The shards of which this node knows no leader.
+    pub leaderless_shards: usize,
+    /// The longest time since this node heard of the leader of a shard; zero for the leader itself.
+    pub last_contact: Duration,
+    /// The voters of its only shard. Empty if it has several, or no replica answers.
+    pub voters: Vec<NodeId>,
+    /// Set if this node leads its first shard.
+    pub followers: Option<FollowerCounts>,
+    /// A local replica counts for no quorum, because it may have forgotten its votes.
+    pub lacks_vote: bool,
+    /// Some shard refuses the writes that need space.
+    pub is_full: bool,
+}
+
+/// The other voters of a shard, as its leader sees them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FollowerCounts {
+    /// Those that it reaches.
+    pub reached: usize,
+    /// Those of them that vote, keep up, and have a disk that answers.
+    pub synced: usize,
+}
+
+impl KeyspaceStatus {
+    /// The status of these shards and a further one.
+    pub(crate) fn and(self, other: &Self) -> Self {
+        Self {
+            leader: other.leader.and(self.leader),
+            leaderless_shards: self.leaderless_shards + other.leaderless_shards,
+            last_contact: self.last_contact.max(other.last_contact),
+            lacks_vote: self.lacks_vote || other.lacks_vote,
+            is_full: self.is_full || other.is_full,
+            ..self
+        }
+    }
+}
+
+impl From<KeyspaceStatus> for Response {
+    fn from(status: KeyspaceStatus) -> Self {
+        Self::KeyspaceStatus(Box::new(status))
+    }
 }
 
 /// Requests of clients, in total or per second. Each counts at the one replica that executes it, which need not lead.

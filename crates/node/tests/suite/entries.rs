@@ -171,6 +171,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         service: ServiceKind::Etcd,
         protocol: ProtocolKind::Zab,
         replicas: 1,
+        has_automatic_replicas: true,
         shards: vec![Shard::new(vec![node], node)],
     };
     let supported = Supported { oldest: Version(1), newest: Version(2) };
@@ -178,6 +179,8 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Bootstrap(Bootstrap::new("t", ProtocolKind::Raft, &[spec]).unwrap()),
         Change::Publish { node, client_urls: urls(), supported },
         Change::RaiseVersion(Version(2)),
+        Change::Silent { node, on: true },
+        Change::Leave(node),
         Change::Incarnation { node, incarnation: Incarnation(3) },
         Change::Join(Member::new(node, "a".into(), urls())),
         Change::Promote(node),

@@ -31,6 +31,7 @@ mod many_shards;
 mod matrix;
 mod members;
 mod moves;
+mod placement;
 mod positions;
 mod relay;
 mod removal;

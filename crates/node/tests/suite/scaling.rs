@@ -60,7 +60,7 @@ pub(crate) fn grow(cluster: &mut Cluster, count: usize, learner: bool) {
     cluster.run(|cluster| (0..count).all(|at| is_ready(cluster, at)));
 }
 
-fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: usize) -> Response {
+pub(crate) fn create(cluster: &mut Cluster, at: usize, shards: usize, replicas: usize) -> Response {
     let (name, service, partition) = ("orders".into(), ServiceKind::Etcd, Partition::default());
     let new =
         NewKeyspace { name, service, shards, replicas: Some(replicas), partition, protocol: None };

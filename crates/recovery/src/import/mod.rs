@@ -280,6 +280,7 @@ impl Importer {
             service: ServiceKind::ZooKeeper,
             protocol: self.bootstrap.protocol,
             replicas: VOTERS_MAX,
+            has_automatic_replicas: true,
             shards: Vec::from([Shard::new(Vec::new(), NodeId::default())]),
         };
         self.metadata.apply(Index(1), Some(Change::CreateKeyspace(keyspace)));

@@ -1,6 +1,9 @@
 //! Submits requests from the front ends to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
+use base::KeyspaceId;
+use crate::lane::node_view::Leaderless;
+use node::event::KeyspaceStatus;
 use super::call::{Authenticated, Call};
 use crate::auth::audit::{Audit, PendingAudit};
 use crate::auth::authenticator::Authenticator;
@@ -62,8 +65,8 @@ pub(crate) struct Dispatcher {
     closing: watch::Receiver<bool>,
     /// The interval between watch progress notifications.
     notices: Duration,
-    /// Since when no leader has been known, and how long calls that require one tolerate that.
-    leaderless: watch::Receiver<Option<Instant>>,
+    /// The keyspaces without a leader, and how long calls that require one tolerate that.
+    leaderless: watch::Receiver<Leaderless>,
     leaderless_timeout: Duration,
     /// Limits concurrent backups.
     backups: Arc<Semaphore>,
@@ -192,35 +195,45 @@ impl Dispatcher {
         self.node_view.is_joining.load(Ordering::Relaxed)
     }
 
-    /// Whether a leader is known.
-    pub(crate) fn has_leader(&self) -> bool {
-        self.leaderless.borrow().is_none()
+    /// False while a keyspace is known to have no leader.
+    pub(crate) fn has_leader(&self, keyspace: KeyspaceId) -> bool {
+        !self.leaderless.borrow().contains_key(&keyspace)
     }
 
-    /// Completes once a leader is known.
-    pub(crate) fn leader_known(&self) -> impl Future<Output = ()> + Send + use<> {
+    /// Completes once [`Self::has_leader`] holds.
+    pub(crate) fn leader_known(&self, keyspace: KeyspaceId) -> impl Future<Output = ()> + Send + use<> {
         let mut leaderless = self.leaderless.clone();
         // A closed channel means shutdown, which is reported elsewhere.
-        async move { drop(leaderless.wait_for(Option::is_none).await) }
+        async move { drop(leaderless.wait_for(|all| !all.contains_key(&keyspace)).await) }
     }
 
-    /// Completes once no leader has been known for the leaderless timeout. With `begun`, the timeout starts no
+    /// Completes once a keyspace has had no leader for the leaderless timeout. With `begun`, the timeout starts no
     /// earlier than that, so that a new watch waits as long as existing ones did.
     pub(crate) fn leader_lost(
         &self,
+        keyspace: KeyspaceId,
         begun: Option<Instant>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let (mut leaderless, leaderless_timeout) =
-            (self.leaderless.clone(), self.leaderless_timeout);
+        let mut leaderless = self.leaderless.clone();
+        let leaderless_timeout = self.leaderless_timeout;
+        let is_lost = move |all: &Leaderless| all.contains_key(&keyspace);
         async move {
             // A closed channel means shutdown, which is reported elsewhere.
-            while let Ok(since) = leaderless.wait_for(Option::is_some).await.map(|since| *since) {
+            while let Ok(since) = leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied()) {
                 let until = since.max(begun).unwrap_or_else(Instant::now) + leaderless_timeout;
-                if timeout_at(until, leaderless.wait_for(Option::is_none)).await.is_err() {
+                if timeout_at(until, leaderless.wait_for(|all| !is_lost(all))).await.is_err() {
                     return;
                 }
             }
             std::future::pending().await
+        }
+    }
+
+    /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
+    pub(crate) async fn keyspace_status(&self, keyspace: KeyspaceId) -> Result<KeyspaceStatus, RequestError> {
+        match self.try_request(Call::of_node(keyspace).request(Body::KeyspaceStatus), 0).await?.0 {
+            Response::KeyspaceStatus(status) => Ok(*status),
+            _ => Err(node::event::BadRequest::NoSuchKeyspace.into()),
         }
     }
 
@@ -600,19 +613,19 @@ pub(crate) mod tests {
         const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
         let (dispatcher, _inbox, _open) = dispatcher();
         let node_view = &dispatcher.node_view;
-        node_view.leads(true);
-        assert!(dispatcher.has_leader());
-        let mut leader_lost = Box::pin(dispatcher.leader_lost(None));
+        node_view.on_leader(KeyspaceId::DEFAULT, true);
+        assert!(dispatcher.has_leader(KeyspaceId::DEFAULT));
+        let mut leader_lost = Box::pin(dispatcher.leader_lost(KeyspaceId::DEFAULT, None));
         assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
-        node_view.leads(false);
-        assert!(!dispatcher.has_leader());
+        node_view.on_leader(KeyspaceId::DEFAULT, false);
+        assert!(!dispatcher.has_leader(KeyspaceId::DEFAULT));
         assert!(timeout(LEADERLESS_TIMEOUT / 2, &mut leader_lost).await.is_err());
-        node_view.leads(true);
+        node_view.on_leader(KeyspaceId::DEFAULT, true);
         assert!(timeout(10 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_err());
-        node_view.leads(false);
+        node_view.on_leader(KeyspaceId::DEFAULT, false);
         assert!(timeout(2 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_ok());
         assert!(
-            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(None)).await.is_ok(),
+            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(KeyspaceId::DEFAULT, None)).await.is_ok(),
             "who comes later waits no more"
         );
     }

@@ -1,6 +1,7 @@
 //! The questions that health checks, metrics, joining nodes and the dashboard ask as the node, because they have no single
 //! user. No response contains a key, a value or the name of a user.
 
+use node::event::KeyspaceStatus;
 use super::call::Call;
 use super::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
@@ -33,6 +34,12 @@ impl Probe {
     /// The status of this node's replica of the keyspace.
     pub(crate) async fn status(&self) -> Result<Status, String> {
         self.status_of(self.keyspace).await
+    }
+
+    /// The health of the keyspace, as this node knows it.
+    pub(crate) async fn keyspace_status(&self) -> Result<KeyspaceStatus, String> {
+        let status = self.dispatcher.keyspace_status(self.keyspace).await;
+        status.map_err(|why| Failure::from(why).text.into())
     }
 
     /// What this node has served of each keyspace; nothing if it cannot tell.

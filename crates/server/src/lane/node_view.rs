@@ -1,11 +1,16 @@
 //! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
 
+use base::KeyspaceId;
+use std::collections::BTreeMap;
 use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
 use base::{ClusterId, NodeId, Revision};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// The keyspaces that are known to have no leader, and since when.
+pub(crate) type Leaderless = BTreeMap<KeyspaceId, Instant>;
 
 /// This node as clients see it. Term and revision increase independently. Both are those of `default`; a
 /// response with its own revision overrides it.
@@ -15,8 +20,7 @@ pub(crate) struct NodeView {
     me: NodeId,
     term: AtomicU64,
     revision: AtomicU64,
-    /// Since when no leader has been known; `None` while there is one.
-    leaderless: watch::Sender<Option<Instant>>,
+    leaderless: watch::Sender<Leaderless>,
     /// Whether it was started to join a cluster, and does not have its role there yet.
     pub(crate) is_joining: AtomicBool,
     /// Recent events on this node.
@@ -33,26 +37,28 @@ impl NodeView {
             me,
             term,
             revision,
-            leaderless: watch::Sender::new(Some(Instant::now())),
+            leaderless: watch::Sender::new([(KeyspaceId::DEFAULT, Instant::now())].into()),
             is_joining: AtomicBool::new(false),
             events: Events::default(),
             failovers: Failovers::default(),
         }
     }
 
-    /// Records whether a leader is known.
-    pub(crate) fn leads(&self, known: bool) {
-        self.leaderless.send_if_modified(|since| {
-            let changes = since.is_none() != known;
-            if changes {
-                *since = (!known).then(Instant::now);
+    /// Records whether a keyspace has a leader.
+    pub(crate) fn on_leader(&self, keyspace: KeyspaceId, has_leader: bool) {
+        self.leaderless.send_if_modified(|all| {
+            let changes = all.contains_key(&keyspace) == has_leader;
+            if has_leader {
+                all.remove(&keyspace);
+            } else {
+                all.entry(keyspace).or_insert_with(Instant::now);
             }
             changes
         });
     }
 
-    /// Subscribes to the time since which no leader has been known.
-    pub(crate) fn leaderless(&self) -> watch::Receiver<Option<Instant>> {
+    /// Subscribes to the keyspaces without a leader.
+    pub(crate) fn leaderless(&self) -> watch::Receiver<Leaderless> {
         self.leaderless.subscribe()
     }
 

@@ -172,10 +172,12 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),
         Note::Ready => ("ready", "ready to serve".into()),
+        Note::MoveStalled { group, obstacle } => ("move-stalled", format!("{group} cannot move: {obstacle}")),
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)
+        | Note::KeyspaceLeader { .. }
         | Note::Failover(_)
         | Note::Suspected { .. }
         | Note::FalseAlarm { .. }
@@ -194,7 +196,7 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
             ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
         }
         RepairStep::Vote { from: Some(from), .. } => {
-            ("vote", format!("{from} gives up its vote: there are more voters than --voters"))
+            ("vote", format!("{from} gives up its vote: there are more voters than --voters or the zones allow"))
         }
         RepairStep::Vote { to, .. } => {
             ("vote", format!("{} gets a vote: one was free", list(to.as_slice())))

@@ -195,12 +195,13 @@ impl Driver {
 
     fn note(&self, note: &Note) {
         if let Note::DefaultLeader(leader) = note {
-            self.node_view.leads(leader.is_some());
+            self.node_view.on_leader(base::KeyspaceId::DEFAULT, leader.is_some());
         }
         self.node_view.events.note(note);
         Self::log_note(note);
         match note {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
+            Note::KeyspaceLeader { keyspace, has_leader } => self.node_view.on_leader(*keyspace, *has_leader),
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
@@ -224,7 +225,8 @@ impl Driver {
             Note::Failover(Failover { group, term, from, cause, outage, .. }) => {
                 info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
             }
-            Note::DefaultLeader(_) => {}
+            Note::DefaultLeader(_) | Note::KeyspaceLeader { .. } => {}
+            Note::MoveStalled { group, obstacle } => warn!(%group, %obstacle, "a shard cannot move"),
             Note::VersionRaised(version) => info!(%version, "the cluster version has risen"),
             Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
             Note::Repair(step) => {

@@ -118,7 +118,8 @@ impl Host {
             rate: prng.between(1_000 - params.clocks, 1_000 + params.clocks),
             misread: false,
             halted: false,
-            wiped: false,
+            // The others join the cluster later.
+            wiped: node >= VOTERS_MAX,
             since: Time::ZERO,
             cluster: ClusterId(0),
             remembers: false,

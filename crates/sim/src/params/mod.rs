@@ -49,6 +49,9 @@ pub enum Theme {
     Consul,
     /// The clients of etcd, ZooKeeper and Consul at once.
     Apis,
+    /// Seven members that grow to nine, with all three APIs, shards that move, and up to seven replicas. The cluster
+    /// replaces silent members.
+    Large,
 }
 
 impl Theme {
@@ -67,6 +70,7 @@ impl Theme {
         Self::ZooKeeper,
         Self::Consul,
         Self::Apis,
+        Self::Large,
     ];
 
     /// Its display name.
@@ -86,6 +90,7 @@ impl Theme {
             Self::ZooKeeper => "zookeeper",
             Self::Consul => "consul",
             Self::Apis => "apis",
+            Self::Large => "large",
         }
     }
 }
@@ -326,7 +331,7 @@ impl Params {
     /// of ZooKeeper's and Consul's sessions, which are to have most of the load.
     pub(crate) fn draw_pipelining(&mut self, seed: u64) {
         let is_excluded =
-            self.is_far() || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis);
+            self.is_far() || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis | Theme::Large);
         let mut prng = Prng::new(seed ^ PIPELINING_STREAM);
         if prng.chance(1, 4) && self.tcp.is_some() && !is_excluded {
             let depth = one_of(&mut prng, &[2, 4, 8]);

@@ -26,6 +26,7 @@ impl Params {
             Theme::ZooKeeper | Theme::Consul | Theme::Apis => {
                 return self.prepare_for_sessions(prng);
             }
+            Theme::Large => return self.enlarge(prng),
             Theme::Checkpoints => {
                 self.stress_checkpoints(prng);
                 self.fill_disks(prng);
@@ -67,6 +68,20 @@ impl Params {
         // Fewer turns make a run cheaper.
         (self.heartbeat, self.turn) = (self.election / 5, self.turn.max(ms(1)));
         (self.load.clients, self.load.watchers, self.load.think_time) = (2, 0, self.election);
+    }
+
+    /// The largest groups that a cluster can have, and two members beside them.
+    fn enlarge(&mut self, prng: &mut Prng) {
+        self.prepare_for_sessions(prng);
+        self.nodes = base::limits::VOTERS_MAX + 2;
+        self.zones = one_of(prng, &[0, 3]);
+        self.repair.replace_after = Some(self.election * some(prng.between(1, 3)));
+        self.fault_time = self.election * 16;
+        self.faults.down = self.election * some(prng.between(3, 8));
+        self.faults.members = self.election * one_of(prng, &[8, 1_000]);
+        // A shard may have a single replica.
+        self.faults.losses = 0;
+        self.faults.log_corruption = 0;
     }
 
     /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.

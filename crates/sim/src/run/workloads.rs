@@ -1,5 +1,6 @@
 //! Lists the workloads and says which runs have them. A new workload is added here, and nowhere else.
 
+use crate::workload::settled::SettledWorkload;
 use crate::faults::playback::Playback;
 use crate::faults::random::RandomFaults;
 use crate::faults::scenario::Scenario;
@@ -47,7 +48,7 @@ pub(super) fn create(
     let mut all: Vec<Box<dyn Workload>> =
         vec![Box::new(etcd), Box::new(faults), Box::new(operator), Box::new(runner)];
     // The moves and drains of this workload also move the shards that sessions read.
-    if matches!(params.theme, Theme::Shards | Theme::Repair)
+    if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large)
         || params.theme == Theme::Consistency && !is_scenario
     {
         all.push(Box::new(ShardWorkload::new(prng.fork(), world)));
@@ -65,17 +66,19 @@ pub(super) fn create(
     if params.theme == Theme::Consistency {
         all.push(Box::new(ConsistencyWorkload::new(prng.fork(), is_scenario, world)));
     }
-    if matches!(params.theme, Theme::Shards | Theme::Repair) {
+    if matches!(params.theme, Theme::Shards | Theme::Repair | Theme::Large) {
         all.push(Box::new(ShardWatchWorkload::new(prng.fork(), world)));
     }
-    if matches!(params.theme, Theme::ZooKeeper | Theme::Apis) {
+    if matches!(params.theme, Theme::ZooKeeper | Theme::Apis | Theme::Large) {
         all.push(Box::new(ZooKeeperWorkload::new(prng.fork(), world)));
     }
-    if matches!(params.theme, Theme::Consul | Theme::Apis) {
+    if matches!(params.theme, Theme::Consul | Theme::Apis | Theme::Large) {
         all.push(Box::new(ConsulWorkload::new(prng.fork(), world)));
     }
     if let Some(steps) = script {
         all.push(Box::new(Playback::new(steps, world)));
     }
+    // It writes after the others have checked their histories.
+    all.push(Box::new(SettledWorkload::default()));
     all
 }

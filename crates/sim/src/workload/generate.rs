@@ -42,7 +42,7 @@ pub(crate) fn find_or_create(
         name: name.into(),
         service,
         shards: 1,
-        replicas: Some(replicas),
+        replicas: (world.params.theme != crate::params::Theme::Large).then_some(replicas),
         partition: Partition::default(),
         protocol: Some(world.params.protocol),
     })))

@@ -12,6 +12,7 @@
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
+use base::limits::VOTERS_MAX;
 use super::{Driver, Workload};
 use crate::hardware::host::peer_url;
 use crate::record::{Violation, name};
@@ -50,7 +51,7 @@ pub(crate) struct MembershipWorkload {
     stage: ReplacementStage,
     /// What was asked last, of which node.
     waiting: Option<(RequestId, usize)>,
-    /// The machines whose members the cluster has removed by itself.
+    /// The machines whose members the cluster has removed by itself, and those beyond the initial cluster.
     emptied: Vec<usize>,
 }
 
@@ -106,7 +107,7 @@ impl MembershipWorkload {
             stopped: false,
             stage: ReplacementStage::Idle,
             waiting: None,
-            emptied: Vec::new(),
+            emptied: (VOTERS_MAX..world.size()).collect(),
         };
         members.schedule_next(world);
         members

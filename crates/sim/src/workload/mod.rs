@@ -10,6 +10,7 @@ pub(crate) mod operator;
 mod pending;
 pub(crate) mod permissions;
 pub(crate) mod progress;
+pub(crate) mod settled;
 pub(crate) mod shards;
 pub(crate) mod zookeeper;
 

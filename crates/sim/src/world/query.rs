@@ -1,5 +1,6 @@
 //! Read-only queries of the world's state.
 
+use metadata::keyspace::Keyspace;
 use super::World;
 use crate::check::live::States;
 use crate::hardware::host::Host;
@@ -85,7 +86,8 @@ impl World {
             let agrees = |group| {
                 !lane.holds(group) || lane.members(group).is_some_and(|it| it.voters() == voters)
             };
-            let wanted = self.params.repair.voters.map_or(VOTERS_MAX, usize::from).min(self.size());
+            let wanted = self.params.repair.voters.map_or(VOTERS_MAX, usize::from);
+            let wanted = wanted.min(metadata.voters_max()).min(self.size());
             self.hosts
                 .iter()
                 .all(|it| metadata.member(it.id).is_some_and(|it| it.presence == Presence::Up))
@@ -94,6 +96,12 @@ impl World {
                 && agrees(GroupId::METADATA)
                 && agrees(GroupId::DEFAULT)
         })
+    }
+
+    /// The named keyspaces, by the newest metadata of any node.
+    pub(crate) fn keyspaces(&self) -> impl Iterator<Item = &Keyspace> {
+        let all = self.hosts.iter().filter_map(|host| host.lane.as_ref()?.metadata());
+        all.max_by_key(|it| it.applied()).into_iter().flat_map(|it| it.keyspaces().all())
     }
 
     /// Describes the groups and members that each node knows, for diagnostics.

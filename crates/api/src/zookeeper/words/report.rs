@@ -38,7 +38,7 @@ pub struct Report {
 #[derive(Clone, Copy, Default, Debug)]
 #[allow(missing_docs, reason = "named as in the answers")]
 pub struct KeyspaceReport {
-    /// Whether the node leads it; `None` if it knows no leader.
+    /// Whether the node leads it; `None` if it knows no leader, or its replica has lost its vote.
     pub leads: Option<bool>,
     pub zxid: u64,
     pub znodes: u64,

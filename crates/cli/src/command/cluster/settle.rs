@@ -52,6 +52,9 @@ pub(crate) async fn settle(
             write(out, format!("{line}\n"))?;
             (printed, since) = (line, Some(Instant::now()));
         } else if since.is_some_and(|since| since.elapsed() > STALL_TIMEOUT) {
+            for stalled in cluster_status.stalled_moves() {
+                write(out, format!("{stalled}\n"))?;
+            }
             write(out, stuck(&cluster_status.leaderless()))?;
             since = None;
         }

@@ -37,6 +37,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("space", disks::space),
     ("files", disks::files),
     ("replicas", shards::copies),
+    ("moves", shards::moves),
     ("placement", shards::hosts),
     ("hosts", votes::machines),
     ("zones", zones::majorities),

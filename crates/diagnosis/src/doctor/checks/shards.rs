@@ -45,6 +45,16 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
     Some(cluster.health.keyspaces.iter().flat_map(of).collect())
 }
 
+/// Moves that make no progress.
+pub(super) fn moves(cluster: &ClusterFacts) -> Found {
+    let finding = |problem| {
+        let impact = "it keeps its old replicas meanwhile, and those on failed members are not replaced";
+        let remedy = "start or repair that member, or wait for the copy of a large shard; see: trimaran events";
+        Finding::new(Severity::Warning, problem, impact, remedy)
+    };
+    Some(cluster.health.cluster_status.as_ref()?.stalled_moves().into_iter().map(finding).collect())
+}
+
 /// Members that can hold shards.
 fn eligible(cluster: &ClusterFacts) -> Vec<&NodeHealth> {
     let drained =

@@ -7,7 +7,7 @@ use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
+use base::limits::{VOTERS_MAX};
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use cluster::place::{Node, Placed};
 use cluster::plan::PlanError;
@@ -118,7 +118,7 @@ impl Planner {
         let started = view.metadata.all().filter(|it| it.may_hold()).map(|it| it.id);
         let able: BTreeSet<NodeId> = voters.into_iter().flatten().chain(started).collect();
         let able = able.into_iter().filter(|id| !keyspaces.is_drained(*id)).count();
-        let replicas = new.replicas.unwrap_or(REPLICAS_USUAL.min(able));
+        let replicas = new.replicas.unwrap_or(view.metadata.usual_replicas(new.service).min(able));
         let count = |nodes: &[Node]| nodes.iter().filter(|node| node.stays).count();
         // Members that are away get new shards only if the others are too few.
         let present = Some(holders(view.metadata, |it| it == Presence::Up))
@@ -150,12 +150,13 @@ pub(crate) fn planned(
             return PlannerStep::Respond(id, Response::KeyspaceUnchanged(KeyspaceError::Plan(why)));
         }
     };
+    let has_automatic_replicas = new.replicas.is_none();
     let NewKeyspace { name, service, partition, protocol: wanted, .. } = new;
     let protocol = wanted.unwrap_or(protocol);
     let replicas = placed.first().map_or(0, |placed| placed.replicas.len());
     let shards = placed.into_iter().map(shard).collect();
     let keyspace = KeyspaceId::named(&name);
-    let keyspace = Keyspace { id: keyspace, name, service, partition, protocol, replicas, shards };
+    let keyspace = Keyspace { id: keyspace, name, service, partition, protocol, replicas, has_automatic_replicas, shards };
     PlannerStep::Change(id, Change::CreateKeyspace(keyspace))
 }
 

@@ -6,6 +6,9 @@
 //!    +-------------- answers ------------+
 //! ```
 //!
+//! A member is silent only if the voters that the metadata leader asks do not hear it either
+//! ([`crate::control::failure_detector`]).
+//!
 //! Only the metadata leader judges, and only while it hears more than half of the members. If it hears fewer, the
 //! network is the likely cause, and copying everything to the remaining nodes would overload them for nothing.
 
@@ -17,6 +20,9 @@ use alloc::vec::Vec;
 use base::{NodeId, Time};
 use metadata::member::{Presence, Role};
 use metadata::state::change::Change;
+
+/// After so many election timeouts of silence, clients are told that a member has failed.
+const SILENT_ELECTIONS: u32 = 3;
 
 /// Whether the metadata leader may judge other members.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -38,6 +44,26 @@ impl Liveness {
 }
 
 impl Planner {
+    /// Records in the metadata which members are silent. That repairs nothing, so it goes on during an outage.
+    pub(super) fn mark_silent(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
+        let Some(log) = view.led_log() else { return };
+        let patience = view.host.election_timeout() * SILENT_ELECTIONS;
+        let change = |member: &Member| {
+            let node = member.id;
+            let is_due = if member.is_silent {
+                view.is_heard_anywhere(node)
+            } else {
+                view.host.connectivity.silence_everywhere(view.now, node) >= patience
+            };
+            is_due.then_some(Change::Silent { node, on: !member.is_silent })
+        };
+        let changes: Vec<Change> = view.metadata.all().filter_map(change).collect();
+        let mut pending = pending_changes(log, view.metadata.applied());
+        if !changes.is_empty() && !pending.any(|it| matches!(it, Change::Silent { .. })) {
+            steps.push(PlannerStep::Announce(changes));
+        }
+    }
+
     pub(super) fn track_liveness(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log() else { return self.liveness = Liveness::Following };
         let started = || view.metadata.all().filter(|member| member.has_started());
@@ -94,12 +120,12 @@ fn judge(
     member: &Member,
 ) -> Option<(Change, RepairStep)> {
     let node = member.id;
-    let silent_for = view.host.connectivity.silence(view.now, node).min(view.now.since(since));
+    let silent_for = view.host.connectivity.silence_everywhere(view.now, node).min(view.now.since(since));
     match member.presence {
         Presence::Offline => None,
         Presence::Up => (silent_for >= policy.replace_after?)
             .then_some((Change::Dead { node, on: true }, RepairStep::Dead { node, silent_for })),
-        Presence::Dead if view.host.reaches(view.now, node) => {
+        Presence::Dead if view.is_heard_anywhere(node) => {
             Some((Change::Dead { node, on: false }, RepairStep::Returned(node)))
         }
         Presence::Dead => {

@@ -8,6 +8,7 @@ mod liveness;
 mod move_budget;
 mod placement;
 mod removal;
+mod substitute;
 mod voters;
 
 use super::shards::ShardReconciler;
@@ -79,7 +80,8 @@ pub(crate) struct Planner {
 }
 
 /// The duties of the planner, in their order.
-pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 9] = [
+pub(crate) const DUTIES: [fn(&mut Planner, &PlannerView<'_>, &mut Vec<PlannerStep>); 10] = [
+    Planner::mark_silent,
     Planner::track_liveness,
     Planner::assign_votes,
     Planner::balance_leaders,
@@ -108,6 +110,11 @@ impl PlannerView<'_> {
     /// How long a new request may wait in the planner. Its client must learn the reason before it times out.
     fn wait_until(&self) -> Time {
         self.now + self.host.requests.timeout() / 2
+    }
+
+    /// Whether this node reaches another, or a voter has said lately that it does.
+    fn is_heard_anywhere(&self, node: NodeId) -> bool {
+        self.host.reaches(self.now, node) || self.host.connectivity.is_heard_by_others(self.now, node)
     }
 
     fn is_reachable(&self, node: NodeId) -> bool {

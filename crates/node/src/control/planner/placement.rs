@@ -9,6 +9,7 @@
 //!
 //! Every step is a log entry, so a new leader resumes after a crash.
 
+use super::substitute::Substitutes;
 use super::move_budget::MoveBudget;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
@@ -83,7 +84,9 @@ impl Planner {
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
         let mut budget = MoveBudget::new(view, |shard| move_can_finish(shard, nodes));
-        let (mut assigned, mut is_waiting) = (Vec::new(), false);
+        let mut assigned = Vec::new();
+        let mut is_waiting = false;
+        let changes = with_substitutes(view, changes, &mut is_waiting);
         let is_maintenance = view.metadata.all().any(|it| it.presence == Presence::Offline);
         let explain = |(group, Placed { replicas: mut to, leader }): (GroupId, Placed)| {
             to.sort_unstable();
@@ -104,7 +107,7 @@ impl Planner {
             if moves && move_can_finish(shard, nodes) {
                 continue;
             }
-            // The plan leaves out the members that are offline, and their shards stay unless they need repair.
+            // The plan leaves out the members that are offline, so following it would take their shards away.
             if is_maintenance
                 && matches!(why, Reason::Balance | Reason::Zones)
                 && shard.nodes.len() == to.len()
@@ -211,6 +214,35 @@ impl Planner {
         self.placement.cleared = (until, view.now + view.host.election_timeout() * 2);
         steps.push(PlannerStep::Announce(Vec::from([Change::Cleared { node, until }])));
     }
+}
+
+/// The planned changes, with another placement for each shard that needs a repair which the plan does not give. Sets
+/// `is_waiting` if a member that does not answer now may complete a repair later.
+fn with_substitutes(
+    view: &PlannerView<'_>,
+    planned: Vec<(GroupId, Placed)>,
+    is_waiting: &mut bool,
+) -> BTreeMap<GroupId, Placed> {
+    let mut changes: BTreeMap<GroupId, Placed> = planned.into_iter().collect();
+    let mut substitutes = Substitutes::new(view);
+    let is_late = |it: &Member| it.presence == Presence::Up && !view.is_reachable(it.id);
+    let has_late_member = view.metadata.all().any(is_late);
+    for keyspace in view.metadata.keyspaces().all() {
+        for shard in &keyspace.shards {
+            let can_follow = changes.get(&shard.group).is_some_and(|it| substitutes.can_follow(shard, it));
+            if can_follow || !substitutes.is_needed(shard, keyspace.replicas) {
+                continue;
+            }
+            *is_waiting |= has_late_member;
+            let placed = substitutes.place(shard, keyspace.replicas);
+            if placed.replicas == shard.nodes {
+                changes.remove(&shard.group);
+            } else {
+                changes.insert(shard.group, placed);
+            }
+        }
+    }
+    changes
 }
 
 /// The nodes that may hold shards. Those that are drained or whose presence `counts` rejects are to hold none.

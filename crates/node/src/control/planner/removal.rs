@@ -89,7 +89,7 @@ impl Planner {
             RemovalStep::Drain if view.now < removal.retry_after => {}
             RemovalStep::Drain => {
                 removal.retry_after = view.now + view.host.election_timeout() * 2;
-                steps.push(PlannerStep::Prepare(id, Change::Drain { node, on: true }));
+                steps.push(PlannerStep::Prepare(id, Change::Leave(node)));
             }
             RemovalStep::Wait { drained } => removal.drained = drained,
         }
@@ -125,7 +125,7 @@ fn next(view: &PlannerView<'_>, removal: &Removal) -> RemovalStep {
         false if drained => RemovalStep::End(MemberError::CalledOff),
         _ if until <= view.now => RemovalStep::End(MemberError::HoldsShards),
         drained if drained || !heard => RemovalStep::Wait { drained },
-        _ if metadata.can_drain(node) => RemovalStep::Drain,
+        _ if metadata.can_leave(node) => RemovalStep::Drain,
         _ => RemovalStep::End(MemberError::TooFewHolders),
     }
 }

@@ -21,7 +21,7 @@ impl Planner {
     pub(super) fn assign_votes(&mut self, view: &PlannerView<'_>, steps: &mut Vec<PlannerStep>) {
         let Some(log) = view.led_log().filter(|_| !view.leaving) else { return };
         if let Some(count) =
-            self.policy.voters.filter(|it| usize::from(*it) != view.metadata.voters_max())
+            self.policy.voters.filter(|it| usize::from(*it) != view.metadata.voters_limit())
         {
             if pending_changes(log, view.metadata.applied())
                 .all(|it| it != Change::LimitVoters(count))

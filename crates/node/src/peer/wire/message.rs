@@ -1,5 +1,6 @@
 //! Defines the messages between nodes.
 
+use super::LeaderReport;
 use crate::disk::fetch::Offer;
 use crate::event::Class;
 use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
@@ -90,6 +91,26 @@ pub(crate) enum PeerMessage {
         call_id: CallId,
         /// The groups in which the sender votes and is quiescent at that position.
         groups: Vec<GroupId>,
+    },
+    /// Asks who leads these groups, of which the sender has no replica.
+    LeadersQuery {
+        /// The groups.
+        groups: Vec<GroupId>,
+    },
+    /// The response to a query for leaders.
+    LeadersResponse {
+        /// One for each group.
+        reports: Vec<LeaderReport>,
+    },
+    /// Asks which of these nodes the receiver reaches. The sender does not hear them.
+    LivenessQuery {
+        /// The nodes.
+        nodes: Vec<NodeId>,
+    },
+    /// The response to a liveness query, unless it would be empty.
+    LivenessResponse {
+        /// The nodes that the sender reaches.
+        nodes: Vec<NodeId>,
     },
     /// Offers a checkpoint, because the sender's log no longer has the entries that the receiver needs.
     Offer(Offer),

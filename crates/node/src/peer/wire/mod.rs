@@ -1,5 +1,6 @@
 //! Encodes and decodes the frames of a peer connection. See docs/internals/formats.md.
 
+mod leaders;
 mod message;
 
 use crate::disk::fetch::Offer;
@@ -18,6 +19,8 @@ use consensus::entry::Place;
 use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
+pub(crate) use leaders::LeaderReport;
+use leaders::take_all;
 pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerMessage};
 use metadata::codec::{put_strings, take_strings};
 use model::codec::Codec;
@@ -53,6 +56,10 @@ const KIND_TIMELINE: u8 = 26;
 const KIND_ROLLED_BACK: u8 = 27;
 const KIND_QUIESCENCE_QUERY: u8 = 28;
 const KIND_QUIESCENCE_RESPONSE: u8 = 29;
+const KIND_LEADERS_QUERY: u8 = 40;
+const KIND_LEADERS_RESPONSE: u8 = 41;
+const KIND_LIVENESS_QUERY: u8 = 42;
+const KIND_LIVENESS_RESPONSE: u8 = 43;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -115,6 +122,16 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
             groups.iter().for_each(|group| frame.put_varint(group.0));
             KIND_QUIESCENCE_RESPONSE
         }
+        PeerMessage::LeadersQuery { groups } => {
+            groups.iter().for_each(|group| frame.put_varint(group.0));
+            KIND_LEADERS_QUERY
+        }
+        PeerMessage::LeadersResponse { reports } => {
+            reports.iter().for_each(|report| report.put(frame));
+            KIND_LEADERS_RESPONSE
+        }
+        PeerMessage::LivenessQuery { nodes } => put_nodes(frame, nodes, KIND_LIVENESS_QUERY),
+        PeerMessage::LivenessResponse { nodes } => put_nodes(frame, nodes, KIND_LIVENESS_RESPONSE),
         PeerMessage::Offer(offer) => put_offer(frame, offer),
         PeerMessage::ChunkRequest { id } => put_bytes(frame, &id.0, KIND_CHUNK_REQUEST),
         PeerMessage::Part { id, plain } => {
@@ -199,12 +216,17 @@ fn take_quiescence_query(body: &mut Reader) -> Result<PeerMessage, CodecError> {
     Ok(PeerMessage::QuiescenceQuery { call_id, groups })
 }
 
-fn take_quiescence_response(body: &mut Reader) -> Result<PeerMessage, CodecError> {
-    let (call_id, mut groups) = (take_call_id(body)?, Vec::new());
-    while body.left() > 0 {
-        groups.push(GroupId(body.varint()?));
-    }
-    Ok(PeerMessage::QuiescenceResponse { call_id, groups })
+fn take_groups(body: &mut Reader) -> Result<Vec<GroupId>, CodecError> {
+    take_all(body, |it| it.varint().map(GroupId))
+}
+
+fn put_nodes(frame: &mut Vec<u8>, nodes: &[NodeId], kind: u8) -> u8 {
+    nodes.iter().for_each(|node| frame.put_u64(node.0));
+    kind
+}
+
+fn take_nodes(body: &mut Reader) -> Result<Vec<NodeId>, CodecError> {
+    take_all(body, |it| it.u64().map(NodeId))
 }
 
 fn put_remote_request(frame: &mut Vec<u8>, call_id: CallId, process: u64, body: &Bytes) -> u8 {
@@ -404,7 +426,11 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             PeerMessage::LeaderResponse { call_id: take_call_id(body)?, status: Codec::take(body)? }
         }
         KIND_QUIESCENCE_QUERY => take_quiescence_query(body)?,
-        KIND_QUIESCENCE_RESPONSE => take_quiescence_response(body)?,
+        KIND_QUIESCENCE_RESPONSE => PeerMessage::QuiescenceResponse { call_id: take_call_id(body)?, groups: take_groups(body)? },
+        KIND_LEADERS_QUERY => PeerMessage::LeadersQuery { groups: take_groups(body)? },
+        KIND_LEADERS_RESPONSE => PeerMessage::LeadersResponse { reports: take_all(body, LeaderReport::take)? },
+        KIND_LIVENESS_QUERY => PeerMessage::LivenessQuery { nodes: take_nodes(body)? },
+        KIND_LIVENESS_RESPONSE => PeerMessage::LivenessResponse { nodes: take_nodes(body)? },
         KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
         KIND_CHUNK_REQUEST => PeerMessage::ChunkRequest { id: take_id(body)? },
         KIND_PART => PeerMessage::Part { id: take_id(body)?, plain: body.rest() },
@@ -524,6 +550,15 @@ mod tests {
                 groups: vec![(GroupId(2), (ballot, Index(7))), (GroupId(300), (ballot, Index(1)))],
             }),
             envelope(PeerMessage::QuiescenceResponse { call_id, groups: vec![GroupId(300)] }),
+            envelope(PeerMessage::LeadersQuery { groups: vec![GroupId(2), GroupId(300)] }),
+            envelope(PeerMessage::LeadersResponse {
+                reports: vec![
+                    LeaderReport::default(),
+                    LeaderReport { group: GroupId(2), leader: Some(NodeId(1)), term: 3, is_full: true, voters: vec![NodeId(1)] },
+                ],
+            }),
+            envelope(PeerMessage::LivenessQuery { nodes: vec![NodeId(1), NodeId(2)] }),
+            envelope(PeerMessage::LivenessResponse { nodes: vec![NodeId(2)] }),
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),

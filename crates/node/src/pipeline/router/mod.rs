@@ -74,7 +74,7 @@ impl Router {
         subrequests: &mut Subrequests,
         now: Time,
         id: RequestId,
-        mut request: Box<Request>,
+        request: Box<Request>,
     ) -> Result<Option<Box<Request>>, RequestError> {
         match request.target_keyspace() {
             Some(KeyspaceId::DEFAULT) if request.shard.is_some_and(|it| it != GroupId::DEFAULT) => {
@@ -82,10 +82,6 @@ impl Router {
             }
             Some(KeyspaceId::DEFAULT) if should_forward_default(host, now, &request) => {
                 base::sometimes!(DefaultElsewhere);
-                // The other node's state may be older than what this one has shown to its clients.
-                if request.consistency == Consistency::EVENTUAL {
-                    request.consistency = Consistency::LINEARIZABLE;
-                }
                 self.remote.call(host, now, id, GroupId::DEFAULT, &request).map(|()| None)
             }
             Some(keyspace) if keyspace.0 & NAMED != 0 => {
@@ -343,7 +339,7 @@ fn should_forward_default(host: &ReplicaHost, now: Time, request: &Request) -> b
     let is_current =
         !host.space.is_short() && host.groups.get(group).is_some_and(Replica::is_caught_up);
     let is_isolated = || {
-        remote::candidates(host, now, group)
+        host.candidates(now, group)
             .iter()
             .all(|node| !host.connectivity.reaches(now, *node))
     };

@@ -1,5 +1,9 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
+use crate::host::leaders::RemoteLead;
+use crate::replica::Replica;
+use crate::request::forwarding::needs_leader;
+use model::Consistency;
 use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, PeerCall, Received};
 use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
@@ -33,8 +37,6 @@ pub(crate) struct RemoteCalls {
     /// I149: calls from other nodes that are not idempotent, and were executed or rejected.
     taken: ReceivedCalls,
     parts: Parts,
-    /// The highest index at which other nodes have served each group lately, and when.
-    served: BTreeMap<GroupId, (Index, Time)>,
 }
 
 /// A request that another node is to execute.
@@ -47,6 +49,7 @@ struct RemoteCall {
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     is_write: bool,
+    needs_leader: bool,
     /// It is a write that a node has got and not answered, so it may take effect even if another copy is refused.
     is_uncertain: bool,
     /// How often it may outlast the request timeout.
@@ -64,7 +67,7 @@ struct RemoteCall {
 impl RemoteCall {
     /// Sends the call to the best reachable node, if there is one.
     fn dispatch(&mut self, host: &mut ReplicaHost, now: Time, call_id: CallId) {
-        let candidates = candidates(host, now, self.group);
+        let candidates = host.candidates(now, self.group);
         let mut usable = candidates
             .iter()
             .copied()
@@ -103,10 +106,8 @@ impl RemoteCall {
             host.requests.fail(self.id, UnknownOutcome::OutcomeLost);
             return;
         }
-        if host.requests.has(self.id)
-            && let Some((replica, served)) = host.groups.get_mut(self.group).zip(served.as_ref())
-        {
-            replica.reads.on_answered_elsewhere(served.index);
+        if let Some(served) = &served {
+            host.on_shown(self.group, served.index);
         }
         host.requests.complete(self.id, served, response);
     }
@@ -114,13 +115,8 @@ impl RemoteCall {
 
 impl RemoteCalls {
     pub(super) fn new(process: u64) -> Self {
-        let (sent, executing, taken, parts, served) = Default::default();
-        Self { last: CallId { process, number: 0 }, sent, executing, taken, parts, served }
-    }
-
-    /// The highest index of a group that this node's clients may have seen in recent responses of other nodes.
-    pub(crate) fn served_index(&self, group: GroupId) -> Index {
-        self.served.get(&group).map_or(Index::ZERO, |(index, _)| *index)
+        let (sent, executing, taken, parts) = Default::default();
+        Self { last: CallId { process, number: 0 }, sent, executing, taken, parts }
     }
 
     /// The accounted bytes of the responses that are on their way in parts.
@@ -137,7 +133,10 @@ impl RemoteCalls {
         group: GroupId,
         request: &Request,
     ) -> Result<(), RequestError> {
-        let body = encode_request(request, now).ok_or(Unavailable::Elsewhere)?;
+        // The local replica may have served clients before it fell behind.
+        let applied = host.groups.get(group).map(|it| it.machine().applied());
+        let shown = host.shown(group).map_or(Index::ZERO, |it| it.max(applied.unwrap_or_default()));
+        let body = encode_request(request, now, shown).ok_or(Unavailable::Elsewhere)?;
         host.requests.admit(now, (id, request), group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);
@@ -148,6 +147,7 @@ impl RemoteCalls {
             deadline: request.deadline,
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
+            needs_leader: needs_leader(request),
             is_uncertain: false,
             extensions: if matches!(request.body, Body::Poll(_)) {
                 POLL_TIMEOUTS_MAX - 1
@@ -165,6 +165,10 @@ impl RemoteCalls {
 
     fn start(&mut self, host: &mut ReplicaHost, now: Time, mut call: RemoteCall) {
         self.last.number += 1;
+        // The heartbeats tell who leads `default`.
+        if call.group > GroupId::DEFAULT {
+            host.track_leader(now, call.group);
+        }
         call.dispatch(host, now, self.last);
         self.sent.insert(self.last, call);
     }
@@ -191,7 +195,6 @@ impl RemoteCalls {
         now: Time,
     ) {
         self.parts.expire(now, |call_id| self.sent.contains_key(&call_id));
-        self.served.retain(|_, (_, at)| now.since(*at) < host.requests.timeout());
         self.sent.retain(|call_id, call| {
             if call.to.is_none() && !call.is_uncertain && host.can_serve(call.group) {
                 // The shard has moved to this node meanwhile.
@@ -212,7 +215,9 @@ impl RemoteCalls {
                 host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
                 return false;
             }
-            if call.to.is_none_or(|node| call.idempotent && !host.connectivity.hears(now, node)) {
+            let is_hopeless = call.needs_leader
+                && matches!(host.remote_lead(now, call.group), RemoteLead::Leaderless { .. });
+            if call.to.map_or(!is_hopeless, |node| call.idempotent && !host.connectivity.hears(now, node)) {
                 call.declined.clear();
                 call.dispatch(host, now, *call_id);
             }
@@ -242,11 +247,6 @@ impl RemoteCalls {
             call.declined.push(from);
             self.start(host, now, call);
         } else {
-            if let Some(served) =
-                served.as_ref().filter(|it| it.index >= self.served_index(it.group))
-            {
-                self.served.insert(served.group, (served.index, now));
-            }
             call.complete(host, served, response);
         }
         Ok(())
@@ -353,7 +353,7 @@ impl RemoteCalls {
         (group, process): (GroupId, u64),
         body: &Bytes,
     ) -> Result<(), &'static str> {
-        let request = decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
+        let mut request = decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
         let is_write = matches!(request.body, Body::Write(_));
         if self.executing.insert((from, call_id), is_write).is_some() {
             base::sometimes!(RemoteRequestTwice);
@@ -368,7 +368,15 @@ impl RemoteCalls {
         }
         let id = subrequests.register(Continuation::Peer { to: from, group, call_id });
         // A call is never forwarded twice: its sender chooses the next node.
-        if host.can_serve(group) && group > GroupId::METADATA {
+        if takes(host, now, group, &request) {
+            // The sender has shown nothing since it started, and does not know what it has shown before. Like a
+            // replica after a restart, it catches up with the leader if there is one.
+            if request.consistency == Consistency::EVENTUAL
+                && request.shown == Index::ZERO
+                && host.groups.get(group).is_some_and(|it| it.log.leader().is_some())
+            {
+                request.consistency = Consistency::LINEARIZABLE;
+            }
             subrequests.resume(id, Box::new(request).of_shard(group), None);
         } else {
             host.requests.reject(id, Unavailable::Elsewhere);
@@ -420,21 +428,13 @@ fn no_room(is_write: bool, is_alone: bool) -> RequestError {
     }
 }
 
-/// The nodes that may serve a group, best first: its preferred leader, its assigned nodes, and the nodes that hold
-/// it until a move ends.
-pub(super) fn candidates(host: &ReplicaHost, now: Time, group: GroupId) -> Vec<NodeId> {
-    if group == GroupId::DEFAULT {
-        // The same nodes vote in the metadata group. A node that has just joined does not know them yet.
-        let voters = host.groups.get(GroupId::METADATA).map(|it| it.log.members().voters());
-        let voters =
-            voters.filter(|it| !it.is_empty()).unwrap_or_else(|| host.peers.ids().collect());
-        let leader = host.default_leader(now).map(|(leader, _)| leader);
-        let all = leader.into_iter().chain(voters);
-        return all.filter(|node| *node != host.own.me).collect();
-    }
-    let Some(shard) = host.metadata().and_then(|it| it.keyspaces().shard(group)) else {
-        return Vec::new();
+/// Whether this node takes a call. A replica that has long been without a leader may be the only one, so it leaves to
+/// the others what would have to wait here.
+fn takes(host: &ReplicaHost, now: Time, group: GroupId, request: &Request) -> bool {
+    let is_stuck = |it: &Replica| {
+        it.log.leader().is_none()
+            && now.since(it.log.lead_since) >= host.election_timeout() / 2
+            && (needs_leader(request) || it.machine().applied() < request.shown)
     };
-    let holders = shard.holders.iter().map(|holder| holder.node);
-    core::iter::once(shard.leader).chain(shard.nodes.iter().copied()).chain(holders).collect()
+    group > GroupId::METADATA && host.can_serve(group) && !host.groups.get(group).is_some_and(is_stuck)
 }

@@ -30,7 +30,7 @@ use journal::slot::{self, SlotRecord};
 pub(crate) struct ReplicatedLog {
     pub(crate) sender: Sender,
     pub(crate) me: NodeId,
-    pub(super) election_timeout: Duration,
+    pub(crate) election_timeout: Duration,
     protocol: Protocol,
     /// The body of the entry that opens a leadership: random for each process (see [`crate::state::timeline`]).
     pub(super) opening_body: Bytes,

@@ -36,8 +36,6 @@ pub(crate) struct ReadPath {
     weak: WeakReads,
     leader_queries: LeaderQueries,
     guard: RestartGuard,
-    /// The highest applied index at which another node answered a client of this one.
-    applied_elsewhere: Index,
 }
 
 impl ReadPath {
@@ -50,7 +48,6 @@ impl ReadPath {
             weak: WeakReads::default(),
             leader_queries: LeaderQueries::new(process),
             guard: RestartGuard::new(now, election_timeout),
-            applied_elsewhere: Index::ZERO,
         }
     }
 
@@ -73,8 +70,7 @@ impl ReadPath {
         Progress {
             applied: state.machine.is_loaded().then_some(applied),
             confirmed: self.pending.confirmed(),
-            is_monotonic: !matches!(self.guard, RestartGuard::Waiting { .. })
-                && applied >= self.applied_elsewhere,
+            is_monotonic: !matches!(self.guard, RestartGuard::Waiting { .. }),
         }
     }
 
@@ -115,11 +111,6 @@ impl ReadPath {
                 turn.requests.complete(id, Some(served), state.machine.query(&read.query));
             }
         }
-    }
-
-    /// Records that another node answered a client of this one at this applied index.
-    pub(crate) fn on_answered_elsewhere(&mut self, applied: Index) {
-        self.applied_elsewhere = self.applied_elsewhere.max(applied);
     }
 
     /// Whether the state holds everything that this node may have shown to clients before its restart.

@@ -34,6 +34,8 @@ pub(crate) struct ReadStart {
     round: u64,
     /// The index that its session has seen; `None` if that is unknown.
     floor: Option<Index>,
+    /// The index that the node of its client has shown to any client. No level may go back before it.
+    shown: Index,
 }
 
 /// How far a replica has come, as far as its reads depend on it.
@@ -42,7 +44,7 @@ pub(crate) struct Progress {
     /// `None` while the state is not loaded.
     pub(super) applied: Option<Index>,
     pub(super) confirmed: Option<Round>,
-    /// The state is no older than one that this node has served before.
+    /// The state is no older than one that this replica has served before the node restarted.
     pub(super) is_monotonic: bool,
 }
 
@@ -81,7 +83,11 @@ pub(crate) fn is_refresh_due(reads: &Reads, now: Time, consistency: Consistency)
 
 impl ReadStart {
     pub(crate) const fn new(reads: &Reads, arrived: Time, floor: Option<Index>) -> Self {
-        Self { arrived, round: reads.last().number + 1, floor }
+        Self { arrived, round: reads.last().number + 1, floor, shown: Index::ZERO }
+    }
+
+    pub(crate) const fn after(self, shown: Index) -> Self {
+        Self { shown, ..self }
     }
 }
 
@@ -96,7 +102,8 @@ impl Progress {
         let session =
             mutant!(SessionPositionIgnored, start.floor.is_some_and(|it| it <= applied), true);
         let age_ms = self.confirmed.and_then(|round| real_ms(start.arrived.since(round.requested)));
-        self.is_monotonic.then_some(Freshness { linearizable: false, session, age_ms })
+        let is_monotonic = self.is_monotonic && start.shown <= applied;
+        is_monotonic.then_some(Freshness { linearizable: false, session, age_ms })
     }
 
     /// Whether the read's session claims to have seen more than was committed when the read arrived.

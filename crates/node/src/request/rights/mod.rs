@@ -89,7 +89,7 @@ impl Rights {
             }
             Body::Fence(_) | Body::Poll(_) | Body::Watches { .. } => need(Need::Node),
             Body::Read(query) => each_need_of_read(users, caller, query, need),
-            Body::Status | Body::Shards | Body::Load => need(Need::User),
+            Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load => need(Need::User),
             Body::ChangeMembers(_)
             | Body::ChangeKeyspaces(_)
             | Body::ChangeUsers(_)

@@ -1,6 +1,6 @@
 //! The way to Consul's keyspace: it finds out whose token a request has, and does what the node does with its own rights.
 
-use super::{CONSUL, ask};
+use super::{CONSUL};
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
@@ -11,7 +11,7 @@ use base::KeyspaceId;
 use base::consistency::Freshness;
 use consul::{Action, Command, Grant, Query, Read, Refusal, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
-use metadata::member::{Presence, Role};
+use metadata::member::{Presence};
 use model::{BadRequest, Forbidden};
 use node::event::{
     Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,
@@ -274,18 +274,16 @@ impl ConsulKeyspace {
         self.write(&Call::of_node(CONSUL.id()), action.into(), 0).await
     }
 
-    /// The members and the keyspace's leader, as this node knows them.
+    /// The members, and the leader and the voters of the keyspace, as this node knows them.
     pub(crate) async fn cluster(&self, level: Consistency) -> Result<Cluster, RequestError> {
         let request = Call::of_node(KeyspaceId::DEFAULT).read(StateQuery::Members).with(level);
         let Response::Members(members) = self.dispatcher.try_request(request, 0).await?.0 else {
             return Err(BadRequest::NoSuchKeyspace.into());
         };
-        // A node without a replica names the leader that it follows.
-        let leader = match ask(&self.dispatcher, CONSUL.id(), Body::Status).await {
-            Some(Response::Status(status)) => status.leader.map(|it| it.0),
-            _ => None,
-        };
-        Ok(Cluster { members: members.iter().filter_map(member).collect(), leader })
+        let status = self.dispatcher.keyspace_status(CONSUL.id()).await.ok();
+        let (leader, voters) = status.map(|it| (it.leader, it.voters)).unwrap_or_default();
+        let members = members.iter().filter_map(|it| member(it, &voters)).collect();
+        Ok(Cluster { members, leader: leader.map(|it| it.0) })
     }
 
     /// Makes the members the instances of the service `consul`, unless they are.
@@ -321,14 +319,14 @@ fn own(
     }
 }
 
-fn member(member: &Member) -> Option<ClusterMember> {
+fn member(member: &Member, voters: &[base::NodeId]) -> Option<ClusterMember> {
     let url: Uri = member.peer_urls.first().filter(|_| !member.name.is_empty())?.parse().ok()?;
     Some(ClusterMember {
         id: member.id.0,
         name: member.name.replace('\0', ""),
         host: url.host()?.trim_matches(['[', ']']).into(),
         port: url.port_u16().unwrap_or(0),
-        is_voter: member.role == Role::Voter,
-        is_present: member.presence != Presence::Dead,
+        is_voter: voters.contains(&member.id),
+        is_present: !member.is_silent && member.presence != Presence::Dead,
     })
 }

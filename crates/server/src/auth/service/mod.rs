@@ -8,7 +8,6 @@ use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::config::{CONSUL_KEYSPACE, ZOOKEEPER_KEYSPACE};
 use base::KeyspaceId;
-use base::limits::{REPLICAS_USUAL, VOTERS_MAX};
 use metadata::keyspace::{
     Keyspace, KeyspaceChange, KeyspaceError, NewKeyspace, Partition, ServiceKind,
 };
@@ -66,7 +65,8 @@ impl ServiceKeyspace {
         KeyspaceId::named(self.name)
     }
 
-    /// The keyspace, as this node knows it; `None` until it is created.
+    /// The keyspace, as this node knows it; `None` until it is created. A node that does not follow the metadata cannot
+    /// tell that, and fails.
     pub(crate) async fn find(
         self,
         dispatcher: &Dispatcher,
@@ -77,7 +77,11 @@ impl ServiceKeyspace {
         };
         match all.into_iter().find(|it| it.id == self.id()) {
             Some(it) if it.service != self.service => Err(NoKeyspace::OtherModel(self.name)),
-            found => Ok(found),
+            Some(found) => Ok(Some(found)),
+            None => match dispatcher.keyspace_status(self.id()).await {
+                Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => Err(NoKeyspace::Unavailable(self.name)),
+                _ => Ok(None),
+            },
         }
     }
 
@@ -94,22 +98,23 @@ impl ServiceKeyspace {
         dispatcher.request(read).await.map(drop).map_err(|why| why.message().to_owned())
     }
 
-    /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`. It has a
-    /// replica on each of up to seven members.
+    /// Creates it unless it exists, with the rights of the caller, who is anonymous if there is no `call`.
     pub(crate) async fn ensure(
         self,
         dispatcher: &Dispatcher,
         call: Option<&Call>,
     ) -> Result<(), NoKeyspace> {
-        if self.find(dispatcher).await?.is_some() {
-            return Ok(());
+        match self.find(dispatcher).await {
+            Ok(Some(_)) => return Ok(()),
+            // The log of the metadata decides, once it has a leader.
+            Ok(None) | Err(NoKeyspace::Unavailable(_)) => {}
+            Err(why) => return Err(why),
         }
-        let count = members(dispatcher).await.map_or(0, |all| all.len().min(VOTERS_MAX));
         let new = NewKeyspace {
             name: self.name.into(),
             service: self.service,
             shards: 1,
-            replicas: (count > REPLICAS_USUAL).then_some(count),
+            replicas: None,
             partition: Partition::default(),
             protocol: None,
         };

@@ -64,26 +64,17 @@ pub(crate) async fn report(dispatcher: &Dispatcher, clients_max: usize) -> Repor
 }
 
 async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
-    let shard = ZOOKEEPER.find(dispatcher).await.ok()??.shards.into_iter().next()?;
+    let status = dispatcher.keyspace_status(keyspace()).await.ok()?;
     let (zxid, Outcome::Statistics { znodes, ephemerals, sessions, bytes: data_bytes }) =
         read(dispatcher, Query::Statistics).await?
     else {
         return None;
     };
-    let Response::Shards(held) = ask(dispatcher, KeyspaceId::DEFAULT, Body::Shards).await? else {
-        return None;
-    };
-    let (me, replica) =
-        (dispatcher.header().member_id, held.iter().find(|it| it.group == shard.group));
-    // A node without a replica has just been answered by one.
-    let leads = replica.map_or(Some(false), |it| it.leader.map(|leader| leader == me));
-    let followers = replica.filter(|_| leads == Some(true)).map(|it| {
-        let reached = it.reached.iter().filter(|id| **id != me);
-        let synced =
-            reached.clone().filter(|id| !it.behind.contains(id) && !it.stalled.contains(id));
-        Followers { reached: reached.count() as u64, synced: synced.count() as u64 }
-    });
-    let quorum_size = replica.map_or(shard.nodes.len(), |it| it.voters.len()) as u64;
+    let me = dispatcher.header().member_id;
+    // ZooKeeper's monitors take every follower for a voter.
+    let leads = status.leader.filter(|_| !status.lacks_vote).map(|leader| leader == me);
+    let followers = status.followers.map(|it| Followers { reached: it.reached as u64, synced: it.synced as u64 });
+    let quorum_size = status.voters.len() as u64;
     Some(KeyspaceReport {
         leads,
         zxid,

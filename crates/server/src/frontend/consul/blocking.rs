@@ -96,7 +96,7 @@ pub(super) async fn hold(reading: &Reading<'_>, mut blocking: Blocking) -> Outco
             () = sleep_until(deadline) => return at_the_end(reading, blocking).await,
             change = changed => change,
             // The holder of a lock must learn that its node is cut off.
-            () = dispatcher.leader_lost(Some(Instant::now())) => None,
+            () = dispatcher.leader_lost(reading.call.keyspace, Some(Instant::now())) => None,
             () = dispatcher.closing() => return Err(Unavailable::NoLeader.into()),
         };
         (response, freshness) = match change {

@@ -212,7 +212,7 @@ impl Exchange<'_> {
                     .output
                     .try_charge_item(reply.body.len())
                     .map_err(|_| Unavailable::TooManyRequests)?;
-                Ok(self.with_freshness(reply, freshness))
+                Ok(self.with_freshness(reply, freshness).await)
             }
             consul_api::Call::Cluster { permission, render } => {
                 if let Some(query) = permission
@@ -258,12 +258,19 @@ impl Exchange<'_> {
         }
     }
 
-    /// An age that is not known is given as the greatest one.
-    fn with_freshness(&self, mut reply: Reply, freshness: Freshness) -> Reply {
-        let has_leader = freshness.linearizable || self.service.dispatcher().has_leader();
+    /// Adds the headers that tell how current a reply is. A time that is not known is given as the greatest one.
+    async fn with_freshness(&self, mut reply: Reply, freshness: Freshness) -> Reply {
+        let (has_leader, last_contact) = if freshness.linearizable {
+            (true, 0)
+        } else {
+            match self.service.dispatcher().keyspace_status(self.call.keyspace).await {
+                Ok(status) => (status.leader.is_some(), status.last_contact.as_millis()),
+                Err(_) => (false, u32::MAX.into()),
+            }
+        };
         reply.headers.extend([
             ("x-consul-knownleader", has_leader.to_string()),
-            ("x-consul-lastcontact", freshness.age_ms.unwrap_or(u32::MAX).to_string()),
+            ("x-consul-lastcontact", last_contact.to_string()),
             (
                 "x-consul-effective-consistency",
                 if freshness.linearizable { "consistent" } else { "stale" }.into(),

@@ -1,5 +1,6 @@
 //! Detects calls that require a leader. They are rejected when there has been none for longer than an election takes.
 
+use base::KeyspaceId;
 use super::deadline;
 use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
@@ -15,10 +16,10 @@ pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
 }
 
 /// Waits until a leader is known, for as long as the call and the leaderless timeout allow.
-pub(crate) async fn wait(dispatcher: &Dispatcher, deadline: Option<Instant>) -> Result<(), Status> {
+pub(crate) async fn wait(dispatcher: &Dispatcher, keyspace: KeyspaceId, deadline: Option<Instant>) -> Result<(), Status> {
     tokio::select! {
-        () = dispatcher.leader_known() => Ok(()),
-        () = dispatcher.leader_lost(None) => Err(Status::NO_LEADER),
+        () = dispatcher.leader_known(keyspace) => Ok(()),
+        () = dispatcher.leader_lost(keyspace, None) => Err(Status::NO_LEADER),
         () = deadline::until(deadline) => Err(deadline::exceeded()),
     }
 }

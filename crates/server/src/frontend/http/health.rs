@@ -1,5 +1,6 @@
 //! Health checks for load balancers and kubelets.
 
+use node::event::KeyspaceStatus;
 use crate::auth::probe::Probe;
 use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
@@ -28,6 +29,8 @@ pub(super) enum HealthCheck {
     LinearizableRead,
     /// The node is not a learner.
     NonLearner,
+    /// The node's replicas count for their quorums.
+    Voting,
     /// Enough disks have space to commit writes.
     DiskSpace,
     /// The local disk responds, as do enough others to commit writes.
@@ -44,6 +47,7 @@ pub(super) const READY: &[HealthCheck] = &[
     HealthCheck::SerializableRead,
     HealthCheck::LinearizableRead,
     HealthCheck::NonLearner,
+    HealthCheck::Voting,
     HealthCheck::DiskSpace,
     HealthCheck::DiskStall,
     HealthCheck::ZooKeeper,
@@ -57,6 +61,7 @@ impl HealthCheck {
             Self::SerializableRead => "serializable_read",
             Self::LinearizableRead => "linearizable_read",
             Self::NonLearner => "non_learner",
+            Self::Voting => "voting",
             Self::DiskSpace => "disk_space",
             Self::DiskStall => "disk_stall",
             Self::ZooKeeper => "zookeeper",
@@ -81,6 +86,7 @@ impl HealthCheck {
                 true => Err("this member is a learner".into()),
                 false => Ok(()),
             },
+            Self::Voting => check_vote(&probe.keyspace_status().await?),
             Self::DiskSpace => match probe.status().await?.full_disks.len() {
                 0 => Ok(()),
                 full => Err(format!("the disks of {full} members are full: writes are refused")),
@@ -144,6 +150,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     let status = in_time(probe, until, probe.status()).await?;
     let excluded = |name: &str| values(query, "exclude").any(|excluded| excluded == name);
     let alarms = status.state.alarms_with_disks(&status.full_disks);
+    let has_no_local_alarm = alarms.is_empty();
     let mut alarms = alarms.iter().map(|alarm| word(alarm.kind));
     if let Some(alarm) = alarms.find(|name| !excluded(name)) {
         return Err(format!("ALARM {alarm}"));
@@ -151,13 +158,25 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     if serializable {
         return Ok(());
     }
+    let status = in_time(probe, until, probe.keyspace_status()).await?;
+    let check_space = |is_full: bool| match is_full && !excluded(word(AlarmKind::NoSpace)) {
+        true => Err(format!("ALARM {}", word(AlarmKind::NoSpace))),
+        false => Ok(()),
+    };
+    // The shard that is full may be on other nodes.
+    check_space(status.is_full && has_no_local_alarm)?;
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
+    check_vote(&status)?;
     in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
-    for check in [HealthCheck::ZooKeeper, HealthCheck::Consul] {
+    for (check, service) in [(HealthCheck::ZooKeeper, ZOOKEEPER), (HealthCheck::Consul, CONSUL)] {
         if check.applies(probe) && !excluded(check.name()) {
-            let outcome = in_time(probe, until, check.run(probe)).await;
+            let outcome = in_time(probe, until, async {
+                check.run(probe).await?;
+                check_space(probe.dispatcher.keyspace_status(service.id()).await.is_ok_and(|it| it.is_full))
+            });
+            let outcome = outcome.await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;
         }
     }
@@ -171,7 +190,7 @@ async fn in_time<T>(
     check: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     timeout_at(until, check).await.unwrap_or_else(|_| {
-        let why = if probe.dispatcher.has_leader() { Why::TIMED_OUT } else { Why::NO_LEADER };
+        let why = if probe.dispatcher.has_leader(probe.keyspace) { Why::TIMED_OUT } else { Why::NO_LEADER };
         Err(why.text.into_owned())
     })
 }
@@ -182,6 +201,14 @@ async fn check_read(probe: &Probe) -> Result<(), String> {
         Err("this member is still joining".into())
     } else {
         probe.read().await
+    }
+}
+
+/// Whoever waits for this member's health will stop another member next, and count on this one's vote.
+fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
+    match status.lacks_vote {
+        true => Err("this member does not vote: its data directory is new, or is being repaired".into()),
+        false => Ok(()),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
 //! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
+use base::KeyspaceId;
+use futures_util::future::OptionFuture;
 use super::response::take_in_time;
 use super::routes::Routes;
 use super::unary::{KV, MessageReader};
@@ -181,17 +183,17 @@ impl Relay {
         &mut self,
         response: Responding<'_>,
         shape: Shape,
-        Demands { deadline, wants_leader, watches, is_endless, goes_on }: Demands,
+        Demands { deadline, needs_leader_of, watches, is_endless, goes_on }: Demands,
     ) -> Result<i32, Status> {
         let dispatcher = Arc::clone(&self.dispatcher);
         // A watch begins without a leader, so that it misses nothing that is written once there is one.
-        if wants_leader && !watches {
+        if let Some(keyspace) = needs_leader_of.filter(|_| !watches) {
             tokio::select! {
-                known = leader::wait(&dispatcher, deadline) => known?,
+                known = leader::wait(&dispatcher, keyspace, deadline) => known?,
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let cut_off = pin!(cut_off(&dispatcher, wants_leader && !goes_on, watches, is_endless));
+        let cut_off = pin!(cut_off(&dispatcher, needs_leader_of.filter(|_| !goes_on), watches, is_endless));
         self.respond(response, shape, deadline, cut_off).await
     }
 
@@ -272,7 +274,8 @@ async fn route(routes: Arc<Routes>, call: Call, mut parts: Parts, body: Body) ->
 #[derive(Clone, Copy, Debug)]
 struct Demands {
     deadline: Option<Instant>,
-    wants_leader: bool,
+    /// The keyspace of the call, if the call requires a leader.
+    needs_leader_of: Option<KeyspaceId>,
     watches: bool,
     /// Only its client would end the call, so a server that stops must not wait for it.
     is_endless: bool,
@@ -282,10 +285,12 @@ struct Demands {
 
 impl Demands {
     fn of(parts: &Parts, deadline: Option<Instant>) -> Self {
-        let (path, wants_leader) = (parts.uri.path(), leader::is_wanted(&parts.headers));
+        let path = parts.uri.path();
+        let keyspace = parts.extensions.get::<Call>().map_or(KeyspaceId::DEFAULT, |it| it.keyspace);
+        let needs_leader_of = leader::is_wanted(&parts.headers).then_some(keyspace);
         let watches = path == watch::PATH;
         let is_endless = watches || path == keep_alive::PATH;
-        Self { deadline, wants_leader, watches, is_endless, goes_on: path.starts_with(KV) }
+        Self { deadline, needs_leader_of, watches, is_endless, goes_on: path.starts_with(KV) }
     }
 }
 
@@ -359,12 +364,13 @@ async fn next_frame(
 /// endless and the server is stopping.
 async fn cut_off(
     dispatcher: &Dispatcher,
-    wants_leader: bool,
+    needs_leader_of: Option<KeyspaceId>,
     watches: bool,
     is_endless: bool,
 ) -> Status {
+    let leader_lost = needs_leader_of.map(|it| dispatcher.leader_lost(it, watches.then(Instant::now)));
     tokio::select! {
-        () = dispatcher.leader_lost(watches.then(Instant::now)), if wants_leader => Status::NO_LEADER,
+        Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
         () = dispatcher.closing(), if is_endless => RequestError::Unknown(UnknownOutcome::Stopped).into(),
         else => pending().await,
     }

@@ -11,6 +11,8 @@
 pub(crate) mod churn;
 pub(crate) mod watchers;
 
+use base::limits::VOTERS_MAX;
+use crate::params::Theme;
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
 use crate::record::Violation;
@@ -261,7 +263,7 @@ impl ShardWorkload {
                 );
             }
             // If members can leave, the remaining nodes must be able to hold all replicas.
-            let most = (nodes - u64::from(world.params.changes_members())).min(3);
+            let most = (nodes - u64::from(world.params.changes_members())).min(replicas_max(world));
             let new = NewKeyspace {
                 name: NAME.into(),
                 service: ServiceKind::Etcd,
@@ -283,7 +285,7 @@ impl ShardWorkload {
             1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
             2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
             3 if !world.params.changes_members() => {
-                let replicas = self.prng.between(1, nodes.min(3)) as usize;
+                let replicas = self.prng.between(1, nodes.min(replicas_max(world))) as usize;
                 KeyspaceChange::Replicate { keyspace: id(), replicas }
             }
             _ => {
@@ -427,6 +429,10 @@ impl ShardWorkload {
             None => ShardCheck::Stable,
         }
     }
+}
+
+fn replicas_max(world: &World) -> u64 {
+    if world.params.theme == Theme::Large { VOTERS_MAX as u64 } else { 3 }
 }
 
 fn id() -> KeyspaceId {

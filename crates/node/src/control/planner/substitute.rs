@@ -1,0 +1,104 @@
+//! Repairs the placement of one shard where the plan for all shards cannot be followed: there is none because too few
+//! members are left, or it would move the shard off a member that is offline, or onto one that does not answer.
+//!
+//! It changes only what needs repair, so the load may be uneven until a plan can be followed again.
+
+use super::PlannerView;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::NodeId;
+use cluster::place::Placed;
+use metadata::keyspace::Shard;
+use metadata::member::{Member, Presence};
+
+/// Chooses substitutes for the holders that shards have lost.
+pub(super) struct Substitutes<'a> {
+    view: &'a PlannerView<'a>,
+    /// How many shards each node has, with those that it was chosen for.
+    load: BTreeMap<NodeId, u64>,
+}
+
+impl<'a> Substitutes<'a> {
+    pub(super) fn new(view: &'a PlannerView<'a>) -> Self {
+        let mut load = BTreeMap::new();
+        for node in view.metadata.keyspaces().shards().flat_map(|shard| &shard.nodes) {
+            *load.entry(*node).or_default() += 1;
+        }
+        Self { view, load }
+    }
+
+    /// Whether the shard has a holder that is dead or drained, or not as many as it should.
+    pub(super) fn is_needed(&self, shard: &Shard, replicas: usize) -> bool {
+        shard.nodes.len() != replicas || !shard.nodes.iter().all(|node| self.may_keep(*node))
+    }
+
+    /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that answer.
+    pub(super) fn can_follow(&self, shard: &Shard, planned: &Placed) -> bool {
+        let is_offline = |node: NodeId| self.has_presence(node, Presence::Offline) && self.may_keep(node);
+        let mut leaving = shard.nodes.iter().filter(|node| !planned.replicas.contains(node));
+        let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
+        !leaving.any(|node| is_offline(*node)) && arriving.all(|node| self.view.is_reachable(*node))
+    }
+
+    /// The shard's placement with as many substitutes as there are.
+    pub(super) fn place(&mut self, shard: &Shard, replicas: usize) -> Placed {
+        let (mut nodes, mut lost): (Vec<NodeId>, Vec<NodeId>) =
+            shard.nodes.iter().partition(|node| self.may_keep(**node));
+        while nodes.len() > replicas
+            && let Some(surplus) = self.most_crowded(&nodes)
+        {
+            nodes.retain(|node| *node != surplus);
+        }
+        while nodes.len() < replicas
+            && let Some(substitute) = self.best_substitute(&nodes)
+        {
+            *self.load.entry(substitute).or_default() += 1;
+            nodes.push(substitute);
+        }
+        // A holder without a substitute stays. A drained one is of more use than a dead one.
+        lost.sort_by_key(|node| self.has_presence(*node, Presence::Dead));
+        lost.truncate(replicas.saturating_sub(nodes.len()));
+        let leader = nodes.iter().find(|node| **node == shard.leader).or(nodes.first()).copied();
+        nodes.extend(lost);
+        nodes.sort_unstable();
+        Placed { replicas: nodes, leader }
+    }
+
+    fn has_presence(&self, node: NodeId, presence: Presence) -> bool {
+        self.view.metadata.member(node).is_some_and(|it| it.presence == presence)
+    }
+
+    fn may_keep(&self, node: NodeId) -> bool {
+        let metadata = self.view.metadata;
+        metadata.member(node).is_some_and(|it| it.presence != Presence::Dead)
+            && !metadata.keyspaces().is_drained(node)
+    }
+
+    /// The member in the zone with the fewest of these nodes, and there the one with the least load for its weight.
+    fn best_substitute(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        let is_able = |it: &&Member| {
+            it.may_hold()
+                && it.presence == Presence::Up
+                && self.may_keep(it.id)
+                && self.view.is_reachable(it.id)
+                && !nodes.contains(&it.id)
+        };
+        let able = self.view.metadata.all().filter(is_able);
+        able.min_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
+    }
+
+    fn most_crowded(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        let members = nodes.iter().filter_map(|node| self.view.metadata.member(*node));
+        members.max_by_key(|it| self.crowding(it, nodes)).map(|it| it.id)
+    }
+
+    /// How many of the nodes are in the member's zone, and its load for its weight.
+    fn crowding(&self, member: &Member, nodes: &[NodeId]) -> (usize, u64) {
+        let zone = &member.site.zone;
+        let others = nodes.iter().filter_map(|node| self.view.metadata.member(*node));
+        let in_zone = others.filter(|it| !zone.is_empty() && it.site.zone == *zone).count();
+        let load = self.load.get(&member.id).copied().unwrap_or_default();
+        let scale = u64::from(cluster::place::WEIGHT_MAX);
+        (in_zone, load * scale / u64::from(member.site.weight.max(1)))
+    }
+}

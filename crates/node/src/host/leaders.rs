@@ -1,0 +1,182 @@
+//! Finds out who leads the groups of which this node has no replica.
+//!
+//! The metadata says who should hold and lead a shard. Only its replicas know who does. So a node that uses such a group
+//! *tracks* it for some seconds: it asks the leader a few times in each election timeout, and all holders while it knows
+//! none. One message carries the questions for all groups of a peer, and wakes none of them.
+
+use super::ReplicaHost;
+use crate::peer::wire::{LeaderReport, PeerMessage};
+use crate::replica::Replica;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::{GroupId, NodeId, Time};
+
+/// How often a group's holders are asked in one election timeout. A report is valid for that timeout.
+const QUERIES_PER_ELECTION: u32 = 4;
+
+/// The tracked groups: at most all groups of the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Leaders {
+    tracked: BTreeMap<GroupId, Tracked>,
+}
+
+#[derive(Debug)]
+struct Tracked {
+    since: Time,
+    until: Time,
+    next_query: Time,
+    /// The newest report of each holder, and when it came.
+    reports: BTreeMap<NodeId, (Time, LeaderReport)>,
+    /// When a report last named a leader.
+    last_led: Time,
+}
+
+/// What this node knows of a group without a local replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RemoteLead<'a> {
+    /// The group is not tracked, or its holders have not had the time to answer.
+    Unknown,
+    /// A holder has named a leader.
+    Led { source: NodeId, at: Time, report: &'a LeaderReport },
+    /// No holder that answers knows a leader.
+    Leaderless { since: Time, report: Option<&'a LeaderReport> },
+}
+
+impl Leaders {
+    pub(crate) fn on_reports(&mut self, now: Time, from: NodeId, reports: Vec<LeaderReport>) {
+        for report in reports {
+            let Some(tracked) = self.tracked.get_mut(&report.group) else { continue };
+            if report.leader.is_some() {
+                tracked.last_led = now;
+            } else if tracked.reports.get(&from).is_some_and(|(_, it)| it.leader.is_some()) {
+                // The other holders may have elected one.
+                tracked.next_query = now;
+            }
+            tracked.reports.insert(from, (now, report));
+        }
+    }
+
+    /// What a peer has reported no longer holds: its connections have closed.
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        for tracked in self.tracked.values_mut() {
+            if tracked.reports.remove(&peer).is_some() {
+                tracked.next_query = Time::ZERO;
+            }
+        }
+    }
+}
+
+impl ReplicaHost {
+    /// Tracks the leader of a group for as long as a request may take.
+    pub(crate) fn track_leader(&mut self, now: Time, group: GroupId) {
+        let until = now + self.requests.timeout();
+        let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new(), last_led: now };
+        self.leaders.tracked.entry(group).or_insert_with(new).until = until;
+    }
+
+    /// The leader of a tracked group. Of several reports the newest term counts, and then the leader's own word.
+    pub(crate) fn remote_lead(&self, now: Time, group: GroupId) -> RemoteLead<'_> {
+        let Some(tracked) = self.leaders.tracked.get(&group) else { return RemoteLead::Unknown };
+        let timeout = self.election_timeout();
+        let valid = tracked.reports.iter().filter(|(_, (at, _))| now.since(*at) < timeout);
+        let best = valid.clone().max_by_key(|(source, (_, it))| {
+            (it.leader.is_some(), it.term, it.leader == Some(**source))
+        });
+        match best {
+            Some((source, (at, report))) if report.leader.is_some() => {
+                RemoteLead::Led { source: *source, at: *at, report }
+            }
+            _ if now.since(tracked.since) >= timeout || valid.count() >= self.holders(now, group).len() => {
+                RemoteLead::Leaderless { since: tracked.last_led, report: best.map(|(_, (_, it))| it) }
+            }
+            _ => RemoteLead::Unknown,
+        }
+    }
+
+    /// The other nodes that may serve a group, best first: its leader, the holder that has named it, and the other
+    /// [holders](Self::holders). A node may be listed twice.
+    pub(crate) fn candidates(&self, now: Time, group: GroupId) -> Vec<NodeId> {
+        let mut all = self.holders(now, group);
+        if let RemoteLead::Led { source, report, .. } = self.remote_lead(now, group) {
+            let known = report.leader.into_iter().chain([source]);
+            all.splice(..0, known.filter(|node| *node != self.own.me));
+        }
+        all
+    }
+
+    /// The other nodes that should hold a group: its preferred leader, its assigned nodes, and those that hold it until
+    /// a move ends.
+    fn holders(&self, now: Time, group: GroupId) -> Vec<NodeId> {
+        let mut all = Vec::new();
+        let mut add = |node: NodeId| {
+            if node != self.own.me && !all.contains(&node) {
+                all.push(node);
+            }
+        };
+        if group == GroupId::DEFAULT {
+            self.default_leader(now).into_iter().for_each(|(leader, _)| add(leader));
+            // The same nodes vote in the metadata group. A node that has just joined does not know them yet.
+            let voters = self.groups.get(GroupId::METADATA).map(|it| it.log.members().voters());
+            let voters = voters.filter(|it| !it.is_empty());
+            voters.unwrap_or_else(|| self.peers.ids().collect()).into_iter().for_each(add);
+        } else if let Some(shard) = self.metadata().and_then(|it| it.keyspaces().shard(group)) {
+            add(shard.leader);
+            shard.nodes.iter().for_each(|node| add(*node));
+            shard.holders.iter().for_each(|holder| add(holder.node));
+        }
+        all
+    }
+
+    /// Sends the questions that are due. Runs once per heartbeat interval.
+    pub(crate) fn query_leaders(&mut self, now: Time) {
+        let timeout = self.election_timeout();
+        let mut due = Vec::new();
+        self.leaders.tracked.retain(|group, tracked| {
+            if tracked.next_query <= now {
+                tracked.next_query = now + timeout / QUERIES_PER_ELECTION;
+                tracked.reports.retain(|_, (at, _)| now.since(*at) < timeout);
+                due.push(*group);
+            }
+            now < tracked.until
+        });
+        let mut queries: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for group in due {
+            let asked = match self.remote_lead(now, group) {
+                RemoteLead::Led { source, at, report }
+                    if report.leader == Some(source) && now.since(at) < timeout / 2 =>
+                {
+                    Vec::from([source])
+                }
+                _ => self.holders(now, group),
+            };
+            asked.into_iter().for_each(|node| queries.entry(node).or_default().push(group));
+        }
+        for (node, groups) in queries {
+            if self.peers.has(node) {
+                self.send(node, PeerMessage::LeadersQuery { groups });
+            }
+        }
+    }
+
+    /// Answers another node's questions. A group of which this node has no replica is reported without a leader.
+    pub(crate) fn on_leaders_query(&mut self, from: NodeId, groups: &[GroupId]) {
+        let reports = groups.iter().map(|group| self.leader_report(*group)).collect();
+        self.send(from, PeerMessage::LeadersResponse { reports });
+    }
+
+    /// What the local replica of a group says of it.
+    pub(super) fn leader_report(&self, group: GroupId) -> LeaderReport {
+        let Some(replica @ Replica { log, .. }) = self.groups.get(group).filter(|_| self.holds(group)) else {
+            return LeaderReport { group, ..LeaderReport::default() };
+        };
+        let keyspace = self.metadata().and_then(|it| it.keyspaces().of_shard(group));
+        let is_only_shard = keyspace.is_none_or(|it| it.shards.len() == 1);
+        LeaderReport {
+            group,
+            leader: log.leader(),
+            term: log.term(),
+            is_full: self.refuses_growth(replica),
+            voters: if is_only_shard { log.members().voters() } else { Vec::new() },
+        }
+    }
+}

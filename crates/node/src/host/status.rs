@@ -1,0 +1,178 @@
+//! Computes the [`KeyspaceStatus`], from which every API words its answers about health.
+
+use super::ReplicaHost;
+use super::leaders::RemoteLead;
+use crate::event::{Action, Note};
+use crate::peer::wire::LeaderReport;
+use crate::replica::Replica;
+use crate::request::response::{FollowerCounts, KeyspaceStatus};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
+use model::{BadRequest, RequestError, Unavailable};
+
+/// The requests for a status that wait, and what the driver has been told.
+#[derive(Debug, Default)]
+pub(crate) struct StatusTracker {
+    /// Admitted requests that wait for the first reports of other nodes, for an election timeout at most.
+    waiting: Vec<(RequestId, KeyspaceId)>,
+    /// The named keyspaces that the driver knows to have no leader.
+    leaderless: BTreeSet<KeyspaceId>,
+}
+
+impl ReplicaHost {
+    /// The status of a keyspace; `None` until other nodes have reported on the shards that this one does not hold.
+    pub(crate) fn keyspace_status(
+        &mut self,
+        now: Time,
+        keyspace: KeyspaceId,
+    ) -> Result<Option<KeyspaceStatus>, RequestError> {
+        let groups = self.groups_of(keyspace)?;
+        for group in &groups {
+            if !self.is_informed(*group) {
+                self.track_leader(now, *group);
+            }
+        }
+        let mut all: Option<KeyspaceStatus> = None;
+        for group in groups {
+            let Some(shard) = self.shard_status(now, group) else { return Ok(None) };
+            all = Some(match all {
+                Some(all) => all.and(&shard),
+                None => shard,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Answers an admitted request once [`Self::keyspace_status`] is known.
+    pub(crate) fn await_status(&mut self, id: RequestId, keyspace: KeyspaceId) {
+        self.status.waiting.push((id, keyspace));
+    }
+
+    /// Answers the waiting requests that have an answer now.
+    pub(crate) fn complete_statuses(&mut self, now: Time) {
+        for (id, keyspace) in core::mem::take(&mut self.status.waiting) {
+            match self.keyspace_status(now, keyspace) {
+                Ok(Some(status)) => {
+                    let served = self.served_locally(GroupId::METADATA);
+                    self.requests.complete(id, served, status.into());
+                }
+                Ok(None) => self.status.waiting.push((id, keyspace)),
+                Err(why) => self.requests.fail(id, why),
+            }
+        }
+    }
+
+    /// Tells the driver which named keyspaces have lost or found their leaders. One has lost them if no shard is known
+    /// to have a leader, and some shard is known to have none.
+    pub(crate) fn report_leaderless(&mut self, now: Time, out: &mut Vec<Action>) {
+        let mut leaderless = BTreeSet::new();
+        for keyspace in self.metadata().into_iter().flat_map(|it| it.keyspaces().all()) {
+            let mut known = keyspace.shards.iter().filter_map(|it| self.has_leader(now, it.group));
+            if known.next() == Some(false) && known.all(|is_led| !is_led) {
+                leaderless.insert(keyspace.id);
+            }
+        }
+        for keyspace in leaderless.symmetric_difference(&self.status.leaderless) {
+            let has_leader = !leaderless.contains(keyspace);
+            out.push(Action::Note(Note::KeyspaceLeader { keyspace: *keyspace, has_leader }));
+        }
+        self.status.leaderless = leaderless;
+    }
+
+    /// Whether a shard refuses the writes that need space, because of an alarm or of full disks.
+    pub(crate) fn refuses_growth(&self, replica: &Replica) -> bool {
+        replica.machine().summary().is_read_only() || !self.blocking_full_disks(replica).is_empty()
+    }
+
+    /// The members whose full disks stop the writes of a group; empty if a quorum has space.
+    pub(crate) fn blocking_full_disks(&self, replica: &Replica) -> Vec<NodeId> {
+        let members = replica.log.members();
+        if replica.is_dormant || self.space.is_enough(self.own.me, members) {
+            Vec::new()
+        } else {
+            self.space.full_of(self.own.me, members)
+        }
+    }
+
+    /// The groups of a keyspace. Only a node that follows the metadata can tell that there is no such keyspace.
+    fn groups_of(&self, keyspace: KeyspaceId) -> Result<Vec<GroupId>, RequestError> {
+        if keyspace == KeyspaceId::DEFAULT {
+            return Ok(Vec::from([GroupId::DEFAULT]));
+        }
+        let is_current = |it: &Replica| it.reads.has_recovered() && it.log.leader().is_some();
+        match self.keyspace(keyspace) {
+            Some(it) => Ok(it.shards.iter().map(|shard| shard.group).collect()),
+            None if self.groups.get(GroupId::METADATA).is_some_and(is_current) => {
+                Err(BadRequest::NoSuchKeyspace.into())
+            }
+            None => Err(Unavailable::NoLeader.into()),
+        }
+    }
+
+    /// Whether the local replica knows who leads the group. One that is arriving or has been removed does not.
+    fn is_informed(&self, group: GroupId) -> bool {
+        let is_member = |it: &Replica| it.log.leader().is_some() || it.log.members().votes(it.log.me);
+        self.holds(group) && self.groups.get(group).is_some_and(is_member)
+    }
+
+    /// `None` if that is unknown.
+    fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
+        if self.is_informed(group) {
+            return self.groups.get(group).map(|it| it.log.leader().is_some());
+        }
+        match self.remote_lead(now, group) {
+            RemoteLead::Unknown => None,
+            RemoteLead::Led { .. } => Some(true),
+            RemoteLead::Leaderless { .. } => Some(false),
+        }
+    }
+
+    /// The status of a keyspace that had only this shard.
+    fn shard_status(&self, now: Time, group: GroupId) -> Option<KeyspaceStatus> {
+        let Some(replica) = self.groups.get(group).filter(|_| self.is_informed(group)) else {
+            return match self.remote_lead(now, group) {
+                RemoteLead::Unknown => None,
+                RemoteLead::Led { at, report, .. } => Some(reported(Some(report), now, at)),
+                RemoteLead::Leaderless { since, report } => Some(reported(report, now, since)),
+            };
+        };
+        let log = &replica.log;
+        // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
+        let contact = match log.leader() {
+            Some(_) if log.leads() => now,
+            Some(leader) => self.connectivity.heard(leader).unwrap_or(log.lead_since),
+            None => log.lead_since,
+        };
+        Some(KeyspaceStatus {
+            lacks_vote: log.protocol().status().non_voting,
+            followers: log.leads().then(|| self.follower_counts(now, replica)),
+            ..reported(Some(&self.leader_report(group)), now, contact)
+        })
+    }
+
+    fn follower_counts(&self, now: Time, replica: &Replica) -> FollowerCounts {
+        let log = &replica.log;
+        let mut reached = log.members().voters();
+        reached.retain(|node| *node != log.me && self.reaches(now, *node));
+        let mut unable = replica.lagging_voters(now);
+        unable.extend(self.stall.of(log.me, log.members()));
+        unable.extend(log.protocol().non_voting_peers());
+        let synced = reached.iter().filter(|node| !unable.contains(node)).count();
+        FollowerCounts { reached: reached.len(), synced }
+    }
+}
+
+/// The status of one shard by a replica's report, if any answers. `contact` is when a leader was last heard of.
+fn reported(report: Option<&LeaderReport>, now: Time, contact: Time) -> KeyspaceStatus {
+    let leader = report.and_then(|it| it.leader);
+    KeyspaceStatus {
+        leader,
+        leaderless_shards: usize::from(leader.is_none()),
+        last_contact: now.since(contact),
+        voters: report.map(|it| it.voters.clone()).unwrap_or_default(),
+        followers: None,
+        lacks_vote: false,
+        is_full: report.is_some_and(|it| it.is_full),
+    }
+}

@@ -1,0 +1,56 @@
+//! Encodes what one node tells another of groups and nodes that the other does not see for itself.
+
+use alloc::vec::Vec;
+use base::codec::{CodecError, Reader, Writer};
+use base::limits::VOTERS_MAX;
+use base::{GroupId, NodeId};
+
+/// What a replica knows of its group, for a node without one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LeaderReport {
+    pub(crate) group: GroupId,
+    pub(crate) leader: Option<NodeId>,
+    /// 0 if the sender has no replica.
+    pub(crate) term: u64,
+    /// Whether the shard refuses the writes that need space.
+    pub(crate) is_full: bool,
+    /// Empty if the keyspace has several shards.
+    pub(crate) voters: Vec<NodeId>,
+}
+
+impl LeaderReport {
+    pub(super) fn put(&self, frame: &mut Vec<u8>) {
+        frame.put_varint(self.group.0);
+        frame.put_u64(self.leader.unwrap_or_default().0);
+        frame.put_varint(self.term);
+        frame.put_u8(u8::from(self.is_full));
+        frame.put_varint(self.voters.len() as u64);
+        self.voters.iter().for_each(|node| frame.put_u64(node.0));
+    }
+
+    pub(super) fn take(body: &mut Reader) -> Result<Self, CodecError> {
+        let group = GroupId(body.varint()?);
+        let leader = Some(NodeId(body.u64()?)).filter(|node| *node != NodeId::ZERO);
+        let term = body.varint()?;
+        let is_full = body.u8()? != 0;
+        let count = body.varint()?;
+        // A joint configuration has two sets of voters.
+        if count > 2 * VOTERS_MAX as u64 {
+            return Err(CodecError::Invalid { what: "count of voters", got: count });
+        }
+        let voters = (0..count).map(|_| body.u64().map(NodeId)).collect::<Result<_, _>>()?;
+        Ok(Self { group, leader, term, is_full, voters })
+    }
+}
+
+/// Decodes items until the message ends.
+pub(super) fn take_all<T>(
+    body: &mut Reader,
+    take: impl Fn(&mut Reader) -> Result<T, CodecError>,
+) -> Result<Vec<T>, CodecError> {
+    let mut all = Vec::new();
+    while body.left() > 0 {
+        all.push(take(body)?);
+    }
+    Ok(all)
+}

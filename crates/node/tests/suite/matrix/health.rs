@@ -1,0 +1,74 @@
+//! Health is computed once, and is true at every member.
+
+use super::{Client, Keyspace, Site, WayIn, rows};
+use crate::harness::plain;
+use crate::scaling::{id, voters};
+use base::NodeId;
+use node::event::{Body, Consistency, KeyspaceStatus, Note, Response, StateQuery};
+use std::time::Duration;
+
+rows!(
+    every_way_in_names_the_real_leader_and_voters,
+    every_survivor_knows_that_the_quorum_is_lost,
+    every_member_reports_a_killed_one_as_silent,
+);
+
+fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
+    match site.cluster.answer(client.at, client.request(Body::KeyspaceStatus)) {
+        Response::KeyspaceStatus(status) => *status,
+        other => panic!("{client:?}: {other:?}"),
+    }
+}
+
+/// The groups are quiescent by now, so their leaders have sent nothing for seconds.
+fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
+    for client in site.clients() {
+        let status = status(site, client);
+        assert_eq!((status.leaderless_shards, status.lacks_vote, status.is_full), (0, false, false));
+        assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");
+        if client.keyspace == Keyspace::ManyShards {
+            continue;
+        }
+        let leader = site.nodes(client.keyspace, WayIn::Leader)[0];
+        assert_eq!(status.leader, Some(id(&site.cluster, leader)), "{client:?}");
+        assert_eq!(Some(&status.voters), voters(&site.cluster, site.group(client.keyspace)).as_ref());
+        let synced = status.followers.map(|it| it.synced);
+        assert_eq!(synced, (client.at == leader).then_some(status.voters.len() - 1), "{client:?}");
+    }
+}
+
+/// Each keyspace loses all replicas but one, while the others may keep their quorums.
+fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let mut killed = site.nodes(keyspace, WayIn::Follower).split_off(1);
+        killed.extend(site.nodes(keyspace, WayIn::Leader));
+        killed.iter().for_each(|at| site.cluster.kill(*at));
+        site.cluster.notes.clear();
+        site.wait(Duration::from_secs(1));
+        for at in site.running() {
+            let status = status(site, Client { keyspace, at });
+            assert_eq!(status.leader, None, "{keyspace:?} at {at}");
+            if ![Keyspace::Default, Keyspace::ManyShards].contains(&keyspace) {
+                let lost = (at, Note::KeyspaceLeader { keyspace: keyspace.id(), has_leader: false });
+                site.cluster.run(|it| it.notes.contains(&lost));
+            }
+        }
+        killed.iter().for_each(|at| site.cluster.start(*at));
+        site.settle();
+    }
+}
+
+fn every_member_reports_a_killed_one_as_silent(site: &mut Site) {
+    let silent = |site: &mut Site, at: usize| -> Vec<NodeId> {
+        let request = plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL);
+        let Response::Members(members) = site.cluster.answer(at, request) else { panic!("no members") };
+        members.iter().filter(|it| it.is_silent).map(|it| it.id).collect()
+    };
+    let killed = id(&site.cluster, 1);
+    site.cluster.kill(1);
+    site.wait(Duration::from_secs(4));
+    site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [killed], "at {at}"));
+    site.cluster.start(1);
+    site.wait(Duration::from_secs(2));
+    site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [], "at {at}"));
+}

@@ -1,0 +1,127 @@
+//! Placement at its limits: the largest groups, uneven zones, maintenance during a repair, and moves that cannot go on.
+
+use crate::harness::{Cluster, NAMES, options, plain};
+use crate::scaling::{create, grow, id, is_settled, metadata, voters, wait};
+use base::{GroupId, NodeId};
+use metadata::keyspace::KeyspaceChange;
+use metadata::member::Presence;
+use node::event::{Body, MoveObstacle, Note, Response};
+use node::lane::boot::{BootOptions, RepairPolicy, Site};
+use std::time::Duration;
+
+const REPLACE_AFTER: Duration = Duration::from_secs(3);
+
+fn quick_repair(name: &str, seed: u64) -> BootOptions {
+    let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
+    BootOptions { repair, ..options(name, seed) }
+}
+
+/// The zone of the node with this name is the letter at its position.
+fn in_zone(zones: &str, name: &str, seed: u64) -> BootOptions {
+    let at = NAMES.iter().position(|it| *it == name).unwrap();
+    BootOptions { site: Site { zone: zones[at..=at].into(), weight: 1 }, ..quick_repair(name, seed) }
+}
+
+fn started(count: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
+    let mut cluster = Cluster::founded(count.min(7), options);
+    cluster.run(Cluster::led);
+    grow(&mut cluster, count, false);
+    cluster
+}
+
+/// Creates a keyspace of one shard. Returns its group, and the nodes that hold it and those that do not.
+fn one_shard(cluster: &mut Cluster, replicas: usize) -> (GroupId, Vec<usize>, Vec<usize>) {
+    let Response::Keyspaces(all) = create(cluster, 0, 1, replicas) else { panic!("not created") };
+    wait(cluster, Duration::from_secs(2));
+    let shard = &all[0].shards[0];
+    let (holders, others) = (0..cluster.nodes.len()).partition(|at| shard.nodes.contains(&id(cluster, *at)));
+    (shard.group, holders, others)
+}
+
+fn ids(cluster: &Cluster, nodes: &[usize]) -> Vec<NodeId> {
+    let mut ids: Vec<_> = nodes.iter().map(|at| id(cluster, *at)).collect();
+    ids.sort_unstable();
+    ids
+}
+
+#[test]
+fn shard_with_the_most_replicas_replaces_a_dead_holder() {
+    let mut cluster = started(8, quick_repair);
+    let (group, mut holders, others) = one_shard(&mut cluster, 7);
+    cluster.kill(holders.remove(3));
+    let wanted = ids(&cluster, &[holders, others].concat());
+    cluster.run(|it| voters(it, group).as_ref() == Some(&wanted) && is_settled(it));
+}
+
+#[test]
+fn shard_with_five_replicas_changes_three_at_once() {
+    let mut cluster = started(8, quick_repair);
+    let (group, holders, others) = one_shard(&mut cluster, 5);
+    let nodes = ids(&cluster, &[&holders[..2], &others].concat());
+    let place = KeyspaceChange::Place { group, nodes: nodes.clone() };
+    let placed = cluster.answer(0, plain(Body::ChangeKeyspaces(place)));
+    assert!(matches!(placed, Response::Keyspaces(_)), "{placed:?}");
+    cluster.run(|it| voters(it, group).as_ref() == Some(&nodes) && is_settled(it));
+}
+
+#[test]
+fn one_spare_member_replaces_one_of_two_dead_holders() {
+    let mut cluster = started(6, quick_repair);
+    let (group, holders, others) = one_shard(&mut cluster, 5);
+    holders[..2].iter().for_each(|at| cluster.kill(*at));
+    let spare = id(&cluster, others[0]);
+    cluster.run(|it| voters(it, group).is_some_and(|all| all.contains(&spare)) && is_settled(it));
+    assert_eq!(voters(&cluster, group).unwrap().len(), 5);
+}
+
+#[test]
+fn offline_member_keeps_its_shards_while_another_zone_is_repaired() {
+    let mut cluster = started(6, |name, seed| in_zone("abcabc", name, seed));
+    assert!(matches!(create(&mut cluster, 0, 6, 3), Response::Keyspaces(_)));
+    wait(&mut cluster, Duration::from_secs(2));
+    let held = |cluster: &Cluster, node| -> Vec<GroupId> {
+        let shards = metadata(cluster).keyspaces().shards();
+        shards.filter(|it| it.nodes.contains(&node)).map(|it| it.group).collect()
+    };
+    let offline = id(&cluster, 0);
+    let before = held(&cluster, offline);
+    // A member that shares shards with it.
+    let shares = |at: &usize| held(&cluster, id(&cluster, *at)).iter().any(|it| before.contains(it));
+    let victim = (1..6).find(shares).unwrap();
+    let dead = id(&cluster, victim);
+    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node: offline, on: true })));
+    cluster.kill(victim);
+    cluster.run(|it| held(it, dead).is_empty() && is_settled(it));
+    assert_eq!(metadata(&cluster).member(offline).unwrap().presence, Presence::Offline);
+    assert_eq!(held(&cluster, offline), before);
+}
+
+#[test]
+fn no_zone_has_half_of_the_votes_if_fewer_voters_avoid_it() {
+    let mut cluster = started(7, |name, seed| in_zone("aaaabbc", name, seed));
+    wait(&mut cluster, Duration::from_secs(5));
+    cluster.run(is_settled);
+    let zone = |node: &NodeId| metadata(&cluster).member(*node).unwrap().site.zone.clone();
+    let mut zones: Vec<_> = voters(&cluster, GroupId::DEFAULT).unwrap().iter().map(zone).collect();
+    zones.sort();
+    assert_eq!(zones.concat(), "aabbc");
+}
+
+#[test]
+fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
+    let mut cluster = started(4, options);
+    let (group, holders, others) = one_shard(&mut cluster, 3);
+    let leads = |at: &usize| cluster.nodes[*at].as_ref().unwrap().lane.leads(group);
+    let (leader, followers): (Vec<usize>, Vec<usize>) = holders.into_iter().partition(leads);
+    let new = id(&cluster, others[0]);
+    let nodes = ids(&cluster, &[leader[0], followers[0], others[0]]);
+    cluster.sever(leader[0], others[0]);
+    cluster.answer(followers[0], plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
+    let obstacle = MoveObstacle::Unreachable(new);
+    cluster.run(|it| it.notes.contains(&(leader[0], Note::MoveStalled { group, obstacle })));
+    let Response::Shards(held) = cluster.answer(leader[0], plain(Body::Shards)) else { panic!("no shards") };
+    let stalled = held.iter().find(|it| it.group == group).unwrap().stalled_move;
+    assert_eq!(stalled.map(|it| it.obstacle), Some(obstacle));
+    cluster.heal();
+    cluster.run(is_settled);
+}

@@ -1,0 +1,72 @@
+//! The last check of every run: all moves of shards have ended, and every named keyspace takes a write at every member.
+
+use super::pending::Pending;
+use super::{Driver, Workload};
+use crate::record::{Violation, name};
+use crate::world::{Observed, World};
+use etcd::{Command, DeleteRange, KeyRange};
+use metadata::keyspace::{Keyspace, ServiceKind};
+use node::event::{Body, Caller, Request, Response};
+
+/// The deadline of each check, in election timeouts.
+const ELECTIONS_MAX: u32 = 200;
+
+/// Sends nothing until the other workloads have checked their histories.
+#[derive(Debug, Default)]
+pub(crate) struct SettledWorkload {
+    pending: Pending<Keyspace>,
+    /// The writes that have yet to be sent, or sent again, each with its node.
+    unsent: Vec<(usize, Keyspace)>,
+}
+
+impl Workload for SettledWorkload {
+    fn on_observed(&mut self, observed: &Observed, _world: &mut World) {
+        if let Observed::Response { id, response, .. } = observed
+            && let Some(sent) = self.pending.take(*id)
+            && matches!(response, Response::Error(_))
+        {
+            self.unsent.push((sent.node, sent.kind));
+        }
+    }
+
+    fn check_history(&mut self, driver: &mut Driver) {
+        let election = driver.world.params.election_budget();
+        let end = driver.world.now() + election * ELECTIONS_MAX;
+        let is_still = |it: &Keyspace| it.shards.iter().all(|shard| !shard.moving);
+        if !driver.run_until(self, end, |_, world| world.keyspaces().all(is_still)) {
+            return fail(&mut driver.world, "a shard is still moving");
+        }
+        for node in driver.world.up() {
+            self.unsent.extend(driver.world.keyspaces().map(|it| (node, it.clone())));
+        }
+        let end = driver.world.now() + election * ELECTIONS_MAX;
+        while let Some((node, keyspace)) = self.unsent.first().filter(|_| driver.world.violations.is_empty()) {
+            let what = format!("{} takes no write at {}", keyspace.name, name(*node));
+            for (node, keyspace) in core::mem::take(&mut self.unsent) {
+                let request = empty_write(&keyspace, node);
+                self.pending.send(node, node, (keyspace, request), &mut driver.world);
+            }
+            if !driver.run_until(self, end, |it, _| it.pending.is_empty()) {
+                return fail(&mut driver.world, &what);
+            }
+            let again = driver.world.now() + election;
+            driver.run_until(self, again, |it, _| it.unsent.is_empty());
+        }
+    }
+}
+
+fn fail(world: &mut World, what: &str) {
+    let what = format!("{what} after {ELECTIONS_MAX} election timeouts{}", world.shards());
+    world.violations.push(Violation::new("settled", what));
+}
+
+/// A write that goes through the log and changes nothing. With several shards, each node writes to another.
+fn empty_write(keyspace: &Keyspace, node: usize) -> Request {
+    let body = if keyspace.service == ServiceKind::Etcd {
+        let range = KeyRange::One(format!("absent-{node}").into());
+        Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into())
+    } else {
+        Body::Fence(0)
+    };
+    Request::new(Caller::Node, keyspace.id, body)
+}

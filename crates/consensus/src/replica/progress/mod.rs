@@ -151,11 +151,6 @@ impl Progress {
         !self.unheard && self.may_lead(now, timing)
     }
 
-    /// Whether the follower has said that it counts for no quorum.
-    pub(crate) const fn is_non_voting(&self) -> bool {
-        self.non_voting
-    }
-
     /// Like `is_live`, but the follower need not have responded to this leader yet.
     pub(crate) fn may_lead(&self, now: Time, timing: Timing) -> bool {
         !self.non_voting && now.since(self.heard) < timing.election

@@ -26,6 +26,8 @@ pub struct ClusterStatus {
     reached: BTreeMap<(u64, u64), Vec<u64>>,
     /// What the replicas of each group together serve per second.
     loads: BTreeMap<u64, Load>,
+    /// The moves that some replica reports as stalled, by group.
+    stalled_moves: BTreeMap<u64, proto::trimaranpb::StalledMove>,
 }
 
 impl ClusterStatus {
@@ -64,6 +66,7 @@ impl ClusterStatus {
                 sum.writes += load.writes;
                 sum.written_bytes += load.written_bytes;
             }
+            self.stalled_moves.extend(held.stalled_move.clone().map(|it| (held.group, it)));
             let leads = member == Some(held.leader);
             let better = self.held.get(&held.group).is_none_or(|known| {
                 (held.leader != 0, held.term, leads) > (known.leader != 0, known.term, false)
@@ -147,8 +150,11 @@ impl ClusterStatus {
         let mut all = Vec::new();
         for Keyspace { name, shards, .. } in &self.keyspaces {
             for (number, shard) in shards.iter().enumerate() {
-                if let Some(it) = self.of(shard.group).and_then(|held| held.stalled_move.as_ref()) {
-                    all.push(format!("shard {number} of {name} has not moved on for {} s: {}", it.seconds, it.obstacle));
+                if let Some(it) = self.stalled_moves.get(&shard.group) {
+                    all.push(format!(
+                        "shard {number} of {name} has not moved on for {} s: {}",
+                        it.seconds, it.obstacle
+                    ));
                 }
             }
         }

@@ -73,7 +73,16 @@ impl Member {
     #[must_use]
     pub fn new(id: NodeId, name: String, peer_urls: Vec<String>) -> Self {
         let (role, presence, site) = (Role::Voter, Presence::Up, Site::default());
-        Self { id, name, peer_urls, client_urls: Vec::new(), role, presence, is_silent: false, site }
+        Self {
+            id,
+            name,
+            peer_urls,
+            client_urls: Vec::new(),
+            role,
+            presence,
+            is_silent: false,
+            site,
+        }
     }
 
     /// Whether it has started, or is one of the first members.

@@ -2,8 +2,8 @@
 
 use crate::job::{Job, JobDone};
 pub use crate::request::response::{
-    FollowerCounts, KeyspaceLoad, KeyspaceStatus, MoveObstacle, StalledMove, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
-    WatchEvent,
+    FollowerCounts, KeyspaceLoad, KeyspaceStatus, Load, MoveObstacle, NO_TERM, Queues, Response,
+    Served, ShardStatus, StalledMove, Status, VersionStatus, WatchEvent,
 };
 pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
@@ -357,7 +357,7 @@ pub enum Note {
         /// False while it is known to have none.
         has_leader: bool,
     },
-    /// The move of a shard that this node leads has taken no step for long.
+    /// The move of a shard that this node holds has taken no step for long.
     MoveStalled {
         /// The group of the shard.
         group: GroupId,

@@ -313,9 +313,9 @@ impl Change {
             }
             Self::Drain { node, on } => put_switch(bytes, KIND_DRAIN, *node, *on),
             Self::Leave(node) => {
- bytes.put_u8(KIND_LEAVE);
- bytes.put_u64(node.0);
- }
+                bytes.put_u8(KIND_LEAVE);
+                bytes.put_u64(node.0);
+            }
             Self::Replicate { keyspace, replicas } => {
                 bytes.put_u8(KIND_REPLICATE);
                 bytes.put_u64(keyspace.0);

@@ -1,12 +1,12 @@
 //! Validates keyspace changes against the membership and applies them.
 
-use crate::keyspace::{Keyspace, ServiceKind};
-use alloc::vec::Vec;
-use base::limits::REPLICAS_USUAL;
 use super::{ChangeOutcome, Metadata};
 use crate::keyspace::KeyspaceError;
+use crate::keyspace::{Keyspace, ServiceKind};
 use crate::member::{Member, Presence, Role};
 use crate::state::change::Change;
+use alloc::vec::Vec;
+use base::limits::REPLICAS_USUAL;
 use base::limits::VOTERS_MAX;
 use base::{Index, NodeId};
 use cluster::plan::PlanError;

@@ -363,7 +363,16 @@ pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError>
         Ok(Shard::new(nodes, leader))
     })?;
     let id = KeyspaceId::named(&name);
-    Ok(Keyspace { id, name, service, partition, protocol, replicas, has_automatic_replicas, shards })
+    Ok(Keyspace {
+        id,
+        name,
+        service,
+        partition,
+        protocol,
+        replicas,
+        has_automatic_replicas,
+        shards,
+    })
 }
 
 #[cfg(test)]
@@ -385,7 +394,16 @@ pub(super) mod tests {
         let id = KeyspaceId::named(&name);
         let mut all = Keyspaces::default();
         let service = ServiceKind::Etcd;
-        let keyspace = Keyspace { id, name, service, partition, protocol, replicas: 3, has_automatic_replicas: false, shards };
+        let keyspace = Keyspace {
+            id,
+            name,
+            service,
+            partition,
+            protocol,
+            replicas: 3,
+            has_automatic_replicas: false,
+            shards,
+        };
         all.create(Index(5), keyspace, |_| true).unwrap();
         all
     }

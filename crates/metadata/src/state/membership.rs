@@ -1,8 +1,8 @@
 //! Applies membership changes: joins, roles, removals and new addresses.
 
-use alloc::collections::BTreeMap;
 use super::Metadata;
 use crate::member::{Member, MemberError, Presence, Role};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::limits::{GONE_MAX, LEARNERS_MAX, MEMBERS_MAX, VOTERS_MAX};

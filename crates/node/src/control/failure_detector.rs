@@ -230,8 +230,11 @@ pub(crate) fn on_capacity(
 /// As the metadata leader, asks the other voters whether they hear the members that it does not. This is the indirect
 /// probe of SWIM (Das, Gupta and Motivala, DSN 2002, section 3.1): one broken link must not make a member dead.
 fn probe_indirectly(host: &mut ReplicaHost, now: Time) {
-    let Some(replica) = host.groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else { return };
-    let nodes: Vec<NodeId> = host.peers.ids().filter(|it| host.connectivity.is_silent(now, *it)).collect();
+    let Some(replica) = host.groups.get(GroupId::METADATA).filter(|it| it.log.leads()) else {
+        return;
+    };
+    let nodes: Vec<NodeId> =
+        host.peers.ids().filter(|it| host.connectivity.is_silent(now, *it)).collect();
     if nodes.is_empty() {
         return;
     }
@@ -243,7 +246,12 @@ fn probe_indirectly(host: &mut ReplicaHost, now: Time) {
 }
 
 /// Answers that question, and monitors the nodes so that the next answer is current.
-pub(crate) fn on_liveness_query(host: &mut ReplicaHost, now: Time, from: NodeId, mut nodes: Vec<NodeId>) {
+pub(crate) fn on_liveness_query(
+    host: &mut ReplicaHost,
+    now: Time,
+    from: NodeId,
+    mut nodes: Vec<NodeId>,
+) {
     nodes.iter().for_each(|node| host.monitor(now, *node));
     nodes.retain(|node| host.connectivity.reaches(now, *node));
     if !nodes.is_empty() {

@@ -1,21 +1,21 @@
 //! Makes the members of each group and the peers of this node match the metadata, and stops a removed node.
 
-use crate::replica::MoveWait;
-use crate::request::response::MoveObstacle;
-use consensus::members::ChangeError;
 use crate::event::{Action, Halt, Member, Note, Peer};
 use crate::host::ReplicaHost;
 use crate::host::groups::Selection;
 use crate::peer::addresses::PeerRef;
 use crate::peer::outgoing::Sender;
 use crate::peer::wire::PeerMessage;
+use crate::replica::MoveWait;
 use crate::replica::Replica;
 use crate::replica::log::ReplicatedLog;
 use crate::replica::log::pending_changes::pending_changes;
 use crate::replica::turn::{TurnContext, VoteProgress};
+use crate::request::response::MoveObstacle;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, Time};
+use consensus::members::ChangeError;
 use consensus::members::{self, Members};
 use metadata::member::Role;
 use metadata::state::change::Change;
@@ -321,8 +321,13 @@ pub(super) fn has_members(log: &ReplicatedLog, wanted: &DesiredMembers) -> bool 
 
 /// If the replica leads, proposes one change towards the wanted configuration.
 fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted: &DesiredMembers) {
+    let is_shard = replica.log.sender.group > GroupId::DEFAULT;
     if !replica.log.protocol().status().serves {
-        replica.move_wait = None;
+        // A leader that is cut off from the metadata cannot know that it should report anything.
+        match replica.log.leader().filter(|_| is_shard && replica.log.members().by() < wanted.by) {
+            Some(leader) => note_obstacle(replica, turn, MoveObstacle::LeaderUninformed(leader)),
+            None => replica.move_wait = None,
+        }
         return;
     }
     let members = replica.log.members();
@@ -339,7 +344,6 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
     let changes = wanted.roles.iter().filter_map(|(node, role)| next_change(members, *node, *role));
     let mut changes: Vec<_> = changes.collect();
     // In the groups of all members a removal is urgent: a member that is gone still counts in their quorums.
-    let is_shard = replica.log.sender.group > GroupId::DEFAULT;
     if is_shard {
         order_move(&mut changes, turn, members, wanted);
     }
@@ -354,7 +358,8 @@ fn propose_next_change(replica: &mut Replica, turn: &mut TurnContext<'_>, wanted
         }
     }
     if is_shard {
-        note_obstacle(replica, turn, changes.first().copied());
+        let obstacle = obstacle_to(changes.first().copied(), replica, turn);
+        note_obstacle(replica, turn, obstacle);
     }
 }
 
@@ -387,10 +392,14 @@ fn order_move(
     }
 }
 
-/// Records why a shard's leader cannot take the next step of a move, and logs that once it has lasted.
-fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, next: Option<members::Change>) {
+/// Why a shard's leader cannot take the next step of a move.
+fn obstacle_to(
+    next: Option<members::Change>,
+    replica: &Replica,
+    turn: &TurnContext<'_>,
+) -> MoveObstacle {
     let refusal = next.and_then(|it| replica.log.protocol().would(turn.group_time, it).err());
-    let obstacle = match refusal {
+    match refusal {
         Some(ChangeError::Behind(node)) if !turn.connectivity.reaches(turn.now, node) => {
             MoveObstacle::Unreachable(node)
         }
@@ -398,7 +407,11 @@ fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, next: Option
         Some(ChangeError::Behind(node)) => MoveObstacle::CatchingUp(node),
         Some(ChangeError::Quorum) => MoveObstacle::NoQuorum,
         _ => MoveObstacle::Uncommitted,
-    };
+    }
+}
+
+/// Records what a move waits for, and logs that once it has lasted.
+fn note_obstacle(replica: &mut Replica, turn: &mut TurnContext<'_>, obstacle: MoveObstacle) {
     let since = replica.move_wait.map_or(turn.now, |it| it.since);
     let is_stalled = turn.now.since(since) >= replica.log.election_timeout * STALLED_MOVE_ELECTIONS;
     let wait = MoveWait { since, obstacle, is_stalled };

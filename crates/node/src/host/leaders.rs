@@ -70,7 +70,13 @@ impl ReplicaHost {
     /// Tracks the leader of a group for as long as a request may take.
     pub(crate) fn track_leader(&mut self, now: Time, group: GroupId) {
         let until = now + self.requests.timeout();
-        let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new(), last_led: now };
+        let new = || Tracked {
+            since: now,
+            until,
+            next_query: now,
+            reports: BTreeMap::new(),
+            last_led: now,
+        };
         self.leaders.tracked.entry(group).or_insert_with(new).until = until;
     }
 
@@ -86,8 +92,13 @@ impl ReplicaHost {
             Some((source, (at, report))) if report.leader.is_some() => {
                 RemoteLead::Led { source: *source, at: *at, report }
             }
-            _ if now.since(tracked.since) >= timeout || valid.count() >= self.holders(now, group).len() => {
-                RemoteLead::Leaderless { since: tracked.last_led, report: best.map(|(_, (_, it))| it) }
+            _ if now.since(tracked.since) >= timeout
+                || valid.count() >= self.holders(now, group).len() =>
+            {
+                RemoteLead::Leaderless {
+                    since: tracked.last_led,
+                    report: best.map(|(_, (_, it))| it),
+                }
             }
             _ => RemoteLead::Unknown,
         }
@@ -166,7 +177,9 @@ impl ReplicaHost {
 
     /// What the local replica of a group says of it.
     pub(super) fn leader_report(&self, group: GroupId) -> LeaderReport {
-        let Some(replica @ Replica { log, .. }) = self.groups.get(group).filter(|_| self.holds(group)) else {
+        let Some(replica @ Replica { log, .. }) =
+            self.groups.get(group).filter(|_| self.holds(group))
+        else {
             return LeaderReport { group, ..LeaderReport::default() };
         };
         let keyspace = self.metadata().and_then(|it| it.keyspaces().of_shard(group));

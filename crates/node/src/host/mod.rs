@@ -8,8 +8,6 @@ pub(crate) mod leaders;
 mod load;
 mod status;
 
-use alloc::collections::BTreeMap;
-use base::Index;
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
 use crate::disk::stall::Stall;
@@ -27,7 +25,9 @@ use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::turn::{TurnContext, VoteProgress};
 use crate::request::admission::Requests;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use base::Index;
 use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{GroupId, KeyspaceId, Lsn, NodeId, Time};

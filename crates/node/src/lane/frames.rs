@@ -1,7 +1,7 @@
 //! Decodes frames from other nodes, and passes each message to a component of the lane or to a replica.
 
-use crate::control::failure_detector::on_liveness_query;
 use super::Lane;
+use crate::control::failure_detector::on_liveness_query;
 use crate::control::shards::is_stale_sender;
 use crate::event::{Action, Class, Note};
 use crate::host::groups::Selection;
@@ -109,7 +109,9 @@ impl Lane {
                 host.complete_statuses(now);
             }
             PeerMessage::LivenessQuery { nodes } => on_liveness_query(host, now, from, nodes),
-            PeerMessage::LivenessResponse { nodes } => host.connectivity.on_heard_by_other(now, &nodes),
+            PeerMessage::LivenessResponse { nodes } => {
+                host.connectivity.on_heard_by_other(now, &nodes)
+            }
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {
                 control.repair.on_you_are(host, now, from, asked, known, out)

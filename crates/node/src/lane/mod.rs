@@ -276,8 +276,8 @@ impl Lane {
         // Before the flush, so that responses to other nodes leave in the same frames.
         self.deliver_responses(now, out);
         self.flush_frames(out);
-        let Self { host, watches, authorizer, router, subrequests, .. } = self;
-        watches.end_turn(host, (authorizer, router, subrequests), now, out);
+        let Self { host, watches, authorizer, subrequests, .. } = self;
+        watches.end_turn(host, authorizer, subrequests, now, out);
         // Polls and their responses leave after the messages of the logs.
         self.with_clients(now, out, Clients::end_turn);
         self.deliver_responses(now, out);

@@ -100,6 +100,10 @@ fn what(message: PeerMessage) -> What {
         }
         PeerMessage::Heartbeat { .. }
         | PeerMessage::Stamp(_)
+        | PeerMessage::LeadersQuery { .. }
+        | PeerMessage::LeadersResponse { .. }
+        | PeerMessage::LivenessQuery { .. }
+        | PeerMessage::LivenessResponse { .. }
         | PeerMessage::Acknowledged(_)
         | PeerMessage::RolledBack { .. }
         | PeerMessage::Timeline(_)

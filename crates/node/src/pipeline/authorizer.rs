@@ -88,7 +88,8 @@ impl Authorizer {
         let Some(since) = required_confirmation(host, now, &request) else {
             return self.check(host, subrequests, now, id, request);
         };
-        let bytes = size_of::<Request>() + encode_request(&request, now).map_or(0, |it| it.len());
+        let bytes = size_of::<Request>()
+            + encode_request(&request, now, request.shown).map_or(0, |it| it.len());
         host.requests.admit(now, (id, &request), GroupId::METADATA, bytes)?;
         self.waiting.push_back(WaitingRequest { id, request, since });
         request_confirmation(host, now);

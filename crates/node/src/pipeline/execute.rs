@@ -141,7 +141,10 @@ pub(crate) fn read(
         let mut response = read_locally(host, request, replica, &query)?;
         // Without a leader, nothing records in the metadata who has fallen silent.
         if let (Response::Members(members), None) = (&mut response, replica.log.leader()) {
-            members.iter_mut().for_each(|it| it.is_silent = host.connectivity.is_silent(now, it.id) || it.is_silent && !host.reaches(now, it.id));
+            members.iter_mut().for_each(|it| {
+                it.is_silent = host.connectivity.is_silent(now, it.id)
+                    || it.is_silent && !host.reaches(now, it.id)
+            });
         }
         return Ok(Some(response));
     }
@@ -397,4 +400,3 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
         host.groups.range(GroupId::DEFAULT..).filter(|it| host.holds(it.0)).map(status).collect(),
     )
 }
-

@@ -8,7 +8,7 @@ use crate::host::groups::Selection;
 use crate::pipeline::authorizer::{Authorizer, users_are_fresh, users_are_trusted};
 use crate::pipeline::execute::ExecuteResult;
 use crate::pipeline::relays::Relays;
-use crate::pipeline::router::{Router, shard_of_watch};
+use crate::pipeline::router::shard_of_watch;
 use crate::pipeline::subrequests::Subrequests;
 use crate::replica::Replica;
 use crate::replica::watch::Watches;
@@ -329,7 +329,8 @@ impl WatchTable {
     pub(crate) fn end_turn(
         &mut self,
         host: &mut ReplicaHost,
-        (authorizer, router, subrequests): (&mut Authorizer, &Router, &mut Subrequests),
+        authorizer: &mut Authorizer,
+        subrequests: &mut Subrequests,
         now: Time,
         out: &mut Vec<Action>,
     ) {

@@ -20,7 +20,6 @@ pub(crate) mod turn;
 pub(crate) mod watch;
 pub(crate) mod write;
 
-use crate::request::response::MoveObstacle;
 use crate::disk::fetch::Fetch;
 use crate::disk::restore::Restored;
 use crate::event::{
@@ -33,6 +32,7 @@ use crate::replica::read::pending::ReadOrigin;
 use crate::replica::turn::TurnContext;
 use crate::replica::watch::Watches;
 use crate::replica::write::pending::{WriteOrigin, WriteOutcome};
+use crate::request::response::MoveObstacle;
 use crate::request::snapshot::Snapshot;
 use crate::state::machine::GroupMachine;
 use alloc::boxed::Box;
@@ -94,7 +94,7 @@ pub(crate) struct Replica {
     initial_members: Members,
     /// The applied index of the metadata at which the members last matched it.
     pub(crate) reconciled: Index,
-    /// Set while it leads a shard whose move cannot go on.
+    /// Set while the shard's move cannot go on.
     pub(crate) move_wait: Option<MoveWait>,
     /// It is the replica of `default` on a node that the group does not keep current. It serves no client.
     pub(crate) is_dormant: bool,

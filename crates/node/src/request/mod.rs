@@ -245,7 +245,14 @@ impl Request {
     pub(crate) fn group(&self) -> GroupId {
         match (self.target_keyspace(), &self.body) {
             (Some(keyspace), _) => GroupId(keyspace.0),
-            (None, Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load | Body::Watches { .. })
+            (
+                None,
+                Body::Status
+                | Body::KeyspaceStatus
+                | Body::Shards
+                | Body::Load
+                | Body::Watches { .. },
+            )
             | (None, Body::MoveLeader(_)) => GroupId::DEFAULT,
             (None, _) => GroupId::METADATA,
         }

@@ -209,7 +209,7 @@ pub struct ShardStatus {
     pub quorums: (u32, u32),
     /// What this replica has lately served, per second.
     pub load: Load,
-    /// Set at the leader if the shard's move has taken no step for long.
+    /// Set if the shard's move has taken no step for long.
     pub stalled_move: Option<StalledMove>,
 }
 
@@ -233,6 +233,8 @@ pub enum MoveObstacle {
     CatchingUp(NodeId),
     /// Too few of the voters that would remain answer.
     NoQuorum,
+    /// The leader has not begun the move, because it does not get the metadata.
+    LeaderUninformed(NodeId),
     /// The last step is not committed yet.
     Uncommitted,
 }
@@ -243,6 +245,9 @@ impl core::fmt::Display for MoveObstacle {
             Self::Unreachable(node) => write!(f, "its new holder {node} does not answer"),
             Self::DiskFull(node) => write!(f, "the disk of its new holder {node} is full"),
             Self::CatchingUp(node) => write!(f, "its new holder {node} does not have the data yet"),
+            Self::LeaderUninformed(node) => {
+                write!(f, "its leader {node} does not get the metadata")
+            }
             Self::NoQuorum => f.write_str("too few of its remaining voters answer"),
             Self::Uncommitted => f.write_str("its last change of members is not committed yet"),
         }

@@ -1,7 +1,7 @@
 //! Placement at its limits: the largest groups, uneven zones, maintenance during a repair, and moves that cannot go on.
 
 use crate::harness::{Cluster, NAMES, options, plain};
-use crate::scaling::{create, grow, id, is_settled, metadata, voters, wait};
+use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
 use base::{GroupId, NodeId};
 use metadata::keyspace::KeyspaceChange;
 use metadata::member::Presence;
@@ -19,7 +19,10 @@ fn quick_repair(name: &str, seed: u64) -> BootOptions {
 /// The zone of the node with this name is the letter at its position.
 fn in_zone(zones: &str, name: &str, seed: u64) -> BootOptions {
     let at = NAMES.iter().position(|it| *it == name).unwrap();
-    BootOptions { site: Site { zone: zones[at..=at].into(), weight: 1 }, ..quick_repair(name, seed) }
+    BootOptions {
+        site: Site { zone: zones[at..=at].into(), weight: 1 },
+        ..quick_repair(name, seed)
+    }
 }
 
 fn started(count: usize, options: fn(&str, u64) -> BootOptions) -> Cluster {
@@ -34,7 +37,8 @@ fn one_shard(cluster: &mut Cluster, replicas: usize) -> (GroupId, Vec<usize>, Ve
     let Response::Keyspaces(all) = create(cluster, 0, 1, replicas) else { panic!("not created") };
     wait(cluster, Duration::from_secs(2));
     let shard = &all[0].shards[0];
-    let (holders, others) = (0..cluster.nodes.len()).partition(|at| shard.nodes.contains(&id(cluster, *at)));
+    let (holders, others) =
+        (0..cluster.nodes.len()).partition(|at| shard.nodes.contains(&id(cluster, *at)));
     (shard.group, holders, others)
 }
 
@@ -86,10 +90,14 @@ fn offline_member_keeps_its_shards_while_another_zone_is_repaired() {
     let offline = id(&cluster, 0);
     let before = held(&cluster, offline);
     // A member that shares shards with it.
-    let shares = |at: &usize| held(&cluster, id(&cluster, *at)).iter().any(|it| before.contains(it));
+    let shares =
+        |at: &usize| held(&cluster, id(&cluster, *at)).iter().any(|it| before.contains(it));
     let victim = (1..6).find(shares).unwrap();
     let dead = id(&cluster, victim);
-    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node: offline, on: true })));
+    cluster.answer(
+        0,
+        plain(Body::ChangeKeyspaces(KeyspaceChange::Offline { node: offline, on: true })),
+    );
     cluster.kill(victim);
     cluster.run(|it| held(it, dead).is_empty() && is_settled(it));
     assert_eq!(metadata(&cluster).member(offline).unwrap().presence, Presence::Offline);
@@ -107,21 +115,36 @@ fn no_zone_has_half_of_the_votes_if_fewer_voters_avoid_it() {
     assert_eq!(zones.concat(), "aabbc");
 }
 
+/// The new holder may lead the metadata, and then the shard's leader does not even learn of the move.
 #[test]
 fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
-    let mut cluster = started(4, options);
-    let (group, holders, others) = one_shard(&mut cluster, 3);
-    let leads = |at: &usize| cluster.nodes[*at].as_ref().unwrap().lane.leads(group);
-    let (leader, followers): (Vec<usize>, Vec<usize>) = holders.into_iter().partition(leads);
-    let new = id(&cluster, others[0]);
-    let nodes = ids(&cluster, &[leader[0], followers[0], others[0]]);
-    cluster.sever(leader[0], others[0]);
-    cluster.answer(followers[0], plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
-    let obstacle = MoveObstacle::Unreachable(new);
-    cluster.run(|it| it.notes.contains(&(leader[0], Note::MoveStalled { group, obstacle })));
-    let Response::Shards(held) = cluster.answer(leader[0], plain(Body::Shards)) else { panic!("no shards") };
-    let stalled = held.iter().find(|it| it.group == group).unwrap().stalled_move;
-    assert_eq!(stalled.map(|it| it.obstacle), Some(obstacle));
-    cluster.heal();
-    cluster.run(is_settled);
+    for has_metadata in [true, false] {
+        let mut cluster = started(5, options);
+        let (group, holders, others) = one_shard(&mut cluster, 3);
+        let leader_of = |group| (0..5).find(|at| lane(&cluster, *at).leads(group)).unwrap();
+        let leader = leader_of(group);
+        let new = others[0];
+        let metadata_leader = if has_metadata { others[1] } else { new };
+        let hand_over = plain(Body::MoveLeader(id(&cluster, metadata_leader)));
+        cluster.answer(leader_of(GroupId::DEFAULT), hand_over);
+        cluster.run(|it| lane(it, metadata_leader).leads(GroupId::METADATA));
+
+        let follower = *holders.iter().find(|at| **at != leader).unwrap();
+        let nodes = ids(&cluster, &[leader, follower, new]);
+        cluster.sever(leader, new);
+        cluster
+            .answer(follower, plain(Body::ChangeKeyspaces(KeyspaceChange::Place { group, nodes })));
+        let (reporter, obstacle) = match has_metadata {
+            true => (leader, MoveObstacle::Unreachable(id(&cluster, new))),
+            false => (follower, MoveObstacle::LeaderUninformed(id(&cluster, leader))),
+        };
+        cluster.run(|it| it.notes.contains(&(reporter, Note::MoveStalled { group, obstacle })));
+        let Response::Shards(held) = cluster.answer(reporter, plain(Body::Shards)) else {
+            panic!("no shards")
+        };
+        let stalled = held.iter().find(|it| it.group == group).unwrap().stalled_move;
+        assert_eq!(stalled.map(|it| it.obstacle), Some(obstacle));
+        cluster.heal();
+        cluster.run(is_settled);
+    }
 }

@@ -199,6 +199,18 @@ pub struct Held {
     /// What this replica has served per second in the last 5 to 10 s. Each request counts at one replica.
     #[prost(message, optional, tag = "15")]
     pub load: ::core::option::Option<Load>,
+    /// Set if the shard's move has taken no step for long.
+    #[prost(message, optional, tag = "16")]
+    pub stalled_move: ::core::option::Option<StalledMove>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StalledMove {
+    /// The time since its last step.
+    #[prost(uint64, tag = "1")]
+    pub seconds: u64,
+    /// What the next one waits for.
+    #[prost(string, tag = "2")]
+    pub obstacle: ::prost::alloc::string::String,
 }
 /// Requests of clients to one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,9 +1,6 @@
 //! Submits requests from the front ends to the lane. Each request gets an id and one response, and is forgotten if its
 //! client leaves.
 
-use base::KeyspaceId;
-use crate::lane::node_view::Leaderless;
-use node::event::KeyspaceStatus;
 use super::call::{Authenticated, Call};
 use crate::auth::audit::{Audit, PendingAudit};
 use crate::auth::authenticator::Authenticator;
@@ -14,6 +11,7 @@ use crate::error::ServerError;
 use crate::lane::event_loop::Execution;
 use crate::lane::inbox::Inbox;
 use crate::lane::item::InboxItem;
+use crate::lane::node_view::Leaderless;
 use crate::lane::node_view::NodeView;
 use crate::lane::responses::{Responder, ResponseQueue, ResponseSlot};
 use crate::lane::watch_queue::WatchQueue;
@@ -25,6 +23,7 @@ use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::{KvRequest, RequestLimits};
+use base::KeyspaceId;
 use base::consistency::Freshness;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;
@@ -33,6 +32,7 @@ use http::HeaderMap;
 use metadata::users::{Need, UsersQuery, UsersResponse};
 use model::contract::Response as _;
 use model::{Unavailable, UnknownOutcome};
+use node::event::KeyspaceStatus;
 use node::event::{
     Body, Caller, Consistency, Event, NO_TERM, Request, RequestError, Response, Served,
     ServiceResponse, StateQuery, WatchOpen,
@@ -201,7 +201,10 @@ impl Dispatcher {
     }
 
     /// Completes once [`Self::has_leader`] holds.
-    pub(crate) fn leader_known(&self, keyspace: KeyspaceId) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn leader_known(
+        &self,
+        keyspace: KeyspaceId,
+    ) -> impl Future<Output = ()> + Send + use<> {
         let mut leaderless = self.leaderless.clone();
         // A closed channel means shutdown, which is reported elsewhere.
         async move { drop(leaderless.wait_for(|all| !all.contains_key(&keyspace)).await) }
@@ -219,7 +222,9 @@ impl Dispatcher {
         let is_lost = move |all: &Leaderless| all.contains_key(&keyspace);
         async move {
             // A closed channel means shutdown, which is reported elsewhere.
-            while let Ok(since) = leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied()) {
+            while let Ok(since) =
+                leaderless.wait_for(is_lost).await.map(|all| all.get(&keyspace).copied())
+            {
                 let until = since.max(begun).unwrap_or_else(Instant::now) + leaderless_timeout;
                 if timeout_at(until, leaderless.wait_for(|all| !is_lost(all))).await.is_err() {
                     return;
@@ -230,7 +235,10 @@ impl Dispatcher {
     }
 
     /// The health of a keyspace, as this node knows it. It shows no key and no user, so every front end may ask.
-    pub(crate) async fn keyspace_status(&self, keyspace: KeyspaceId) -> Result<KeyspaceStatus, RequestError> {
+    pub(crate) async fn keyspace_status(
+        &self,
+        keyspace: KeyspaceId,
+    ) -> Result<KeyspaceStatus, RequestError> {
         match self.try_request(Call::of_node(keyspace).request(Body::KeyspaceStatus), 0).await?.0 {
             Response::KeyspaceStatus(status) => Ok(*status),
             _ => Err(node::event::BadRequest::NoSuchKeyspace.into()),
@@ -625,7 +633,9 @@ pub(crate) mod tests {
         node_view.on_leader(KeyspaceId::DEFAULT, false);
         assert!(timeout(2 * LEADERLESS_TIMEOUT, &mut leader_lost).await.is_ok());
         assert!(
-            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(KeyspaceId::DEFAULT, None)).await.is_ok(),
+            timeout(LEADERLESS_TIMEOUT / 2, dispatcher.leader_lost(KeyspaceId::DEFAULT, None))
+                .await
+                .is_ok(),
             "who comes later waits no more"
         );
     }

@@ -1,7 +1,6 @@
 //! The questions that health checks, metrics, joining nodes and the dashboard ask as the node, because they have no single
 //! user. No response contains a key, a value or the name of a user.
 
-use node::event::KeyspaceStatus;
 use super::call::Call;
 use super::dispatcher::Dispatcher;
 use crate::metrics::events::RecordedEvent;
@@ -12,6 +11,7 @@ use base::{KeyspaceId, NodeId, Revision};
 use dashboard::report::FailoverRecord;
 use etcd::Query;
 use metadata::keyspace::Keyspace;
+use node::event::KeyspaceStatus;
 use node::event::{
     Body, Consistency, KeyspaceLoad, Member, Response, ShardStatus, StateQuery, Status,
 };

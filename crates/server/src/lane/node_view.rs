@@ -1,10 +1,10 @@
 //! Tracks the data for response headers: cluster and member ids, and the latest term and revision.
 
-use base::KeyspaceId;
-use std::collections::BTreeMap;
 use crate::metrics::events::{Events, Failovers};
 use api::etcd::header::Header;
+use base::KeyspaceId;
 use base::{ClusterId, NodeId, Revision};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;

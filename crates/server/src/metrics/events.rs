@@ -172,7 +172,9 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Left => ("left", "no longer leads any group, and may stop".into()),
         Note::VersionRaised(version) => ("upgraded", format!("the cluster version is {version}")),
         Note::Ready => ("ready", "ready to serve".into()),
-        Note::MoveStalled { group, obstacle } => ("move-stalled", format!("{group} cannot move: {obstacle}")),
+        Note::MoveStalled { group, obstacle } => {
+            ("move-stalled", format!("{group} cannot move: {obstacle}"))
+        }
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }
         | Note::Checkpoint { .. }
@@ -195,9 +197,12 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
         RepairStep::Vote { from: Some(from), to: Some(to), why } => {
             ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
         }
-        RepairStep::Vote { from: Some(from), .. } => {
-            ("vote", format!("{from} gives up its vote: there are more voters than --voters or the zones allow"))
-        }
+        RepairStep::Vote { from: Some(from), .. } => (
+            "vote",
+            format!(
+                "{from} gives up its vote: there are more voters than --voters or the zones allow"
+            ),
+        ),
         RepairStep::Vote { to, .. } => {
             ("vote", format!("{} gets a vote: one was free", list(to.as_slice())))
         }

@@ -201,7 +201,9 @@ impl Driver {
         Self::log_note(note);
         match note {
             Note::DefaultLeader(Some(leader)) => self.metrics.leads(*leader),
-            Note::KeyspaceLeader { keyspace, has_leader } => self.node_view.on_leader(*keyspace, *has_leader),
+            Note::KeyspaceLeader { keyspace, has_leader } => {
+                self.node_view.on_leader(*keyspace, *has_leader)
+            }
             Note::Failover(failover) => self.node_view.failovers.record(failover),
             Note::Dropped { why, .. } => self.metrics.counted.dropped(why),
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
@@ -226,7 +228,9 @@ impl Driver {
                 info!(%group, term, %from, cause = name_cause(*cause), ?outage, "the new leader commits");
             }
             Note::DefaultLeader(_) | Note::KeyspaceLeader { .. } => {}
-            Note::MoveStalled { group, obstacle } => warn!(%group, %obstacle, "a shard cannot move"),
+            Note::MoveStalled { group, obstacle } => {
+                warn!(%group, %obstacle, "a shard cannot move")
+            }
             Note::VersionRaised(version) => info!(%version, "the cluster version has risen"),
             Note::MemberRemoved { node, name } => info!(%node, name, "a member was removed"),
             Note::Repair(step) => {

@@ -330,8 +330,8 @@ impl Params {
     /// That needs TCP. It excludes high-latency runs, whose progress checker needs writes at every node, and those
     /// of ZooKeeper's and Consul's sessions, which are to have most of the load.
     pub(crate) fn draw_pipelining(&mut self, seed: u64) {
-        let is_excluded =
-            self.is_far() || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis | Theme::Large);
+        let is_excluded = self.is_far()
+            || matches!(self.theme, Theme::ZooKeeper | Theme::Consul | Theme::Apis | Theme::Large);
         let mut prng = Prng::new(seed ^ PIPELINING_STREAM);
         if prng.chance(1, 4) && self.tcp.is_some() && !is_excluded {
             let depth = one_of(&mut prng, &[2, 4, 8]);

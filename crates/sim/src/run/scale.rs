@@ -42,9 +42,8 @@ pub fn idle_costs(nodes: usize, shards: usize) -> Result<IdleCosts, String> {
     (params.heartbeat, params.election) = (Duration::from_millis(100), Duration::from_secs(1));
     (params.request_timeout, params.segment_bytes, params.checkpoint_bytes) =
         (REST, 4 << 20, 1 << 30);
-    params.nodes = nodes.min(VOTERS_MAX);
-    params.count_equally();
     (params.nodes, params.zones) = (nodes, 3);
+    params.count_equally();
     let mut world = World::new(&params, prng, Capture::default());
     (0..nodes.min(VOTERS_MAX)).for_each(|node| world.start(node, None));
     for node in VOTERS_MAX..nodes {

@@ -1,6 +1,5 @@
 //! Lists the workloads and says which runs have them. A new workload is added here, and nowhere else.
 
-use crate::workload::settled::SettledWorkload;
 use crate::faults::playback::Playback;
 use crate::faults::random::RandomFaults;
 use crate::faults::scenario::Scenario;
@@ -17,6 +16,7 @@ use crate::workload::permissions::PermissionWorkload;
 use crate::workload::progress::ProgressMonitor;
 use crate::workload::shards::ShardWorkload;
 use crate::workload::shards::churn::ChurnWorkload;
+use crate::workload::shards::settled::SettledWorkload;
 use crate::workload::shards::watchers::ShardWatchWorkload;
 use crate::workload::zookeeper::ZooKeeperWorkload;
 use crate::world::World;

@@ -12,12 +12,12 @@
 //! Each step is retried through all faults, and a replacement in progress is completed after healing. A request whose
 //! response was lost may have succeeded; the member list then shows the new id.
 
-use base::limits::VOTERS_MAX;
 use super::{Driver, Workload};
 use crate::hardware::host::peer_url;
 use crate::record::{Violation, name};
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
+use base::limits::VOTERS_MAX;
 use base::prng::Prng;
 use base::{NodeId, RequestId};
 use core::time::Duration;

@@ -10,7 +10,6 @@ pub(crate) mod operator;
 mod pending;
 pub(crate) mod permissions;
 pub(crate) mod progress;
-pub(crate) mod settled;
 pub(crate) mod shards;
 pub(crate) mod zookeeper;
 

@@ -37,7 +37,11 @@ impl Invariants {
             retransmission: params.is_far().then(RetransmissionChecker::default),
             replicas: ReplicaCountChecker::default(),
             voters: VoterCountChecker::default(),
-            voters_wanted: params.repair.voters.map_or(usize::MAX, usize::from),
+            voters_wanted: match params.repair.voters.map_or(usize::MAX, usize::from) {
+                // Of four votes, one of three zones would have half.
+                4 if params.zones == 3 => 3,
+                wanted => wanted,
+            },
             changes_members: params.changes_members(),
         }
     }

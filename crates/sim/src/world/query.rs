@@ -1,6 +1,5 @@
 //! Read-only queries of the world's state.
 
-use metadata::keyspace::Keyspace;
 use super::World;
 use crate::check::live::States;
 use crate::hardware::host::Host;
@@ -8,6 +7,7 @@ use crate::record::name;
 use base::limits::VOTERS_MAX;
 use base::{GroupId, Index, NodeId, Time};
 use core::time::Duration;
+use metadata::keyspace::Keyspace;
 use metadata::member::{Presence, Role};
 
 impl World {

@@ -95,6 +95,14 @@ fn a_cluster_that_repairs_itself_keeps_its_guarantees() {
 
 #[test]
 #[ignore = "long"]
+fn nine_members_with_the_largest_groups_keep_the_guarantees_of_all_apis() {
+    for protocol in ProtocolKind::ALL.iter().copied() {
+        swarm(2, &Options { theme: Some(Theme::Large), protocol, ..Options::default() });
+    }
+}
+
+#[test]
+#[ignore = "long"]
 fn heartbeat_peers_per_node_do_not_grow_with_cluster_size() {
     let costs = sim::run::scale::idle_costs(40, 10).expect("a cluster that works");
     assert!(costs.neighbours <= 6 && costs.neighbours_max == 39, "{costs:?}");

@@ -48,7 +48,8 @@ pub(super) fn leaders(cluster: &ClusterFacts) -> Found {
 /// Moves that make no progress.
 pub(super) fn moves(cluster: &ClusterFacts) -> Found {
     let finding = |problem| {
-        let impact = "it keeps its old replicas meanwhile, and those on failed members are not replaced";
+        let impact =
+            "it keeps its old replicas meanwhile, and those on failed members are not replaced";
         let remedy = "start or repair that member, or wait for the copy of a large shard; see: trimaran events";
         Finding::new(Severity::Warning, problem, impact, remedy)
     };

@@ -7,7 +7,7 @@ use crate::job::{PlanScope, Planning};
 use crate::replica::Replica;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::{VOTERS_MAX};
+use base::limits::VOTERS_MAX;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
 use cluster::place::{Node, Placed};
 use cluster::plan::PlanError;
@@ -156,7 +156,16 @@ pub(crate) fn planned(
     let replicas = placed.first().map_or(0, |placed| placed.replicas.len());
     let shards = placed.into_iter().map(shard).collect();
     let keyspace = KeyspaceId::named(&name);
-    let keyspace = Keyspace { id: keyspace, name, service, partition, protocol, replicas, has_automatic_replicas, shards };
+    let keyspace = Keyspace {
+        id: keyspace,
+        name,
+        service,
+        partition,
+        protocol,
+        replicas,
+        has_automatic_replicas,
+        shards,
+    };
     PlannerStep::Change(id, Change::CreateKeyspace(keyspace))
 }
 

@@ -120,7 +120,8 @@ fn judge(
     member: &Member,
 ) -> Option<(Change, RepairStep)> {
     let node = member.id;
-    let silent_for = view.host.connectivity.silence_everywhere(view.now, node).min(view.now.since(since));
+    let silent_for =
+        view.host.connectivity.silence_everywhere(view.now, node).min(view.now.since(since));
     match member.presence {
         Presence::Offline => None,
         Presence::Up => (silent_for >= policy.replace_after?)

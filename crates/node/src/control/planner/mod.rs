@@ -114,7 +114,8 @@ impl PlannerView<'_> {
 
     /// Whether this node reaches another, or a voter has said lately that it does.
     fn is_heard_anywhere(&self, node: NodeId) -> bool {
-        self.host.reaches(self.now, node) || self.host.connectivity.is_heard_by_others(self.now, node)
+        self.host.reaches(self.now, node)
+            || self.host.connectivity.is_heard_by_others(self.now, node)
     }
 
     fn is_reachable(&self, node: NodeId) -> bool {

@@ -9,8 +9,8 @@
 //!
 //! Every step is a log entry, so a new leader resumes after a crash.
 
-use super::substitute::Substitutes;
 use super::move_budget::MoveBudget;
+use super::substitute::Substitutes;
 use super::{Planner, PlannerStep, PlannerView};
 use crate::control::membership::has_members;
 use crate::event::{Member, Note, Reason};
@@ -229,7 +229,8 @@ fn with_substitutes(
     let has_late_member = view.metadata.all().any(is_late);
     for keyspace in view.metadata.keyspaces().all() {
         for shard in &keyspace.shards {
-            let can_follow = changes.get(&shard.group).is_some_and(|it| substitutes.can_follow(shard, it));
+            let can_follow =
+                changes.get(&shard.group).is_some_and(|it| substitutes.can_follow(shard, it));
             if can_follow || !substitutes.is_needed(shard, keyspace.replicas) {
                 continue;
             }

@@ -34,7 +34,8 @@ impl<'a> Substitutes<'a> {
 
     /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that answer.
     pub(super) fn can_follow(&self, shard: &Shard, planned: &Placed) -> bool {
-        let is_offline = |node: NodeId| self.has_presence(node, Presence::Offline) && self.may_keep(node);
+        let is_offline =
+            |node: NodeId| self.has_presence(node, Presence::Offline) && self.may_keep(node);
         let mut leaving = shard.nodes.iter().filter(|node| !planned.replicas.contains(node));
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
         !leaving.any(|node| is_offline(*node)) && arriving.all(|node| self.view.is_reachable(*node))

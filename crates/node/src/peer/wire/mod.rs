@@ -426,9 +426,14 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             PeerMessage::LeaderResponse { call_id: take_call_id(body)?, status: Codec::take(body)? }
         }
         KIND_QUIESCENCE_QUERY => take_quiescence_query(body)?,
-        KIND_QUIESCENCE_RESPONSE => PeerMessage::QuiescenceResponse { call_id: take_call_id(body)?, groups: take_groups(body)? },
+        KIND_QUIESCENCE_RESPONSE => PeerMessage::QuiescenceResponse {
+            call_id: take_call_id(body)?,
+            groups: take_groups(body)?,
+        },
         KIND_LEADERS_QUERY => PeerMessage::LeadersQuery { groups: take_groups(body)? },
-        KIND_LEADERS_RESPONSE => PeerMessage::LeadersResponse { reports: take_all(body, LeaderReport::take)? },
+        KIND_LEADERS_RESPONSE => {
+            PeerMessage::LeadersResponse { reports: take_all(body, LeaderReport::take)? }
+        }
         KIND_LIVENESS_QUERY => PeerMessage::LivenessQuery { nodes: take_nodes(body)? },
         KIND_LIVENESS_RESPONSE => PeerMessage::LivenessResponse { nodes: take_nodes(body)? },
         KIND_OFFER => PeerMessage::Offer(take_offer(body)?),
@@ -554,7 +559,13 @@ mod tests {
             envelope(PeerMessage::LeadersResponse {
                 reports: vec![
                     LeaderReport::default(),
-                    LeaderReport { group: GroupId(2), leader: Some(NodeId(1)), term: 3, is_full: true, voters: vec![NodeId(1)] },
+                    LeaderReport {
+                        group: GroupId(2),
+                        leader: Some(NodeId(1)),
+                        term: 3,
+                        is_full: true,
+                        voters: vec![NodeId(1)],
+                    },
                 ],
             }),
             envelope(PeerMessage::LivenessQuery { nodes: vec![NodeId(1), NodeId(2)] }),

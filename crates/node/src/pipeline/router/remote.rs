@@ -1,16 +1,15 @@
 //! Forwards requests to nodes that hold their shard, and accepts the requests that other nodes forward.
 
-use crate::host::leaders::RemoteLead;
-use crate::replica::Replica;
-use crate::request::forwarding::needs_leader;
-use model::Consistency;
 use super::parts::{PART_BYTES_MAX, PARTED_BYTES_MAX, Parts, PeerCall, Received};
 use crate::event::{Body, RequestError, Response, Served};
 use crate::host::ReplicaHost;
+use crate::host::leaders::RemoteLead;
 use crate::peer::duplicates::ReceivedCalls;
 use crate::peer::wire::{CallId, PartId, PeerMessage};
 use crate::pipeline::subrequests::{Continuation, Subrequests};
+use crate::replica::Replica;
 use crate::request::Request;
+use crate::request::forwarding::needs_leader;
 use crate::request::forwarding::{
     decode_request, decode_response, encode_request, encode_response, is_idempotent,
 };
@@ -19,6 +18,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
+use model::Consistency;
 use model::{BadRequest, Unavailable, UnknownOutcome};
 
 /// A poll may take this many request timeouts. On a narrow link its response needs more than one, and a new poll would
@@ -217,7 +217,10 @@ impl RemoteCalls {
             }
             let is_hopeless = call.needs_leader
                 && matches!(host.remote_lead(now, call.group), RemoteLead::Leaderless { .. });
-            if call.to.map_or(!is_hopeless, |node| call.idempotent && !host.connectivity.hears(now, node)) {
+            if call
+                .to
+                .map_or(!is_hopeless, |node| call.idempotent && !host.connectivity.hears(now, node))
+            {
                 call.declined.clear();
                 call.dispatch(host, now, *call_id);
             }
@@ -353,7 +356,8 @@ impl RemoteCalls {
         (group, process): (GroupId, u64),
         body: &Bytes,
     ) -> Result<(), &'static str> {
-        let mut request = decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
+        let mut request =
+            decode_request(body, now).map_err(|_| "remote request cannot be decoded")?;
         let is_write = matches!(request.body, Body::Write(_));
         if self.executing.insert((from, call_id), is_write).is_some() {
             base::sometimes!(RemoteRequestTwice);
@@ -436,5 +440,7 @@ fn takes(host: &ReplicaHost, now: Time, group: GroupId, request: &Request) -> bo
             && now.since(it.log.lead_since) >= host.election_timeout() / 2
             && (needs_leader(request) || it.machine().applied() < request.shown)
     };
-    group > GroupId::METADATA && host.can_serve(group) && !host.groups.get(group).is_some_and(is_stuck)
+    group > GroupId::METADATA
+        && host.can_serve(group)
+        && !host.groups.get(group).is_some_and(is_stuck)
 }

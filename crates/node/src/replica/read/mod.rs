@@ -20,7 +20,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use base::consistency::Freshness;
 use base::time::earliest;
-use base::{Index, NodeId, RequestId, Time};
+use base::{NodeId, RequestId, Time};
 use consensus::contract::Input;
 use core::ops::ControlFlow;
 use core::time::Duration;

@@ -24,14 +24,20 @@ fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
 fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
-        assert_eq!((status.leaderless_shards, status.lacks_vote, status.is_full), (0, false, false));
+        assert_eq!(
+            (status.leaderless_shards, status.lacks_vote, status.is_full),
+            (0, false, false)
+        );
         assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");
         if client.keyspace == Keyspace::ManyShards {
             continue;
         }
         let leader = site.nodes(client.keyspace, WayIn::Leader)[0];
         assert_eq!(status.leader, Some(id(&site.cluster, leader)), "{client:?}");
-        assert_eq!(Some(&status.voters), voters(&site.cluster, site.group(client.keyspace)).as_ref());
+        assert_eq!(
+            Some(&status.voters),
+            voters(&site.cluster, site.group(client.keyspace)).as_ref()
+        );
         let synced = status.followers.map(|it| it.synced);
         assert_eq!(synced, (client.at == leader).then_some(status.voters.len() - 1), "{client:?}");
     }
@@ -49,7 +55,8 @@ fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
             let status = status(site, Client { keyspace, at });
             assert_eq!(status.leader, None, "{keyspace:?} at {at}");
             if ![Keyspace::Default, Keyspace::ManyShards].contains(&keyspace) {
-                let lost = (at, Note::KeyspaceLeader { keyspace: keyspace.id(), has_leader: false });
+                let lost =
+                    (at, Note::KeyspaceLeader { keyspace: keyspace.id(), has_leader: false });
                 site.cluster.run(|it| it.notes.contains(&lost));
             }
         }
@@ -61,7 +68,9 @@ fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
 fn every_member_reports_a_killed_one_as_silent(site: &mut Site) {
     let silent = |site: &mut Site, at: usize| -> Vec<NodeId> {
         let request = plain(Body::Read(StateQuery::Members)).with(Consistency::EVENTUAL);
-        let Response::Members(members) = site.cluster.answer(at, request) else { panic!("no members") };
+        let Response::Members(members) = site.cluster.answer(at, request) else {
+            panic!("no members")
+        };
         members.iter().filter(|it| it.is_silent).map(|it| it.id).collect()
     };
     let killed = id(&site.cluster, 1);

@@ -378,9 +378,12 @@ fn operation(body: &Body) -> (String, OperationKind) {
             (format!("ReadUsers {}", truncate(name)), OperationKind::Read)
         }
         Body::Read(StateQuery::Users(_)) => ("ReadUsers".to_owned(), OperationKind::Read),
-        Body::Read(_) | Body::Status | Body::KeyspaceStatus | Body::Shards | Body::Load | Body::Watches { .. } => {
-            ("Status".to_owned(), OperationKind::Read)
-        }
+        Body::Read(_)
+        | Body::Status
+        | Body::KeyspaceStatus
+        | Body::Shards
+        | Body::Load
+        | Body::Watches { .. } => ("Status".to_owned(), OperationKind::Read),
         Body::ChangeUsers(change) => (describe_users_change(change), OperationKind::Administration),
         Body::ChangeMembers(change) => {
             (describe_member_change(change), OperationKind::Administration)

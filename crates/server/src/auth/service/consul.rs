@@ -1,6 +1,6 @@
 //! The way to Consul's keyspace: it finds out whose token a request has, and does what the node does with its own rights.
 
-use super::{CONSUL};
+use super::CONSUL;
 use crate::auth::call::Call;
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
@@ -11,7 +11,7 @@ use base::KeyspaceId;
 use base::consistency::Freshness;
 use consul::{Action, Command, Grant, Query, Read, Refusal, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
-use metadata::member::{Presence};
+use metadata::member::Presence;
 use model::{BadRequest, Forbidden};
 use node::event::{
     Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,

@@ -79,7 +79,9 @@ impl ServiceKeyspace {
             Some(it) if it.service != self.service => Err(NoKeyspace::OtherModel(self.name)),
             Some(found) => Ok(Some(found)),
             None => match dispatcher.keyspace_status(self.id()).await {
-                Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => Err(NoKeyspace::Unavailable(self.name)),
+                Err(RequestError::Unavailable(_) | RequestError::Unknown(_)) => {
+                    Err(NoKeyspace::Unavailable(self.name))
+                }
                 _ => Ok(None),
             },
         }

@@ -73,7 +73,9 @@ async fn keyspace_report(dispatcher: &Dispatcher) -> Option<KeyspaceReport> {
     let me = dispatcher.header().member_id;
     // ZooKeeper's monitors take every follower for a voter.
     let leads = status.leader.filter(|_| !status.lacks_vote).map(|leader| leader == me);
-    let followers = status.followers.map(|it| Followers { reached: it.reached as u64, synced: it.synced as u64 });
+    let followers = status
+        .followers
+        .map(|it| Followers { reached: it.reached as u64, synced: it.synced as u64 });
     let quorum_size = status.voters.len() as u64;
     Some(KeyspaceReport {
         leads,

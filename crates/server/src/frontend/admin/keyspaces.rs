@@ -192,6 +192,9 @@ pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
         full: ids(held.full),
         quorums,
         load: (reads + writes > 0).then_some(wire::Load { reads, writes, written_bytes }),
-        stalled_move: held.stalled_move.map(|it| wire::StalledMove { seconds: it.waited.as_secs(), obstacle: it.obstacle.to_string() }),
+        stalled_move: held.stalled_move.map(|it| wire::StalledMove {
+            seconds: it.waited.as_secs(),
+            obstacle: it.obstacle.to_string(),
+        }),
     }
 }

@@ -1,9 +1,9 @@
 //! Detects calls that require a leader. They are rejected when there has been none for longer than an election takes.
 
-use base::KeyspaceId;
 use super::deadline;
 use crate::auth::dispatcher::Dispatcher;
 use api::etcd::error::Status;
+use base::KeyspaceId;
 use http::{HeaderMap, HeaderName};
 use tokio::time::Instant;
 
@@ -16,7 +16,11 @@ pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
 }
 
 /// Waits until a leader is known, for as long as the call and the leaderless timeout allow.
-pub(crate) async fn wait(dispatcher: &Dispatcher, keyspace: KeyspaceId, deadline: Option<Instant>) -> Result<(), Status> {
+pub(crate) async fn wait(
+    dispatcher: &Dispatcher,
+    keyspace: KeyspaceId,
+    deadline: Option<Instant>,
+) -> Result<(), Status> {
     tokio::select! {
         () = dispatcher.leader_known(keyspace) => Ok(()),
         () = dispatcher.leader_lost(keyspace, None) => Err(Status::NO_LEADER),

@@ -1,6 +1,5 @@
 //! Health checks for load balancers and kubelets.
 
-use node::event::KeyspaceStatus;
 use crate::auth::probe::Probe;
 use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
@@ -9,6 +8,7 @@ use base::KeyspaceId;
 use etcd::{Alarm, AlarmKind};
 use futures_util::future::join_all;
 use http::StatusCode;
+use node::event::KeyspaceStatus;
 use node::event::Status;
 use std::fmt::Write;
 use std::time::Duration;
@@ -174,7 +174,9 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         if check.applies(probe) && !excluded(check.name()) {
             let outcome = in_time(probe, until, async {
                 check.run(probe).await?;
-                check_space(probe.dispatcher.keyspace_status(service.id()).await.is_ok_and(|it| it.is_full))
+                check_space(
+                    probe.dispatcher.keyspace_status(service.id()).await.is_ok_and(|it| it.is_full),
+                )
             });
             let outcome = outcome.await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;
@@ -190,7 +192,11 @@ async fn in_time<T>(
     check: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     timeout_at(until, check).await.unwrap_or_else(|_| {
-        let why = if probe.dispatcher.has_leader(probe.keyspace) { Why::TIMED_OUT } else { Why::NO_LEADER };
+        let why = if probe.dispatcher.has_leader(probe.keyspace) {
+            Why::TIMED_OUT
+        } else {
+            Why::NO_LEADER
+        };
         Err(why.text.into_owned())
     })
 }
@@ -207,7 +213,9 @@ async fn check_read(probe: &Probe) -> Result<(), String> {
 /// Whoever waits for this member's health will stop another member next, and count on this one's vote.
 fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
     match status.lacks_vote {
-        true => Err("this member does not vote: its data directory is new, or is being repaired".into()),
+        true => {
+            Err("this member does not vote: its data directory is new, or is being repaired".into())
+        }
         false => Ok(()),
     }
 }

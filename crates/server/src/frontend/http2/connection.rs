@@ -405,7 +405,8 @@ impl Connection {
 
     /// Lets a call wait if it requires a leader, or a slot for a response that may be as large as a keyspace.
     fn admit(&mut self, mut unary: UnaryCall, request: LaneRequest, bytes: usize) {
-        let lacks_leader = unary.wants_leader && !self.shared.dispatcher.has_leader(unary.call.keyspace);
+        let lacks_leader =
+            unary.wants_leader && !self.shared.dispatcher.has_leader(unary.call.keyspace);
         let is_large = request.has_large_response();
         if is_large && !lacks_leader {
             unary.large = unary.share.large.try_take(1);

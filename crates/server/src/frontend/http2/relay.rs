@@ -1,8 +1,6 @@
 //! Serves all calls except the hot ones, by connecting their HTTP/2 streams to tonic's routes or to the Watch
 //! service, and serves plain HTTP over HTTP/2. Their messages are read and charged here, so tonic buffers nothing unseen.
 
-use base::KeyspaceId;
-use futures_util::future::OptionFuture;
 use super::response::take_in_time;
 use super::routes::Routes;
 use super::unary::{KV, MessageReader};
@@ -24,7 +22,9 @@ use crate::transport::budget::share::Share;
 use crate::transport::http2::send;
 use crate::transport::http2::send::{Patience, guarded};
 use api::etcd::error::{Code, Status};
+use base::KeyspaceId;
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
 use http::request::Parts;
@@ -193,7 +193,8 @@ impl Relay {
                 _ = poll_fn(|context| self.respond.poll_reset(context)) => return Ok(Code::Canceled as i32),
             }
         }
-        let cut_off = pin!(cut_off(&dispatcher, needs_leader_of.filter(|_| !goes_on), watches, is_endless));
+        let cut_off =
+            pin!(cut_off(&dispatcher, needs_leader_of.filter(|_| !goes_on), watches, is_endless));
         self.respond(response, shape, deadline, cut_off).await
     }
 
@@ -368,7 +369,8 @@ async fn cut_off(
     watches: bool,
     is_endless: bool,
 ) -> Status {
-    let leader_lost = needs_leader_of.map(|it| dispatcher.leader_lost(it, watches.then(Instant::now)));
+    let leader_lost =
+        needs_leader_of.map(|it| dispatcher.leader_lost(it, watches.then(Instant::now)));
     tokio::select! {
         Some(()) = OptionFuture::from(leader_lost) => Status::NO_LEADER,
         () = dispatcher.closing(), if is_endless => RequestError::Unknown(UnknownOutcome::Stopped).into(),

@@ -9,17 +9,18 @@
 //! and must take effect exactly once.
 
 pub(crate) mod churn;
+pub(crate) mod settled;
 pub(crate) mod watchers;
 
-use base::limits::VOTERS_MAX;
-use crate::params::Theme;
 use super::pending::{Pending, Sent};
 use super::{Driver, Workload};
+use crate::params::Theme;
 use crate::record::Violation;
 use crate::record::history::etcd_result;
 use crate::record::name;
 use crate::workload::generate;
 use crate::world::{Message, Observed, World};
+use base::limits::VOTERS_MAX;
 use base::prng::Prng;
 use base::{KeyspaceId, NodeId, RequestId};
 use bytes::Bytes;

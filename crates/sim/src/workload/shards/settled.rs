@@ -1,8 +1,8 @@
 //! The last check of every run: all moves of shards have ended, and every named keyspace takes a write at every member.
 
-use super::pending::Pending;
-use super::{Driver, Workload};
 use crate::record::{Violation, name};
+use crate::workload::pending::Pending;
+use crate::workload::{Driver, Workload};
 use crate::world::{Observed, World};
 use etcd::{Command, DeleteRange, KeyRange};
 use metadata::keyspace::{Keyspace, ServiceKind};
@@ -40,7 +40,9 @@ impl Workload for SettledWorkload {
             self.unsent.extend(driver.world.keyspaces().map(|it| (node, it.clone())));
         }
         let end = driver.world.now() + election * ELECTIONS_MAX;
-        while let Some((node, keyspace)) = self.unsent.first().filter(|_| driver.world.violations.is_empty()) {
+        while let Some((node, keyspace)) =
+            self.unsent.first().filter(|_| driver.world.violations.is_empty())
+        {
             let what = format!("{} takes no write at {}", keyspace.name, name(*node));
             for (node, keyspace) in core::mem::take(&mut self.unsent) {
                 let request = empty_write(&keyspace, node);

@@ -39,6 +39,7 @@ impl ClusterStatus {
     /// Starts from one member's metadata, without replica status.
     pub const fn new(keyspaces: Vec<Keyspace>, members: Vec<Member>, drained: Vec<u64>) -> Self {
         Self {
+            stalled_moves: BTreeMap::new(),
             keyspaces,
             members,
             drained,

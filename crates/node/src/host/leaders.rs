@@ -164,6 +164,8 @@ impl ReplicaHost {
         }
         for (node, groups) in queries {
             if self.peers.has(node) {
+                // Calls go only to nodes that are heard.
+                self.monitor(now, node);
                 self.send(node, PeerMessage::LeadersQuery { groups });
             }
         }

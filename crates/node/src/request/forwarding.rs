@@ -282,7 +282,7 @@ mod tests {
             bodies.push(body);
         }
         crate::fixtures::assert_unchanged("requests", &bodies);
-        assert_eq!(encode_request(&new(Body::Status), now), None);
+        assert_eq!(encode_request(&new(Body::Status), now, Index::ZERO), None);
     }
 
     #[test]

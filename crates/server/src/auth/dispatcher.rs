@@ -23,7 +23,6 @@ use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
 use api::etcd::kv::{KvRequest, RequestLimits};
-use base::KeyspaceId;
 use base::consistency::Freshness;
 use base::{KeyspaceId, RequestId, WatchKey};
 use bytes::Bytes;

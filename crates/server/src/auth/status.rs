@@ -32,6 +32,7 @@ pub(super) fn failure(response: &Response) -> Option<Status> {
         | Response::Versions(_)
         | Response::Changes(_)
         | Response::Status(_)
+        | Response::KeyspaceStatus(_)
         | Response::Snapshot(_)
         | Response::Done => None,
     }

@@ -49,7 +49,10 @@ struct RemoteCall {
     /// It is a read or a numbered write, so two nodes may execute it.
     idempotent: bool,
     is_write: bool,
+    is_poll: bool,
     needs_leader: bool,
+    /// When it was last dispatched.
+    sent_at: Time,
     /// It is a write that a node has got and not answered, so it may take effect even if another copy is refused.
     is_uncertain: bool,
     /// How often it may outlast the request timeout.
@@ -84,6 +87,7 @@ impl RemoteCall {
         self.is_uncertain |= self.is_write && self.to.is_some();
         self.earlier.extend(self.to.replace(to));
         self.process = process;
+        self.sent_at = now;
         self.send(host, to, call_id);
     }
 
@@ -91,6 +95,23 @@ impl RemoteCall {
         let (process, body) = (self.process, self.body.clone());
         let message = PeerMessage::RemoteRequest { call_id, process, body };
         host.outgoing.send(host.factory.sender(self.group), to, message);
+    }
+
+    /// Whether to dispatch it again: no node has it, or it is idempotent and its node is silent or may be cut off from
+    /// the leader.
+    fn needs_another_node(&self, host: &ReplicaHost, now: Time) -> bool {
+        let lead = host.remote_lead(now, self.group);
+        let Some(node) = self.to else {
+            return !(self.needs_leader && matches!(lead, RemoteLead::Leaderless { .. }));
+        };
+        let is_other_leader = |leader: NodeId| {
+            leader != node && !self.was_sent_to(leader) && host.connectivity.reaches(now, leader)
+        };
+        // A poll waits for changes, and its holder declines it when it loses the leader.
+        let is_late = !self.is_poll && now.since(self.sent_at) >= host.election_timeout();
+        let is_misdirected = is_late
+            && matches!(lead, RemoteLead::Led { report, .. } if report.leader.is_some_and(is_other_leader));
+        self.idempotent && (!host.connectivity.hears(now, node) || is_misdirected)
     }
 
     fn was_sent_to(&self, node: NodeId) -> bool {
@@ -147,7 +168,9 @@ impl RemoteCalls {
             deadline: request.deadline,
             idempotent,
             is_write: matches!(request.body, Body::Write(_)),
+            is_poll: matches!(request.body, Body::Poll(_)),
             needs_leader: needs_leader(request),
+            sent_at: now,
             is_uncertain: false,
             extensions: if matches!(request.body, Body::Poll(_)) {
                 POLL_TIMEOUTS_MAX - 1
@@ -215,12 +238,7 @@ impl RemoteCalls {
                 host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
                 return false;
             }
-            let is_hopeless = call.needs_leader
-                && matches!(host.remote_lead(now, call.group), RemoteLead::Leaderless { .. });
-            if call
-                .to
-                .map_or(!is_hopeless, |node| call.idempotent && !host.connectivity.hears(now, node))
-            {
+            if call.needs_another_node(host, now) {
                 call.declined.clear();
                 call.dispatch(host, now, *call_id);
             }

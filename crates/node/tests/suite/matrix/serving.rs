@@ -51,7 +51,11 @@ fn weak_reads_at_one_node_never_go_back(site: &mut Site) {
         current.push(writer.at);
         current.iter().for_each(|at| site.cluster.sever(behind, *at));
         assert_eq!(writer.write(site, KEY, "new"), Ok(()), "{writer:?}");
-        assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("new".into())), "{client:?} {}", site.cluster.summary());
+        assert_eq!(
+            client.read(site, KEY, Consistency::EVENTUAL),
+            Ok(Some("new".into())),
+            "{client:?}"
+        );
 
         current.iter().for_each(|at| site.cluster.sever(client.at, *at));
         site.wait(Duration::from_secs(1));

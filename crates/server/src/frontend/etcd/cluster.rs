@@ -114,7 +114,7 @@ impl ClusterService {
 }
 
 pub(in crate::frontend) fn to_wire(member: event::Member) -> wire::Member {
-    let event::Member { id, name, peer_urls, client_urls, role, presence, site } = member;
+    let event::Member { id, name, peer_urls, client_urls, role, presence, site, .. } = member;
     wire::Member {
         id: id.0,
         name,

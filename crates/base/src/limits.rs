@@ -46,6 +46,9 @@ pub const MESSAGE_ENTRIES_MAX: usize = 4096;
 /// A frame between nodes, in bytes.
 pub const FRAME_BYTES_MAX: usize = 24 << 20;
 
+/// A request that one node forwards to another, in bytes. The filter of a poll may have its bounds from two requests.
+pub const FORWARDED_BYTES_MAX: usize = 18 << 20;
+
 /// Messages with entries in flight to one follower.
 pub const INFLIGHT_MESSAGES_MAX: usize = 64;
 
@@ -178,11 +181,11 @@ pub const HELD_BYTES: usize = 32 << 20;
 /// Additional bytes that a leader keeps while a follower receives a checkpoint.
 pub const PINNED_BYTES_MAX: usize = 128 << 20;
 
-/// Chunks of one checkpoint: its manifest, which lists them, is one file.
-pub const CHUNKS_MAX: usize = 40_000;
+/// Chunks of one checkpoint: as many as its manifest, which is one file and one message, can list. `model::chunk` shows
+/// that a state needs fewer.
+pub const CHUNKS_MAX: usize = 280_000;
 
-/// Bytes of data and history that a shard may hold, whatever its quota: chunks have a quarter of a
-/// mebibyte on average, and a checkpoint lists [`CHUNKS_MAX`] of them.
+/// Bytes of data and history that a shard may hold, whatever its quota.
 pub const STATE_BYTES_MAX: u64 = 8 << 30;
 
 /// Alarms of one kind that a keyspace lists. One suffices to make the kind active.
@@ -199,6 +202,9 @@ pub const MEMBERS_MAX: usize = 1024;
 
 /// Members of a cluster that were added as learners. Each gets every write of `default`.
 pub const LEARNERS_MAX: usize = 16;
+
+/// The name of a member, and the token of a cluster, in bytes.
+pub const NAME_BYTES_MAX: usize = 256;
 
 /// Addresses that a member has, of each kind.
 pub const URLS_MAX: usize = 16;
@@ -237,8 +243,8 @@ const _: () = assert!(ENTRY_BYTES_MAX < SEGMENT_BYTES as usize / 2, "a segment h
 const _: () = assert!(ENTRY_BYTES_MAX <= UNCOMMITTED_BYTES_MAX, "no entry is refused for ever");
 const _: () = assert!(CHUNK_BYTES_AIM <= CHUNK_BYTES_MAX, "a chunk holds any item");
 const _: () = assert!(CHUNK_BYTES_MAX < FRAME_BYTES_MAX / 2, "a chunk fits in a frame");
-const _: () = assert!(CHUNKS_MAX * 36 + 256 <= DISK_FILE_BYTES_MAX, "a manifest is one file");
-const _: () = assert!(STATE_BYTES_MAX / (CHUNKS_MAX as u64) < 256 << 10, "a state is a checkpoint");
+const _: () =
+    assert!(CHUNKS_MAX * 36 + (64 << 10) <= CHUNK_BYTES_MAX, "a manifest is like a chunk");
 
 /// Bytes of the name of a user or role.
 pub const USER_NAME_BYTES_MAX: usize = 256;

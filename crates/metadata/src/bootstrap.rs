@@ -5,7 +5,7 @@ use crate::member::Member;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::codec::Writer;
-use base::limits::VOTERS_MAX;
+use base::limits::{NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 use base::{ClusterId, NodeId};
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, QuorumError, Voters};
@@ -18,6 +18,16 @@ pub struct MemberSpec {
     pub name: String,
     /// Where other nodes reach it.
     pub peer_urls: Vec<String>,
+}
+
+impl MemberSpec {
+    /// Fails if the metadata could not hold this member.
+    pub fn check(&self) -> Result<(), BootstrapError> {
+        let fits = self.name.len() <= NAME_BYTES_MAX
+            && self.peer_urls.len() <= URLS_MAX
+            && self.peer_urls.iter().all(|url| url.len() <= URL_BYTES_MAX);
+        fits.then_some(()).ok_or(BootstrapError::TooLong)
+    }
 }
 
 /// The configured quorums of a cluster's groups, where they differ from majorities.
@@ -54,6 +64,8 @@ pub enum BootstrapError {
     Empty,
     /// More members than may vote.
     TooMany(usize),
+    /// The token, a name or a peer URL is too long, or a member has too many URLs.
+    TooLong,
     /// Two members have this name.
     NameTwice(String),
     /// The node's own name is not among the members.
@@ -76,6 +88,11 @@ impl fmt::Display for BootstrapError {
                     "{count} members were given, at most {VOTERS_MAX} can begin a cluster; start the others with --join"
                 )
             }
+            Self::TooLong => write!(
+                f,
+                "a name and the cluster's token have at most {NAME_BYTES_MAX} bytes, and a member has at most \
+                 {URLS_MAX} peer URLs of {URL_BYTES_MAX} bytes"
+            ),
             Self::NameTwice(name) => write!(f, "two members are called {name:?}"),
             Self::NotAMember(name) => {
                 write!(f, "this node's name {name:?} is not in the initial cluster")
@@ -110,6 +127,10 @@ impl Bootstrap {
         if specs.len() > VOTERS_MAX {
             return Err(BootstrapError::TooMany(specs.len()));
         }
+        if token.len() > NAME_BYTES_MAX {
+            return Err(BootstrapError::TooLong);
+        }
+        specs.iter().try_for_each(MemberSpec::check)?;
         let twice = specs.windows(2).find_map(|pair| match pair {
             [a, b] if a.name == b.name => Some(a.name.clone()),
             _ => None,

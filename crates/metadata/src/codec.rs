@@ -1,11 +1,11 @@
 //! Encoding helpers shared by metadata entries and checkpoints.
 
-use crate::member::{Member, Presence, Role, Site};
+use crate::member::{Member, Presence, Role, Site, ZONE_BYTES_MAX};
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{URLS_MAX, VOTERS_MAX};
+use base::limits::{NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, VOTERS_MAX};
 
 /// Appends a list of texts.
 pub fn put_strings(bytes: &mut Vec<u8>, strings: &[String]) {
@@ -13,9 +13,9 @@ pub fn put_strings(bytes: &mut Vec<u8>, strings: &[String]) {
     strings.iter().for_each(|string| bytes.put_bytes(string.as_bytes()));
 }
 
-/// At most [`URLS_MAX`] texts.
+/// At most [`URLS_MAX`] texts of at most [`URL_BYTES_MAX`].
 pub fn take_strings(reader: &mut Reader) -> Result<Vec<String>, CodecError> {
-    take_list(reader, URLS_MAX, take_string)
+    take_list(reader, URLS_MAX, |reader| take_text(reader, URL_BYTES_MAX))
 }
 
 pub(super) fn put_member(bytes: &mut Vec<u8>, member: &Member) {
@@ -24,10 +24,15 @@ pub(super) fn put_member(bytes: &mut Vec<u8>, member: &Member) {
     put_strings(bytes, &member.peer_urls);
 }
 
+/// A name or a token.
 pub(super) fn take_string(reader: &mut Reader) -> Result<String, CodecError> {
+    take_text(reader, NAME_BYTES_MAX)
+}
+
+fn take_text(reader: &mut Reader, bytes_max: usize) -> Result<String, CodecError> {
     let bytes = reader.bytes()?;
-    let invalid = CodecError::Invalid { what: "text", got: bytes.len() as u64 };
-    String::from_utf8(bytes.to_vec()).map_err(|_| invalid)
+    let text = str::from_utf8(&bytes).ok().filter(|text| text.len() <= bytes_max);
+    text.map(String::from).ok_or(CodecError::Invalid { what: "text", got: bytes.len() as u64 })
 }
 
 pub(super) fn take_member(reader: &mut Reader) -> Result<Member, CodecError> {
@@ -40,7 +45,7 @@ pub(super) fn put_site(bytes: &mut Vec<u8>, site: &Site) {
 }
 
 pub(super) fn take_site(reader: &mut Reader) -> Result<Site, CodecError> {
-    Ok(Site { zone: take_string(reader)?, weight: reader.u32()? })
+    Ok(Site { zone: take_text(reader, ZONE_BYTES_MAX)?, weight: reader.u32()? })
 }
 
 pub(super) fn take_role(reader: &mut Reader) -> Result<Role, CodecError> {

@@ -139,6 +139,8 @@ pub enum KeyspaceError {
     Exists,
     /// A keyspace of this name was deleted, but the given node may still serve it.
     Deleted(NodeId),
+    /// Too many shards of deleted keyspaces may still be on nodes, such as this one.
+    Unconfirmed(NodeId),
     /// There is no such keyspace.
     Unknown,
     /// The keyspace `default` cannot be deleted.
@@ -190,6 +192,11 @@ impl fmt::Display for KeyspaceError {
                 f,
                 "the keyspace of this name was deleted, and {node} has not removed it yet: try again, \
                  or remove that member if it is gone for good"
+            ),
+            Self::Unconfirmed(node) => write!(
+                f,
+                "{node} and others have not removed the shards of deleted keyspaces yet: try again, \
+                 or remove the members that are gone for good"
             ),
             Self::Unknown => f.write_str("there is no such keyspace"),
             Self::Default => f.write_str("the keyspace default is always there"),

@@ -109,8 +109,10 @@ impl DataModel for Data {
     }
 
     fn raise(&mut self, by: u64) {
-        let revision = Revision(self.revision().0.saturating_add(by));
-        if by > 0 {
+        // A checkpoint holds a signed number, and later writes need room below its limit.
+        let raised = Revision(self.revision().0.saturating_add(by).min(i64::MAX as u64 / 4 * 3));
+        let revision = raised.max(self.revision());
+        if revision > self.revision() {
             self.store.jump_to(revision);
         } else if self.store.compacted() < Some(revision) {
             self.store.compact(revision);

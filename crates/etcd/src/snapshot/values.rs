@@ -15,7 +15,9 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
-use model::chunk::{SnapshotError, VALUES, VALUES_LEAST_BYTES, fill, refuse_if};
+use model::chunk::{
+    SMALL_VALUES_KEPT_MAX, SnapshotError, VALUES, VALUES_LEAST_BYTES, fill, refuse_if,
+};
 use model::codec::Read;
 
 /// From this size on, a value is stored apart. For smaller ones the second copy of the key would cost too much.
@@ -23,9 +25,6 @@ const LARGE_BYTES: usize = 1 << 10;
 
 /// A chunk is kept if at least one in this many of its bytes is still needed.
 const NEEDED_ONE_IN: usize = 4;
-
-/// How many chunks below the usual size are kept. Every checkpoint ends with one.
-const SMALL_CHUNKS_MAX: usize = 16;
 
 pub(super) const fn is_large(value: &[u8]) -> bool {
     value.len() >= LARGE_BYTES
@@ -67,7 +66,7 @@ impl ValueWriter {
         let small_chunks = self.small_chunks + usize::from(bytes < VALUES_LEAST_BYTES);
         let keeps = needed_bytes * NEEDED_ONE_IN >= bytes
             && garbage_bytes <= store.bytes_held() / 2
-            && small_chunks <= SMALL_CHUNKS_MAX;
+            && small_chunks <= SMALL_VALUES_KEPT_MAX;
         if keeps {
             base::sometimes!(ValuesKept);
             (self.garbage_bytes, self.small_chunks) = (garbage_bytes, small_chunks);

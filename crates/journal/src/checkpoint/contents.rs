@@ -84,6 +84,11 @@ impl Contents {
         Ok(Self { group, index, ballot, log_time, chunks, service, protocol, members })
     }
 
+    /// Fails if [`Contents::decode`] would refuse their encoding.
+    pub fn check(&self) -> Result<(), CodecError> {
+        Self::decode(self.encode()).map(drop)
+    }
+
     /// The content hash: checkpoints with equal ids are identical.
     #[must_use]
     pub fn id(&self) -> ChunkId {

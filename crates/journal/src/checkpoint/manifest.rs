@@ -31,7 +31,7 @@ pub(super) fn manifest_of(name: &str) -> Option<(GroupId, Slot)> {
 }
 
 /// Returns the operation that commits a checkpoint, replacing the previous one in the slot. All its chunks must
-/// already be durable.
+/// already be durable, and the contents must pass [`Contents::check`].
 #[must_use]
 pub fn write_manifest(owner: &Owner, slot: Slot, contents: &Contents) -> DiskOp {
     let (file, content) = manifest_file(owner, slot, contents);
@@ -45,6 +45,7 @@ pub fn write_first_manifests(owner: &Owner, all: &[Contents]) -> DiskOp {
 }
 
 fn manifest_file(owner: &Owner, slot: Slot, contents: &Contents) -> (String, Bytes) {
+    invariant!(I38, contents.check().is_ok(), "{:?}", contents.check());
     let mut out = Vec::new();
     put_owner(MAGIC, owner, &mut out);
     out.extend_from_slice(&contents.encode());

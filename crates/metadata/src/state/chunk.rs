@@ -1,18 +1,23 @@
 //! Encodes the metadata checkpoint, which is a single chunk.
 
+use super::membership::URLS_BYTES_MAX;
+use super::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata};
 use crate::codec::{
     put_member, put_site, put_strings, take_list, take_member, take_presence, take_role, take_site,
     take_strings,
 };
-use crate::member::Member;
+use crate::member::{Member, ZONE_BYTES_MAX};
 use crate::users::Users;
 use crate::version::{IS_NEXT_RELEASE, Supported, Version};
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{GONE_MAX, MEMBERS_MAX};
+use base::limits::{
+    CHUNK_BYTES_MAX, GONE_MAX, GROUPS_MAX, KEYSPACE_NAME_BYTES_MAX, KEYSPACES_MAX, MEMBERS_MAX,
+    NAME_BYTES_MAX, URL_BYTES_MAX, URLS_MAX, USERS_BYTES_MAX, VOTERS_MAX,
+};
 use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
@@ -20,6 +25,28 @@ use bytes::Bytes;
 const FORMAT: u8 = 8;
 /// The format from [`Version::NEXT`] on if [`IS_NEXT_RELEASE`].
 const FORMAT_NEXT: u8 = 255;
+
+/// An upper bound on the numbers and lengths in one record, beside its texts and lists.
+const FIELDS_BYTES: usize = 128;
+
+const _: () = {
+    let member = FIELDS_BYTES + NAME_BYTES_MAX + ZONE_BYTES_MAX + 2 * URLS_MAX * 2;
+    let removed = FIELDS_BYTES + URLS_MAX * (2 + URL_BYTES_MAX);
+    let keyspace_or_tombstone = FIELDS_BYTES + KEYSPACE_NAME_BYTES_MAX;
+    // Its nodes and founders, and its holders with an index each.
+    let shard = FIELDS_BYTES + 2 * VOTERS_MAX * 8 + HOLDERS_MAX * 18;
+    // A deletion turns each shard into at most one such set, which is smaller.
+    let remaining_holders = 2 + HOLDERS_MAX * 8;
+    // The lengths and numbers of a user or a permission are accounted as 16 bytes, and may take 18.
+    let users = FIELDS_BYTES + USERS_BYTES_MAX + USERS_BYTES_MAX / 8;
+    let bytes = MEMBERS_MAX * member
+        + URLS_BYTES_MAX
+        + GONE_MAX * removed
+        + KEYSPACES_MAX * keyspace_or_tombstone
+        + GROUPS_MAX * (shard + remaining_holders)
+        + users;
+    assert!(bytes <= CHUNK_BYTES_MAX, "the metadata fits in its chunk");
+};
 
 impl Metadata {
     /// The one chunk of its checkpoint: equal on every node that applied as much.
@@ -100,5 +127,106 @@ impl Metadata {
             bytes.put_u64(node.0);
             supported.put(bytes);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::{Keyspace, KeyspaceError, Partition, ServiceKind, Shard};
+    use crate::state::ChangeOutcome;
+    use crate::state::change::Change;
+    use crate::users::UsersChange;
+    use alloc::string::String;
+    use base::{GroupId, KeyspaceId};
+    use consensus::kind::ProtocolKind;
+
+    fn apply(metadata: &mut Metadata, change: Change) -> Option<ChangeOutcome> {
+        metadata.apply(metadata.applied().next(), Some(change))
+    }
+
+    fn with_members(count: u64) -> Metadata {
+        let mut metadata = Metadata::default();
+        for id in 1..=count {
+            let member = Member::new(NodeId(id), format!("n{id}"), vec![format!("http://{id}:1")]);
+            apply(&mut metadata, Change::Join(member));
+        }
+        metadata
+    }
+
+    fn create(name: &str, shards: Vec<Shard>) -> Change {
+        Change::CreateKeyspace(Keyspace {
+            id: KeyspaceId::named(name),
+            name: name.into(),
+            partition: Partition::default(),
+            service: ServiceKind::Etcd,
+            protocol: ProtocolKind::Raft,
+            replicas: 1,
+            shards,
+        })
+    }
+
+    fn assert_read_back(metadata: &Metadata) {
+        let chunk = metadata.encode();
+        assert!(chunk.len() <= CHUNK_BYTES_MAX, "{} bytes", chunk.len());
+        assert_eq!(Metadata::decode(&chunk).map(|it| it == *metadata), Ok(true));
+    }
+
+    #[test]
+    fn a_move_that_is_reassigned_again_and_again_is_read_back() {
+        let mut metadata = with_members(70);
+        apply(&mut metadata, create("orders", vec![Shard::new(vec![NodeId(1)], NodeId(1))]));
+        for leader in (2..=70).map(NodeId) {
+            apply(&mut metadata, Change::Assign { group: GroupId(2), nodes: vec![leader], leader });
+        }
+        assert_read_back(&metadata);
+    }
+
+    #[test]
+    fn a_new_password_cannot_outgrow_the_chunk() {
+        let mut metadata = with_members(1);
+        let password = Bytes::from(vec![0; CHUNK_BYTES_MAX / 2]);
+        let names = ["ann", "bob"].map(Bytes::from);
+        let add =
+            names.clone().map(|name| UsersChange::AddUser { name, password: Some("short".into()) });
+        let change =
+            names.map(|name| UsersChange::ChangePassword { name, password: password.clone() });
+        for change in add.into_iter().chain(change) {
+            apply(&mut metadata, Change::Users(change));
+        }
+        assert_read_back(&metadata);
+    }
+
+    #[test]
+    fn urls_that_change_after_a_join_are_bounded_too() {
+        let count = 200;
+        let urls = |id: u64| -> Vec<String> {
+            (0..URLS_MAX).map(|it| format!("{:<URL_BYTES_MAX$}", format!("{id}:{it}"))).collect()
+        };
+        let moved = |id| Change::Move { node: NodeId(id), peer_urls: urls(id) };
+        let supported = Supported::BUILD;
+        let published = |id| Change::Publish { node: NodeId(id), client_urls: urls(id), supported };
+        for change in [&moved as &dyn Fn(u64) -> Change, &published] {
+            let mut metadata = with_members(count);
+            (1..=count).for_each(|id| drop(apply(&mut metadata, change(id))));
+            assert!(metadata.encode().len() < 1200 << 10);
+            assert_read_back(&metadata);
+        }
+    }
+
+    /// No node confirms the deletions, and each shard has other holders.
+    #[test]
+    fn deleted_keyspaces_do_not_pile_up() {
+        let mut metadata = with_members(128);
+        let shard =
+            |at: u64| Shard::new(vec![NodeId(1 + at / 64), NodeId(65 + at % 64)], NodeId(1));
+        let outcomes = ["a", "b", "c"].map(|name| {
+            let shards = (0..GROUPS_MAX as u64).map(shard).collect();
+            let outcome = apply(&mut metadata, create(name, shards));
+            apply(&mut metadata, Change::DeleteKeyspace(KeyspaceId::named(name)));
+            matches!(outcome, Some(ChangeOutcome::Keyspaces(Err(KeyspaceError::Unconfirmed(_)))))
+        });
+        assert_eq!(outcomes, [false, false, true]);
+        assert_read_back(&metadata);
     }
 }

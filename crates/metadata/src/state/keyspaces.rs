@@ -120,6 +120,9 @@ impl Keyspaces {
         if self.all.len() + self.tombstones.len() >= KEYSPACES_MAX {
             return Err(KeyspaceError::TooMany);
         }
+        if let Some(node) = self.tombstones.overdue() {
+            return Err(KeyspaceError::Unconfirmed(node));
+        }
         if !keyspace.shards.iter().flat_map(|shard| &shard.nodes).all(|node| is_member(*node)) {
             return Err(KeyspaceError::Changed);
         }
@@ -143,7 +146,11 @@ impl Keyspaces {
         is_member: impl Fn(NodeId) -> bool,
     ) {
         let fit = nodes.contains(&leader) && nodes.iter().all(|node| is_member(*node));
-        if let Some(shard) = self.shard_mut(group).filter(|_| fit) {
+        let has_room = |shard: &Shard| {
+            let added = nodes.iter().filter(|node| shard.since(**node).is_none());
+            shard.holders.len() + added.count() <= HOLDERS_MAX
+        };
+        if let Some(shard) = self.shard_mut(group).filter(|it| fit && has_room(it)) {
             if shard.nodes != nodes {
                 (shard.moving, shard.assigned) = (true, index);
                 shard.nodes = nodes.to_vec();

@@ -7,8 +7,11 @@ use alloc::vec::Vec;
 use base::limits::{GONE_MAX, LEARNERS_MAX, MEMBERS_MAX, VOTERS_MAX};
 use base::{Index, NodeId};
 
-/// The bytes of the URLs of all members at which no more can join. They share one chunk with the users and shards.
-const URLS_BYTES_MAX: usize = 192 << 10;
+/// The bytes of the URLs of all members. They share one chunk with the users and shards.
+pub(super) const URLS_BYTES_MAX: usize = 1 << 20;
+
+/// The bytes at which no more members can join. The rest is for the URLs that members publish or change later.
+const URLS_BYTES_AT_JOIN_MAX: usize = 192 << 10;
 
 impl Metadata {
     /// The members with this role, ascending by id.
@@ -37,10 +40,7 @@ impl Metadata {
         if is_learner && self.with_role(Role::Learner).count() >= LEARNERS_MAX {
             return Err(MemberError::TooManyLearners);
         }
-        let urls = self.all().flat_map(|it| it.peer_urls.iter().chain(&it.client_urls));
-        if self.members.len() >= MEMBERS_MAX
-            || urls.map(String::len).sum::<usize>() > URLS_BYTES_MAX
-        {
+        if self.members.len() >= MEMBERS_MAX || self.urls_bytes() > URLS_BYTES_AT_JOIN_MAX {
             return Err(MemberError::TooManyMembers);
         }
         if self.has(member.id) || self.gone.contains_key(&member.id) {
@@ -151,8 +151,21 @@ impl Metadata {
         peer_urls: Vec<String>,
     ) -> Result<(), MemberError> {
         self.check_urls_unused(node, &peer_urls)?;
+        let old = &self.member(node).ok_or(MemberError::Unknown)?.peer_urls;
+        if !self.may_replace_urls(old, &peer_urls) {
+            return Err(MemberError::TooManyMembers);
+        }
         self.members.get_mut(&node).ok_or(MemberError::Unknown)?.peer_urls = peer_urls;
         Ok(())
+    }
+
+    /// Whether the URLs of all members stay within their limit if `new` replaces `old`.
+    pub(super) fn may_replace_urls(&self, old: &[String], new: &[String]) -> bool {
+        self.urls_bytes() + bytes_of(new) <= URLS_BYTES_MAX + bytes_of(old)
+    }
+
+    fn urls_bytes(&self) -> usize {
+        self.all().map(|it| bytes_of(&it.peer_urls) + bytes_of(&it.client_urls)).sum()
     }
 
     fn voters(&self) -> usize {
@@ -165,4 +178,8 @@ impl Metadata {
         let taken = { others }.any(|it| it.peer_urls.iter().any(|url| peer_urls.contains(url)));
         if taken { Err(MemberError::UrlsTaken) } else { Ok(()) }
     }
+}
+
+fn bytes_of(urls: &[String]) -> usize {
+    urls.iter().map(String::len).sum()
 }

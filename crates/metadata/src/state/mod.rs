@@ -192,7 +192,9 @@ impl Metadata {
                 return None;
             }
             Change::Publish { node, client_urls, supported } => {
-                self.members.get_mut(&node)?.client_urls = client_urls;
+                if self.may_replace_urls(&self.member(node)?.client_urls, &client_urls) {
+                    self.members.get_mut(&node)?.client_urls = client_urls;
+                }
                 self.on_supported(node, supported);
                 return None;
             }
@@ -262,8 +264,9 @@ impl Metadata {
             return Some(Change::Describe { node: own.me, name, site });
         }
         let (node, supported) = (own.me, own.supported);
-        let is_published =
-            member.client_urls == own.client_urls && self.supported.get(&node) == Some(&supported);
+        let has_urls = member.client_urls == own.client_urls
+            || !self.may_replace_urls(&member.client_urls, &own.client_urls);
+        let is_published = has_urls && self.supported.get(&node) == Some(&supported);
         let change = || Change::Publish { node, client_urls: own.client_urls.clone(), supported };
         (!is_published).then(change)
     }

@@ -13,7 +13,7 @@ use base::limits::{GROUPS_MAX, KEYSPACES_MAX};
 use base::{Index, KeyspaceId, NodeId};
 
 /// The limit on holders of one shard. They accumulate if a move is reassigned before it completes.
-pub(super) const HOLDERS_MAX: usize = 64;
+pub(super) const HOLDERS_MAX: usize = 32;
 
 /// The deleted keyspaces whose names are still reserved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -50,6 +50,13 @@ impl RemainingHolders {
 impl Tombstones {
     pub(super) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// A node that has yet to confirm a deletion, if more than [`GROUPS_MAX`] sets of holders are left. No keyspace is
+    /// created then, so the sets never exceed twice that number.
+    pub(super) fn overdue(&self) -> Option<NodeId> {
+        let sets = || self.0.values().flat_map(|it| &it.left);
+        sets().nth(GROUPS_MAX).and_then(|_| sets().find_map(|it| it.nodes.first().copied()))
     }
 
     pub(super) fn add(&mut self, deleted: Index, keyspace: &Keyspace) {

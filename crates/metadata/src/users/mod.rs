@@ -344,7 +344,11 @@ impl Users {
                 let since = self.next();
                 let user = self.users.get_mut(&name).ok_or(UsersError::UserUnknown)?;
                 if let Some(before) = &mut user.password {
-                    self.bytes = self.bytes + password.len() - before.len();
+                    let bytes = self.bytes + password.len() - before.len();
+                    if bytes > USERS_BYTES_MAX {
+                        return Err(UsersError::TooMany);
+                    }
+                    self.bytes = bytes;
                     *before = password;
                 }
                 user.since = since;

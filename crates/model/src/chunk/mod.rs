@@ -17,7 +17,9 @@ mod error;
 use alloc::vec::Vec;
 use base::checksum::hash64;
 use base::codec::{Reader, Writer};
-use base::limits::{CHUNK_BYTES_AIM, CHUNK_BYTES_MAX};
+use base::limits::{
+    CHUNK_BYTES_AIM, CHUNK_BYTES_MAX, CHUNKS_MAX, SEQUENCE_BYTES_MAX, STATE_BYTES_MAX,
+};
 use bytes::Bytes;
 pub use error::SnapshotError;
 
@@ -48,11 +50,35 @@ const LEAST_BYTES: usize = 64 << 10;
 /// The same for chunks of [`VALUES`], which gain nothing from being small.
 pub const VALUES_LEAST_BYTES: usize = 512 << 10;
 
+/// How many chunks of [`VALUES`] below that size a checkpoint keeps of earlier ones. Every checkpoint ends with one.
+pub const SMALL_VALUES_KEPT_MAX: usize = 16;
+
 /// An item of this size always qualifies as a boundary.
 const MEAN_BYTES: u64 = 256 << 10;
 
 const _: () =
     assert!(VALUES_LEAST_BYTES + (MEAN_BYTES as usize) < CHUNK_BYTES_AIM, "few cuts are forced");
+
+/// The most chunks that a state of these accounted bytes has, whatever its items and their hashes are.
+///
+/// A chunk is below its least size only if it is the last of its kind, or if the next item forces a cut. In the second
+/// case it exceeds [`CHUNK_BYTES_AIM`] together with the next chunk. So chunks have their least size on average.
+const fn chunks_max(state_bytes: u64) -> u64 {
+    // A data model accounts for at least the bytes of each item. A key may be in two items: one of them is its value.
+    let items = (state_bytes + SEQUENCE_BYTES_MAX) / LEAST_BYTES as u64;
+    // Kept chunks waste at most half the size of the state.
+    let values = (state_bytes + state_bytes / 2) / VALUES_LEAST_BYTES as u64;
+    let last_of_kind = u8::MAX as u64;
+    items + values + last_of_kind + SMALL_VALUES_KEPT_MAX as u64
+}
+
+const _: () =
+    assert!(2 * VALUES_LEAST_BYTES <= CHUNK_BYTES_AIM && LEAST_BYTES <= VALUES_LEAST_BYTES);
+// Writes in flight, and those that a full keyspace still takes, may exceed the quota.
+const _: () = assert!(
+    chunks_max(STATE_BYTES_MAX + STATE_BYTES_MAX / 2) <= CHUNKS_MAX as u64,
+    "a manifest lists every state"
+);
 
 /// A chunk that is being filled.
 pub(crate) struct ChunkBuilder {
@@ -153,4 +179,32 @@ pub(crate) fn open(chunk: &Bytes) -> Result<(u8, Reader), SnapshotError> {
 /// Fails with a contradiction named `what` if `wrong` holds.
 pub const fn refuse_if(wrong: bool, what: &'static str) -> Result<(), SnapshotError> {
     if wrong { Err(SnapshotError::Contradiction { what }) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A client chose znodes whose hashes all start a chunk. The checkpoint had 40,503 chunks, and no start could read it.
+    #[test]
+    fn a_manifest_lists_a_full_state_however_its_items_are_chosen() {
+        let forces_cuts = [1, CHUNK_BYTES_AIM];
+        for sizes in [&[65_600][..], &[1024], &[64 << 10, 1], &forces_cuts] {
+            let total: usize = 16 << 20;
+            let count = total / sizes.iter().sum::<usize>() * sizes.len();
+            let mut items = sizes.iter().cycle().take(count);
+            let mut next = items.next();
+            let mut chunks = 0;
+            while let Some(first) = next {
+                let rest = [first].into_iter().chain(&mut items);
+                (_, next) = fill(FIRST_KIND, rest, |out, size, _| {
+                    out.extend_from_slice(&vec![0; **size]);
+                    0
+                });
+                chunks += 1;
+            }
+            let of_full_state = chunks * (STATE_BYTES_MAX / total as u64);
+            assert!(of_full_state <= CHUNKS_MAX as u64, "{sizes:?}: {of_full_state} chunks");
+        }
+    }
 }

@@ -7,6 +7,7 @@
 use super::outcome::{FailedWrite, Outcome, StoredCheckpoint};
 use crate::request::snapshot::Source;
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,7 +34,7 @@ pub(crate) struct Checkpoint {
     kept: Vec<Chunk>,
     source: Source,
     stage: CheckpointStage,
-    /// Set when the disk is full: the chunks written so far are then removed.
+    /// Set when the disk or the manifest is full: the chunks written so far are then removed.
     full: Option<DiskError>,
     /// Set when the checkpoint is no longer needed. The written chunks stay, because chunks fetched from another node
     /// may be among them; the next checkpoint in this slot removes the rest.
@@ -131,6 +132,14 @@ impl Checkpoint {
     fn commit(&mut self) -> DiskOp {
         self.list_kept();
         self.stage = CheckpointStage::List;
+        let group = self.contents.group;
+        if let Err(why) = self.contents.check() {
+            // The remedy is that for a full disk: the node takes only writes that free space, and tries again later.
+            let what = format!("write a checkpoint of {group}");
+            let why = format!("no start could read it ({why}); delete data");
+            self.full = Some(DiskError { what, why, full: true });
+            return checkpoint::list(group);
+        }
         checkpoint::write_manifest(&self.owner, self.slot, &self.contents)
     }
 
@@ -279,5 +288,26 @@ mod tests {
         assert_eq!(files(&mut disk), before);
         assert!(full(&make(&mut disk, None)));
         assert_eq!(files(&mut disk), Vec::<String>::new());
+    }
+
+    /// A checkpoint with too many chunks replaced a good one, and the node never started again.
+    #[test]
+    fn a_checkpoint_that_could_not_be_read_leaves_the_previous_one_intact() {
+        let mut disk = MemoryDisk::new();
+        let Outcome::Checkpoint(kept) = make(&mut disk, None) else { panic!("there is room") };
+        let manifest = checkpoint::manifest_name(GROUP, kept.slot);
+        let before = (files(&mut disk), disk.read(&manifest, 4096));
+        let older = kept.contents.chunks.clone();
+        // The state adds one more.
+        let chunks = vec![older[0]; base::limits::CHUNKS_MAX];
+        let contents = Contents { chunks, ..kept.contents };
+        let source = GroupMachine::new(GROUP, ServiceKind::Etcd).freeze();
+        let mut job =
+            Job::checkpoint(Checkpoint::new(OWNER, (kept.slot, Some(older)), contents, source));
+        while let Some(op) = job.next_op() {
+            job.on_done(disk.perform(op));
+        }
+        assert!(matches!(job.finish().0, Ok(Outcome::DiskFull { .. })));
+        assert_eq!((files(&mut disk), disk.read(&manifest, 4096)), before);
     }
 }

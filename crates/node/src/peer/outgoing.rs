@@ -5,7 +5,9 @@ use crate::peer::wire;
 use crate::peer::wire::{GroupMessage, PeerMessage};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use base::limits::{ENTRY_BYTES_MAX, FRAME_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX};
+use base::limits::{
+    ENTRY_BYTES_MAX, FORWARDED_BYTES_MAX, FRAME_BYTES_MAX, PROTOCOL_MESSAGE_BYTES_MAX,
+};
 use base::{Era, GroupId, Incarnation, Lsn, NodeId, sometimes};
 use consensus::contract::Parcel;
 
@@ -15,6 +17,8 @@ const _: () = assert!(
     FRAME_FULL + PROTOCOL_MESSAGE_BYTES_MAX + ENTRY_BYTES_MAX + 1024 <= FRAME_BYTES_MAX,
     "one more message fits"
 );
+const _: () =
+    assert!(FRAME_FULL + FORWARDED_BYTES_MAX + 1024 <= FRAME_BYTES_MAX, "so does a request");
 
 /// Identifies the sending replica in every message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::consistency::{Freshness, Positions};
-use base::limits::ENTRY_BYTES_MAX;
+use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, Time};
 use bytes::Bytes;
 use metadata::users::Caller;
@@ -108,8 +108,7 @@ fn decode_caller(caller: Bytes) -> Caller {
 
 /// The inverse of [`encode_request`].
 pub(crate) fn decode_request(body: &Bytes, now: Time) -> Read<Request> {
-    // The filter of a poll may have its bounds from two requests.
-    if body.len() > 2 * ENTRY_BYTES_MAX {
+    if body.len() > FORWARDED_BYTES_MAX {
         return invalid("length of a forwarded request", body.len() as u64);
     }
     let mut reader = Reader::new(body.clone());

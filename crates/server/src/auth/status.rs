@@ -105,6 +105,7 @@ pub(crate) fn keyspace_status(why: KeyspaceError) -> Status {
         | KeyspaceError::Away(_)
         | KeyspaceError::Default
         | KeyspaceError::Deleted(_)
+        | KeyspaceError::Unconfirmed(_)
         | KeyspaceError::Plan(_)
         | KeyspaceError::TooFewHolders { .. }
         | KeyspaceError::Learner

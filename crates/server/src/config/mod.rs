@@ -18,6 +18,7 @@ use bounds::PASSWORD_BYTES_MAX;
 pub use dashboard::site::Site as DashboardConfig;
 pub use ingress::gateway::GatewayPolicy;
 pub use listen::{Address, Listen};
+pub use metadata::bootstrap::MemberSpec;
 pub use metadata::bootstrap::QuorumSpec;
 pub use metadata::keyspace::is_name as is_keyspace_name;
 pub use metadata::member::ZONE_BYTES_MAX;

@@ -8,6 +8,7 @@ use crate::request::{Attachment, Mode, Op};
 use crate::response::{Code, Event, Outcome};
 use alloc::format;
 use alloc::vec::Vec;
+use base::limits::ENTRY_BYTES_MAX;
 use bytes::Bytes;
 
 /// How long an empty container stays, so that a lock which is taken again and again keeps its parent.
@@ -81,6 +82,7 @@ impl Data {
                 (new.stat.version, new.stat.mzxid, new.stat.mtime) =
                     (version, self.next_zxid(), context.time_ms);
                 new.restart_ttl(context.log_time);
+                new.check_size()?;
                 Ok(self.update(new, Event::Data))
             }
             Op::SetAcl { path, acls, version } => {
@@ -89,6 +91,7 @@ impl Data {
                 let mut new = Znode { acls: own_acls(acls, None), ..old.clone() }
                     .with_data(old.data.as_deref());
                 new.stat.aversion = next_version(old.stat.aversion, *version)?;
+                new.check_size()?;
                 Ok(self.update(new, Event::Other))
             }
             Op::Check { path, version } => {
@@ -174,6 +177,12 @@ impl Data {
 }
 
 impl Znode {
+    /// A znode must fit in a chunk. Its data and its ACL come from different entries, or from an import.
+    fn check_size(&self) -> Result<(), Code> {
+        let bytes = self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls);
+        refuse_if(bytes > ENTRY_BYTES_MAX, Code::MarshallingError)
+    }
+
     pub(super) const fn restart_ttl(&mut self, log_time: u64) {
         if let Mode::Ttl { ms } = self.mode {
             self.due = log_time.saturating_add(ms).saturating_add(1);
@@ -228,5 +237,20 @@ mod tests {
         assert!(data.znodes.get(&"/n2147483646".into()).is_some());
         let stat = data.znodes.get(&root).unwrap().stat;
         assert_eq!((stat.version, stat.aversion, stat.cversion), (i32::MIN, 0, i32::MIN + 1));
+    }
+
+    /// Only an import makes a znode of this size.
+    #[test]
+    fn a_znode_cannot_outgrow_a_chunk() {
+        let mut data = Data::default();
+        let root = Path::from("/");
+        let large = vec![0; ENTRY_BYTES_MAX - 1000];
+        let imported = data.znodes.get(&root).unwrap().clone().with_data(Some(&large));
+        data.znodes.set(&root, Some(imported));
+        let session = Attachment { id: 1, owner: Revision(1) };
+        let context = Context { session, credentials: &[], time_ms: 0, log_time: 0 };
+        let acls = vec![Acl::world(permission::ALL); 128].into();
+        let grow = Op::SetAcl { path: root, acls, version: -1 };
+        assert_eq!(data.run(&context, &grow).err(), Some(Code::MarshallingError));
     }
 }

@@ -278,11 +278,14 @@ fn begin(
     settings: &Settings<'_>,
 ) -> Result<bool, String> {
     let peers = settings.listen(&args.listen_peer_urls, "listen-peer-urls", 2380)?;
-    config.initial_advertise_peer_urls = settings.advertise(
+    let peer_urls = settings.advertise(
         &args.initial_advertise_peer_urls,
         "initial-advertise-peer-urls",
         &peers,
     )?;
+    let own = server::config::MemberSpec { name: config.name.clone(), peer_urls };
+    own.check().map_err(|why| why.to_string())?;
+    config.initial_advertise_peer_urls = own.peer_urls;
     match (
         settings.of(&args.initial_cluster, "initial-cluster"),
         settings.of(&args.discovery_srv, "discovery-srv"),

@@ -13,6 +13,7 @@ use crate::request::forwarding::{
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use model::{BadRequest, Unavailable, UnknownOutcome};
@@ -138,6 +139,9 @@ impl RemoteCalls {
         request: &Request,
     ) -> Result<(), RequestError> {
         let body = encode_request(request, now).ok_or(Unavailable::Elsewhere)?;
+        if body.len() > FORWARDED_BYTES_MAX {
+            return Err(BadRequest::TooLarge.into());
+        }
         host.requests.admit(now, (id, request), group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);

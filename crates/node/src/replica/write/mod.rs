@@ -15,12 +15,12 @@ use crate::replica::write::pending::{WriteOrigin, WriteOutcome, Writes};
 use crate::state::machine::GroupMachine;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use base::limits::SWEEP_PAUSE;
+use base::limits::{ENTRY_BYTES_MAX, SWEEP_PAUSE};
 use base::{Ballot, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use consensus::contract::Refusal;
 use consensus::entry::{Entry, EntryKind};
-use model::BadRequest;
+use model::{BadRequest, Version};
 
 /// A housekeeping command whose outcome is unknown is proposed again after this many election timeouts.
 const HOUSEKEEPING_TIMEOUTS: u32 = 8;
@@ -72,9 +72,8 @@ impl WritePath {
     ) {
         // The pipeline has checked a client's command for a service, before it was encoded.
         let is_checked = matches!(owner, WriteOrigin::Client(_)) && machine.metadata().is_none();
-        if !is_checked && machine.since(&body) > Some(turn.version) {
-            let result = Err(BadRequest::NeedsUpgrade.into());
-            return self.outcomes.push(WriteOutcome { owner, result });
+        if !is_checked && let Err(why) = check_readable(machine, &body, turn.version) {
+            return self.outcomes.push(WriteOutcome { owner, result: Err(why.into()) });
         }
         match log.leader() {
             Some(leader) if leader == log.me => match self.propose(turn, log, machine, &body) {
@@ -332,5 +331,18 @@ impl WritePath {
         self.wait_for_sweep.retain(|id| !expired.contains(id));
         self.unswept.retain(|(id, ..)| !expired.contains(id));
         self.pending.forget(expired)
+    }
+}
+
+/// Refuses a command that some replica could not decode: every replica that reaches such an entry stops for good.
+fn check_readable(
+    machine: &GroupMachine,
+    body: &Bytes,
+    version: Version,
+) -> Result<(), BadRequest> {
+    match machine.since(body).filter(|_| body.len() <= ENTRY_BYTES_MAX) {
+        None => Err(BadRequest::TooLarge),
+        Some(since) if since > version => Err(BadRequest::NeedsUpgrade),
+        Some(_) => Ok(()),
     }
 }

@@ -396,3 +396,49 @@ fn incomplete_backup_saves_available_shards_and_names_missing_ones() {
     }
     assert_eq!(keys(), 12);
 }
+
+/// A member that was cut off replaced a good backup by its older data.
+#[test]
+#[ignore = "long"]
+fn a_partial_backup_replaces_no_file() {
+    let cluster = Cluster::relayed("backup-cut-off", 3, &[]);
+    let home = home("backup-cut-off-home");
+    let file = home.join("all.snap");
+    let beside = home.join("all.snap.incomplete");
+    let save = |node| ours(&cluster.node(node).endpoint, &["snapshot", "save", text(&file)]);
+    save("n3").ok();
+    cluster.dev(&["partition", "n3"]).ok();
+    let put = || ours(&cluster.node("n1").endpoint, &["put", "k", "new"]);
+    wait_until("the others serve", || put().code == Some(0));
+    save("n1").ok();
+    let good = fs::read(&file).expect("the file");
+
+    let mut partial = save("n3");
+    wait_until("it saves what it has", || {
+        partial.code == Some(5) || {
+            partial = save("n3");
+            false
+        }
+    });
+    assert!(fs::read(&file).expect("the file") == good, "{partial:?}");
+    assert_eq!(partial.out, format!("Partial snapshot saved at {}\n", beside.display()));
+    fs::copy(&file, &beside).expect("a copy");
+    let discarded = save("n3");
+    assert!(discarded.code == Some(5) && discarded.err.contains("nothing was saved"));
+    assert!([&file, &beside].iter().all(|it| fs::read(it).expect("the file") == good));
+    assert!(!home.join("all.snap.part").exists());
+}
+
+/// The second command replaced the temporary file of the first, which then gave that unfinished file the final name.
+#[test]
+fn a_save_leaves_the_temporary_file_of_a_running_one_alone() {
+    let (_cluster, at) = filled("backup-twice", 1);
+    let home = home("backup-twice-home");
+    let file = home.join("all.snap");
+    let running = fs::File::create(home.join("all.snap.part")).expect("a file");
+    running.lock().expect("a lock");
+    let second = ours(&at, &["snapshot", "save", text(&file)]);
+    assert!(second.code == Some(1) && second.err.contains("another command"), "{second:?}");
+    running.unlock().expect("it was locked");
+    ours(&at, &["snapshot", "save", text(&file)]).ok();
+}

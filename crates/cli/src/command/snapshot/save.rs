@@ -8,7 +8,7 @@ use client::{Client, Snapshot};
 use diagnosis::size::size;
 use server::backup::{self, DEFAULT, DIRECTORY, Head, ShardOf};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -58,13 +58,11 @@ pub(super) async fn save(
         return Err(Failure::arguments(why));
     }
     let part = beside(path, ".part");
-    let named = Saving::begin(context, &part)?.run(format).await.and_then(|saved| {
-        // An older backup may be the only copy of the missing shards.
-        let is_kept = !saved.missing.is_empty() && path.exists();
-        let path = if is_kept { beside(path, ".incomplete") } else { path.to_owned() };
-        if is_kept {
-            refuse_other_file(&path)?;
-        }
+    let saving = Saving::begin(context, &part)?;
+    // The lock must last until the file has its name.
+    let _lock = saving.file.try_clone().map_err(|why| saving.fault(&why))?;
+    let named = saving.run(format).await.and_then(|saved| {
+        let path = saved.final_name(path)?;
         match fs::rename(&part, &path).and_then(|()| sync_parent(&path)) {
             Ok(()) => Ok(Saved { path, ..saved }),
             Err(why) => Err(Failure::io(&format!("rename the backup to {}", path.display()), &why)),
@@ -78,6 +76,21 @@ pub(super) async fn save(
 }
 
 impl Saved {
+    /// Only a complete backup replaces a file: an older one may be the only copy of what this one lacks.
+    fn final_name(&self, wanted: &Path) -> Result<PathBuf, Failure> {
+        let Some(warning) = self.warning() else { return Ok(wanted.to_owned()) };
+        let other = incomplete_beside(wanted);
+        let free = [wanted, &other].into_iter().find(|it| fs::symlink_metadata(it).is_err());
+        free.map(Path::to_owned).ok_or_else(|| {
+            Failure::interrupted(format!(
+                "nothing was saved, because only a complete backup replaces {} or {}: {warning}, or choose \
+                 another name",
+                wanted.display(),
+                other.display()
+            ))
+        })
+    }
+
     /// What the backup lacks or may lack, if anything.
     pub(super) fn warning(&self) -> Option<String> {
         let Self { partial, missing, last_error, .. } = self;
@@ -103,6 +116,11 @@ impl Saved {
         let remedy = "try: start the members that `trimaran status` names, and save again";
         (!lines.is_empty()).then(|| format!("{}\n  {remedy}", lines.join("\n  ")))
     }
+}
+
+/// Where a backup that is not complete goes if `path` exists.
+pub(super) fn incomplete_beside(path: &Path) -> PathBuf {
+    beside(path, ".incomplete")
 }
 
 fn beside(path: &Path, suffix: &str) -> PathBuf {
@@ -150,6 +168,10 @@ struct Saving<'a> {
 impl<'a> Saving<'a> {
     fn begin(context: &'a ClientContext, path: &'a Path) -> Result<Self, Failure> {
         refuse_other_file(path)?;
+        // The other command would give this unfinished file its final name.
+        if File::open(path).is_ok_and(|it| matches!(it.try_lock(), Err(TryLockError::WouldBlock))) {
+            return Err(Failure::error(format!("another command is writing {}", path.display())));
+        }
         // The file holds all data and the password hashes. A leftover of a killed process may be readable by others.
         let _ = fs::remove_file(path);
         let file = OpenOptions::new()
@@ -158,6 +180,8 @@ impl<'a> Saving<'a> {
             .mode(0o600)
             .open(path)
             .map_err(|why| Failure::io(&format!("write {}", path.display()), &why))?;
+        // A file system without locks can still hold a backup.
+        let _ = file.try_lock();
         let (partial, partial_list, count, members, silent) = Default::default();
         let (missing, last_error, unreachable) = Default::default();
         Ok(Self {

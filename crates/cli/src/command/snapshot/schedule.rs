@@ -24,7 +24,7 @@ const RETRY: Duration = Duration::from_secs(60);
 /// The names of two backups differ by their seconds.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The latest backup that is not verified, or that may lack writes.
+/// A backup that is not verified yet, or the first one since the last good one that may lack writes.
 const UNVERIFIED: &str = "unverified";
 
 pub(super) async fn run(
@@ -91,6 +91,8 @@ async fn back_up(args: &ScheduleArgs, context: &ClientContext) -> Result<String,
     let renamed = fs::rename(&unverified, &path).and_then(|()| save::sync_parent(&path));
     renamed
         .map_err(|why| Failure::io(&format!("rename the backup to {}", path.display()), &why))?;
+    // It is older than the verified backup, and would keep the name from a later one.
+    let _ = fs::remove_file(save::incomplete_beside(&unverified));
     let deleted = prune(&path, &contents, args.keep.into())
         .map_err(|why| Failure::io("delete an old backup", &why))?;
     Ok(format!(

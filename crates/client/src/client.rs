@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// Continues the session of another client: `session` reads of this client and its clones then see everything
-    /// that the other one had seen. A token of another cluster or keyspace, or a forged one, makes them fail, so give
+    /// that the other one had seen. A token of another keyspace makes them fail, and a forged one weakens or slows them, so give
     /// a token that you do not trust to a [new session](Client::new_session).
     pub fn resume_session(&self, token: SessionToken) {
         self.session.merge(token);

@@ -262,10 +262,15 @@ impl Status {
         Code::InvalidArgument,
         "trimaran: the read is marked serializable, but its consistency metadata accepts only linearizable",
     );
-    /// A session token is of another cluster or keyspace.
-    pub const SESSION_FOREIGN: Self = Self::new(
+    /// A session token is of another keyspace.
+    pub const SESSION_OF_OTHER_KEYSPACE: Self = Self::new(
         Code::InvalidArgument,
-        "trimaran: the session token belongs to another keyspace or cluster; begin a new session",
+        "trimaran: the session token belongs to another keyspace; begin a new session",
+    );
+    /// A session token is of another cluster, such as the one from whose backup this one was restored.
+    pub const SESSION_OF_OTHER_CLUSTER: Self = Self::new(
+        Code::InvalidArgument,
+        "trimaran: the session token belongs to another cluster; begin a new session",
     );
     /// A session token names a position that was never committed.
     pub const SESSION_FROM_FUTURE: Self = Self::new(

@@ -60,6 +60,11 @@ impl Positions {
         other.seen.iter().for_each(|(group, index)| self.advance(*group, *index));
     }
 
+    /// Forgets the shards of which `other` has a position.
+    pub fn forget_shards_of(&mut self, other: &Self) {
+        self.seen.retain(|(group, _)| other.find(*group).is_err());
+    }
+
     /// The memory that the positions occupy.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -36,14 +36,14 @@ pub(crate) async fn run(
     out: Out<'_>,
     stdin: Stdin,
 ) -> Result<(), Failure> {
-    let merge_session = || match &context.session_file {
-        Some(path) => kv::session_file::merge(path, &context.client),
-        None => Ok(()),
+    let merge_session = |merged| match &context.session_file {
+        Some(path) => kv::session_file::merge(path, &context.client, merged),
+        None => Ok(None),
     };
-    merge_session()?;
+    let merged = merge_session(None)?;
     let outcome = dispatch(command, context, out, stdin).await;
     // A command that has failed may have written before.
-    outcome.and(merge_session())
+    outcome.and(merge_session(merged.as_ref()).map(drop))
 }
 
 async fn dispatch(

@@ -14,7 +14,7 @@ mod tests;
 pub use balancer::{Balancer, LEADER_PATIENCE};
 pub use load::{Load, LoadReport, Outstanding};
 pub use policy::{Policy, UnknownPolicy};
-pub use session::SessionState;
+pub use session::{SessionRepair, SessionState, is_from_before_restore};
 pub use shards::{Shard, ShardMap};
 
 /// The metadata key by which a proxy marks a list of members. The client then calls none of them directly.

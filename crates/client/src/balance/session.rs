@@ -1,26 +1,104 @@
 //! Keeps the session token, which makes `session` reads see everything that the client has written or read.
+//!
+//! After a restore, a token names positions in logs that no longer exist, and the cluster refuses it. The read is then
+//! repeated linearizably. That shows all that is left of the session, so its positions replace those of the shards it read.
 
 use base::consistency::SessionToken;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// What one session has seen of one keyspace.
 #[derive(Debug, Default)]
-pub struct SessionState(Mutex<Option<SessionToken>>);
+pub struct SessionState(Mutex<Tokens>);
+
+#[derive(Debug, Default)]
+struct Tokens {
+    all: Option<SessionToken>,
+    is_under_repair: bool,
+    /// What the session has seen since the running repair began. Its read may not show that.
+    during_repair: Option<SessionToken>,
+}
+
+/// Must exist from before the linearizable read that repairs a session until its response.
+#[derive(Debug)]
+pub struct SessionRepair<'a>(&'a SessionState);
+
+/// Whether a read was refused with this message because its token is of a cluster or a log that a restore has replaced.
+#[must_use]
+pub fn is_from_before_restore(message: &str) -> bool {
+    let reasons = ["belongs to another cluster", "names writes that this cluster does not have"];
+    let reason = message.strip_prefix("trimaran: the session token ");
+    reason.is_some_and(|reason| reasons.iter().any(|it| reason.starts_with(it)))
+}
 
 impl SessionState {
     /// The token for the next `session` read; `None` before the first response.
     #[must_use]
     pub fn token(&self) -> Option<SessionToken> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lock().all.clone()
     }
 
     /// Adds what `token` has seen. A token of another cluster or keyspace replaces the present one.
     pub fn merge(&self, token: SessionToken) {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some(own) if (own.cluster, own.keyspace) == (token.cluster, token.keyspace) => {
-                own.positions.merge(&token.positions);
-            }
-            own => *own = Some(token),
+        let mut tokens = self.lock();
+        if tokens.is_under_repair {
+            merge(&mut tokens.during_repair, token.clone());
         }
+        merge(&mut tokens.all, token);
+    }
+
+    /// Begins a repair, unless one is running.
+    #[must_use]
+    pub fn begin_repair(&self) -> Option<SessionRepair<'_>> {
+        let is_running = std::mem::replace(&mut self.lock().is_under_repair, true);
+        (!is_running).then(|| SessionRepair(self))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Tokens> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl SessionRepair<'_> {
+    /// Ends the repair with the token of its read.
+    pub fn finish(self, read: SessionToken) {
+        let mut tokens = self.0.lock();
+        let Tokens { all, during_repair, .. } = &mut *tokens;
+        all.iter_mut().for_each(|it| it.positions.forget_shards_of(&read.positions));
+        during_repair.take().into_iter().chain([read]).for_each(|token| merge(all, token));
+    }
+}
+
+impl Drop for SessionRepair<'_> {
+    fn drop(&mut self) {
+        let mut tokens = self.0.lock();
+        tokens.is_under_repair = false;
+        tokens.during_repair = None;
+    }
+}
+
+fn merge(own: &mut Option<SessionToken>, token: SessionToken) {
+    match own {
+        Some(own) if (own.cluster, own.keyspace) == (token.cluster, token.keyspace) => {
+            own.positions.merge(&token.positions);
+        }
+        own => *own = Some(token),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repair_lowers_only_the_shards_that_it_read_and_keeps_concurrent_writes() {
+        let token = |text: &str| text.parse::<SessionToken>().unwrap();
+        let session = SessionState::default();
+        session.merge(token("1.1.2-900.3-900.4-900"));
+        let repair = session.begin_repair().unwrap();
+        assert!(session.begin_repair().is_none());
+        session.merge(token("1.1.2-7"));
+        repair.finish(token("1.1.2-6.3-6"));
+        assert_eq!(session.token(), Some(token("1.1.2-7.3-6.4-900")));
+        assert!(session.begin_repair().is_some());
     }
 }

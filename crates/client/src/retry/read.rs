@@ -1,13 +1,13 @@
 //! Reads keys at a consistency level: spreads weak reads over the members, and hedges those that are late.
 
-use crate::balance::Balancer;
+use crate::balance::{Balancer, is_from_before_restore};
 use crate::client::Client;
 use crate::error::{Error, try_elsewhere};
 use crate::members::metadata::{CallMetadata, MemberConnection};
 use crate::retry::call::AttemptResult;
 use crate::retry::routing::CallTarget;
 use base::consistency::{Consistency, Level};
-use proto::metadata::{AGE, CONSISTENCY};
+use proto::metadata::{AGE, CONSISTENCY, SESSION};
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
@@ -41,23 +41,48 @@ impl Client {
     {
         self.endpoints.balancer.begin_call();
         let deadline = Instant::now() + self.timeouts.command;
+        match self.read_at_level(key, consistency, deadline, &call).await {
+            Err(Error::Rejected { text, .. }) if is_from_before_restore(&text) => {
+                let repair = self.session.begin_repair();
+                let read = self.read_at_level(key, Consistency::LINEARIZABLE, deadline, &call);
+                let (response, served) = Box::pin(read).await?;
+                let token = response.metadata().get(SESSION).and_then(|it| it.to_str().ok());
+                if let Some((repair, Ok(token))) = repair.zip(token.map(str::parse)) {
+                    repair.finish(token);
+                }
+                Ok((response.into_inner(), served))
+            }
+            result => result.map(|(response, served)| (response.into_inner(), served)),
+        }
+    }
+
+    async fn read_at_level<T, F>(
+        &self,
+        key: &[u8],
+        consistency: Consistency,
+        deadline: Instant,
+        call: &impl Fn(MemberConnection) -> F,
+    ) -> Result<(Response<T>, Served), Error>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
         let metadata = self.key_metadata().reading(consistency, &self.session);
         let preferred = consistency.first().level;
         let mut targets = self.key_targets(self.route(key), preferred == Level::Linearizable);
         let hedged = match consistency.is_weak() && (!self.plain || self.policy.is_some()) {
-            true => self.hedge(&mut targets, &metadata, deadline, &call).await?,
+            true => self.hedge(&mut targets, &metadata, deadline, call).await?,
             false => None,
         };
         let (response, target) = match hedged {
             Some(done) => done,
-            None => self.read_from(targets, &metadata, deadline, &call).await?,
+            None => self.read_from(targets, &metadata, deadline, call).await?,
         };
         let text = |key| response.metadata().get(key).and_then(|it| it.to_str().ok());
         let assumed = if preferred == Level::Eventual { preferred } else { Level::Linearizable };
         let level = text(CONSISTENCY).and_then(|it| it.parse().ok()).unwrap_or(assumed);
         let age = text(AGE).and_then(|it| it.parse().ok()).map(Duration::from_millis);
         let age = if level == Level::Linearizable { Some(Duration::ZERO) } else { age };
-        Ok((response.into_inner(), Served { endpoint: target.slot.name.clone(), level, age }))
+        Ok((response, Served { endpoint: target.slot.name.clone(), level, age }))
     }
 
     /// Sends a read to the first target, and also to the second one if the first is late. Without a response, the

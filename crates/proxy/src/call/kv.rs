@@ -8,6 +8,8 @@ use crate::upstream::cluster::Placement;
 use crate::upstream::exchange::Reply;
 use crate::upstream::head::{Head, KEYSPACE};
 use crate::upstream::retry::{Plan, Repeat};
+use bytes::Bytes;
+use client::balance::is_from_before_restore;
 use client::{Consistency, Level};
 use http::{HeaderName, HeaderValue};
 use proto::metadata;
@@ -44,7 +46,13 @@ pub(super) async fn call(
                 head.headers.extend(token.and_then(|it| Some((SESSION, value(&it)?))));
                 head.headers.extend(value(&levels).map(|levels| (CONSISTENCY, levels)));
             }
-            shared.cluster.unary(&head, read_plan(&head, key, serializable), bytes).await?
+            let plan = read_plan(&head, key, serializable);
+            match shared.cluster.unary(&head, plan, bytes.clone()).await {
+                Err(why) if keeps_session && is_from_before_restore(why.message()) => {
+                    Box::pin(repair_session(client, &mut head, key, bytes)).await?
+                }
+                reply => reply?,
+            }
         }
         Some(Access::Write { key }) => {
             if client.order.try_write().is_err() {
@@ -66,6 +74,24 @@ pub(super) async fn call(
         client.session.merge(token);
     }
     shared.cluster.maybe_refresh(&head);
+    Ok(reply)
+}
+
+/// Repeats a read linearizably, and gives the session its positions.
+async fn repair_session(
+    client: &Client,
+    head: &mut Head,
+    key: &[u8],
+    request: Bytes,
+) -> Result<Reply, Status> {
+    let repair = client.session.begin_repair();
+    head.headers.remove(CONSISTENCY);
+    head.headers.insert(SESSION, HeaderValue::from_static(""));
+    let reply = client.shared.cluster.unary(head, read_plan(head, key, false), request).await?;
+    let token = reply.headers.get(SESSION).and_then(|it| it.to_str().ok());
+    if let Some((repair, Ok(token))) = repair.zip(token.map(str::parse)) {
+        repair.finish(token);
+    }
     Ok(reply)
 }
 

@@ -101,7 +101,7 @@ fn bad_levels_and_tokens_are_refused_with_their_reason() {
             ),
             (vec![(CONSISTENCY, "linearizable")], true, "marked serializable"),
             (vec![(SESSION, "nonsense")], false, "invalid session token"),
-            (vec![(SESSION, &other_cluster)], false, "another keyspace or cluster"),
+            (vec![(SESSION, &other_cluster)], false, "another cluster"),
             (
                 vec![(SESSION, &token), (SESSION, &future), (CONSISTENCY, "session")],
                 false,

@@ -10,9 +10,16 @@ use std::path::Path;
 /// More than the longest token, so that a wrong file is not read to its end.
 const BYTES_MAX: u64 = 16 << 10;
 
-/// Merges the file's token into the client's session, and writes the result back. A missing or empty file begins a
-/// session. The file is locked meanwhile, so that concurrent commands lose nothing.
-pub(crate) fn merge(path: &Path, client: &Client) -> Result<(), Failure> {
+/// Merges the file's token into the client's session, writes the result back and returns it. A missing or empty file
+/// begins a session. The file is locked meanwhile, so that concurrent commands lose nothing.
+///
+/// `merged` is the result of an earlier call. It is not merged again, because the client may since have replaced
+/// positions from before a restore.
+pub(crate) fn merge(
+    path: &Path,
+    client: &Client,
+    merged: Option<&SessionToken>,
+) -> Result<Option<SessionToken>, Failure> {
     let failed = |why| Failure::io(&format!("use the session file {}", path.display()), &why);
     let file = File::options().read(true).write(true).create(true).truncate(false).open(path);
     let (file, mut bytes) = (file.map_err(failed)?, Vec::new());
@@ -25,13 +32,17 @@ pub(crate) fn merge(path: &Path, client: &Client) -> Result<(), Failure> {
                 path.display()
             ))
         })?;
-        client.resume_session(token);
-    }
-    match client.session_token().map(|token| format!("{token}\n")) {
-        Some(new) if new != old => {
-            let written = file.write_all_at(new.as_bytes(), 0);
-            written.and_then(|()| file.set_len(new.len() as u64)).map_err(failed)
+        // A command in another keyspace must not end the file's session.
+        let is_same_keyspace =
+            client.session_token().is_some_and(|it| it.keyspace == token.keyspace);
+        if merged != Some(&token) || !is_same_keyspace {
+            client.resume_session(token);
         }
-        _ => Ok(()),
     }
+    let token = client.session_token();
+    if let Some(new) = token.as_ref().map(|token| format!("{token}\n")).filter(|new| *new != old) {
+        let written = file.write_all_at(new.as_bytes(), 0);
+        written.and_then(|()| file.set_len(new.len() as u64)).map_err(failed)?;
+    }
+    Ok(token)
 }

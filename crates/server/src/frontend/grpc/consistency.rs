@@ -42,8 +42,11 @@ impl ConsistencyMetadata {
             SessionToken { cluster: cluster(), keyspace, positions: Positions::default() };
         for text in tokens.iter().filter(|it| !it.is_empty()) {
             let token: SessionToken = text.to_str().or(Err(ConsistencyError::BadToken))?.parse()?;
-            if (token.cluster, token.keyspace) != (session.cluster, keyspace) {
-                return Err(Status::SESSION_FOREIGN);
+            if token.keyspace != keyspace {
+                return Err(Status::SESSION_OF_OTHER_KEYSPACE);
+            }
+            if token.cluster != session.cluster {
+                return Err(Status::SESSION_OF_OTHER_CLUSTER);
             }
             session.positions.merge(&token.positions);
         }

@@ -111,11 +111,9 @@ pub enum Event {
         /// How many batches.
         batches: u32,
     },
-    /// Requests a progress notification. At the end of the turn, after all other events, `key` receives
-    /// [`WatchEvent::Progress`] if every watch in `all` is up to date. Otherwise nothing is sent.
+    /// Requests progress notifications, one for each shard. At the end of the turn, after all other events, the first
+    /// watch in a shard receives [`WatchEvent::Progress`] if all in that shard are up to date. Otherwise nothing is sent.
     Progress {
-        /// The watch to notify.
-        key: WatchKey,
         /// The watches that must be up to date.
         all: Vec<WatchKey>,
     },

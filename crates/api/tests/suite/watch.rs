@@ -512,9 +512,30 @@ fn progress_request_is_answered_once_all_watches_have_reported() {
     bench.open(2);
     let keys = vec![WatchKey(1), WatchKey(2)];
     assert_eq!(bench.ask_progress(), [StreamOut::Progress { keys }]);
-    assert_eq!(bench.progress(2, 15), [], "one is not all");
+    assert_eq!(bench.progress(2, 15), [(1, 15)], "one is not all");
     assert_eq!(bench.progress_of(&[1, 2], 16), [(-1, 16)]);
     assert_eq!(bench.progress_of(&[1, 2], 16), [], "it was answered");
+}
+
+#[test]
+fn watches_in_several_shards_each_get_their_own_progress_once_they_are_open() {
+    let mut bench = Bench::opened(on("k"));
+    for key in ["l", "m", "n"] {
+        bench.create(on(key));
+    }
+    bench.open(2);
+    bench.open(3);
+    bench.changes_of(2, 90, vec![(90, vec![put(90)])]);
+    bench.ask_progress();
+    assert_eq!(bench.progress(2, 90), [(1, 90)]);
+    assert_eq!(bench.progress_of(&[1, 3, 4], 12), [(0, 12), (2, 12)]);
+    assert_eq!(bench.progress_of(&[1, 3, 4], 12), [], "it was answered");
+
+    // The events of a cancelled watch in another shard once suppressed every later bookmark.
+    bench.open(4);
+    bench.cancel(1);
+    bench.ask_progress();
+    assert_eq!(bench.progress_of(&[1, 3, 4], 12), [(-1, 12)]);
 }
 
 #[test]
@@ -539,7 +560,7 @@ fn a_progress_request_is_dropped_when_the_watches_change_meanwhile() {
     bench.create(from(3));
     assert_eq!(bench.progress_of(&[1, 2], 14), [], "the new one may have history to read");
     bench.ask_progress();
-    assert_eq!(bench.progress_of(&[1, 2], 14), [], "an answer to the question before");
+    assert_eq!(bench.progress_of(&[1, 2], 14), [(0, 14), (1, 14)], "not for the whole stream");
     assert_eq!(bench.progress_of(&[1, 2, 3], 14), [(-1, 14)]);
     let mut bench = begun();
     bench.cancel(1);

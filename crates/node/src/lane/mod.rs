@@ -156,7 +156,7 @@ impl Lane {
             Event::Greeted { peer } => self.detector.redial.on_greeted(now, peer),
             Event::Capacity { peer, class, free } => on_capacity(host, now, peer, class, free, out),
             Event::Watch { key, open } => self.on_watch(now, key, open, out),
-            Event::Progress { key, all } => watches.progress(host, now, key, all),
+            Event::Progress { all } => watches.progress(host, now, all),
             Event::Credit { keys, batches } => {
                 for key in keys {
                     watches.credit(host, now, key, batches);

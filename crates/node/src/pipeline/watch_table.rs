@@ -152,18 +152,19 @@ impl WatchTable {
         }
     }
 
-    /// Has `key` notified if all of these watches are up to date.
-    pub(crate) fn progress(
-        &mut self,
-        host: &mut ReplicaHost,
-        now: Time,
-        key: WatchKey,
-        all: Vec<WatchKey>,
-    ) {
-        match self.source(host, now, key) {
-            Some(Source::Local(watches)) => watches.progress(key, all),
-            Some(Source::Relayed(relay)) => relay.progress(key, all),
-            None => {}
+    /// Has the first watch of each shard notified if all of these watches in that shard are up to date.
+    pub(crate) fn progress(&mut self, host: &mut ReplicaHost, now: Time, all: Vec<WatchKey>) {
+        let mut by_shard: BTreeMap<Option<GroupId>, Vec<WatchKey>> = BTreeMap::new();
+        for key in all {
+            by_shard.entry(self.all.get(&key).map(|it| it.group)).or_default().push(key);
+        }
+        for all in by_shard.into_values() {
+            let Some(&key) = all.first() else { continue };
+            match self.source(host, now, key) {
+                Some(Source::Local(watches)) => watches.progress(key, all),
+                Some(Source::Relayed(relay)) => relay.progress(key, all),
+                None => {}
+            }
         }
     }
 

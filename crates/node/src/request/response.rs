@@ -296,7 +296,7 @@ pub enum WatchEvent {
     Progress {
         /// The keyspace's revision.
         revision: Revision,
-        /// The watches named in the progress request.
+        /// Those watches of the progress request that are in this shard.
         all: Vec<WatchKey>,
     },
     /// The watch needs history that is no longer kept, and is closed.

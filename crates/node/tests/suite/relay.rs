@@ -204,7 +204,7 @@ fn a_relayed_watch_gets_the_same_events_as_a_local_watch() {
     // No poll brings a key that nobody watches.
     let newest = Revision(scene.put("z"));
     let all = vec![WatchKey(1), WatchKey(2), WatchKey(3)];
-    scene.cluster.step(scene.relay, Event::Progress { key: WatchKey(1), all: all.clone() });
+    scene.cluster.step(scene.relay, Event::Progress { all: all.clone() });
     let progress = scene.wait_for(1, |it| matches!(it, WatchEvent::Progress { .. }));
     assert_eq!(progress, WatchEvent::Progress { revision: newest, all });
 }

@@ -72,17 +72,17 @@ fn a_progress_notification_is_sent_only_after_all_pending_events() {
     cluster.put(0, "k", "1");
     let key = WatchKey(1);
     cluster.step(0, Event::Watch { key, open: open(Some(2)) });
-    cluster.step(0, Event::Progress { key, all: vec![key] });
+    cluster.step(0, Event::Progress { all: vec![key] });
     assert!(matches!(
         cluster.watched.last(),
         Some((_, WatchEvent::Progress { revision: Revision(2), .. }))
     ));
     cluster.put(0, "k", "2");
     let told = cluster.watched.len();
-    cluster.step(0, Event::Progress { key, all: vec![key] });
+    cluster.step(0, Event::Progress { all: vec![key] });
     assert_eq!(cluster.watched.len(), told, "no credit, so an event is still to come");
     cluster.step(0, Event::Credit { keys: vec![key], batches: 1 });
-    cluster.step(0, Event::Progress { key, all: vec![key] });
+    cluster.step(0, Event::Progress { all: vec![key] });
     assert!(matches!(
         cluster.watched.last(),
         Some((_, WatchEvent::Progress { revision: Revision(3), .. }))

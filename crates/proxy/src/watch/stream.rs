@@ -41,8 +41,6 @@ struct Stream<'a> {
     creating: Option<u64>,
     /// The newest header from a member, for the responses that the proxy makes itself.
     header: Option<ResponseHeader>,
-    /// The newest revision of any event that was sent.
-    last_sent: i64,
     /// The watches that have yet to respond to the client's progress request, and when that came.
     awaited: usize,
     asked_at: Option<Instant>,
@@ -86,7 +84,6 @@ pub(crate) async fn serve(
         next_id: 0,
         creating: None,
         header: None,
-        last_sent: 0,
         awaited: 0,
         asked_at: None,
     };
@@ -206,11 +203,10 @@ impl Stream<'_> {
             }
             return Ok(());
         }
-        if !last.events.is_empty() {
-            self.last_sent = self.last_sent.max(update.revision());
-            if let Progress::At(revision) = &mut watch.progress {
-                *revision = update.revision();
-            }
+        if !last.events.is_empty()
+            && let Progress::At(revision) = &mut watch.progress
+        {
+            *revision = update.revision();
         }
         for mut part in std::mem::take(&mut update.parts) {
             part.watch_id = watch_id;
@@ -234,8 +230,8 @@ impl Stream<'_> {
         }
     }
 
-    /// Responds to a progress request once all watches have. One response for the stream must cover every watch, and
-    /// must not be older than an event that was sent. Where no revision does both, each watch gets its own.
+    /// Responds to a progress request once all watches have. One response stands for the stream only if all have
+    /// reached the same revision, because they may be in different shards. Otherwise each watch gets its own.
     async fn maybe_report_progress(&mut self) -> Result<(), Status> {
         if self.awaited > 0 {
             return Ok(());
@@ -246,9 +242,11 @@ impl Stream<'_> {
             Progress::Asked | Progress::NotAsked => None,
         };
         let mut reports: Vec<_> = live.clone().filter_map(at).collect();
-        let least = reports.iter().map(|(_, revision)| *revision).min().unwrap_or_default();
-        if reports.len() == live.count() && least >= self.last_sent {
-            reports = vec![(NO_WATCH_ID, least)];
+        if let Some(&(_, first)) = reports.first()
+            && reports.len() == live.count()
+            && reports.iter().all(|(_, revision)| *revision == first)
+        {
+            reports = vec![(NO_WATCH_ID, first)];
         }
         for (id, revision) in reports {
             let header = Some(ResponseHeader { revision, ..self.header.unwrap_or_default() });

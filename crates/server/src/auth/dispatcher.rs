@@ -477,12 +477,10 @@ impl Dispatcher {
         }
     }
 
-    /// Requests a progress notification for the first of these watches. It is sent after their events, if all of them
-    /// are up to date.
+    /// Requests a progress notification for each shard of these watches. It is sent after their events, if all in that
+    /// shard are up to date.
     pub(crate) fn progress(&self, all: Vec<WatchKey>) {
-        if let Some(key) = all.first().copied() {
-            self.inbox.push(InboxItem::Event(Event::Progress { key, all }));
-        }
+        self.inbox.push(InboxItem::Event(Event::Progress { all }));
     }
 
     pub(crate) fn close(&self, key: WatchKey) {

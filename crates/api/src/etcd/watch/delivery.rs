@@ -41,6 +41,8 @@ pub(super) struct StreamWatch {
     quiet: bool,
     /// A notification is due as soon as the node reports progress.
     due: bool,
+    /// It has had no notification of its own since the last progress request.
+    pub(super) is_asked: bool,
     /// The newest revision of any event sent.
     pub(super) last_sent: Revision,
     /// Events below this revision are not sent (again).
@@ -86,6 +88,7 @@ impl StreamWatch {
             notify: create.progress_notify,
             quiet: true,
             due: false,
+            is_asked: false,
             last_sent: Revision::ZERO,
             next: from.unwrap_or(Revision::ZERO),
         }
@@ -140,6 +143,13 @@ impl StreamWatch {
         self.due = self.notify && self.quiet && open;
         self.quiet = true;
         self.due.then_some(self.key)
+    }
+
+    /// Whether to answer a progress request with a notification for `revision`. While the watch is opening, its
+    /// creation and its events may still be waiting.
+    pub(super) fn answers(&mut self, revision: Revision) -> bool {
+        let open = matches!(self.state, WatchPhase::Behind | WatchPhase::Live);
+        open && self.next <= revision.next() && mem::take(&mut self.is_asked)
     }
 
     /// Whether to send a progress notification for `revision`: not if events were sent meanwhile, or if the watch

@@ -7,6 +7,9 @@
 //! A bookmark (progress notification) follows all events up to its revision. Progress is requested from the node for
 //! all watches of the stream at once. An unanswered request is dropped, as in etcd while a watch lags, and clients
 //! retry.
+//!
+//! Each shard has its own revisions, so no bookmark is true for a stream with watches in several shards. The node then
+//! reports on each shard, and each watch gets a notification of its own.
 
 mod delivery;
 pub mod encoded_events;
@@ -55,7 +58,7 @@ pub enum StreamOut {
         /// Which one.
         key: WatchKey,
     },
-    /// Request one [`WatchEvent::Progress`] for all these watches, delivered on the first.
+    /// Request a [`WatchEvent::Progress`] for each shard of these watches, delivered on its first watch.
     Progress {
         /// Every open watch of the stream.
         keys: Vec<WatchKey>,
@@ -83,7 +86,7 @@ pub enum WatchEvent {
     Progress {
         /// The revision.
         revision: Revision,
-        /// The watches that the progress request covered.
+        /// Those watches of the progress request that are in the shard of this revision.
         all: Vec<WatchKey>,
     },
     /// The requested revision is compacted. The node has closed the watch.
@@ -125,8 +128,6 @@ pub struct WatchStream {
     next_id: i64,
     /// The watches that the pending progress request covers.
     pending_progress: Option<Vec<WatchKey>>,
-    /// The newest revision of any event sent to the client.
-    last_sent: Revision,
 }
 
 impl WatchStream {
@@ -192,11 +193,7 @@ impl WatchStream {
 
     fn changes(&mut self, id: i64, encoded: &EncodedEvents, header: Header) -> Vec<Response> {
         let Some(watch) = self.watches.get_mut(&id) else { return Vec::new() };
-        let responses = watch.changes(id, encoded, header);
-        if !responses.is_empty() {
-            self.last_sent = self.last_sent.max(watch.last_sent);
-        }
-        responses
+        watch.changes(id, encoded, header)
     }
 
     fn create(
@@ -266,23 +263,29 @@ impl WatchStream {
     /// A stream without watches gets no response.
     fn request_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
+        self.watches.values_mut().for_each(|watch| watch.is_asked = true);
         self.pending_progress = (!keys.is_empty()).then(|| keys.clone());
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }
 
     /// Handles progress up to the header's revision. It may yield a notification for watch `id`, and a bookmark for
-    /// the stream if `all` matches the pending request.
+    /// the stream if `all` matches the pending request. If `all` is only a part of that, each gets a notification.
     fn progress(&mut self, id: i64, all: &[WatchKey], header: Header) -> Vec<WatchResponse> {
-        let watch = self.watches.get_mut(&id);
-        let due = watch.is_some_and(|watch| watch.is_due(header.revision));
-        let mut responses: Vec<_> = due.then(|| response(id, header)).into_iter().collect();
-        if self.pending_progress.as_ref().is_some_and(|pending_progress| pending_progress == all) {
-            self.pending_progress = None;
+        let revision = header.revision;
+        let due = self.watches.get_mut(&id).is_some_and(|watch| watch.is_due(revision));
+        let mut notified: Vec<i64> = due.then_some(id).into_iter().collect();
+        let ids = all.iter().filter_map(|key| self.ids.get(key).copied());
+        if self.pending_progress.take_if(|pending| pending == all).is_some() {
             // A bookmark must not be older than an event already sent on another watch.
-            let ahead = header.revision >= self.last_sent;
-            responses.extend(ahead.then(|| response(NO_WATCH_ID, header)));
+            let mut watches = ids.filter_map(|id| self.watches.get(&id));
+            notified.extend(watches.all(|it| it.last_sent <= revision).then_some(NO_WATCH_ID));
+        } else if self.pending_progress.is_some() {
+            for other in ids {
+                let answers = self.watches.get_mut(&other).is_some_and(|it| it.answers(revision));
+                notified.extend((answers && !(due && other == id)).then_some(other));
+            }
         }
-        responses
+        notified.into_iter().map(|id| response(id, header)).collect()
     }
 
     /// An id that is unknown is not answered.

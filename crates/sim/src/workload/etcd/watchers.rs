@@ -84,9 +84,8 @@ impl Watchers {
             }
             Some(open) if self.prng.chance(1, 4) => {
                 let keys = open.stream.request_progress(codec, open.key);
-                keys.into_iter().for_each(|key| {
-                    world.deliver(open.node, Event::Progress { key, all: vec![key] })
-                });
+                keys.into_iter()
+                    .for_each(|key| world.deliver(open.node, Event::Progress { all: vec![key] }));
             }
             Some(open) => {
                 grant(world, open.node, open.key, open.owed);

@@ -158,7 +158,7 @@ impl Watcher {
                 world.deliver(node, Event::Unwatch { key });
             }
             Some((node, key)) if prng.chance(1, 16) => {
-                world.deliver(node, Event::Progress { key, all: vec![key] });
+                world.deliver(node, Event::Progress { all: vec![key] });
             }
             Some(_) if self.owed > 0 && prng.chance(1, 4) => self.grant(self.owed, world),
             _ => {}

@@ -40,7 +40,8 @@ const WINDOW_BYTES: u64 = 256 << 10;
 const UNSENT_BYTES_MAX: u64 = 64 << 20;
 const ALL_UNSENT_BYTES_MAX: u64 = 256 << 20;
 
-/// A new session is refused at once when there has been no leader for so many election timeouts.
+/// A new session is refused at once when there has been no leader for so many election timeouts. One that has waited so
+/// long is given up unless the node knows a leader.
 const LEADERLESS_TIMEOUTS: u32 = 2;
 
 /// The parts of the lane that connections use while they handle an event.
@@ -63,6 +64,8 @@ pub(crate) struct Clients {
     alarms: BTreeSet<(Time, ConnectionId)>,
     /// Those that were refused a session for lack of a leader.
     leaderless: BTreeSet<ConnectionId>,
+    /// Those whose first write has no response, and when it came.
+    connecting: BTreeMap<ConnectionId, Time>,
     /// The sum of their `unsent`.
     unsent: u64,
     /// A request has begun since the replicas last ended a turn.
@@ -123,6 +126,7 @@ impl Clients {
             self.leaderless.insert(id);
             return self.send(cx, id, ClientOutput::Response(Err(Unavailable::NoLeader.into())));
         }
+        self.connecting.extend(is_first_write.then_some((id, cx.now)));
         client.caller.clone_from(&request.caller);
         client.queue.push(request);
     }
@@ -332,6 +336,9 @@ impl Clients {
         if let ClientOutput::Event(change) = &output {
             client.notified = change.revision();
         }
+        if let ClientOutput::Response(_) = output {
+            self.connecting.remove(&id);
+        }
         let bytes = output.bytes();
         (client.unsent, self.unsent) = (client.unsent + bytes, self.unsent + bytes);
         if client.session.as_ref().is_none_or(|it| it.may_send(cx.now)) {
@@ -373,6 +380,21 @@ impl Clients {
         let led = self.leaderless.iter().filter(|id| self.all.get(id).is_some_and(has_leader));
         for id in led.copied().collect::<Vec<_>>() {
             self.close(cx.out, id, CloseReason::LeaderFound);
+        }
+        self.close_stuck_connects(cx);
+    }
+
+    /// Lets the clients try another node whose sessions cannot begin here. A node without a replica knows no leader.
+    fn close_stuck_connects(&mut self, cx: &mut Context<'_>) {
+        let patience = cx.host.election_timeout() * LEADERLESS_TIMEOUTS;
+        let knows_leader = |it: &Client| {
+            replica_of(cx.host, it.keyspace).is_some_and(|it| it.log.leader().is_some())
+        };
+        let late = self.connecting.iter().filter(|(_, at)| cx.now.since(**at) >= patience);
+        let stuck =
+            late.map(|(id, _)| *id).filter(|id| !self.all.get(id).is_some_and(knows_leader));
+        for id in stuck.collect::<Vec<_>>() {
+            self.close(cx.out, id, CloseReason::Unconfirmed);
         }
     }
 
@@ -428,6 +450,7 @@ impl Clients {
         let Some(client) = self.all.remove(&id) else { return };
         self.unsent -= client.unsent;
         self.leaderless.remove(&id);
+        self.connecting.remove(&id);
         client.alarm.map(|at| self.alarms.remove(&(at, id)));
         if let Some(feed) = self.feeds.get_mut(&client.keyspace).filter(|_| client.uses_feed) {
             feed.subscriptions.remove(id);

@@ -116,7 +116,12 @@ impl ServiceKeyspace {
         let anonymous = Call::of_node(KeyspaceId::DEFAULT).by(Caller::Anonymous);
         let call = call.map_or(anonymous, |it| it.about(KeyspaceId::DEFAULT));
         let request = call.request(Body::ChangeKeyspaces(KeyspaceChange::Create(new)));
-        match dispatcher.try_request(request, 0).await.map(|(response, _)| response) {
+        let created = tokio::select! {
+            created = dispatcher.try_request(request, 0) => created,
+            // The clients that wait for the keyspace should try another node.
+            () = dispatcher.leader_lost(None) => return Err(NoKeyspace::Unavailable(self.name)),
+        };
+        match created.map(|(response, _)| response) {
             Ok(Response::Keyspaces(_) | Response::KeyspaceUnchanged(KeyspaceError::Exists)) => {
                 Ok(())
             }

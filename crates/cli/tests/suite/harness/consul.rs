@@ -58,6 +58,17 @@ pub(crate) fn call(port: u16, request: &str, body: &str, timeout: Duration) -> O
 
 /// Asks for the SRV records of a service over TCP, and returns how many there are.
 pub(crate) fn count_instances(port: u16, service: &str, timeout: Duration) -> io::Result<u16> {
+    let [.., high, low] = resolve(port, service, timeout)?;
+    Ok(u16::from_be_bytes([high, low]))
+}
+
+/// The same, but returns the response code.
+pub(crate) fn dns_code(port: u16, service: &str, timeout: Duration) -> io::Result<u8> {
+    resolve(port, service, timeout).map(|start| start[5] & 0xf)
+}
+
+/// The length of the response, and its header up to the count of answers.
+fn resolve(port: u16, service: &str, timeout: Duration) -> io::Result<[u8; 10]> {
     let name = [&[service.len() as u8], service.as_bytes(), b"\x07service\x06consul\0"].concat();
     let query = [&[0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0], &name[..], &[0, 33, 0, 1]].concat();
     let mut socket = TcpStream::connect(("127.0.0.1", port))?;
@@ -65,6 +76,5 @@ pub(crate) fn count_instances(port: u16, service: &str, timeout: Duration) -> io
     socket.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat())?;
     let mut start = [0; 10];
     socket.read_exact(&mut start)?;
-    let [.., high, low] = start;
-    Ok(u16::from_be_bytes([high, low]))
+    Ok(start)
 }

@@ -102,6 +102,12 @@ impl Client {
         }
     }
 
+    /// Waits for a watch event, and returns its path.
+    pub(crate) fn event(&mut self) -> String {
+        let event = read_frame(&mut self.socket).unwrap();
+        String::from_utf8(event[28..].to_vec()).unwrap()
+    }
+
     pub(crate) fn stat(&mut self, path: &str) -> [i64; 11] {
         let reply = self.call(3, &[&string(path), &[0]]).unwrap();
         let mut rest = &reply[..];
@@ -118,12 +124,25 @@ impl Client {
 fn exchange(socket: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
     socket.write_all(&string(request))?;
     loop {
-        let mut length = [0; 4];
-        socket.read_exact(&mut length)?;
-        let mut reply = vec![0; number(&length) as usize];
-        socket.read_exact(&mut reply)?;
+        let reply = read_frame(socket)?;
         if !reply.starts_with(&[0xff; 4]) {
             return Ok(reply);
         }
     }
+}
+
+fn read_frame(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    socket.read_exact(&mut length)?;
+    let mut frame = vec![0; number(&length) as usize];
+    socket.read_exact(&mut frame)?;
+    Ok(frame)
+}
+
+/// The answer to a four-letter word.
+pub(crate) fn word(port: u16, word: &str) -> io::Result<String> {
+    let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.write_all(word.as_bytes())?;
+    io::read_to_string(socket)
 }

@@ -4,6 +4,8 @@
 //! run in one thread with simulated time; the matrix of `cli` adds the proxy, the wire protocols and real processes.
 
 mod driver;
+mod formats;
+mod prompt;
 mod repair;
 mod serving;
 mod site;

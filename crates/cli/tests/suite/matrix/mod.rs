@@ -1,0 +1,66 @@
+//! The matrix of guarantees with real processes: each API over its wire protocol, at every way in and after each history.
+//!
+//! A row is a function of a [`Site`], which has all keyspaces. Each history has one cluster, on which the rows run in order.
+//! The matrix of `node` has the rows that need faults at exact moments.
+
+mod driver;
+mod health;
+mod serving;
+mod site;
+
+use site::{History, Site};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+macro_rules! rows {
+    ($($row:path),* $(,)?) => { &[$((stringify!($row), $row)),*] };
+}
+
+type Row = (&'static str, fn(&Site));
+
+/// The later rows leave the cluster changed: they move shards and kill members.
+const ROWS: &[Row] = rows![
+    serving::every_way_in_writes_reads_watches_locks_and_is_healthy,
+    serving::a_progress_request_is_answered_for_watches_in_several_shards,
+    health::the_keyspaces_of_zookeeper_and_consul_grow_with_the_cluster,
+    health::without_a_quorum_zookeeper_closes_a_connect_and_is_not_writable,
+    health::without_a_quorum_consul_knows_no_leader_and_no_member_is_ready,
+    health::a_killed_member_is_reported_as_failed,
+    health::a_node_that_knows_nothing_answers_dns_with_servfail,
+];
+
+/// Runs all rows, also after one has failed.
+fn run(name: &str, history: History, rows: &[Row]) {
+    let site = Site::new(name, history);
+    let fails = |(_, row): &&Row| catch_unwind(AssertUnwindSafe(|| row(&site))).is_err();
+    let failed: Vec<_> = rows.iter().filter(fails).map(|(name, _)| name).collect();
+    assert!(failed.is_empty(), "{history:?}: {failed:#?}");
+}
+
+#[test]
+fn a_founded_cluster_serves() {
+    run("matrix-quick", History::Founded, &ROWS[..2]);
+}
+
+#[test]
+#[ignore = "long"]
+fn as_founded() {
+    run("matrix-founded", History::Founded, ROWS);
+}
+
+#[test]
+#[ignore = "long"]
+fn grown() {
+    run("matrix-grown", History::Grown, ROWS);
+}
+
+#[test]
+#[ignore = "long"]
+fn shrunk() {
+    run("matrix-shrunk", History::Shrunk, ROWS);
+}
+
+#[test]
+#[ignore = "long"]
+fn restored() {
+    run("matrix-restored", History::Restored, ROWS);
+}

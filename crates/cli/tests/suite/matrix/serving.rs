@@ -1,0 +1,83 @@
+//! Every member serves, and so does the proxy.
+
+use super::driver::{KEY, Keyspace};
+use super::site::Site;
+use crate::harness::{PATIENCE, wait_until};
+use proto::client::{KvClient, WatchClient};
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Request;
+use tonic::transport::Channel;
+
+pub(super) fn every_way_in_writes_reads_watches_locks_and_is_healthy(site: &Site) {
+    for keyspace in Keyspace::ALL {
+        let mut other = keyspace.connect(site.port("n1", keyspace.api()));
+        let mut last = "first".to_owned();
+        for (way, port) in site.ways_in(keyspace) {
+            let cell = format!("{keyspace:?} {way:?}");
+            println!("{cell}");
+            let mut client = keyspace.connect(port);
+            assert_eq!(client.read(KEY), last, "{cell}");
+            client.watch(KEY, &mut || other.write(KEY, "other"));
+            client.write(KEY, &cell);
+            assert_eq!(other.read(KEY), cell);
+            // The key of the last holder goes a moment after its lease, if that is in another shard.
+            wait_until("the lock is free", || client.try_lock());
+            assert!(!other.try_lock(), "{cell}");
+            client.unlock();
+            wait_until("it is healthy", || client.is_healthy());
+            last = cell;
+        }
+    }
+}
+
+/// A member did not respond, and the proxy reported the revision of one shard for all watches.
+pub(super) fn a_progress_request_is_answered_for_watches_in_several_shards(site: &Site) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    for (way, port) in site.ways_in(Keyspace::ManyShards) {
+        println!("progress at {way:?}");
+        runtime.block_on(assert_each_watch_learns_its_revision(port));
+    }
+}
+
+fn of_many<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(proto::metadata::KEYSPACE, "many".parse().unwrap());
+    request
+}
+
+async fn assert_each_watch_learns_its_revision(port: u16) {
+    let channel = Channel::from_shared(format!("http://127.0.0.1:{port}")).unwrap().connect_lazy();
+    let (requests, queue) = mpsc::unbounded_channel();
+    let send = |it| requests.send(WatchRequest { request_union: Some(it) }).unwrap();
+    let opened =
+        WatchClient::new(channel.clone()).watch(of_many(UnboundedReceiverStream::new(queue))).await;
+    let mut responses = opened.unwrap().into_inner();
+    let mut revisions = BTreeMap::new();
+    for (watch_id, key) in (1..).zip([KEY, "a", "b", "c", "d", "e"]) {
+        let range = of_many(RangeRequest { key: key.into(), ..Default::default() });
+        let read = KvClient::new(channel.clone()).range(range).await.unwrap();
+        revisions.insert(watch_id, read.get_ref().header.unwrap().revision);
+        let create = WatchCreateRequest { watch_id, key: key.into(), ..Default::default() };
+        send(RequestUnion::CreateRequest(create));
+        assert!(timeout(PATIENCE, responses.message()).await.unwrap().unwrap().unwrap().created);
+    }
+    assert!(revisions.values().min() < revisions.values().max(), "{revisions:?}");
+
+    // As with etcd, a client repeats the request while a watch lags.
+    let mut reported = BTreeMap::new();
+    let until = Instant::now() + super::health::SOON;
+    while reported != revisions {
+        assert!(Instant::now() < until, "{reported:?} instead of {revisions:?}");
+        send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+        while let Ok(response) = timeout(Duration::from_millis(50), responses.message()).await {
+            let response = response.unwrap().unwrap();
+            reported.insert(response.watch_id, response.header.unwrap().revision);
+        }
+    }
+}

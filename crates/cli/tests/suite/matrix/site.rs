@@ -1,0 +1,181 @@
+//! The clusters of the matrix: their histories, and the ways into them.
+
+use super::driver::{KEY, Keyspace};
+use crate::harness::{Cluster, Running, run, text, wait_until};
+use crate::proxy::proxy;
+use serde_json::Value;
+
+/// How a cluster came to be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum History {
+    /// It was founded with four members.
+    Founded,
+    /// It got its keyspaces as one member, and grew to nine.
+    Grown,
+    /// It got them as six members, and shrank to four.
+    Shrunk,
+    /// Its four members were restored from a backup.
+    Restored,
+}
+
+/// What a client connects to. The first three say what the member is to the shard of [`KEY`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WayIn {
+    Leader,
+    Follower,
+    WithoutReplica,
+    Proxy,
+}
+
+impl WayIn {
+    pub(super) const ALL: [Self; 4] =
+        [Self::Leader, Self::Follower, Self::WithoutReplica, Self::Proxy];
+}
+
+/// The names of the members that hold a shard.
+#[derive(Debug)]
+pub(super) struct Placement {
+    leader: String,
+    pub(super) holders: Vec<String>,
+}
+
+/// A cluster that has all keyspaces, and a proxy.
+pub(super) struct Site {
+    pub(super) history: History,
+    _proxy: Running,
+    proxy_port: u16,
+    pub(super) cluster: Cluster,
+}
+
+impl Site {
+    pub(super) fn new(name: &str, history: History) -> Self {
+        let founders = match history {
+            History::Founded | History::Restored => 4,
+            History::Grown => 1,
+            History::Shrunk => 6,
+        };
+        let cluster = Cluster::up(name, founders);
+        let first = cluster.node("n1").endpoint;
+        let (_proxy, url) = proxy(&[format!("--endpoints={first}")]);
+        let proxy_port = url.rsplit(':').next().unwrap().parse().unwrap();
+        let site = Self { history, _proxy, proxy_port, cluster };
+        site.cli(&["keyspace", "create", "one"]);
+        site.cli(&["keyspace", "create", "many", "--shards=3", "--partition=/"]);
+        for keyspace in Keyspace::ALL {
+            keyspace.connect(site.port("n1", keyspace.api())).write(KEY, "first");
+        }
+        let dev = |words: &[&str]| drop(site.cluster.dev(words).ok());
+        match history {
+            History::Founded => {}
+            History::Grown => (1..9).for_each(|_| dev(&["join"])),
+            History::Shrunk => ["n6", "n5"].into_iter().for_each(|it| dev(&["leave", it])),
+            History::Restored => site.restore(),
+        }
+        site
+    }
+
+    fn restore(&self) {
+        let backup = self.cluster.dir.with_extension("snap");
+        self.cli(&["snapshot", "save", text(&backup)]);
+        let peer = |name: &str| format!("http://127.0.0.1:{}", self.port(name, "peer"));
+        let names = self.names();
+        let members: Vec<_> = names.iter().map(|it| format!("{it}={}", peer(it))).collect();
+        let protocol = std::env::var("TRIMARAN_SOAK_PROTOCOL").unwrap_or("raft".into());
+        self.cluster.dev(&["stop"]).ok();
+        for name in &names {
+            let data = self.cluster.dir.join(name);
+            std::fs::remove_dir_all(&data).unwrap();
+            let flags = [
+                format!("--name={name}"),
+                format!("--data-dir={}", data.display()),
+                format!("--initial-cluster={}", members.join(",")),
+                format!("--initial-advertise-peer-urls={}", peer(name)),
+                format!("--protocol={protocol}"),
+            ];
+            let restore = ["snapshot", "restore", text(&backup), "--initial-cluster-token=dev"];
+            run(&[&restore[..], &flags.each_ref().map(String::as_str)].concat()).ok();
+        }
+        self.cluster.dev(&["-d", "--direct"]).ok();
+    }
+
+    /// Runs a command at the first member.
+    fn cli(&self, words: &[&str]) -> String {
+        let at = format!("127.0.0.1:{}", self.port("n1", "client"));
+        run(&[&["--endpoints", &at, "--command-timeout=60s"], words].concat()).ok()
+    }
+
+    /// The rows that a command prints.
+    fn table(&self, words: &[&str]) -> Vec<Value> {
+        serde_json::from_str(&self.cli(&[words, &["-w=json"]].concat())).unwrap()
+    }
+
+    /// The members are `n1`, `n2` and so on, without a gap.
+    pub(super) fn names(&self) -> Vec<String> {
+        (1..=self.cluster.ports("peer").len()).map(|number| format!("n{number}")).collect()
+    }
+
+    /// A member's port of this kind: `client`, `peer`, `zookeeper`, `consul` or `dns`.
+    pub(super) fn port(&self, name: &str, kind: &str) -> u16 {
+        self.cluster.ports(kind)[name[1..].parse::<usize>().unwrap() - 1]
+    }
+
+    /// Where the shard of [`KEY`] is, once it has a leader and does not move.
+    pub(super) fn placement(&self, keyspace: Keyspace) -> Placement {
+        let text = |it: &Value| it.as_str().unwrap().to_owned();
+        if keyspace == Keyspace::Default {
+            let nodes = self.table(&["node", "ls"]);
+            let voters = nodes.iter().filter(|it| it["role"] == "voter");
+            let holders = voters.map(|it| text(&it["node"])).collect();
+            return Placement { leader: self.cluster.leader().name, holders };
+        }
+        let mut found = None;
+        wait_until("the shard has a leader and does not move", || {
+            let shards = self.table(&["shard", "ls", keyspace.name()]);
+            // The other shards have no keys.
+            let shard = shards.iter().max_by_key(|it| it["keys"] != "0").unwrap();
+            let holders = text(&shard["nodes"]).split(' ').map(String::from).collect();
+            let found = found.insert(Placement { leader: text(&shard["leader"]), holders });
+            found.leader != "-" && !found.holders.contains(&"(moving)".to_owned())
+        });
+        found.unwrap()
+    }
+
+    /// Gives a keyspace three replicas, and waits until no shard has a reason to move.
+    pub(super) fn with_three_replicas(&self, keyspace: Keyspace) -> Placement {
+        self.cli(&["keyspace", "set", keyspace.name(), "--replicas=3"]);
+        wait_until("the shards are balanced", || {
+            let plan = self.cli(&["shard", "rebalance", "--dry-run"]);
+            (plan.contains("nothing to move") || plan.contains("to copy: 0"))
+                && self.placement(keyspace).holders.len() == 3
+        });
+        self.placement(keyspace)
+    }
+
+    /// The first member that is this way in, or why there is none.
+    pub(super) fn member(&self, placement: &Placement, way: WayIn) -> Result<String, &'static str> {
+        let Placement { leader, holders } = placement;
+        let mut others = self.names().into_iter().filter(|it| it != leader);
+        match way {
+            WayIn::Leader => Ok(leader.clone()),
+            WayIn::Follower => others.find(|it| holders.contains(it)).ok_or("it has one replica"),
+            WayIn::WithoutReplica => {
+                others.find(|it| !holders.contains(it)).ok_or("every member has a replica")
+            }
+            WayIn::Proxy => Err("the proxy does not speak this protocol"),
+        }
+    }
+
+    /// The port of each way into a keyspace. A cell that does not apply says why.
+    pub(super) fn ways_in(&self, keyspace: Keyspace) -> Vec<(WayIn, u16)> {
+        let placement = self.placement(keyspace);
+        let cell = |way| {
+            let port = match way {
+                WayIn::Proxy if keyspace != Keyspace::ZooKeeper => Ok(self.proxy_port),
+                _ => self.member(&placement, way).map(|it| self.port(&it, keyspace.api())),
+            };
+            let explain = |why: &&str| println!("{keyspace:?} {way:?} does not apply: {why}");
+            Some((way, port.inspect_err(explain).ok()?))
+        };
+        WayIn::ALL.into_iter().filter_map(cell).collect()
+    }
+}

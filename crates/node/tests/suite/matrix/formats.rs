@@ -1,0 +1,30 @@
+//! What was written can be read again.
+
+use super::{Keyspace, Site, rows};
+use crate::harness::plain;
+use crate::scaling::{id, lane};
+use base::GroupId;
+use metadata::keyspace::KeyspaceChange;
+use model::BadRequest;
+use node::event::{Body, MemberChange, Response};
+
+rows!(a_change_that_no_node_could_decode_is_refused_at_every_member);
+
+/// The leader of the metadata group logged a move to eight members, and every node stopped at that entry for good.
+fn a_change_that_no_node_could_decode_is_refused_at_every_member(site: &mut Site) {
+    let node = id(&site.cluster, 0);
+    let group = site.group(Keyspace::OneShard);
+    // Only the leader logged it: it did not take it from another member.
+    let mut members = site.running();
+    members.sort_by_key(|at| !lane(&site.cluster, *at).leads(GroupId::METADATA));
+    for at in members {
+        let place = KeyspaceChange::Place { group, nodes: vec![node; 8] };
+        let peer_urls = (0..17).map(|port| format!("http://a:{port}")).collect();
+        let update = MemberChange::Update { node, peer_urls };
+        for body in [Body::ChangeKeyspaces(place), Body::ChangeMembers(update)] {
+            let response = site.cluster.answer(at, plain(body));
+            assert_eq!(response, Response::Error(BadRequest::TooLarge.into()), "at {at}");
+        }
+    }
+    site.assert_serves();
+}

@@ -1,0 +1,39 @@
+//! A client that a member cannot serve learns so in time to try another one.
+
+use super::{Keyspace, Site, WayIn, rows};
+use node::event::{Body, ClientInput, ClientOutput, ConnectionId, Event};
+
+rows!(a_connect_just_after_the_quorum_is_lost_ends_within_a_few_election_timeouts);
+
+/// The connect was retried until the front end gave up, after ten seconds.
+fn a_connect_just_after_the_quorum_is_lost_ends_within_a_few_election_timeouts(site: &mut Site) {
+    let keyspace = Keyspace::ZooKeeper;
+    if site.voters(keyspace) == 1 {
+        return println!("a lost quorum does not apply: the keyspace has one replica");
+    }
+    let election_timeout = crate::harness::options("", 0).timing.election;
+    for (way, id) in WayIn::ALL.into_iter().zip((1..).map(ConnectionId)) {
+        let Some(client) = site.client(keyspace, way) else { continue };
+        // A member without a replica still reaches one holder.
+        let leader = site.nodes(keyspace, WayIn::Leader)[0];
+        let reached = if way == WayIn::WithoutReplica { leader } else { client.at };
+        for other in site.running().into_iter().filter(|at| *at != client.at && *at != reached) {
+            site.cluster.sever(client.at, other);
+            site.cluster.sever(reached, other);
+        }
+        let secret = "secret".into();
+        let connect =
+            zookeeper::Command::Connect { id: 0, secret, timeout_ms: 30_000, seen: 0, source: 0 };
+        let request = client.request(Body::Write(connect.into()));
+        for input in [ClientInput::Open(keyspace.id()), ClientInput::Request(request.into())] {
+            site.cluster.step(client.at, Event::Client { id, input });
+        }
+        site.wait(election_timeout * 3);
+        let output = site.cluster.outputs.get(&id).and_then(|all| all.front());
+        let has_ended =
+            matches!(output, Some(ClientOutput::Closed(_) | ClientOutput::Response(Err(_))));
+        assert!(has_ended, "{way:?}: {output:?}");
+        site.cluster.heal();
+        site.settle();
+    }
+}

@@ -117,8 +117,8 @@ impl ReplicaHost {
         self.holds(group) && self.groups.get(group).is_some_and(is_member)
     }
 
-    /// `None` if that is unknown.
-    fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
+    /// Whether a group has a leader; `None` if that is unknown.
+    pub(crate) fn has_leader(&self, now: Time, group: GroupId) -> Option<bool> {
         if self.is_informed(group) {
             return self.groups.get(group).map(|it| it.log.leader().is_some());
         }

@@ -16,6 +16,7 @@ use crate::request::forwarding::{
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use base::limits::FORWARDED_BYTES_MAX;
 use base::{GroupId, Index, NodeId, RequestId, Time};
 use bytes::Bytes;
 use model::Consistency;
@@ -155,9 +156,13 @@ impl RemoteCalls {
         request: &Request,
     ) -> Result<(), RequestError> {
         // The local replica may have served clients before it fell behind.
-        let applied = host.groups.get(group).map(|it| it.machine().applied());
-        let shown = host.shown(group).map_or(Index::ZERO, |it| it.max(applied.unwrap_or_default()));
-        let body = encode_request(request, now, shown).ok_or(Unavailable::Elsewhere)?;
+        let local = host.groups.get(group).filter(|it| it.reads.has_recovered());
+        let shown = host.shown(group).max(local.map(|it| it.machine().applied()));
+        let body = encode_request(request, now, shown.unwrap_or_default())
+            .ok_or(Unavailable::Elsewhere)?;
+        if body.len() > FORWARDED_BYTES_MAX {
+            return Err(BadRequest::TooLarge.into());
+        }
         host.requests.admit(now, (id, request), group, body.len())?;
         let (to, process, earlier, declined) = Default::default();
         let idempotent = is_idempotent(group, request);

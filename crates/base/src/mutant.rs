@@ -176,6 +176,12 @@ mutants! {
     DataLossNotMarked,
     /// A follower that lacks entries which it has acknowledged remains a voter.
     RollbackIgnored,
+    /// A member that has lost its disk votes again under its old id.
+    EmptiedMemberKeepsId,
+    /// A member is replaced although its old disk is still heard.
+    LiveTwinReplaced,
+    /// Members with empty disks found their groups without an answer from every other initial member.
+    EmptyMembersFoundAgain,
     /// A replica keeps working with peers that have committed other entries.
     DivergenceIgnored,
     /// A vote is lost when its log segment is removed.

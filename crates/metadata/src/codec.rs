@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{CodecError, Reader, Writer};
-use base::limits::{URLS_MAX, VOTERS_MAX};
+use base::limits::{MEMBERS_MAX, URLS_MAX, VOTERS_MAX};
 
 /// Appends a list of texts.
 pub fn put_strings(bytes: &mut Vec<u8>, strings: &[String]) {
@@ -16,6 +16,17 @@ pub fn put_strings(bytes: &mut Vec<u8>, strings: &[String]) {
 /// At most [`URLS_MAX`] texts.
 pub fn take_strings(reader: &mut Reader) -> Result<Vec<String>, CodecError> {
     take_list(reader, URLS_MAX, take_string)
+}
+
+/// Appends the ids, names and peer URLs of members.
+pub fn put_members(bytes: &mut Vec<u8>, members: &[Member]) {
+    bytes.put_varint(members.len() as u64);
+    members.iter().for_each(|member| put_member(bytes, member));
+}
+
+/// At most [`MEMBERS_MAX`] members.
+pub fn take_members(reader: &mut Reader) -> Result<Vec<Member>, CodecError> {
+    take_list(reader, MEMBERS_MAX, take_member)
 }
 
 pub(super) fn put_member(bytes: &mut Vec<u8>, member: &Member) {

@@ -9,8 +9,9 @@ pub use crate::request::{Body, MemberChange, Request, StateQuery, WatchOpen};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::{GroupId, Index, KeyspaceId, NodeId, RequestId, WatchKey};
+use base::{ClusterId, GroupId, Index, KeyspaceId, NodeId, RequestId, WatchKey};
 use bytes::Bytes;
+use consensus::kind::ProtocolKind;
 use consensus::members::Members;
 use core::time::Duration;
 use journal::disk::{DiskDone, DiskError, DiskOp};
@@ -265,6 +266,27 @@ impl From<&Member> for Peer {
     }
 }
 
+/// The information that a cluster gives to a joining node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Joining {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The id of the member at its peer URLs. If that has had another disk, the node has it replaced.
+    pub me: NodeId,
+    /// The protocol of its groups.
+    pub protocol: ProtocolKind,
+    /// The members, with this node.
+    pub members: Vec<Member>,
+}
+
+impl Joining {
+    /// Creates the join information from raw cluster and node ids.
+    #[must_use]
+    pub const fn new(cluster: u64, me: u64, protocol: ProtocolKind, members: Vec<Member>) -> Self {
+        Self { cluster: ClusterId(cluster), me: NodeId(me), protocol, members }
+    }
+}
+
 /// A command for the open outbound connections to a peer. The driver redials closed connections on its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Connections {
@@ -414,11 +436,15 @@ pub enum Note {
         /// Why.
         why: &'static str,
     },
-    /// For the first time, every local group knows a leader and the metadata lists this node. The node can serve
-    /// clients and be advertised to them.
+    /// The node has started without a vote that it should have. It adds no fault tolerance before [`Note::Ready`].
+    Joining,
+    /// For the first time, every local group knows a leader, the metadata lists this node, and it votes where it
+    /// should. The node can serve clients and be advertised to them.
     Ready,
-    /// The node lost an earlier disk and the promises on it. It follows and serves, but counts for no quorum.
+    /// The node lost an earlier disk and the promises on it. It counts for no quorum, and asks to be replaced.
     NonVoting,
+    /// The metadata leader does not replace it for now. The node keeps asking.
+    NotReplaced(ReplacementObstacle),
     /// A leader has shown that this node lacks entries which it had acknowledged. It does not vote until it is
     /// repaired.
     RolledBack {
@@ -544,6 +570,13 @@ pub enum RepairStep {
     },
     /// A dead member answers again.
     Returned(NodeId),
+    /// A member that has returned on an empty disk gets a new id.
+    Replaced {
+        /// Its id so far, which is retired.
+        old: NodeId,
+        /// The new one.
+        new: NodeId,
+    },
     /// A vote moves.
     Vote {
         /// The voter that loses it; `None` if it was free.
@@ -571,6 +604,17 @@ pub enum RepairStep {
     Resumed,
 }
 
+/// Why a member that has returned on an empty disk is not replaced, although the metadata group has a leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplacementObstacle {
+    /// Another process runs as that member.
+    Twin,
+    /// This shard has no majority without the lost disk.
+    Shard(GroupId),
+    /// The cluster has weighted votes or flexible quorums.
+    FixedMembership,
+}
+
 /// Why a lane stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Halt {
@@ -587,4 +631,6 @@ pub enum Halt {
     Version(Unsupported),
     /// The node was removed from the cluster.
     Removed,
+    /// The node has never voted, and its member has a new id. The driver boots it again with this.
+    Rejoin(Box<Joining>),
 }

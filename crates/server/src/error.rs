@@ -1,7 +1,7 @@
 //! Errors that prevent a server from starting or force it to stop.
 
 use journal::disk::DiskError;
-use node::event::{Halt, Unsupported};
+use node::event::{Halt, Joining, Unsupported};
 use node::lane::boot::BootError;
 use std::io;
 use std::path::PathBuf;
@@ -116,10 +116,18 @@ pub enum ServerError {
     Version(Unsupported),
     /// This node was removed from the cluster.
     #[error(
-        "this node was removed from its cluster: its data directory is obsolete; to rejoin, add it again and start it with an empty \
-         directory"
+        "this node was removed from its cluster, or replaced after it had started on another disk: its data directory is \
+         obsolete; to rejoin, add it again unless `member list` shows it, and start it with an empty directory"
     )]
     Removed,
+    /// The node has never voted, and the cluster has another id for it. Start it again with these settings.
+    #[error("this node starts again as the member {}, and discards its directory, which has never voted", joining.me)]
+    Rejoin {
+        /// For [`crate::ServerConfig::joining`].
+        joining: Box<Joining>,
+        /// For [`crate::ServerConfig::token`], if it differs.
+        token: Option<String>,
+    },
     /// A thread panicked on a broken invariant; the message is in the log.
     #[error("the {0} thread panicked; this is a bug, report it with the log")]
     BrokeDown(&'static str),
@@ -144,6 +152,7 @@ impl From<Halt> for ServerError {
             Halt::UnknownCommand { group, index } => Self::UnknownCommand { group, index },
             Halt::Version(why) => Self::Version(why),
             Halt::Removed => Self::Removed,
+            Halt::Rejoin(joining) => Self::Rejoin { joining, token: None },
         }
     }
 }

@@ -31,6 +31,11 @@ const fn paxos(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/consensus/tests/suite/paxos.rs", protocol: "paxos" }
 }
 
+/// Members that return on an empty disk.
+const fn emptied(name: &'static str) -> TargetedMutant {
+    TargetedMutant { name, test: "crates/node/tests/suite/emptied.rs", protocol: "" }
+}
+
 /// Nodes whose connections are late, lost or dead.
 const fn lost(name: &'static str) -> TargetedMutant {
     TargetedMutant { name, test: "crates/node/tests/suite/lost.rs", protocol: "" }
@@ -144,6 +149,8 @@ pub(super) const MUTANTS: &[TargetedMutant] = &[
         protocol: "",
     },
     returns("NewReplicaVotesAsOld"),
+    emptied("LiveTwinReplaced"),
+    emptied("EmptyMembersFoundAgain"),
     moves("BootstrapFromStaleMetadata"),
     moves("LeaderFollowsStalePlacement"),
     moves("MoveReportedBeforeCommit"),

@@ -94,8 +94,10 @@ async fn attempt(
         member.peer_urls.iter().any(|url| config.initial_advertise_peer_urls.contains(url))
     };
     let (me, members) = match response.members.iter().find(here) {
-        // Added earlier but never started, perhaps by this same command.
-        Some(member) if member.name.is_empty() => (member.id, response.members.clone()),
+        // It was added and never started, or it has lost its disk, and the node will have it replaced.
+        Some(member) if member.name.is_empty() || member.name == config.name => {
+            (member.id, response.members.clone())
+        }
         Some(member) => return Ok(Err(known(member, "has this node's peer URL", endpoints))),
         None => {
             if let Some(fault) = unreachable(&response.members, &config.initial_advertise_peer_urls)
@@ -127,7 +129,7 @@ async fn unsupported(client: &Client) -> Result<Option<Failure>, client::Error> 
     Ok(checked.err().map(|why| Failure::error(format!("cannot join the cluster: {why}"))))
 }
 
-/// A member that ran with another disk has made promises that this node does not know, so it must be removed first.
+/// A node takes the place of a member that has run before only with both its name and its peer URL.
 fn known(member: &Member, what: &str, endpoints: &str) -> Failure {
     let Member { id, name, .. } = member;
     Failure::error(format!(

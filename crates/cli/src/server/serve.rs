@@ -17,36 +17,47 @@ const EXPLAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs the node, and prints `banner` once it has its ports and its data. SIGTERM and SIGINT stop it cleanly, and
 /// SIGHUP calls `reload`.
-pub(super) fn serve(config: ServerConfig, banner: &str, reload: impl Fn()) -> Result<(), Failure> {
+pub(super) fn serve(
+    mut config: ServerConfig,
+    mut banner: &str,
+    reload: impl Fn(),
+) -> Result<(), Failure> {
     crate::os::block_on(async {
         // Before anything runs, so that no signal is missed.
         let mut stop = Stop::listen()?;
-        let hangups = signal(SignalKind::hangup())
+        let mut hangups = signal(SignalKind::hangup())
             .map_err(|why| Failure::io("install signal handlers", &why))?;
         let data_dir = config.data_dir.clone();
-        let supervise = async |server: &Server| {
-            // A closed stdout must not stop the node.
-            let _ = std::io::stdout().write_all(banner.as_bytes());
-            notify(&[NotifyState::Status("waiting for a quorum")]);
-            tokio::select! {
-                () = stop.asked() => tracing::info!("stopping"),
-                (never, ..) = async { tokio::join!(report(server, hangups, reload), feed_watchdog(server), explain_wait(server, &data_dir)) } => match never {},
-            }
-            notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
-        };
-        match server::run(config, supervise).await {
-            // Exit successfully, so that a service manager does not restart a removed member.
-            Err(error @ ServerError::Removed) => {
+        loop {
+            let supervise = async |server: &Server| {
+                // A closed stdout must not stop the node.
+                let _ = std::io::stdout().write_all(std::mem::take(&mut banner).as_bytes());
+                notify(&[NotifyState::Status("waiting for a quorum")]);
+                tokio::select! {
+                    () = stop.asked() => tracing::info!("stopping"),
+                    (never, ..) = async { tokio::join!(report(server, &mut hangups, &reload), feed_watchdog(server), explain_wait(server, &data_dir)) } => match never {},
+                }
+                notify(&[NotifyState::Stopping, NotifyState::Status("handing over leadership")]);
+            };
+            let Err(error) = server::run(config.clone(), supervise).await else { return Ok(()) };
+            if matches!(error, ServerError::Removed | ServerError::Rejoin { .. }) {
                 tracing::warn!("{error}");
-                Ok(())
             }
-            outcome => outcome.map_err(failure),
+            match error {
+                // Exit successfully, so that a service manager does not restart a removed member.
+                ServerError::Removed => return Ok(()),
+                ServerError::Rejoin { joining, token } => {
+                    config.joining = Some(*joining);
+                    config.token = token.unwrap_or(config.token);
+                }
+                error => return Err(failure(error)),
+            }
         }
     })
 }
 
 /// Says that the node is ready once it is, and again after each reload.
-async fn report(server: &Server, mut hangups: Signal, reload: impl Fn()) -> Infallible {
+async fn report(server: &Server, hangups: &mut Signal, reload: impl Fn()) -> Infallible {
     let mut is_ready = false;
     loop {
         tokio::select! {
@@ -70,9 +81,10 @@ async fn explain_wait(server: &Server, data_dir: &Path) {
         && server::config::awaits_peers(data_dir)
     {
         tracing::warn!(
-            "this member has a new data directory, and votes only when enough others confirm that it never had another: \
-             a new or restored cluster needs 3 of 3 members, or 4 of 5. If one is lost, begin again without it. If this \
-             member should join a running cluster, empty its directory and use --initial-cluster-state=existing"
+            "this member has a new data directory, and does not vote yet. A new or restored cluster needs all its initial \
+             members once: if one is lost, begin again without it. A member that has lost its disk needs a quorum of the \
+             others: see `trimaran events`. If this member should join a running cluster, empty its directory and use \
+             --initial-cluster-state=existing"
         );
     }
 }

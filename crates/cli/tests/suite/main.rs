@@ -23,6 +23,7 @@ mod dev;
 mod directories;
 mod doctor;
 mod each_shard;
+mod emptied;
 mod failover;
 mod failover_apis;
 mod flags;

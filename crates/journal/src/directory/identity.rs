@@ -22,6 +22,9 @@ pub const FILE: &str = "node.id";
 /// had, an earlier one.
 pub const NON_VOTING_FILE: &str = "node.mute";
 
+/// The identity that the directory is about to get. While it exists, all logs and checkpoints are void.
+pub const NEXT_FILE: &str = "node.next";
+
 const MAGIC: &[u8; 8] = b"TRIMARAN";
 
 /// Feature bit: the cluster uses non-majority quorums, which are encoded after the members.
@@ -142,10 +145,29 @@ pub fn is_non_voting(disk: &mut dyn Disk) -> Result<bool, IdentityError> {
 
 /// The identity of the directory; `None` if it has none yet.
 pub fn load(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
-    if !disk.list()?.iter().any(|(name, _)| name == FILE) {
+    load_file(disk, FILE)
+}
+
+/// The identity in [`NEXT_FILE`], if that exists.
+pub fn load_next(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
+    load_file(disk, NEXT_FILE)
+}
+
+fn load_file(disk: &mut dyn Disk, file: &str) -> Result<Option<Identity>, IdentityError> {
+    if !disk.list()?.iter().any(|(name, _)| name == file) {
         return Ok(None);
     }
-    decode(&disk.read(FILE, DISK_OP_BYTES_MAX as u64)?).map(Some)
+    decode(&disk.read(file, DISK_OP_BYTES_MAX as u64)?).map(Some)
+}
+
+/// Writes [`NEXT_FILE`].
+pub fn store_next(disk: &mut dyn Disk, identity: &Identity) -> Result<(), IdentityError> {
+    Ok(disk.sync(DiskOp::Replace { file: NEXT_FILE.into(), content: encode(identity) })?)
+}
+
+/// Makes [`NEXT_FILE`] the identity file. The log of the new identity must exist.
+pub fn adopt_next(disk: &mut dyn Disk) -> Result<(), IdentityError> {
+    Ok(disk.sync(DiskOp::Rename { from: NEXT_FILE.into(), to: FILE.into() })?)
 }
 
 /// Writes the identity file.

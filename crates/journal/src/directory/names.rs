@@ -2,15 +2,26 @@
 
 use crate::checkpoint;
 use crate::directory::{identity, lost};
+use crate::disk::{Disk, DiskError, DiskOp};
+
+/// The files that say whose directory it is, and whether that node may vote.
+const IDENTITY_FILES: [&str; 3] = [identity::FILE, identity::NEXT_FILE, identity::NON_VOTING_FILE];
 
 /// Whether a node makes files of exactly this name.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
-    [identity::FILE, identity::NON_VOTING_FILE, lost::MARK_FILE, lost::DIVERGED_FILE]
-        .contains(&name)
+    IDENTITY_FILES.contains(&name)
+        || [lost::MARK_FILE, lost::DIVERGED_FILE].contains(&name)
         || lost::is_log(name)
         || lost::is_quarantined(name)
         || checkpoint::group_of(name).is_some()
+}
+
+/// Removes all files of a node except its identities and its non-voting marker.
+pub fn remove_data(disk: &mut dyn Disk) -> Result<(), DiskError> {
+    let names = disk.list()?.into_iter().map(|(name, _)| name);
+    let files = names.filter(|name| is_own(name) && !IDENTITY_FILES.contains(&name.as_str()));
+    disk.sync(DiskOp::Remove { files: files.collect() })
 }
 
 #[cfg(test)]

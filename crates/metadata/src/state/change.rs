@@ -43,6 +43,7 @@ const KIND_LIMIT_VOTERS: u8 = 25;
 const KIND_OFFLINE: u8 = 26;
 const KIND_DEAD: u8 = 27;
 const KIND_RAISE_VERSION: u8 = 28;
+const KIND_REPLACE: u8 = 40;
 /// In place of [`KIND_OFFLINE`] if [`IS_NEXT_RELEASE`].
 const KIND_OFFLINE_NEXT: u8 = 255;
 
@@ -104,6 +105,13 @@ pub enum Change {
         node: NodeId,
         /// Remove it even if it holds shards.
         dead: bool,
+    },
+    /// Retires the id of a member that has lost its disk, and gives its place to a new one.
+    Replace {
+        /// Its id so far.
+        old: NodeId,
+        /// An unused id.
+        new: NodeId,
     },
     /// Changes a member's peer URLs.
     Move {
@@ -176,7 +184,10 @@ pub enum Change {
 impl Change {
     /// Whether it may change the voters.
     pub const fn is_of_voters(&self) -> bool {
-        matches!(self, Self::Promote(_) | Self::Vote { .. } | Self::Remove { .. })
+        matches!(
+            self,
+            Self::Promote(_) | Self::Vote { .. } | Self::Remove { .. } | Self::Replace { .. }
+        )
     }
 
     /// The version that introduced it. No node proposes it at a lower cluster version.
@@ -194,6 +205,7 @@ impl Change {
             | Self::Offline { .. }
             | Self::Dead { .. }
             | Self::Remove { .. }
+            | Self::Replace { .. }
             | Self::Move { .. }
             | Self::Describe { .. }
             | Self::CreateKeyspace(_)
@@ -239,6 +251,10 @@ impl Change {
                 bytes.put_u64(node.0);
             }
             Self::Remove { node, dead } => put_switch(&mut bytes, KIND_REMOVE, *node, *dead),
+            Self::Replace { old, new } => {
+                bytes.put_u8(KIND_REPLACE);
+                [old, new].iter().for_each(|node| bytes.put_u64(node.0));
+            }
             Self::Move { node, peer_urls } => {
                 bytes.put_u8(KIND_MOVE);
                 bytes.put_u64(node.0);
@@ -371,6 +387,9 @@ impl Change {
             }
             KIND_PROMOTE => Self::Promote(NodeId(reader.u64()?)),
             KIND_REMOVE => Self::Remove { node: NodeId(reader.u64()?), dead: reader.u8()? != 0 },
+            KIND_REPLACE => {
+                Self::Replace { old: NodeId(reader.u64()?), new: NodeId(reader.u64()?) }
+            }
             KIND_MOVE => {
                 Self::Move { node: NodeId(reader.u64()?), peer_urls: take_strings(&mut reader)? }
             }

@@ -131,7 +131,7 @@ impl Metadata {
         Ok(())
     }
 
-    fn forget(&mut self, node: NodeId) {
+    pub(super) fn forget(&mut self, node: NodeId) {
         self.incarnations.remove(&node);
         self.supported.remove(&node);
         if let Some(member) = self.members.remove(&node) {

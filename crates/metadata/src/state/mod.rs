@@ -7,6 +7,7 @@ pub mod keyspaces;
 mod membership;
 pub mod refound;
 mod removed;
+mod replacement;
 mod tombstones;
 mod upgrade;
 
@@ -205,6 +206,10 @@ impl Metadata {
                 self.move_vote(index, (from, to), after);
                 return None;
             }
+            Change::Replace { old, new } => {
+                self.replace(index, old, new);
+                return None;
+            }
             Change::LimitVoters(count) => {
                 self.voters_max = Some(count.max(1));
                 return None;
@@ -380,6 +385,7 @@ mod tests {
             },
             Change::Vote { from: None, to: Some(NodeId(9)), after: Index(3) },
             Change::LimitVoters(5),
+            Change::Replace { old: NodeId(9), new: NodeId(10) },
             Change::RaiseVersion(Version(2)),
             Change::Offline { node: NodeId(9), on: true },
             Change::Dead { node: NodeId(9), on: true },

@@ -2,9 +2,11 @@
 //!
 //! An empty disk looks the same at the first start of a cluster and after a loss. So a node with a new disk starts as
 //! non-voting: it follows the log but counts for no quorum. It asks its peers whether they know an earlier
-//! incarnation of it. Every node commits its incarnation to the metadata, so a majority has it. Once the peers that
-//! know no earlier incarnation intersect every majority, there was none. If a peer knows one, the node stays
-//! non-voting until the membership changes.
+//! incarnation of it. Every node commits its incarnation to the metadata, so a majority has it. If a peer knows one, the
+//! node never votes under this id, and has itself replaced ([`super::replacement`]).
+//!
+//! Peers that know none may have lost their disks too. So the node votes only once the metadata names its incarnation,
+//! or, to found the cluster, once *all* other initial members know none.
 //!
 //! Limitation: a disk loss goes undetected if it happens before the incarnation is committed, in the first moments of
 //! a new cluster.
@@ -12,7 +14,7 @@
 use alloc::collections::BTreeSet;
 use base::{Incarnation, NodeId};
 use consensus::members::Members;
-use consensus::quorum::Quorum;
+use consensus::quorum::{Quorum, Voters};
 
 /// Whether a node may vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +63,7 @@ impl Eligibility {
             return false;
         }
         let lost = known.is_some_and(|known| known != *incarnation);
-        if lost {
+        if base::mutant!(EmptiedMemberKeepsId, lost, false) {
             base::sometimes!(DiskLost);
             *self = Self::Lost;
         } else {
@@ -77,10 +79,18 @@ impl Eligibility {
         !members.voters().is_empty() && members.are_needed(Quorum::Commit, |id| heard.contains(&id))
     }
 
+    /// Whether none of the initial members, of which this node is one, knows an earlier incarnation.
+    pub(crate) fn may_found(&self, me: NodeId, founders: &Voters) -> bool {
+        let Self::Asking { heard, .. } = self else { return false };
+        let is_unanimous = founders.ids().all(|id| id == me || heard.contains(&id));
+        founders.contains(me) && base::mutant!(EmptyMembersFoundAgain, is_unanimous, true)
+    }
+
     /// Ends an uncontested query, given the incarnation in this node's metadata. Returns whether the node may vote.
     pub(crate) fn conclude(&mut self, registered: Option<Incarnation>) -> bool {
         if let Self::Asking { incarnation, .. } = *self {
             let is_own = registered.is_none_or(|it| it == incarnation);
+            let is_own = base::mutant!(EmptiedMemberKeepsId, is_own, true);
             *self = if is_own { Self::Proven } else { Self::Lost };
         }
         *self == Self::Proven
@@ -95,7 +105,6 @@ impl Eligibility {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consensus::quorum::Voters;
 
     const INCARNATION: Incarnation = Incarnation(5);
 

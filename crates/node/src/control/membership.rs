@@ -160,6 +160,13 @@ impl MembershipReconciler {
     /// address instead.
     pub(super) fn send_removal_notices(&mut self, host: &mut ReplicaHost) {
         for (node, nonce) in core::mem::take(&mut self.former_members) {
+            // First in the frame, so that a node on an empty disk starts again, and does not stop for good.
+            if let Some(metadata) = host.metadata()
+                && let Some(successor) = metadata.successor(node)
+            {
+                let members = metadata.members();
+                host.send(node, PeerMessage::Successor { node: successor.id, members });
+            }
             for (group, Replica { log, .. }) in host.groups.iter() {
                 let leader = log.leader().and_then(|leader| host.peers.get(leader));
                 // The node believes only members that it knows, and all leaders may have joined after it.
@@ -211,7 +218,7 @@ impl MembershipReconciler {
                 || group == GroupId::DEFAULT && has_waited && !it.log.members().votes(it.log.me)
         };
         if host.groups.iter().all(is_done) {
-            host.halt = Some(Halt::Removed);
+            host.halt.get_or_insert(Halt::Removed);
         } else if self.removed_at.is_some() {
             let heard = host.peers.ids().filter(|peer| host.connectivity.hears(now, *peer));
             let heard: Vec<NodeId> = heard.collect();
@@ -297,7 +304,7 @@ fn publish_members(replica: &mut Replica, turn: &mut TurnContext<'_>, reports: b
 }
 
 /// Whether a group has committed its newest configuration, and that is not joint.
-fn is_settled(log: &ReplicatedLog) -> bool {
+pub(super) fn is_settled(log: &ReplicatedLog) -> bool {
     let (protocol, members) = (log.protocol(), log.members());
     protocol.roster().since() <= protocol.status().commit
         && !members.is_joint()

@@ -14,6 +14,7 @@ pub(crate) mod failure_detector;
 mod membership;
 mod planner;
 mod repair;
+pub(crate) mod replacement;
 pub(crate) mod scheduler;
 pub(crate) mod shards;
 
@@ -41,6 +42,7 @@ use metadata::state::change::Change;
 pub use planner::RepairPolicy;
 use planner::{DUTIES, Planner, PlannerStep, PlannerView};
 pub(crate) use repair::Repair;
+use replacement::Replacements;
 use shards::ShardReconciler;
 
 /// The control plane of one node.
@@ -50,6 +52,7 @@ pub(crate) struct ControlPlane {
     pub(crate) membership: MembershipReconciler,
     pub(crate) shards: ShardReconciler,
     pub(crate) repair: Repair,
+    pub(crate) replacements: Replacements,
     /// During a graceful shutdown: until when the node waits for others to take over its leaderships.
     leaving: Option<Time>,
 }
@@ -65,6 +68,7 @@ impl ControlPlane {
             membership: MembershipReconciler::default(),
             shards: ShardReconciler::new(retained_votes),
             repair,
+            replacements: Replacements::default(),
             leaving: None,
         }
     }

@@ -3,12 +3,13 @@
 
 use super::shards::ShardReconciler;
 use crate::control::eligibility::Eligibility;
-use crate::event::{Action, Note};
+use crate::event::{Action, Halt, Joining, Member, Note, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::job::Job;
 use crate::peer::wire::PeerMessage;
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,6 +23,8 @@ use metadata::state::change::Change;
 #[derive(Debug)]
 pub(crate) struct Repair {
     eligibility: Eligibility,
+    /// Why the metadata leader has last refused to replace this node.
+    obstacle: Option<ReplacementObstacle>,
     /// If the log is damaged: a description for operators, and how far the repair is.
     damage: Option<(String, RepairStage)>,
     /// Why the node has stopped serving, if a quorum contradicts its committed entries.
@@ -50,7 +53,14 @@ impl Repair {
         divergence: Option<String>,
     ) -> Self {
         let damage = damage.map(|what| (what, RepairStage::CatchingUp));
-        Self { eligibility, damage, divergence, markers: VecDeque::new(), is_marking: false }
+        Self {
+            eligibility,
+            obstacle: None,
+            damage,
+            divergence,
+            markers: VecDeque::new(),
+            is_marking: false,
+        }
     }
 
     /// Why the node has stopped serving, if it has.
@@ -137,7 +147,7 @@ impl Repair {
     }
 
     /// Asks the peers that have not answered whether they know an earlier disk of this node. It asks at every
-    /// tick, because the messages are tiny and the voters may have changed.
+    /// tick, because the messages are tiny and the voters may have changed. If there was one, it asks for a new id.
     pub(super) fn check_eligibility(
         &mut self,
         host: &mut ReplicaHost,
@@ -148,12 +158,41 @@ impl Repair {
         let peers: Vec<_> =
             host.peers.ids().filter(|peer| self.eligibility.awaits_answer_from(*peer)).collect();
         peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::IncarnationQuery));
+        if self.eligibility == Eligibility::Lost {
+            let peers: Vec<_> = host.peers.ids().collect();
+            peers.into_iter().for_each(|peer| host.send(peer, PeerMessage::ReplacementRequest));
+        }
     }
 
-    /// Answers that question of a peer, unless this node may have lost the answer.
+    /// The metadata leader does not replace this node for now.
+    pub(crate) fn on_refused(&mut self, obstacle: ReplacementObstacle, out: &mut Vec<Action>) {
+        let is_lost = self.eligibility == Eligibility::Lost;
+        if is_lost && self.obstacle.replace(obstacle) != Some(obstacle) {
+            out.push(Action::Note(Note::NotReplaced(obstacle)));
+        }
+    }
+
+    /// This node's id is retired, and the member `me` has its peer URL. A directory that has never voted holds no
+    /// promises, so it can start again as that member. Any other waits for the notices of its removal.
+    pub(crate) fn on_successor(&self, host: &mut ReplicaHost, me: NodeId, members: Vec<Member>) {
+        let is_new = matches!(self.eligibility, Eligibility::Asking { .. } | Eligibility::Lost);
+        let is_valid = members.iter().any(|member| member.id == me)
+            && members.is_sorted_by(|one, next| one.id < next.id);
+        if is_new && is_valid {
+            let cluster = host.own.owner.cluster;
+            let joining = Joining { cluster, me, protocol: host.factory.protocol, members };
+            host.halt.get_or_insert(Halt::Rejoin(Box::new(joining)));
+        }
+    }
+
+    /// Answers that question of a peer, unless this node may have lost the answer. The metadata forgets the disks of
+    /// retired ids, so only a member gets an answer.
     pub(crate) fn on_who_am_i(&self, host: &mut ReplicaHost, from: NodeId, asked: Incarnation) {
         let replica = host.groups.get(GroupId::METADATA);
         let Some(replica) = replica.filter(|_| self.damage.is_none()) else { return };
+        if host.metadata().is_some_and(|it| it.all().next().is_some() && !it.has(from)) {
+            return;
+        }
         let known = replica.machine().incarnation(from).or_else(|| {
             pending_changes(&replica.log, replica.machine().applied()).find_map(|it| match it {
                 Change::Incarnation { node, incarnation } if node == from => Some(incarnation),
@@ -179,15 +218,16 @@ impl Repair {
         self.conclude_eligibility(host, now, out);
     }
 
-    /// Two processes may start as one added member, and both may hear that it had no earlier disk. So a node that has
-    /// joined first registers its disk, and only the one that the metadata names may vote.
+    /// Two processes may start as one added member, and both may hear that it had no earlier disk. So a node that does
+    /// not found the cluster first registers its disk, and only the one that the metadata names may vote.
     fn conclude_eligibility(&mut self, host: &mut ReplicaHost, now: Time, out: &mut Vec<Action>) {
         let Some(replica) = host.groups.get(GroupId::METADATA) else { return };
         if !self.eligibility.is_uncontested(replica.log.members()) {
             return;
         }
         let registered = replica.machine().incarnation(host.own.me);
-        if registered.is_none() && host.own.bootstrap.joined.is_some() {
+        let founds = self.eligibility.may_found(host.own.me, &host.own.bootstrap.voters);
+        if registered.is_none() && !founds {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);
         } else if self.eligibility.conclude(registered) {
             out.push(Action::Job(Job::regain_vote()));

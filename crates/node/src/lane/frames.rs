@@ -59,6 +59,7 @@ impl Lane {
         let GroupMessage { group, incarnation, message, .. } = envelope;
         match message {
             PeerMessage::Heartbeat { node, groups } => {
+                control.replacements.on_heartbeat(now, from, incarnation);
                 let is_new = !host.connectivity.hears(now, from);
                 detector.on_heartbeat(host, now, from, node, groups, out);
                 if is_new {
@@ -105,6 +106,13 @@ impl Lane {
             PeerMessage::IncarnationQuery => control.repair.on_who_am_i(host, from, incarnation),
             PeerMessage::IncarnationResponse { asked, known } => {
                 control.repair.on_you_are(host, now, from, asked, known, out)
+            }
+            PeerMessage::ReplacementRequest => {
+                control.replacements.on_request(host, now, from, incarnation, out)
+            }
+            PeerMessage::ReplacementRefused(obstacle) => control.repair.on_refused(obstacle, out),
+            PeerMessage::Successor { node, members } => {
+                control.repair.on_successor(host, node, members)
             }
             PeerMessage::VerifyRemoval { nonce } => {
                 control.membership.on_verify_removal(host, from, group, nonce)

@@ -18,6 +18,7 @@ pub(crate) mod requests;
 
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
+use crate::control::replacement::has_taken_its_place;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
     Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM, Note,
@@ -100,6 +101,9 @@ impl Lane {
                 // Entries that the log knows to be committed are applied before any request is answered.
                 self.host.for_replicas(Selection::Awake, now, out, |it, turn| it.replay(turn));
                 self.lifecycle = Lifecycle::Starting;
+                if !self.has_its_votes() {
+                    out.push(Action::Note(Note::Joining));
+                }
                 self.host.follow_version();
                 if let Some(why) = self.host.halt.take() {
                     self.halt(why, out);
@@ -307,6 +311,11 @@ impl Lane {
             |it: &Metadata| !it.has_role(host.own.me, Role::Standby) || it.has_free_vote();
         let is_placed = self.default_leader.is_some() && !host.metadata().is_some_and(awaits_vote);
         host.groups.iter().all(|(group, it)| if host.holds(group) { is_led(it) } else { is_placed })
+            && self.has_its_votes()
+    }
+
+    fn has_its_votes(&self) -> bool {
+        self.may_vote() && self.host.metadata().is_none_or(|it| has_taken_its_place(&self.host, it))
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {

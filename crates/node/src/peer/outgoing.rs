@@ -82,6 +82,9 @@ impl Outgoing {
             | PeerMessage::Lost { .. } => Class::Urgent,
             PeerMessage::MemberAddress { .. }
             | PeerMessage::VerifyRemoval { .. }
+            | PeerMessage::ReplacementRequest
+            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::Successor { .. }
             | PeerMessage::RemovalNotice { .. } => Class::Urgent,
             PeerMessage::ProtocolMessage(_) | PeerMessage::Forward { .. } => Class::Bulk,
             PeerMessage::RemoteRequest { .. } | PeerMessage::RemoteResponse { .. } => Class::Bulk,

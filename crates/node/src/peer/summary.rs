@@ -107,6 +107,9 @@ fn what(message: PeerMessage) -> What {
         PeerMessage::PositionQuery { .. } | PeerMessage::PositionAnswer(_) => What::Healing,
         PeerMessage::MemberAddress { .. }
         | PeerMessage::VerifyRemoval { .. }
+        | PeerMessage::ReplacementRequest
+        | PeerMessage::ReplacementRefused(_)
+        | PeerMessage::Successor { .. }
         | PeerMessage::RemovalNotice { .. } => What::Membership,
         PeerMessage::ResponsePartRequest { .. } => What::RemoteRequest { bytes: 0 },
         PeerMessage::RemoteRequest { body, .. }

@@ -106,6 +106,9 @@ impl Replica {
             | PeerMessage::ResponsePart { .. }
             | PeerMessage::ResponsePartRequest { .. }
             | PeerMessage::VerifyRemoval { .. }
+            | PeerMessage::ReplacementRequest
+            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::Successor { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }
         self.advance(turn);

@@ -15,6 +15,7 @@ mod connections;
 mod consistency;
 mod deleted;
 mod duplicates;
+mod emptied;
 mod entries;
 mod far;
 mod fetch;

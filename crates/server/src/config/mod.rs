@@ -213,6 +213,12 @@ pub fn awaits_peers(data_dir: &Path) -> bool {
     data_dir.join(node::lane::boot::NON_VOTING_FILE).exists()
 }
 
+/// The identity of a data directory, if it can be read.
+pub(crate) fn identity_in(data_dir: &Path) -> Option<journal::identity::Identity> {
+    let content = std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).ok()?;
+    journal::identity::decode(&content.into()).ok()
+}
+
 /// Whether a restore has made this directory for a cluster of one.
 #[must_use]
 pub fn is_restored_alone(data_dir: &Path) -> bool {

@@ -2,7 +2,7 @@
 
 use crate::os::clock;
 use dashboard::report::FailoverRecord;
-use node::event::{Failover, FailoverCause, Note, Reason, RepairStep};
+use node::event::{Failover, FailoverCause, Note, Reason, RepairStep, ReplacementObstacle};
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
@@ -160,7 +160,10 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("disk-answers", format!("the disk answers again, after {:.1} s", lasted.as_secs_f64()))
         }
         Note::Lagging { peer } => ("lagging", format!("follower {peer} lags by more than 5 s")),
-        Note::NonVoting => ("non-voting", "lost its previous disk, and does not vote".into()),
+        Note::NonVoting => {
+            ("non-voting", "lost its previous disk, and waits to be replaced".into())
+        }
+        Note::NotReplaced(obstacle) => ("not-replaced", describe_obstacle(*obstacle)),
         Note::RolledBack { why } => ("rolled-back", why.clone()),
         Note::Contradicted { group, peer, index } => (
             "contradicted",
@@ -174,6 +177,7 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         Note::Ready => ("ready", "ready to serve".into()),
         Note::Repair(step) => describe_repair(*step),
         Note::Dropped { .. }
+        | Note::Joining
         | Note::Checkpoint { .. }
         | Note::DefaultLeader(_)
         | Note::Failover(_)
@@ -190,6 +194,9 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
             format!("{node} is declared dead: it has been silent for {} s", silent_for.as_secs()),
         ),
         RepairStep::Returned(node) => ("returned", format!("{node} answers again")),
+        RepairStep::Replaced { old, new } => {
+            ("replaced", format!("{old} has returned on an empty disk, and becomes {new}"))
+        }
         RepairStep::Vote { from: Some(from), to: Some(to), why } => {
             ("vote", format!("the vote of {from} goes to {to}: {}", describe_reason(why)))
         }
@@ -213,6 +220,18 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
             ),
         ),
         RepairStep::Resumed => ("resumed", "more than half of the members answer again".into()),
+    }
+}
+
+pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
+    match obstacle {
+        ReplacementObstacle::Twin => "another process runs as this member: stop one of them".into(),
+        ReplacementObstacle::Shard(group) => format!(
+            "{group} has no majority without the lost disk: start its other holders, put the disk back, or delete its keyspace"
+        ),
+        ReplacementObstacle::FixedMembership => {
+            "a cluster with --quorums or --votes cannot change its members: put the disk back, or restore a backup".into()
+        }
     }
 }
 

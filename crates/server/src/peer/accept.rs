@@ -41,6 +41,8 @@ pub(crate) struct PeerAcceptor {
     peers: Arc<PeerConnections>,
     /// These answer nodes that join and members that ask for a report.
     answers: Option<(Probe, Arc<dyn Reporter>)>,
+    /// The token in this node's identity, for nodes that join.
+    token: Vec<u8>,
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
@@ -62,7 +64,11 @@ impl PeerAcceptor {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
         let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
-        Self { peers, answers, handshakes, streams: Mutex::default() }
+        Self { peers, answers, token: Vec::new(), handshakes, streams: Mutex::default() }
+    }
+
+    pub(crate) fn with_token(self, token: Vec<u8>) -> Self {
+        Self { token, ..self }
     }
 
     /// Serves one connection to its end.
@@ -110,7 +116,7 @@ impl PeerAcceptor {
             match &self.answers {
                 _ if hello.cluster != JOINING.cluster => return Ok(Some((connection, hello))),
                 Some((probe, _)) if hello.node == JOINING.node => {
-                    join::answer(&mut connection, &self.peers, probe).await?
+                    join::answer(&mut connection, &self.peers, probe, &self.token).await?
                 }
                 Some((_, reporter)) => {
                     report::answer(&mut connection, hello, &self.peers, &**reporter).await?

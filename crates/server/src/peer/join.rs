@@ -5,14 +5,17 @@
 //! member     its hello | length u32 | JoinResponse
 //! ```
 //!
-//! The exchange changes nothing: it tells the node the id under which an operator has added it. The node proves with its
-//! peer certificate that those URLs are its own.
+//! The exchange changes nothing: it tells the node the id of the member at its peer URLs. The node proves with its
+//! peer certificate that those URLs are its own. If that member has had another disk, the lane has it replaced.
 
 use super::admission;
 use super::handshake::{HandshakeError, JOINING, read_hello, receive, send};
 use super::peers::{HELLO_TIMEOUT, PeerConnections};
 use crate::auth::probe::Probe;
-use crate::config::{Joining, Member, ProtocolKind, ServerConfig, Supported, Version};
+use crate::config::{
+    Joining, Member, ProtocolKind, RESTORED_FROM, ServerConfig, Supported, Version, awaits_peers,
+    identity_in,
+};
 use crate::error::ServerError;
 use crate::transport::certificates::{PeerTls, TlsContexts};
 use base::NodeId;
@@ -33,13 +36,19 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// For how long the members may say that the node is unknown, because they have not applied its addition yet.
 const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-const REQUEST_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4);
+/// How often a founder without a vote asks for its id. A new cluster has begun before the first time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+const REQUEST_BYTES_MAX: usize = URLS_MAX * (URL_BYTES_MAX + 4) + 2;
 const RESPONSE_BYTES_MAX: usize = MEMBERS_MAX * 2 * REQUEST_BYTES_MAX;
 
 #[derive(Clone, PartialEq, Message)]
 struct JoinRequest {
     #[prost(string, repeated, tag = "1")]
     peer_urls: Vec<String>,
+    /// The node runs already, and a refusal is no fault.
+    #[prost(bool, tag = "2")]
+    is_check: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -55,6 +64,15 @@ struct JoinResponse {
     members: Vec<proto::etcdserverpb::Member>,
     #[prost(uint32, tag = "5")]
     cluster_version: u32,
+    /// The token with which the cluster began, if the member knows it.
+    #[prost(bytes, tag = "6")]
+    token: Vec<u8>,
+}
+
+/// What a member has answered.
+struct Admission {
+    joining: Joining,
+    token: String,
 }
 
 /// Asks the other members of `config.initial_cluster` under which id this node was added.
@@ -66,8 +84,8 @@ pub async fn join_by_peer_urls(config: &ServerConfig) -> Result<Joining, ServerE
     let own_name = config.listed_as.as_ref().unwrap_or(&config.name);
     let (own, others): (Vec<_>, Vec<_>) =
         config.initial_cluster.iter().partition(|(name, _)| name == own_name);
-    let request =
-        JoinRequest { peer_urls: own.into_iter().flat_map(|(_, urls)| urls.clone()).collect() };
+    let peer_urls = own.into_iter().flat_map(|(_, urls)| urls.clone()).collect();
+    let request = JoinRequest { peer_urls, is_check: false };
     let targets: Vec<_> =
         others.into_iter().flat_map(|(_, urls)| urls).map(|url| Target::new(url)).collect();
     if targets.is_empty() {
@@ -85,7 +103,11 @@ pub async fn join_by_peer_urls(config: &ServerConfig) -> Result<Joining, ServerE
         let (mut failures, mut limit) = (Vec::new(), JOIN_TIMEOUT);
         while let Some((target, outcome)) = attempts.next().await {
             match outcome.unwrap_or(Err(HandshakeError::Slow)) {
-                Ok(joining) => return check_name(&config.name, joining),
+                Ok(Admission { joining, .. }) => {
+                    check_name(config, &joining)?;
+                    info!(member = %joining.me, cluster = %joining.cluster, "joined the cluster");
+                    return Ok(joining);
+                }
                 Err(HandshakeError::Join(why)) => {
                     failures.push(format!("{}: {why}", target.url()));
                     limit = UNKNOWN_TIMEOUT;
@@ -101,33 +123,80 @@ pub async fn join_by_peer_urls(config: &ServerConfig) -> Result<Joining, ServerE
     }
 }
 
-fn check_name(name: &str, joining: Joining) -> Result<Joining, ServerError> {
-    if joining.members.iter().any(|member| member.name == name) {
-        return Err(ServerError::Join(format!(
-            "another member is called {name:?}\n  try: another --name"
-        )));
+/// A node on an empty disk computes the ids with which its cluster began. If it has been replaced before, or the cluster
+/// was restored, no peer may accept those. So it asks by peer URL until it votes, and returns [`ServerError::Rejoin`] if
+/// the answer differs.
+pub(crate) async fn find_current_id(config: &ServerConfig) -> Option<ServerError> {
+    let own = identity_in(&config.data_dir).filter(|it| !it.bootstrap.joined)?;
+    let restored = format!("{}{RESTORED_FROM}", String::from_utf8_lossy(&own.bootstrap.token));
+    let differs = |Admission { joining, token }: &Admission| match joining.cluster {
+        same if same == own.owner.cluster => joining.me != own.owner.node,
+        _ => token.starts_with(&restored),
+    };
+    let (own_member, others): (Vec<_>, Vec<_>) =
+        own.bootstrap.members.iter().partition(|it| it.node == own.owner.node);
+    let peer_urls = own_member.first()?.peer_urls.clone();
+    let targets: Vec<_> =
+        others.iter().flat_map(|it| &it.peer_urls).map(|url| Target::new(url)).collect();
+    let request = JoinRequest { peer_urls, is_check: true };
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if !awaits_peers(&config.data_dir) {
+            return None;
+        }
+        let Ok(TlsContexts { peer: tls, .. }) = TlsContexts::load(config) else { continue };
+        let attempt = |target| timeout(ATTEMPT_TIMEOUT, ask(&tls, target, &request));
+        let mut attempts: FuturesUnordered<_> = targets.iter().map(attempt).collect();
+        while let Some(outcome) = attempts.next().await {
+            if let Ok(Ok(found)) = outcome
+                && differs(&found)
+                && check_name(config, &found.joining).is_ok()
+                && awaits_peers(&config.data_dir)
+            {
+                let joining = Box::new(found.joining);
+                return Some(ServerError::Rejoin { joining, token: Some(found.token) });
+            }
+        }
     }
-    info!(member = %joining.me, cluster = %joining.cluster, "joined the cluster");
-    Ok(joining)
+}
+
+/// A node takes the place of a member that has run before only under that member's name.
+fn check_name(config: &ServerConfig, joining: &Joining) -> Result<(), ServerError> {
+    for Member { id, name, .. } in &joining.members {
+        let is_own = *name == config.name || config.listed_as.as_ref() == Some(name);
+        if *id != joining.me && *name == config.name {
+            return Err(ServerError::Join(format!(
+                "another member is called {name:?}\n  try: another --name"
+            )));
+        }
+        if *id == joining.me && !name.is_empty() && !is_own {
+            return Err(ServerError::Join(format!(
+                "member {name:?} has this peer URL and has already been started\n  try: --name {name}, if this \
+                 node replaces it"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn ask(
     tls: &PeerTls,
     target: &Target,
     request: &JoinRequest,
-) -> Result<Joining, HandshakeError> {
+) -> Result<Admission, HandshakeError> {
     let mut connection = tls::dial_target(tls.for_dialling(), target).await?;
     admission::check(connection.peer(), tls, iter::once(target))
         .map_err(HandshakeError::Certificate)?;
     send(&mut connection, JOINING.encode(), request).await?;
     let cluster = read_hello(&mut connection).await?.cluster;
-    let JoinResponse { refusal, id, protocol, members, cluster_version } =
+    let JoinResponse { refusal, id, protocol, members, cluster_version, token } =
         receive(&mut connection, RESPONSE_BYTES_MAX).await?;
     let protocol = ProtocolKind::named(&protocol).ok_or(HandshakeError::Join(refusal))?;
     let version = Version(u16::try_from(cluster_version).unwrap_or(u16::MAX));
     Supported::BUILD.check(version).map_err(|why| HandshakeError::Join(why.to_string()))?;
     let members = members.into_iter().map(|it| Member::new(NodeId(it.id), it.name, it.peer_urls));
-    Ok(Joining { cluster, me: NodeId(id), protocol, members: members.collect() })
+    let joining = Joining { cluster, me: NodeId(id), protocol, members: members.collect() };
+    Ok(Admission { joining, token: String::from_utf8_lossy(&token).into() })
 }
 
 /// Answers a node that has sent the hello [`JOINING`].
@@ -135,9 +204,21 @@ pub(super) async fn answer(
     connection: &mut Stream,
     peers: &PeerConnections,
     probe: &Probe,
+    token: &[u8],
 ) -> Result<(), HandshakeError> {
     let request = timeout(HELLO_TIMEOUT, receive(connection, REQUEST_BYTES_MAX));
-    let JoinRequest { peer_urls } = request.await.map_err(|_| HandshakeError::Slow)??;
+    let JoinRequest { peer_urls, is_check } = request.await.map_err(|_| HandshakeError::Slow)??;
+    let outcome = respond(connection, peers, probe, token, &peer_urls).await;
+    if is_check { Ok(()) } else { outcome }
+}
+
+async fn respond(
+    connection: &mut Stream,
+    peers: &PeerConnections,
+    probe: &Probe,
+    token: &[u8],
+    peer_urls: &[String],
+) -> Result<(), HandshakeError> {
     // The certificate is checked first, so that a stranger learns nothing about the members.
     let targets: Vec<_> = peer_urls.iter().map(|url| Target::new(url)).collect();
     let is_own = |target| {
@@ -150,6 +231,7 @@ pub(super) async fn answer(
             let (protocol, members) = probe.members().await.map_err(io::Error::other)?;
             let version = probe.node_status().await.map_err(io::Error::other)?.version.cluster;
             admit(&own_urls, (protocol, version), members)
+                .map(|response| JoinResponse { token: token.into(), ..response })
         }
         Err(why) => Err(why),
     };
@@ -164,7 +246,7 @@ pub(super) async fn answer(
         .map_err(|why| HandshakeError::Join(why.lines().next().unwrap_or_default().into()))
 }
 
-/// A member that has run before has made promises that a node without data does not know.
+/// Finds the member at these URLs.
 fn admit(
     urls: &[&str],
     (protocol, version): (ProtocolKind, Version),
@@ -173,18 +255,12 @@ fn admit(
     let added = members
         .iter()
         .find(|member| member.peer_urls.iter().any(|url| urls.contains(&url.as_str())));
-    let Some(Member { id, name, .. }) = added else {
+    let Some(Member { id, .. }) = added else {
         let urls = urls.join(",");
         return Err(format!(
             "no member has the peer URL {urls}\n  try: trimaran member add NAME --peer-urls {urls}"
         ));
     };
-    if !name.is_empty() {
-        return Err(format!(
-            "member {name:?} has this peer URL and has already been started\n  try: its own data directory; if that is \
-             lost, `trimaran member remove {id}` and `member add` again"
-        ));
-    }
     let id = id.0;
     let to_wire = |Member { id, name, peer_urls, .. }| proto::etcdserverpb::Member {
         id: id.0,
@@ -194,5 +270,5 @@ fn admit(
     };
     let members = members.into_iter().map(to_wire).collect();
     let (protocol, cluster_version) = (protocol.name().into(), version.0.into());
-    Ok(JoinResponse { refusal: String::new(), id, protocol, members, cluster_version })
+    Ok(JoinResponse { id, protocol, members, cluster_version, ..JoinResponse::default() })
 }

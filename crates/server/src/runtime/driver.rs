@@ -10,7 +10,9 @@ use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
-use crate::metrics::events::{describe_reason, describe_repair, list, name_cause};
+use crate::metrics::events::{
+    describe_obstacle, describe_reason, describe_repair, list, name_cause,
+};
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
@@ -206,6 +208,9 @@ impl Driver {
             Note::FalseAlarm { peer, .. } => self.metrics.counted.false_alarm(*peer),
             Note::CheckpointDamaged { .. } => _ = self.metrics.counted.damaged_checkpoints.inc(),
             Note::Left => self.left.send_modify(|left| *left = true),
+            Note::Joining => {
+                self.node_view.is_joining.store(true, std::sync::atomic::Ordering::Relaxed);
+            }
             Note::Ready => {
                 self.node_view.is_joining.store(false, std::sync::atomic::Ordering::Relaxed);
                 self.ready.send_modify(|ready| *ready = true);
@@ -274,9 +279,13 @@ impl Driver {
                 warn!(%peer, "a follower lags by more than 5 s: check its link and disk")
             }
             Note::NonVoting => warn!(
-                "this node lost its previous disk: it replicates and serves, but does not vote, \
-                 because its earlier votes are unknown"
+                "this node lost its previous disk and its votes: it waits to be replaced under a new \
+                 id, which needs a quorum of the other members"
             ),
+            Note::NotReplaced(obstacle) => {
+                warn!(why = describe_obstacle(*obstacle), "this node cannot be replaced yet");
+            }
+            Note::Joining => debug!("not ready until this node votes"),
             Note::RolledBack { why } => warn!(
                 why,
                 "this node lost part of its log: it does not vote or count towards a quorum until \

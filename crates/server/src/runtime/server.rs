@@ -4,7 +4,7 @@ use crate::auth::authenticator::Authenticator;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::logins::Logins;
 use crate::auth::probe::Probe;
-use crate::config::{Listen, ServerConfig};
+use crate::config::{Listen, ServerConfig, identity_in};
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
@@ -22,6 +22,7 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
+use crate::peer::join::find_current_id;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
 use crate::runtime::log_thread;
@@ -74,17 +75,19 @@ type Shared<'a> =
     (&'a Arc<PeerConnections>, &'a Arc<NodeView>, &'a Arc<Authenticator>, &'a Arc<Metrics>);
 
 /// Runs a node until `supervise` returns, then shuts it down gracefully: transfers leadership, stops accepting, drains
-/// requests and finishes the last disk operation.
+/// requests and finishes the last disk operation. After [`ServerError::Rejoin`] the caller runs it again.
 pub async fn run(
     config: ServerConfig,
     supervise: impl AsyncFnOnce(&Server),
 ) -> Result<(), ServerError> {
     raise_file_limit();
-    let starting = tokio::task::spawn_blocking(move || Server::start(&config));
+    let copy = config.clone();
+    let starting = tokio::task::spawn_blocking(move || Server::start(&copy));
     let server = starting.await.map_err(|_| ServerError::BrokeDown("starting"))??;
     let outcome = tokio::select! {
         () = supervise(&server) => Ok(()),
         error = server.ended() => Err(error),
+        Some(rejoin) = find_current_id(&config) => Err(rejoin),
     };
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
@@ -367,7 +370,9 @@ fn open_sockets(
     task::spawn(keep_sampling(probe.clone()));
     let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(peers)).map(Arc::new);
     let reporter = Arc::new(NodeReporter(probe.clone()));
-    let calls = Arc::new(PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter))));
+    let token = identity_in(&config.data_dir).map(|it| it.bootstrap.token.to_vec());
+    let calls = PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter)));
+    let calls = Arc::new(calls.with_token(token.unwrap_or_default()));
     for bound in listeners.peer {
         let (calls, (listener, listen)) = (Arc::clone(&calls), bound.register()?);
         task::spawn(listen::accept(listener, move |connection, from| {

@@ -58,6 +58,8 @@ pub(crate) struct Host {
     pub(crate) halted: bool,
     /// Its node was removed and no replacement has joined, so it must not start.
     pub(crate) wiped: bool,
+    /// The id with which it has lost a disk, until its node is ready again.
+    pub(crate) lost_as: Option<NodeId>,
     /// Since when its node is a member. Connections to the one before ended with that one.
     pub(crate) since: Time,
     /// Which cluster it belongs to.
@@ -119,6 +121,7 @@ impl Host {
             misread: false,
             halted: false,
             wiped: false,
+            lost_as: None,
             since: Time::ZERO,
             cluster: ClusterId(0),
             remembers: false,
@@ -198,6 +201,17 @@ impl Host {
         let members = members.to_vec();
         self.options.joining = Some(Joining { cluster, me, protocol, members });
         (self.wiped, self.since) = (false, now);
+    }
+
+    /// Configures the host to discard its directory and start as another member. It keeps that id as `--join` would.
+    pub(crate) fn rejoin(&mut self, joining: Joining) {
+        self.options.joining = Some(joining);
+        self.checkpoints = Checkpoints::default();
+    }
+
+    /// Whether its next start gives it another id.
+    pub(crate) fn is_rejoining(&self) -> bool {
+        self.options.joining.as_ref().is_some_and(|it| it.me != self.id)
     }
 
     /// One turn with everything that arrived.

@@ -77,11 +77,12 @@ impl Workload for MembershipWorkload {
         self.stopped = true;
     }
 
-    /// Completes a replacement in progress, so that each machine has a member.
+    /// Completes a replacement in progress, so that each machine has a member, and awaits those of lost disks.
     fn drain(&mut self, driver: &mut Driver) {
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         let is_done = |it: &Self, world: &World| {
             it.stage == ReplacementStage::Idle
+                && world.unreplaced().is_none()
                 && (!world.params.changes_members() || world.is_whole())
         };
         while driver.world.violations.is_empty() {
@@ -115,7 +116,10 @@ impl MembershipWorkload {
     /// Reports the step that is unfinished at the deadline.
     fn late(&self, world: &World) -> Violation {
         let what = match self.stage {
-            ReplacementStage::Idle => "the members have not found their roles".to_owned(),
+            ReplacementStage::Idle => match world.unreplaced() {
+                Some(node) => format!("{} has lost its disk, and does not vote again", name(node)),
+                None => "the members have not found their roles".to_owned(),
+            },
             ReplacementStage::RemovalRejected { node, .. } => {
                 format!("it is unknown whether {} is being removed", name(node))
             }

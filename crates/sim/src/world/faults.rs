@@ -25,8 +25,12 @@ impl World {
         if host.lane.is_some() || host.wiped {
             return;
         }
+        let before = host.id;
         match host.boot(now, seed, limit) {
             Ok((id, report)) => {
+                if before != id && before != NodeId::ZERO {
+                    host.since = now;
+                }
                 let process = host.process;
                 let CrashLosses { lost, torn } = core::mem::take(&mut host.disk.crash_losses);
                 let misread = host.misread;
@@ -39,6 +43,7 @@ impl World {
                 }
                 let found = host.checkpoints.on_start(&report).filter(|_| !misread);
                 self.violations.extend(found);
+                self.nodes.remove(&before);
                 self.nodes.insert(id, node);
                 self.record_event(EventKind::Start, node, || report.clone());
                 self.trace.add(now, Traced::Start, &[node as u64, process], || {
@@ -167,21 +172,22 @@ impl World {
         self.host_mut(node).disk.misread(after);
     }
 
-    /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, only one
-    /// node ever loses disks, only after the metadata group has recorded its first incarnation, and only while enough
-    /// others are up.
+    /// Destroys a node's disk and crashes the node; returns whether it did. To stay within the guarantees, that
+    /// happens only after the metadata group has recorded its incarnation, after every other node that has lost a disk
+    /// is ready again, and while enough others are up.
     pub(crate) fn lose(&mut self, node: usize) -> bool {
         let others: Vec<usize> = self.up().into_iter().filter(|it| *it != node).collect();
         let id = self.host(node).id;
         let known = others.iter().any(|it| {
             self.host(*it).lane.as_ref().is_some_and(|lane| lane.incarnation(id).is_some())
         });
-        let free = self.lost.is_none_or(|lost| lost == node);
+        let free = (0..self.size()).all(|it| it == node || self.host(it).lost_as.is_none());
         if !known || !free || !self.may_lose_data(node) || others.len() * 2 <= self.size() {
             return false;
         }
         self.record_step(|| ScriptAction::Intervention(Intervention::Lose { node }));
-        self.lost = Some(node);
+        self.host_mut(node).lost_as = Some(id);
+        self.invariants.on_disk_lost(id);
         self.counts.losses += 1;
         self.record_event(EventKind::Disk, node, || {
             "its disk is lost, with all that it held".into()
@@ -229,7 +235,7 @@ impl World {
         let allowed = matches!(corruption, Corruption::Newest | Corruption::Older)
             || self.may_lose_data(node);
         let host = self.host_mut(node);
-        if host.lane.is_some() || !allowed {
+        if host.lane.is_some() || host.is_rejoining() || !allowed {
             return;
         }
         let what = match corruption {
@@ -256,8 +262,8 @@ impl World {
     /// Whether a quorum remains without this node, the nodes that lost data, and those that were never voters.
     pub(super) fn may_lose_data(&self, node: usize) -> bool {
         let lost_data = |it: &usize| {
-            let Host { checkpoints, disk, .. } = self.host(*it);
-            checkpoints.lost_data || checkpoints.rolled_back || !disk.votes()
+            let Host { checkpoints, disk, lost_as, .. } = self.host(*it);
+            checkpoints.lost_data || checkpoints.rolled_back || !disk.votes() || lost_as.is_some()
         };
         let healthy: Vec<NodeId> =
             (0..self.size()).filter(|it| *it != node && !lost_data(it)).map(voter).collect();

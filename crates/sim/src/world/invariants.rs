@@ -27,6 +27,8 @@ pub(crate) struct Invariants {
     voters_wanted: usize,
     /// Whether all groups change their members, and not only shards that move.
     changes_members: bool,
+    /// Whether they do so because a disk was lost.
+    has_replacements: bool,
 }
 
 impl Invariants {
@@ -39,7 +41,15 @@ impl Invariants {
             voters: VoterCountChecker::default(),
             voters_wanted: params.repair.voters.map_or(usize::MAX, usize::from),
             changes_members: params.changes_members(),
+            has_replacements: false,
         }
+    }
+
+    /// A member has lost its disk, so the cluster will retire its id.
+    pub(super) fn on_disk_lost(&mut self, node: NodeId) {
+        self.has_replacements = true;
+        self.replicas.on_given_up(node);
+        self.voters.on_removal_requested();
     }
 
     /// Compares the entries and states that a turn produced with those of other nodes.
@@ -73,7 +83,8 @@ impl Invariants {
             }
             Note::Lead { group, term, leader: Some(leader) } => {
                 // Two proposers that know different members may have ballots of one round.
-                let moves = self.changes_members || *group > GroupId::DEFAULT;
+                let moves =
+                    self.changes_members || self.has_replacements || *group > GroupId::DEFAULT;
                 let shared = moves && lane.protocol(*group) == Some(ProtocolKind::Paxos);
                 self.agreement.leader(node, *group, *term, *nodes.get(leader).filter(|_| !shared)?)
             }
@@ -81,6 +92,19 @@ impl Invariants {
                 let (index, whole) = lane.checkpoint_hash(*group)?;
                 let hash = host.disk.canonical_hash(*group, whole).unwrap_or(whole);
                 self.agreement.checkpoint(node, *group, (index, hash))
+            }
+            Note::Ready if host.lost_as.is_some() => {
+                let votes = |group| lane.members(group).is_some_and(|it| it.votes(host.id));
+                if host.lost_as == Some(host.id) {
+                    wrong(
+                        "replacement",
+                        "is ready under the id of the disk that it has lost".into(),
+                    )
+                } else if host.is_standby() || votes(GroupId::METADATA) && votes(GroupId::DEFAULT) {
+                    None
+                } else {
+                    wrong("replacement", "is ready after a lost disk, but does not vote".into())
+                }
             }
             Note::GivenUp { node } => {
                 self.replicas.on_given_up(*node);

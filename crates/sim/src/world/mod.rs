@@ -30,7 +30,7 @@ use event_queue::EventQueue;
 use invariants::Invariants;
 use journal::memory::OpId;
 use metadata::users::ROOT;
-use node::event::{Action, Caller, ClientInput, ConnectionId, Event, Request};
+use node::event::{Action, Caller, ClientInput, ConnectionId, Event, Joining, Request};
 pub(crate) use observed::{Message, Observed};
 use script::{ScriptAction, Step};
 use std::collections::{BTreeMap, VecDeque};
@@ -81,6 +81,11 @@ enum WorldEvent {
     Wipe {
         node: usize,
         process: u64,
+    },
+    Rejoin {
+        node: usize,
+        process: u64,
+        joining: Box<Joining>,
     },
     Timer(Message),
 }
@@ -134,8 +139,6 @@ pub(crate) struct World {
     healed_at: Option<Time>,
     /// The arrival times of the messages that were in flight then. A cut may have held them back.
     pub(crate) late_arrivals: Vec<Time>,
-    /// The node that has lost a disk.
-    lost: Option<usize>,
     /// A reusable buffer for the actions of a turn.
     actions: Vec<Action>,
     /// The observations and signals that the workloads have not received yet.
@@ -172,7 +175,6 @@ impl World {
             prng,
             healed_at: None,
             late_arrivals: Vec::new(),
-            lost: None,
             actions: Vec::new(),
             observed: Vec::new(),
             signals: VecDeque::new(),
@@ -292,6 +294,12 @@ impl World {
             WorldEvent::Wipe { node, process } => {
                 if self.host(node).process == process {
                     self.wipe(node);
+                }
+            }
+            WorldEvent::Rejoin { node, process, joining } => {
+                if self.host(node).process == process {
+                    self.host_mut(node).rejoin(*joining);
+                    self.restart(node);
                 }
             }
             WorldEvent::Timer(message) => self.signals.push_back(message),

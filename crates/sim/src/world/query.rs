@@ -96,6 +96,12 @@ impl World {
         })
     }
 
+    /// A node that has lost a disk and is not ready yet, unless the quorums allow no replacement.
+    pub(crate) fn unreplaced(&self) -> Option<usize> {
+        let found = self.hosts.iter().position(|host| host.lost_as.is_some());
+        found.filter(|_| self.params.voters.is_majority())
+    }
+
     /// Describes the groups and members that each node knows, for diagnostics.
     pub(crate) fn shards(&self) -> String {
         let mut text = String::new();

@@ -114,6 +114,9 @@ impl World {
         if *why == Halt::Removed {
             let wait = self.prng.span(Duration::ZERO, Duration::from_millis(50));
             self.queue(wait, WorldEvent::Wipe { node, process });
+        } else if let Halt::Rejoin(joining) = why {
+            let wait = self.prng.span(Duration::ZERO, Duration::from_millis(50));
+            self.queue(wait, WorldEvent::Rejoin { node, process, joining: joining.clone() });
         } else if self.params.disk.fails > 0 && matches!(why, Halt::Disk(_)) {
             self.counts.halts += 1;
             self.host_mut(node).halted = true;
@@ -246,6 +249,7 @@ impl World {
                 (known.lost_data, known.rolled_back) = (false, false);
             }
             Note::RolledBack { .. } => known.lost_data = true,
+            Note::Ready => host.lost_as = None,
             Note::Behind { .. } => self.observed.push(Observed::Behind { node }),
             Note::Left => self.observed.push(Observed::Left { node }),
             _ => {}

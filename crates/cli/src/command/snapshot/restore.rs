@@ -71,7 +71,7 @@ fn advise(restored: &Restored, count: usize, args: &RestoreArgs, path: &Path) {
     remarks.iter().for_each(|remark| note!("{remark}"));
     if count > 1 {
         note!(
-            "Restore every member from this same source. The first start needs more than a majority (3 of 3, 4 of 5): leave \
+            "Restore every member from this same source. The first start needs all of them: leave \
              a lost machine out of --initial-cluster."
         );
     } else if *members > 1 {

@@ -53,6 +53,12 @@ impl Probe {
         known.is_ok_and(|known| known.members.iter().all(|it| !it.client_urls.is_empty()))
     }
 
+    /// Whether it votes where it should, so that another node may stop.
+    pub(crate) async fn has_joined(&self) -> bool {
+        let Some(client) = &self.client else { return false };
+        client.local_keyspaces().await.is_ok_and(|report| !report.joining)
+    }
+
     /// Whether it accepts a write. The probe deletes a key that does not exist, so it goes through the log but creates
     /// no revision and no watch event.
     pub(crate) async fn writes(&self) -> bool {

@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// The overall timeout. It is generous, because a slow machine is not an error.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Waits until each node serves a linearizable read and knows the client URLs of all members.
+/// Waits until each node serves a linearizable read, knows the client URLs of all members, and has its votes.
 pub(crate) async fn wait(
     home: &ClusterDir,
     members: &[DevMember],
@@ -22,7 +22,9 @@ pub(crate) async fn wait(
     let probes: Vec<Probe> =
         members.iter().map(|member| Probe::new(&member.node, TIMEOUT)).collect();
     for (member, probe) in members.iter().zip(&probes) {
-        while !(probe.reads().await && probe.knows_all().await || probe.is_refused().await) {
+        while !(probe.reads().await && probe.knows_all().await && probe.has_joined().await
+            || probe.is_refused().await)
+        {
             if member.alive().is_none() {
                 return Err(ended(home, member));
             }

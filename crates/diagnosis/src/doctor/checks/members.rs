@@ -154,12 +154,9 @@ pub(super) fn errors(cluster: &ClusterFacts) -> Found {
                               all data directories, and see docs/guides/damage.md";
                 ("its repair needs a leader that the others elect", remedy.to_owned())
             } else if error.starts_with(NO_VOTE) {
-                let remedy = format!(
-                    "start all other members; if this persists, its disk was replaced: trimaran member remove {}, \
-                     then rejoin it with an empty directory",
-                    node.argument()
-                );
-                ("it adds no fault tolerance", remedy)
+                let remedy = "start all other members: they replace a member that has lost its disk. If this \
+                              persists, its log and `trimaran events` at that member say why";
+                ("it adds no fault tolerance", remedy.to_owned())
             } else {
                 let remedy = "check its disk, and run: trimaran events";
                 ("it may not count towards a quorum until this is resolved", remedy.to_owned())

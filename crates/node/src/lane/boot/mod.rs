@@ -3,13 +3,14 @@
 
 mod error;
 mod log;
+mod rejoin;
 mod resolve;
 
 use crate::control::eligibility::Eligibility;
 use crate::control::{ControlPlane, Repair};
 use crate::disk::restore::{Restored, restore};
 use crate::event::Member;
-pub use crate::event::Peer;
+pub use crate::event::{Joining, Peer};
 use crate::host::ReplicaHost;
 use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
@@ -81,7 +82,8 @@ pub struct BootOptions {
     pub protocol: Option<ProtocolKind>,
     /// The election and commit quorums. `None` selects the stored ones, or majorities for a new data directory.
     pub quorums: Option<QuorumSpec>,
-    /// The cluster to join, if the data directory is new.
+    /// The cluster to join, if the data directory is new, or has another id and has never voted. Its data is then
+    /// discarded.
     pub joining: Option<Joining>,
     /// Where clients reach this node.
     pub client_urls: Vec<String>,
@@ -118,27 +120,6 @@ pub struct BootOptions {
     pub incarnation: u64,
 }
 
-/// The information that a cluster gives to a joining node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Joining {
-    /// The cluster.
-    pub cluster: ClusterId,
-    /// The id under which the node was added. No node has started with it yet.
-    pub me: NodeId,
-    /// The protocol of its groups.
-    pub protocol: ProtocolKind,
-    /// The members, with this node.
-    pub members: Vec<Member>,
-}
-
-impl Joining {
-    /// Creates the join information from raw cluster and node ids.
-    #[must_use]
-    pub const fn new(cluster: u64, me: u64, protocol: ProtocolKind, members: Vec<Member>) -> Self {
-        Self { cluster: ClusterId(cluster), me: NodeId(me), protocol, members }
-    }
-}
-
 /// A node that is ready to be driven.
 #[derive(Debug)]
 pub struct Booted {
@@ -162,7 +143,10 @@ pub struct Booted {
 
 /// Opens the data directory, initialises it if it is new, and builds the lane.
 pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Booted, BootError> {
-    let known = identity::load(disk).map_err(BootError::Identity)?;
+    let stored = identity::load(disk).map_err(BootError::Identity)?;
+    let next = rejoin::prepare(disk, stored.as_ref(), options)?;
+    let rejoins = next.is_some();
+    let known = next.or(stored);
     let bootstrap = resolve::bootstrap(known.as_ref(), options)?;
     let protocol = bootstrap.protocol;
     let me = resolve::me(known.as_ref(), &bootstrap, options)?;
@@ -173,7 +157,7 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     let owner = Owner { cluster, node: me, incarnation };
     let mut states = restore_all(disk, &owner)?;
     let has_peers = bootstrap.members.len() > 1;
-    let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some());
+    let (segment_bytes, must_exist) = (options.segment_bytes, known.is_some() && !rejoins);
     let log =
         LogOpener { protocol, segment_bytes, must_exist, has_peers, skips_damaged_groups: false };
     let found = log.open(disk, owner, &mut states)?;
@@ -187,6 +171,8 @@ pub fn boot(disk: &mut dyn Disk, options: &BootOptions, now: Time) -> Result<Boo
     if known.is_none() {
         let identity = new_identity(owner, &options.name, &bootstrap);
         identity::store(disk, &identity).map_err(BootError::Identity)?;
+    } else if rejoins {
+        identity::adopt_next(disk).map_err(BootError::Identity)?;
     }
     let report = report(&recovered, &states, healing.as_deref());
     let damaged = states.values().flat_map(|it| it.damaged.clone()).collect();

@@ -58,7 +58,7 @@ pub(super) fn me(
 }
 
 /// The bootstrap record of a node that joins an existing cluster.
-fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstrap {
+pub(super) fn from_joining(joining: &Joining, options: &BootOptions) -> Bootstrap {
     Bootstrap {
         token: options.token.clone(),
         protocol: joining.protocol,

@@ -1,7 +1,7 @@
 //! Defines the messages between nodes.
 
 use crate::disk::fetch::Offer;
-use crate::event::Class;
+use crate::event::{Class, Member, ReplacementObstacle};
 use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};
 use crate::peer::round_trip::Stamp;
 use crate::state::timeline::Timeline;
@@ -118,6 +118,17 @@ pub(crate) enum PeerMessage {
         asked: Incarnation,
         /// The incarnation that the sender knows, if any.
         known: Option<Incarnation>,
+    },
+    /// Asks the metadata leader for a new id, because the sender has lost the disk of its member.
+    ReplacementRequest,
+    /// The answer, while that cannot be done.
+    ReplacementRefused(ReplacementObstacle),
+    /// The receiver's id is retired, and another member has its peer URL.
+    Successor {
+        /// That member.
+        node: NodeId,
+        /// The ids, names and peer URLs of all members.
+        members: Vec<Member>,
     },
     /// The node heartbeat, which also carries the state of the groups' election coordinators.
     Heartbeat {

@@ -3,7 +3,7 @@
 mod message;
 
 use crate::disk::fetch::Offer;
-use crate::event::Class;
+use crate::event::{Class, ReplacementObstacle};
 use crate::peer::heartbeat::{put_heartbeats, take_heartbeats};
 use crate::peer::hello::VERSION;
 use crate::peer::round_trip::Stamp;
@@ -19,7 +19,7 @@ use consensus::message::ProtocolMessage;
 use consensus::repair::LogReport;
 use core::time::Duration;
 pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerMessage};
-use metadata::codec::{put_strings, take_strings};
+use metadata::codec::{put_members, put_strings, take_members, take_strings};
 use model::codec::Codec;
 use service::Query;
 
@@ -53,6 +53,9 @@ const KIND_TIMELINE: u8 = 26;
 const KIND_ROLLED_BACK: u8 = 27;
 const KIND_QUIESCENCE_QUERY: u8 = 28;
 const KIND_QUIESCENCE_RESPONSE: u8 = 29;
+const KIND_REPLACEMENT_REQUEST: u8 = 40;
+const KIND_REPLACEMENT_REFUSED: u8 = 41;
+const KIND_SUCCESSOR: u8 = 42;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -126,6 +129,13 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::IncarnationResponse { asked, known } => {
             put_two(frame, [asked.0, known.unwrap_or_default().0], KIND_INCARNATION_RESPONSE)
         }
+        PeerMessage::ReplacementRequest => KIND_REPLACEMENT_REQUEST,
+        PeerMessage::ReplacementRefused(obstacle) => put_obstacle(frame, *obstacle),
+        PeerMessage::Successor { node, members } => {
+            frame.put_u64(node.0);
+            put_members(frame, members);
+            KIND_SUCCESSOR
+        }
         PeerMessage::Heartbeat { node, groups } => {
             put_heartbeats(frame, *node, groups);
             KIND_HEARTBEAT
@@ -157,6 +167,27 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::ResponsePartRequest { call_id, part } => {
             put_part_id(frame, (*call_id, *part), KIND_RESPONSE_PART_REQUEST)
         }
+    }
+}
+
+fn put_obstacle(frame: &mut Vec<u8>, obstacle: ReplacementObstacle) -> u8 {
+    match obstacle {
+        ReplacementObstacle::Twin => frame.put_u8(1),
+        ReplacementObstacle::FixedMembership => frame.put_u8(2),
+        ReplacementObstacle::Shard(group) => {
+            frame.put_u8(3);
+            frame.put_varint(group.0);
+        }
+    }
+    KIND_REPLACEMENT_REFUSED
+}
+
+fn take_obstacle(body: &mut Reader) -> Result<ReplacementObstacle, CodecError> {
+    match body.u8()? {
+        1 => Ok(ReplacementObstacle::Twin),
+        2 => Ok(ReplacementObstacle::FixedMembership),
+        3 => Ok(ReplacementObstacle::Shard(GroupId(body.varint()?))),
+        got => Err(CodecError::Invalid { what: "why not replaced", got: u64::from(got) }),
     }
 }
 
@@ -414,6 +445,11 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             asked: Incarnation(body.u64()?),
             known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
         },
+        KIND_REPLACEMENT_REQUEST => PeerMessage::ReplacementRequest,
+        KIND_REPLACEMENT_REFUSED => PeerMessage::ReplacementRefused(take_obstacle(body)?),
+        KIND_SUCCESSOR => {
+            PeerMessage::Successor { node: NodeId(body.u64()?), members: take_members(body)? }
+        }
         KIND_HEARTBEAT => {
             let (node, groups) = take_heartbeats(body)?;
             PeerMessage::Heartbeat { node, groups }
@@ -459,6 +495,7 @@ mod tests {
     use crate::peer::heartbeat::{Activity, DiskHealth};
     use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
     use consensus::coordinator::Heartbeat;
+    use metadata::member::Member;
     use model::session::{SessionQuery, SessionStatus};
 
     #[expect(clippy::too_many_lines, reason = "one row for each message")]
@@ -527,6 +564,14 @@ mod tests {
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
+            envelope(PeerMessage::ReplacementRequest),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Twin)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::FixedMembership)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
+            envelope(PeerMessage::Successor {
+                node: NodeId(4),
+                members: vec![Member::new(NodeId(4), "d".into(), vec!["http://d:2380".into()])],
+            }),
             envelope(PeerMessage::IncarnationQuery),
             envelope(PeerMessage::IncarnationResponse {
                 asked: Incarnation(1),

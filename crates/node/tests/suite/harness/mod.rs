@@ -219,6 +219,34 @@ impl Cluster {
         self.boot(at, &options);
     }
 
+    /// Starts a node on an empty disk as `--join` does: as the member that the others know at its peer URL.
+    pub(crate) fn start_at_own_url(&mut self, at: usize) {
+        let applied = |it: &&Booted| it.lane.applied(GroupId::METADATA);
+        let known = self.nodes.iter().flatten().max_by_key(applied).unwrap();
+        let members = known.lane.metadata().unwrap().members();
+        let me = members.iter().find(|it| it.name == NAMES[at]).unwrap().id;
+        self.start_as(
+            at,
+            Joining { cluster: known.cluster, me, protocol: known.protocol, members },
+        );
+    }
+
+    fn start_as(&mut self, at: usize, joining: Joining) {
+        let options = (self.options)(NAMES[at], self.seed(at));
+        self.boot(at, &BootOptions { joining: Some(joining), ..options });
+    }
+
+    /// Starts a second process with the options of a node, on this disk. It is heard, but the node gets all messages.
+    /// Says where it is.
+    pub(crate) fn start_elsewhere(&mut self, like: usize, disk: MemoryDisk) -> usize {
+        let at = self.nodes.len();
+        self.nodes.push(None);
+        self.disks.push(disk);
+        self.peers.push(BTreeSet::new());
+        self.boot(at, &(self.options)(NAMES[like], self.seed(at)));
+        at
+    }
+
     /// Every life of a process has a chance of its own, also if no time has passed since the last.
     fn seed(&self, at: usize) -> u64 {
         at as u64 + 1 + self.now.0 + (self.kills << 40)
@@ -306,6 +334,7 @@ impl Cluster {
         node.lane.step(self.now, event, &mut actions);
         node.lane.step(self.now, Event::TurnEnd, &mut actions);
         let me = node.me;
+        let mut rejoin = None;
         for action in actions {
             match action {
                 Action::Disk(op) if self.stalled.contains(&at) => self.held.push((at, op)),
@@ -352,6 +381,7 @@ impl Cluster {
                     self.removed.push(at);
                     self.nodes[at] = None;
                 }
+                Action::Halt(Halt::Rejoin(joining)) => rejoin = Some(*joining),
                 Action::Halt(Halt::Version(why)) => {
                     self.unsupported.push((at, why));
                     self.kill_and_deliver(at);
@@ -368,6 +398,10 @@ impl Cluster {
                 Action::Note(note) => self.notes.push((at, note)),
                 Action::Halt(_) | Action::Identity(_) => {}
             }
+        }
+        if let Some(joining) = rejoin {
+            self.kill(at);
+            self.start_as(at, joining);
         }
         self.judge_rounds(at);
     }

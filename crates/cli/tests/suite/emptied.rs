@@ -1,0 +1,95 @@
+//! Members of a cluster of real processes return on empty disks, with the flags that they had.
+
+use crate::harness::{Cluster, PATIENCE, consul, run, wait_until, zookeeper};
+
+const NAMES: [&str; 3] = ["n1", "n2", "n3"];
+
+fn member_id(cluster: &Cluster, name: &str) -> String {
+    let endpoint = cluster.node(name).endpoint;
+    let list = run(&["--endpoints", &endpoint, "member", "list"]).ok();
+    let line = list.lines().find(|line| line.contains(&format!(", {name}, "))).expect("a member");
+    line.split(',').next().unwrap().to_owned()
+}
+
+/// Returns once the node is ready under a new id.
+fn empty_and_start(cluster: &Cluster, name: &str) {
+    let old = member_id(cluster, name);
+    cluster.dev(&["kill", name]).ok();
+    std::fs::remove_dir_all(cluster.dir.join(name)).unwrap();
+    cluster.dev(&["start", name]).ok();
+    assert_ne!(member_id(cluster, name), old);
+}
+
+/// Writes through every API at one node, and asserts that each had the value `before`.
+fn replace_values(cluster: &Cluster, at: usize, before: Option<&str>, value: &str) {
+    let endpoint = cluster.node(NAMES[at]).endpoint;
+    let etcd = |words: &[&str]| run(&[&["--endpoints", &endpoint], words].concat());
+    for keyspace in ["default", "orders"] {
+        wait_until("a leader", || etcd(&["--keyspace", keyspace, "del", "none"]).code == Some(0));
+        let found = etcd(&["--keyspace", keyspace, "get", "key", "--print-value-only"]).ok();
+        assert_eq!(found.trim(), before.unwrap_or_default(), "{keyspace}");
+        etcd(&["--keyspace", keyspace, "put", "key", value]).ok();
+    }
+
+    let mut client = zookeeper::Client::connect(cluster.ports("zookeeper")[at], 0, None);
+    assert_eq!(client.text("/key").ok().as_deref(), before);
+    client.set("/key", value).unwrap();
+
+    let port = cluster.ports("consul")[at];
+    let call = |request, body| consul::call(port, request, body, PATIENCE);
+    wait_until("a leader", || call("PUT /v1/kv/other", "").is_some_and(|it| it.status == 200));
+    assert_eq!(call("GET /v1/kv/key?raw", "").unwrap().body, before.unwrap_or_default());
+    assert_eq!(call("PUT /v1/kv/key", value).unwrap().json(), true);
+}
+
+fn filled(name: &str) -> Cluster {
+    let cluster = Cluster::up(name, 3);
+    let endpoint = cluster.node("n1").endpoint;
+    run(&["--endpoints", &endpoint, "keyspace", "create", "orders", "--shards", "2"]).ok();
+    replace_values(&cluster, 0, None, "first");
+    cluster
+}
+
+/// The first stayed without a vote for ever, and the second ended the cluster.
+#[test]
+#[ignore = "long"]
+fn two_of_three_members_are_emptied_in_turn_and_every_api_survives_the_loss_of_the_third() {
+    let cluster = filled("emptied-two");
+    empty_and_start(&cluster, "n1");
+    empty_and_start(&cluster, "n2");
+    cluster.dev(&["kill", "n3"]).ok();
+    replace_values(&cluster, 0, Some("first"), "second");
+    replace_values(&cluster, 1, Some("second"), "third");
+}
+
+/// At last no id that the flags give to any member is in use.
+#[test]
+#[ignore = "long"]
+fn a_member_is_replaced_again_after_all_have_been() {
+    let cluster = filled("emptied-all");
+    for name in ["n1", "n2", "n3", "n1"] {
+        empty_and_start(&cluster, name);
+    }
+    replace_values(&cluster, 0, Some("first"), "second");
+}
+
+/// After a change of the membership, `dev` starts its nodes with `--join`.
+#[test]
+#[ignore = "long"]
+fn a_member_that_has_joined_is_replaced_and_its_old_disk_stops() {
+    let cluster = filled("emptied-joined");
+    cluster.dev(&["join"]).ok();
+    let old = member_id(&cluster, "n4");
+    let data = cluster.dir.join("n4");
+    let kept = cluster.dir.join("old-disk");
+    cluster.dev(&["kill", "n4"]).ok();
+    std::fs::rename(&data, &kept).unwrap();
+    cluster.dev(&["start", "n4"]).ok();
+    assert_ne!(member_id(&cluster, "n4"), old);
+
+    cluster.dev(&["kill", "n4"]).ok();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&kept, &data).unwrap();
+    let started = cluster.dev(&["start", "n4"]);
+    assert!(started.err.contains("replaced after it had started on another disk"), "{started:?}");
+}

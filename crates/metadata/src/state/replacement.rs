@@ -1,0 +1,117 @@
+//! Replaces a member that has lost its disk by one with a new id. See docs/decisions/0067-replacing-an-emptied-member.md.
+
+use super::{Keyspaces, Metadata};
+use crate::keyspace::Shard;
+use crate::member::{Member, Presence, Role};
+use alloc::vec::Vec;
+use base::{GroupId, Index, NodeId};
+
+impl Metadata {
+    /// The member that has the peer URL of a removed one.
+    pub fn successor(&self, node: NodeId) -> Option<&Member> {
+        let urls = self.gone(node)?;
+        self.all().find(|member| member.peer_urls.iter().any(|url| urls.contains(url)))
+    }
+
+    /// A shard that cannot do without the replica of `node`: the other complete replicas that are up are no majority.
+    pub fn shard_that_needs(
+        &self,
+        node: NodeId,
+        is_up: impl Fn(NodeId) -> bool,
+    ) -> Option<GroupId> {
+        let counts = |other: NodeId| other != node && self.has(other) && is_up(other);
+        let needs = |shard: &&Shard| {
+            let complete = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
+            let complete: Vec<NodeId> = complete.map(|holder| holder.node).collect();
+            let others = complete.iter().filter(|other| counts(**other)).count();
+            complete.contains(&node) && 2 * others <= complete.len()
+        };
+        self.keyspaces.shards().find(needs).map(|shard| shard.group)
+    }
+
+    /// Retires `old`, and gives its name, addresses, role and shards to `new`, which has no disk yet. It does nothing
+    /// a second time, or while the lost disk is the only way to bring a shard back.
+    pub(super) fn replace(&mut self, index: Index, old: NodeId, new: NodeId) {
+        let Some(member) = self.member(old).cloned() else { return };
+        let is_taken = self.has(new) || self.gone(new).is_some();
+        if is_taken || self.shard_that_needs(old, |_| true).is_some() {
+            return;
+        }
+        if member.role != Role::Standby {
+            self.roles_changed = index;
+        }
+        let presence = match member.presence {
+            Presence::Up | Presence::Dead => Presence::Up,
+            Presence::Offline => Presence::Offline,
+        };
+        self.keyspaces.on_replaced(index, old, new);
+        self.forget(old);
+        self.members.insert(new, Member { id: new, presence, ..member });
+    }
+}
+
+impl Keyspaces {
+    /// Moves the shards of `old` to `new`. That is a holder since `index`, so it founds no group.
+    fn on_replaced(&mut self, index: Index, old: NodeId, new: NodeId) {
+        if self.is_drained(old) {
+            self.drain(new, true);
+        }
+        for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
+            if shard.nodes.contains(&old) {
+                shard.nodes.push(new);
+                shard.nodes.sort_unstable();
+                shard.hold(index);
+            }
+            if shard.leader == old {
+                shard.leader = new;
+            }
+        }
+        self.on_left(index, old);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::keyspaces::tests::{GROUP, assign, keyspaces, nodes};
+    use super::*;
+    use crate::state::change::Change;
+
+    const OLD: NodeId = NodeId(1);
+    const NEW: NodeId = NodeId(9);
+
+    /// Four voters, of which the first three hold a shard.
+    fn metadata() -> Metadata {
+        let member = |id| Member::new(id, format!("{id}"), vec![format!("http://{id}:1")]);
+        let members = nodes(&[1, 2, 3, 4]).into_iter().map(|id| (id, member(id))).collect();
+        Metadata { members, keyspaces: keyspaces(), ..Metadata::default() }
+    }
+
+    #[test]
+    fn the_successor_takes_the_place_of_a_member_once_and_founds_no_shard() {
+        let mut metadata = metadata();
+        metadata.keyspaces.drain(OLD, true);
+        let before = metadata.member(OLD).unwrap().clone();
+        metadata.apply(Index(7), Some(Change::Replace { old: OLD, new: NEW }));
+        metadata.apply(Index(8), Some(Change::Replace { old: OLD, new: NodeId(10) }));
+        metadata.apply(Index(9), Some(Change::Replace { old: NEW, new: OLD }));
+        assert_eq!(metadata.successor(OLD), Some(&Member { id: NEW, ..before }));
+        assert_eq!(metadata.all().count(), 4);
+        assert!(metadata.keyspaces.drained().eq([NEW]));
+        let shard = metadata.keyspaces.shard(GROUP).unwrap();
+        assert_eq!((&shard.nodes, shard.leader, shard.moving), (&nodes(&[2, 3, 9]), NEW, true));
+        assert_eq!((shard.made, shard.since(NEW)), (Index(5), Some(Index(7))));
+    }
+
+    #[test]
+    fn only_a_complete_replica_without_which_there_is_no_majority_is_needed() {
+        let mut metadata = metadata();
+        assert_eq!(metadata.shard_that_needs(OLD, |_| true), None);
+        assert_eq!(metadata.shard_that_needs(OLD, |node| node != NodeId(2)), Some(GROUP));
+        assign(&mut metadata.keyspaces, 6, &[1]);
+        metadata.keyspaces.on_settled(Index(7), GROUP, Index(6));
+        assign(&mut metadata.keyspaces, 8, &[1, 4]);
+        assert_eq!(metadata.shard_that_needs(NodeId(4), |_| true), None, "it has nothing yet");
+        metadata.apply(Index(9), Some(Change::Replace { old: OLD, new: NEW }));
+        assert!(metadata.has(OLD) && !metadata.has(NEW));
+    }
+}

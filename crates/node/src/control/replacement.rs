@@ -1,0 +1,134 @@
+//! Replaces a member that has returned on an empty disk by one with a new id.
+//!
+//! ```text
+//!   emptied node --ReplacementRequest--> metadata leader --Change::Replace--> every group: learner, then voter
+//!   emptied node <------Successor------- any member that has applied it
+//!   emptied node: halts, discards its directory, and starts as a member that has joined
+//! ```
+//!
+//! The argument is in docs/decisions/0067-replacing-an-emptied-member.md.
+
+use super::announce;
+use super::membership::is_settled;
+use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
+use crate::host::ReplicaHost;
+use crate::peer::wire::PeerMessage;
+use crate::replica::log::ReplicatedLog;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use base::{GroupId, Incarnation, NodeId, Time};
+use metadata::member::Role;
+use metadata::state::Metadata;
+use metadata::state::change::Change;
+
+/// For how many election timeouts no other process may have been heard under the member's id.
+const SILENT_ELECTIONS: u32 = 2;
+
+/// The requests that this node has received as the metadata leader: at most one for each member.
+#[derive(Debug, Default)]
+pub(crate) struct Replacements {
+    requests: BTreeMap<NodeId, Request>,
+}
+
+/// A request that an emptied node keeps repeating.
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    /// The disk of that node.
+    incarnation: Incarnation,
+    /// When the request came last.
+    repeated: Time,
+    /// Since when no other disk of the member was heard, and no replacement was proposed.
+    quiet_since: Time,
+    /// Whether another disk of the member was heard meanwhile.
+    has_twin: bool,
+}
+
+impl Replacements {
+    /// Handles the request of the member `from`, whose new disk has this incarnation.
+    pub(crate) fn on_request(
+        &mut self,
+        host: &mut ReplicaHost,
+        now: Time,
+        from: NodeId,
+        incarnation: Incarnation,
+        out: &mut Vec<Action>,
+    ) {
+        let patience = host.election_timeout() * SILENT_ELECTIONS;
+        // After a gap this node may have missed the heartbeats of a twin too.
+        self.requests.retain(|_, request| now.since(request.repeated) < patience);
+        let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
+        let log = log.filter(|log| log.protocol().status().serves);
+        let Some((log, metadata)) = log.zip(host.metadata()) else { return };
+        if !metadata.has(from) || metadata.incarnation(from) == Some(incarnation) {
+            return;
+        }
+        let first = Request { incarnation, repeated: now, quiet_since: now, has_twin: false };
+        let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
+        let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
+        let obstacle = if now.since(request.quiet_since) < patience {
+            request.has_twin.then_some(ReplacementObstacle::Twin)
+        } else if let Some(obstacle) = self.obstacle(host, now, log, from) {
+            Some(obstacle)
+        } else {
+            request = first;
+            propose(host, now, from, out);
+            None
+        };
+        self.requests.insert(from, request);
+        if let Some(obstacle) = obstacle {
+            host.send(from, PeerMessage::ReplacementRefused(obstacle));
+        }
+    }
+
+    /// A process with this disk runs as the member `from`.
+    pub(crate) fn on_heartbeat(&mut self, now: Time, from: NodeId, incarnation: Incarnation) {
+        let request = self.requests.get_mut(&from).filter(|it| it.incarnation != incarnation);
+        if let Some(request) = base::mutant!(LiveTwinReplaced, request, None) {
+            request.quiet_since = now;
+            request.has_twin = true;
+        }
+    }
+
+    /// Why some group could not replace `node`. `log` is that of the metadata group.
+    fn obstacle(
+        &self,
+        host: &ReplicaHost,
+        now: Time,
+        log: &ReplicatedLog,
+        node: NodeId,
+    ) -> Option<ReplacementObstacle> {
+        if !log.members().is_majority() {
+            return Some(ReplacementObstacle::FixedMembership);
+        }
+        let is_up = |other| host.reaches(now, other) && !self.requests.contains_key(&other);
+        host.metadata()?.shard_that_needs(node, is_up).map(ReplacementObstacle::Shard)
+    }
+}
+
+fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>) {
+    let new = NodeId(host.prng.next().max(1));
+    out.push(Action::Note(Note::Repair(RepairStep::Replaced { old, new })));
+    announce(host, now, [Change::Replace { old, new }.encode()], out);
+}
+
+/// Whether this node votes in the groups of all members if it should, and no group counts on a predecessor of it.
+/// Until then the loss of another member may cost a quorum.
+pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bool {
+    let me = host.own.me;
+    if !metadata.has(me) {
+        return host.own.bootstrap.joined.is_none();
+    }
+    let is_predecessor = |node| metadata.successor(node).is_some_and(|it| it.id == me);
+    let votes_in = |group| {
+        host.groups.get(group).is_some_and(|replica| {
+            let members = replica.log.members();
+            is_settled(&replica.log)
+                && members.votes(me)
+                && !members.voters().into_iter().any(is_predecessor)
+        })
+    };
+    let mut holders = metadata.keyspaces().shards().flat_map(|shard| &shard.holders);
+    (!metadata.has_role(me, Role::Voter)
+        || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
+        && !holders.any(|holder| is_predecessor(holder.node))
+}

@@ -1,0 +1,262 @@
+//! Members that return on an empty disk: when they are replaced, and when they must wait.
+
+use crate::harness::{Cluster, about, options, pair, plain, revision};
+use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
+use base::{GroupId, KeyspaceId};
+use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
+use journal::memory::MemoryDisk;
+use metadata::keyspace::{KeyspaceChange, NewKeyspace, Partition, ServiceKind};
+use metadata::member::Role;
+use node::event::{Body, Joining, Note, ReplacementObstacle, Response};
+use node::lane::boot::{BootOptions, boot};
+use std::time::Duration;
+
+/// Many times as long as a replacement takes.
+const LONG: Duration = Duration::from_secs(10);
+
+/// Kills a node, and returns the disk that it had.
+pub(crate) fn empty(cluster: &mut Cluster, at: usize) -> MemoryDisk {
+    cluster.kill(at);
+    cluster.notes.retain(|(node, _)| *node != at);
+    std::mem::replace(&mut cluster.disks[at], MemoryDisk::new())
+}
+
+pub(crate) fn is_ready(cluster: &Cluster, at: usize) -> bool {
+    cluster.notes.contains(&(at, Note::Ready))
+}
+
+/// A cluster with a key in `default`, and a keyspace of two shards with so many replicas.
+fn filled(members: usize, replicas: usize) -> Cluster {
+    let mut cluster = Cluster::founded(members, options);
+    cluster.run(|it| (0..members).all(|at| is_ready(it, at)));
+    let new = NewKeyspace {
+        name: "orders".into(),
+        service: ServiceKind::Etcd,
+        shards: 2,
+        replicas: Some(replicas),
+        partition: Partition::default(),
+        protocol: None,
+    };
+    let made = cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Create(new))));
+    assert!(matches!(made, Response::Keyspaces(_)), "{made:?}");
+    revision(&cluster.put(0, "a", "before"));
+    wait(&mut cluster, Duration::from_secs(1));
+    cluster
+}
+
+fn groups(cluster: &Cluster) -> Vec<GroupId> {
+    let shards = metadata(cluster).keyspaces().shards().map(|it| it.group);
+    [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards).collect()
+}
+
+#[test]
+fn all_three_members_are_emptied_in_turn_and_each_votes_everywhere_when_it_is_ready() {
+    let mut cluster = filled(3, 3);
+    for at in 0..3 {
+        let old = metadata(&cluster).member(id(&cluster, at)).unwrap().clone();
+        empty(&mut cluster, at);
+        cluster.start(at);
+        cluster.run(|it| is_ready(it, at));
+        let new = metadata(&cluster).member(id(&cluster, at)).unwrap();
+        assert!(new.id != old.id && (&new.name, &new.peer_urls) == (&old.name, &old.peer_urls));
+        let members: Vec<_> = metadata(&cluster).all().map(|it| it.id).collect();
+        for group in groups(&cluster) {
+            assert_eq!(lane(&cluster, at).members(group).unwrap().voters(), members, "{group}");
+        }
+    }
+    cluster.kill(0);
+    wait(&mut cluster, Duration::from_secs(2));
+    assert_eq!(cluster.get(2, "a").unwrap(), "before");
+    for key in ["a", "b", "c", "d"] {
+        let put = Body::Write(etcd::Command::Put(pair(key, "after")).into());
+        revision(&cluster.answer(2, about(KeyspaceId::named("orders"), put)));
+    }
+}
+
+#[test]
+fn two_of_five_members_that_are_emptied_at_once_are_both_replaced() {
+    let mut cluster = filled(5, 5);
+    for at in [1, 3] {
+        empty(&mut cluster, at);
+        cluster.start(at);
+    }
+    cluster.run(|it| is_ready(it, 1) && is_ready(it, 3) && is_settled(it));
+    assert!(groups(&cluster).into_iter().all(|it| voters(&cluster, it).unwrap().len() == 5));
+}
+
+#[test]
+fn an_emptied_member_waits_for_a_quorum_of_the_others() {
+    let mut cluster = filled(3, 3);
+    let old = id(&cluster, 2);
+    cluster.kill(1);
+    empty(&mut cluster, 2);
+    cluster.start(2);
+    wait(&mut cluster, LONG);
+    assert!(cluster.notes.contains(&(2, Note::NonVoting)) && !is_ready(&cluster, 2));
+    assert_eq!(id(&cluster, 2), old);
+    cluster.start(1);
+    cluster.run(|it| is_ready(it, 2));
+    assert_ne!(id(&cluster, 2), old);
+}
+
+/// Empties all members but the first, which is away at first, and asserts that none of them ever votes.
+fn assert_nothing_is_founded(cluster: &mut Cluster) {
+    let emptied = 1..cluster.nodes.len();
+    cluster.kill(0);
+    emptied.clone().for_each(|at| drop(empty(cluster, at)));
+    emptied.clone().for_each(|at| cluster.start(at));
+    wait(cluster, LONG);
+    assert!(emptied.clone().all(|at| !lane(cluster, at).may_vote()));
+    cluster.start(0);
+    wait(cluster, LONG);
+    assert!(emptied.clone().all(|at| !lane(cluster, at).may_vote() && !is_ready(cluster, at)));
+}
+
+/// Four of five heard from three others that they had no earlier disk, and began an empty cluster with the old id.
+#[test]
+fn emptied_members_do_not_found_the_cluster_again() {
+    for members in [3, 5] {
+        assert_nothing_is_founded(&mut filled(members, 3));
+    }
+}
+
+/// Their flags give them ids whose disks the metadata has forgotten.
+#[test]
+fn members_that_were_replaced_before_do_not_found_the_cluster_again() {
+    let mut cluster = filled(3, 3);
+    for at in [1, 2] {
+        empty(&mut cluster, at);
+        cluster.start(at);
+        cluster.run(|it| is_ready(it, at));
+    }
+    assert_nothing_is_founded(&mut cluster);
+}
+
+#[test]
+fn a_member_that_is_emptied_twice_is_replaced_twice() {
+    let mut cluster = filled(3, 3);
+    for _ in 0..2 {
+        let old = id(&cluster, 2);
+        empty(&mut cluster, 2);
+        cluster.start(2);
+        cluster.run(|it| is_ready(it, 2));
+        assert_eq!(metadata(&cluster).successor(old).unwrap().id, id(&cluster, 2));
+    }
+}
+
+#[test]
+fn a_member_is_not_replaced_while_its_old_disk_is_heard() {
+    let mut cluster = filled(3, 3);
+    let old = id(&cluster, 2);
+    let disk = empty(&mut cluster, 2);
+    cluster.start(2);
+    let original = cluster.start_elsewhere(2, disk);
+    wait(&mut cluster, LONG);
+    assert!(metadata(&cluster).has(old) && !is_ready(&cluster, 2));
+    assert!(cluster.notes.contains(&(2, Note::NotReplaced(ReplacementObstacle::Twin))));
+    cluster.kill(original);
+    cluster.run(|it| is_ready(it, 2));
+}
+
+#[test]
+fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
+    let mut cluster = filled(3, 3);
+    let old = id(&cluster, 2);
+    let disk = empty(&mut cluster, 2);
+    cluster.start(2);
+    cluster.run(|it| is_ready(it, 2));
+    cluster.kill(2);
+    cluster.disks[2] = disk;
+    cluster.start(2);
+    cluster.run(|it| it.removed.contains(&2));
+    assert!(!metadata(&cluster).has(old));
+    assert_eq!(boot(&mut cluster.disks[2], &options("c", 1), cluster.now).unwrap().me, old);
+}
+
+#[test]
+fn the_only_holder_of_a_shard_waits_until_its_disk_is_back_or_the_keyspace_is_deleted() {
+    let mut cluster = filled(3, 1);
+    let shard = metadata(&cluster).keyspaces().shards().next().unwrap().clone();
+    let at = (0..3).find(|at| shard.nodes == [id(&cluster, *at)]).unwrap();
+    let disk = empty(&mut cluster, at);
+    cluster.start(at);
+    wait(&mut cluster, LONG);
+    let obstacle = ReplacementObstacle::Shard(shard.group);
+    assert!(cluster.notes.contains(&(at, Note::NotReplaced(obstacle))) && !is_ready(&cluster, at));
+    assert_eq!(voters(&cluster, shard.group), None);
+
+    empty(&mut cluster, at);
+    cluster.disks[at] = disk;
+    cluster.start(at);
+    cluster.run(|it| is_ready(it, at) && voters(it, shard.group).is_some());
+
+    empty(&mut cluster, at);
+    cluster.start(at);
+    wait(&mut cluster, LONG);
+    let delete = Body::ChangeKeyspaces(KeyspaceChange::Remove(KeyspaceId::named("orders")));
+    assert!(matches!(cluster.answer((at + 1) % 3, plain(delete)), Response::Keyspaces(_)));
+    cluster.run(|it| is_ready(it, at));
+}
+
+#[test]
+fn an_emptied_learner_stays_a_learner() {
+    let mut cluster = filled(3, 3);
+    grow(&mut cluster, 4, true);
+    let old = id(&cluster, 3);
+    empty(&mut cluster, 3);
+    cluster.start_at_own_url(3);
+    cluster.run(|it| is_ready(it, 3));
+    wait(&mut cluster, LONG);
+    let new = id(&cluster, 3);
+    assert!(new != old && metadata(&cluster).has_role(new, Role::Learner));
+    assert!(lane(&cluster, 0).members(GroupId::DEFAULT).unwrap().learns(new));
+}
+
+/// A disk whose operations fail from some point on, as if the process had ended there.
+struct Interrupted<'a> {
+    disk: &'a mut MemoryDisk,
+    operations_left: usize,
+}
+
+impl Disk for Interrupted<'_> {
+    fn perform(&mut self, op: DiskOp) -> DiskDone {
+        if let Some(left) = self.operations_left.checked_sub(1) {
+            self.operations_left = left;
+            return self.disk.perform(op);
+        }
+        // A removal may end after any file.
+        if let DiskOp::Remove { files } = op {
+            self.disk.perform(DiskOp::Remove { files: files.into_iter().step_by(2).collect() });
+        }
+        DiskDone::Failed(DiskError { what: "any".into(), why: "crashed".into(), full: false })
+    }
+}
+
+#[test]
+fn a_directory_changes_its_id_as_a_whole_at_every_crash_point_and_only_if_it_has_never_voted() {
+    let mut cluster = filled(3, 3);
+    let old = id(&cluster, 2);
+    let mut voted = empty(&mut cluster, 2);
+    cluster.start(2);
+    cluster.run(|it| lane(it, 2).shards_here().count() == 2);
+    let unvoted = cluster.disks[2].clone();
+    cluster.run(|it| is_ready(it, 2));
+    let node = cluster.nodes[2].as_ref().unwrap();
+    let members = metadata(&cluster).members();
+    let joining = Joining { cluster: node.cluster, me: node.me, protocol: node.protocol, members };
+    let rejoin = BootOptions { joining: Some(joining), ..options("c", 7) };
+    assert_eq!(boot(&mut voted, &rejoin, cluster.now).unwrap().me, old);
+    for operations_left in 0.. {
+        let mut disk = unvoted.clone();
+        let mut interrupted = Interrupted { disk: &mut disk, operations_left };
+        let is_done = boot(&mut interrupted, &rejoin, cluster.now).is_ok();
+        let again = boot(&mut disk, &options("c", 8), cluster.now).unwrap();
+        let expected = if again.lane.shards_here().count() == 0 { node.me } else { old };
+        assert_eq!(again.me, expected, "after {operations_left} operations");
+        assert!(!again.lane.may_vote() && !again.lane.is_healing());
+        if is_done {
+            assert_eq!(again.me, node.me);
+            break;
+        }
+    }
+}

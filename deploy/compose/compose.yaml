@@ -26,7 +26,7 @@ x-first: &first
   environment:
     <<: *settings
     TRIMARAN_INITIAL_CLUSTER: n1=http://n1:2380,n2=http://n2:2380,n3=http://n3:2380
-    # For a node that has lost its volume, and must join as a new member.
+    # For a node that was removed, and must join as a new member.
     TRIMARAN_JOIN: ${TRIMARAN_JOIN:-}
 
 x-later: &later

@@ -137,12 +137,8 @@ def test(lab: Lab, packages: Path) -> None:
             pods.roll_out()
             runtime.check_cluster()
         check(runtime.members() == first, "the members have changed")
-    with step("a pod that has lost its volume says what to do, and joins once its old member is removed"):
+    with step("a pod that has lost its volume is replaced under a new id"):
         runtime.lose_volume("trimaran-0")
-        pods.reconcile()
-        running["trimaran-0"].wait_for_exit(1, "member remove")
-        running["trimaran-1"].exec("trimaran", "member", "remove", "trimaran-0")
-        runtime.remove("trimaran-0")
         pods.roll_out()
         runtime.check_cluster()
         check(runtime.members()["trimaran-0"] != first["trimaran-0"], "it has the id of the lost member")

@@ -61,6 +61,7 @@ impl Keyspaces {
                 shard.nodes.push(new);
                 shard.nodes.sort_unstable();
                 shard.hold(index);
+                base::invariant!(I162, shard.since(new) > Some(shard.made));
             }
             if shard.leader == old {
                 shard.leader = new;

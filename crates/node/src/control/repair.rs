@@ -230,6 +230,8 @@ impl Repair {
         if registered.is_none() && !founds {
             host.with_replica(now, out, GroupId::METADATA, Replica::register_disk);
         } else if self.eligibility.conclude(registered) {
+            let is_own = registered.map_or(founds, |it| it == host.own.owner.incarnation);
+            base::invariant!(I161, base::mutant!(EmptiedMemberKeepsId, is_own, true));
             out.push(Action::Job(Job::regain_vote()));
         } else {
             out.push(Action::Note(Note::NonVoting));

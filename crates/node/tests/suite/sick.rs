@@ -218,7 +218,7 @@ fn a_crash_right_after_a_checkpoint_install_revives_no_uncommitted_entries() {
     assert_eq!(cluster.get(old, "e").as_deref(), Some(VALUE.as_bytes()));
 }
 
-/// A node that lost its promises with its disk follows and never leads, whoever asks.
+/// A node that lost its promises with its disk never leads under its old id, whoever asks.
 #[test]
 fn leadership_is_not_moved_to_a_node_with_an_emptied_disk() {
     if crate::isolation::ran_in_own_process() {

@@ -101,7 +101,6 @@ impl Dispatcher {
         (authenticator, logins): (Arc<Authenticator>, Logins),
         closing: watch::Receiver<bool>,
     ) -> Result<Self, ServerError> {
-        node_view.is_joining.store(config.joining.is_some(), Ordering::Relaxed);
         let lost = metrics.counted.audit_lost.clone();
         let audit =
             config.audit.clone().map(|it| Audit::open(it, Arc::clone(&authenticator), lost));
@@ -187,7 +186,7 @@ impl Dispatcher {
         }
     }
 
-    /// Whether this node is about to get its role in the cluster that it has joined.
+    /// Whether this node has started without a vote that it should have, and is not ready yet.
     pub(crate) fn is_joining(&self) -> bool {
         self.node_view.is_joining.load(Ordering::Relaxed)
     }

@@ -17,7 +17,7 @@ pub(crate) struct NodeView {
     revision: AtomicU64,
     /// Since when no leader has been known; `None` while there is one.
     leaderless: watch::Sender<Option<Instant>>,
-    /// Whether it was started to join a cluster, and does not have its role there yet.
+    /// Whether it has started without a vote that it should have, and is not ready yet.
     pub(crate) is_joining: AtomicBool,
     /// Recent events on this node.
     pub(crate) events: Events,

@@ -39,6 +39,7 @@ use node::lane::Lane;
 use node::lane::boot::{BootOptions, Booted, Supported, Timing, boot};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -118,6 +119,7 @@ impl Server {
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
+        node_view.is_joining.store(!lane.may_vote(), Ordering::Relaxed);
         let identity = LocalIdentity { cluster, me, incarnation };
         let metrics = Arc::new(Metrics::new(me, config, transport.shown()));
         metrics.counted.damaged_checkpoints.inc_by(damaged.len() as u64);

@@ -19,10 +19,12 @@ pub(super) fn prepare(
     options: &BootOptions,
 ) -> Result<Option<Identity>, BootError> {
     let Some(stored) = stored else { return Ok(None) };
+    if !identity::is_non_voting(disk).map_err(BootError::Identity)? {
+        return Ok(None);
+    }
     let mut next = identity::load_next(disk).map_err(BootError::Identity)?;
     if next.is_none()
         && let Some(wanted) = wanted_identity(stored, options)
-        && identity::is_non_voting(disk).map_err(BootError::Identity)?
     {
         identity::store_next(disk, &wanted).map_err(BootError::Identity)?;
         next = Some(wanted);

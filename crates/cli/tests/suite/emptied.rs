@@ -1,6 +1,6 @@
 //! Members of a cluster of real processes return on empty disks, with the flags that they had.
 
-use crate::harness::{Cluster, PATIENCE, consul, run, wait_until, zookeeper};
+use crate::harness::{Cluster, PATIENCE, consul, run, text, wait_until, zookeeper};
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -92,4 +92,29 @@ fn a_member_that_has_joined_is_replaced_and_its_old_disk_stops() {
     std::fs::rename(&kept, &data).unwrap();
     let started = cluster.dev(&["start", "n4"]);
     assert!(started.err.contains("replaced after it had started on another disk"), "{started:?}");
+}
+
+/// A restore gives the cluster and its members other ids than their flags do.
+#[test]
+#[ignore = "long"]
+fn a_member_of_a_restored_cluster_is_replaced() {
+    let cluster = filled("emptied-restored");
+    let endpoint = cluster.node("n1").endpoint;
+    let backup = cluster.dir.join("backup");
+    run(&["--endpoints", &endpoint, "snapshot", "save", text(&backup)]).ok();
+    let urls = cluster.ports("peer").into_iter().map(|port| format!("http://127.0.0.1:{port}"));
+    let members: Vec<_> = NAMES.into_iter().zip(urls).collect();
+    let initial: Vec<_> = members.iter().map(|(name, url)| format!("{name}={url}")).collect();
+    cluster.dev(&["stop"]).ok();
+    for (name, url) in &members {
+        let data = cluster.dir.join(name);
+        std::fs::remove_dir_all(&data).unwrap();
+        let source = ["snapshot", "restore", text(&backup), "--data-dir", text(&data)];
+        let member = ["--name", name, "--initial-advertise-peer-urls", url];
+        let all = ["--initial-cluster-token", "dev", "--initial-cluster", &initial.join(",")];
+        run(&[&source[..], &member, &all].concat()).ok();
+    }
+    cluster.dev(&["-d"]).ok();
+    empty_and_start(&cluster, "n2");
+    replace_values(&cluster, 1, Some("first"), "second");
 }

@@ -363,6 +363,7 @@ impl Change {
         bytes.into()
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of change")]
     fn take(body: &Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(body.clone());
         let version = reader.u8()?;

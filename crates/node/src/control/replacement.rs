@@ -8,12 +8,12 @@
 //!
 //! The argument is in docs/decisions/0067-replacing-an-emptied-member.md.
 
-use super::announce;
 use super::membership::is_settled;
 use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
 use crate::replica::log::ReplicatedLog;
+use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, NodeId, Time};
@@ -108,7 +108,9 @@ impl Replacements {
 fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>) {
     let new = NodeId(host.prng.next().max(1));
     out.push(Action::Note(Note::Repair(RepairStep::Replaced { old, new })));
-    announce(host, now, [Change::Replace { old, new }.encode()], out);
+    host.with_replica(now, out, GroupId::METADATA, |replica, turn| {
+        replica.write(turn, WriteOrigin::Housekeeping, Change::Replace { old, new }.encode());
+    });
 }
 
 /// Whether this node votes in the groups of all members if it should, and no group counts on a predecessor of it.

@@ -213,19 +213,16 @@ pub fn awaits_peers(data_dir: &Path) -> bool {
     data_dir.join(node::lane::boot::NON_VOTING_FILE).exists()
 }
 
-/// The identity of a data directory, if it can be read.
-pub(crate) fn identity_in(data_dir: &Path) -> Option<journal::identity::Identity> {
-    let content = std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).ok()?;
-    journal::identity::decode(&content.into()).ok()
+/// How a data directory began, if its identity can be read.
+pub(crate) fn origin_in(data_dir: &Path) -> Option<node::lane::boot::Origin> {
+    let identity = std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).ok()?;
+    node::lane::boot::origin_in(&identity.into())
 }
 
 /// Whether a restore has made this directory for a cluster of one.
 #[must_use]
 pub fn is_restored_alone(data_dir: &Path) -> bool {
-    let identity =
-        std::fs::read(data_dir.join(node::lane::boot::IDENTITY_FILE)).unwrap_or_default();
-    node::lane::boot::origin_in(&identity.into())
-        .is_some_and(|(token, members)| members == 1 && token.contains(RESTORED_FROM))
+    origin_in(data_dir).is_some_and(|it| it.members.len() == 1 && it.token.contains(RESTORED_FROM))
 }
 
 /// Joins the token of a restored cluster to what identifies its backup.

@@ -110,6 +110,7 @@ pub(crate) const fn name_cause(cause: FailoverCause) -> &'static str {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of note")]
 fn describe(note: &Note) -> Option<(&'static str, String)> {
     Some(match note {
         Note::Lead { group, term, leader: Some(leader) } => {

@@ -42,7 +42,7 @@ pub(crate) struct PeerAcceptor {
     /// These answer nodes that join and members that ask for a report.
     answers: Option<(Probe, Arc<dyn Reporter>)>,
     /// The token in this node's identity, for nodes that join.
-    token: Vec<u8>,
+    token: String,
     handshakes: EvictOldest,
     streams: Mutex<BTreeMap<(NodeId, Class), Arc<InboundStream>>>,
 }
@@ -64,10 +64,10 @@ impl PeerAcceptor {
         let files = usize::try_from(files_max()).unwrap_or(usize::MAX);
         let max = (files / 16).clamp(64, HANDSHAKES_MAX);
         let handshakes = EvictOldest::new(max).with_grace(HANDSHAKE_GRACE, max);
-        Self { peers, answers, token: Vec::new(), handshakes, streams: Mutex::default() }
+        Self { peers, answers, token: String::new(), handshakes, streams: Mutex::default() }
     }
 
-    pub(crate) fn with_token(self, token: Vec<u8>) -> Self {
+    pub(crate) fn with_token(self, token: String) -> Self {
         Self { token, ..self }
     }
 

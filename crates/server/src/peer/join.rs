@@ -14,7 +14,7 @@ use super::peers::{HELLO_TIMEOUT, PeerConnections};
 use crate::auth::probe::Probe;
 use crate::config::{
     Joining, Member, ProtocolKind, RESTORED_FROM, ServerConfig, Supported, Version, awaits_peers,
-    identity_in,
+    origin_in,
 };
 use crate::error::ServerError;
 use crate::transport::certificates::{PeerTls, TlsContexts};
@@ -65,8 +65,8 @@ struct JoinResponse {
     #[prost(uint32, tag = "5")]
     cluster_version: u32,
     /// The token with which the cluster began, if the member knows it.
-    #[prost(bytes, tag = "6")]
-    token: Vec<u8>,
+    #[prost(string, tag = "6")]
+    token: String,
 }
 
 /// What a member has answered.
@@ -127,17 +127,17 @@ pub async fn join_by_peer_urls(config: &ServerConfig) -> Result<Joining, ServerE
 /// was restored, no peer may accept those. So it asks by peer URL until it votes, and returns [`ServerError::Rejoin`] if
 /// the answer differs.
 pub(crate) async fn find_current_id(config: &ServerConfig) -> Option<ServerError> {
-    let own = identity_in(&config.data_dir).filter(|it| !it.bootstrap.joined)?;
-    let restored = format!("{}{RESTORED_FROM}", String::from_utf8_lossy(&own.bootstrap.token));
+    let own = origin_in(&config.data_dir).filter(|it| !it.has_joined)?;
+    let restored = format!("{}{RESTORED_FROM}", own.token);
     let differs = |Admission { joining, token }: &Admission| match joining.cluster {
-        same if same == own.owner.cluster => joining.me != own.owner.node,
+        same if same == own.cluster => joining.me != own.node,
         _ => token.starts_with(&restored),
     };
     let (own_member, others): (Vec<_>, Vec<_>) =
-        own.bootstrap.members.iter().partition(|it| it.node == own.owner.node);
-    let peer_urls = own_member.first()?.peer_urls.clone();
+        own.members.iter().partition(|it| it.id == own.node);
+    let peer_urls = own_member.first()?.urls.clone();
     let targets: Vec<_> =
-        others.iter().flat_map(|it| &it.peer_urls).map(|url| Target::new(url)).collect();
+        others.iter().flat_map(|it| &it.urls).map(|url| Target::new(url)).collect();
     let request = JoinRequest { peer_urls, is_check: true };
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -196,7 +196,7 @@ async fn ask(
     Supported::BUILD.check(version).map_err(|why| HandshakeError::Join(why.to_string()))?;
     let members = members.into_iter().map(|it| Member::new(NodeId(it.id), it.name, it.peer_urls));
     let joining = Joining { cluster, me: NodeId(id), protocol, members: members.collect() };
-    Ok(Admission { joining, token: String::from_utf8_lossy(&token).into() })
+    Ok(Admission { joining, token })
 }
 
 /// Answers a node that has sent the hello [`JOINING`].
@@ -204,7 +204,7 @@ pub(super) async fn answer(
     connection: &mut Stream,
     peers: &PeerConnections,
     probe: &Probe,
-    token: &[u8],
+    token: &str,
 ) -> Result<(), HandshakeError> {
     let request = timeout(HELLO_TIMEOUT, receive(connection, REQUEST_BYTES_MAX));
     let JoinRequest { peer_urls, is_check } = request.await.map_err(|_| HandshakeError::Slow)??;
@@ -216,7 +216,7 @@ async fn respond(
     connection: &mut Stream,
     peers: &PeerConnections,
     probe: &Probe,
-    token: &[u8],
+    token: &str,
     peer_urls: &[String],
 ) -> Result<(), HandshakeError> {
     // The certificate is checked first, so that a stranger learns nothing about the members.

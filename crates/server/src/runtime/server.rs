@@ -4,7 +4,7 @@ use crate::auth::authenticator::Authenticator;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::logins::Logins;
 use crate::auth::probe::Probe;
-use crate::config::{Listen, ServerConfig, identity_in};
+use crate::config::{Listen, ServerConfig, origin_in};
 use crate::error::ServerError;
 use crate::frontend;
 use crate::frontend::dashboard::{Dashboard, NodeReporter, keep_sampling};
@@ -372,7 +372,7 @@ fn open_sockets(
     task::spawn(keep_sampling(probe.clone()));
     let dashboard = Dashboard::new(config, probe.clone(), Arc::clone(peers)).map(Arc::new);
     let reporter = Arc::new(NodeReporter(probe.clone()));
-    let token = identity_in(&config.data_dir).map(|it| it.bootstrap.token.to_vec());
+    let token = origin_in(&config.data_dir).map(|it| it.token);
     let calls = PeerAcceptor::new(Arc::clone(peers), Some((probe, reporter)));
     let calls = Arc::new(calls.with_token(token.unwrap_or_default()));
     for bound in listeners.peer {

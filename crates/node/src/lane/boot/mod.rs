@@ -60,11 +60,33 @@ pub fn name_in(identity: &Bytes) -> Option<String> {
 /// The file that exists while a node with a new data directory must not vote.
 pub const NON_VOTING_FILE: &str = identity::NON_VOTING_FILE;
 
-/// Returns the token and the number of members with which the cluster began, from the content of [`IDENTITY_FILE`].
+/// How a data directory began.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Origin {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its node.
+    pub node: NodeId,
+    /// The token of the cluster.
+    pub token: String,
+    /// The members at that time.
+    pub members: Vec<Peer>,
+    /// Whether the cluster existed before.
+    pub has_joined: bool,
+}
+
+/// Reads the content of [`IDENTITY_FILE`].
 #[must_use]
-pub fn origin_in(identity: &Bytes) -> Option<(String, usize)> {
-    let bootstrap = identity::decode(identity).ok()?.bootstrap;
-    Some((String::from_utf8_lossy(&bootstrap.token).into(), bootstrap.members.len()))
+pub fn origin_in(identity: &Bytes) -> Option<Origin> {
+    let Identity { owner, bootstrap, .. } = identity::decode(identity).ok()?;
+    let peer = |it: identity::Member| Peer { id: it.node, name: it.name, urls: it.peer_urls };
+    Some(Origin {
+        cluster: owner.cluster,
+        node: owner.node,
+        token: String::from_utf8_lossy(&bootstrap.token).into(),
+        members: bootstrap.members.into_iter().map(peer).collect(),
+        has_joined: bootstrap.joined,
+    })
 }
 
 /// The startup options of a node.

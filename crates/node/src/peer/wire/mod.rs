@@ -410,6 +410,7 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError
     Ok(envelopes)
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
 fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, CodecError> {
     Ok(Some(match kind {
         KIND_MESSAGE => PeerMessage::ProtocolMessage(ProtocolMessage::decode(body.rest())?),

@@ -328,6 +328,7 @@ impl Cluster {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of action")]
     pub(crate) fn step(&mut self, at: usize, event: Event) {
         let Some(node) = &mut self.nodes[at] else { return };
         let mut actions = Vec::new();

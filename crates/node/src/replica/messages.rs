@@ -110,6 +110,9 @@ impl Replica {
             | PeerMessage::ResponsePart { .. }
             | PeerMessage::ResponsePartRequest { .. }
             | PeerMessage::VerifyRemoval { .. }
+            | PeerMessage::ReplacementRequest
+            | PeerMessage::ReplacementRefused(_)
+            | PeerMessage::Successor { .. }
             | PeerMessage::RemovalNotice { .. } => {}
         }
         self.advance(turn);

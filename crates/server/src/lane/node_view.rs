@@ -21,7 +21,7 @@ pub(crate) struct NodeView {
     term: AtomicU64,
     revision: AtomicU64,
     leaderless: watch::Sender<Leaderless>,
-    /// Whether it was started to join a cluster, and does not have its role there yet.
+    /// Whether it has started without a vote that it should have, and is not ready yet.
     pub(crate) is_joining: AtomicBool,
     /// Recent events on this node.
     pub(crate) events: Events,

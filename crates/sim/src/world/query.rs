@@ -104,6 +104,12 @@ impl World {
         all.max_by_key(|it| it.applied()).into_iter().flat_map(|it| it.keyspaces().all())
     }
 
+    /// A node that has lost a disk and is not ready yet, unless the quorums allow no replacement.
+    pub(crate) fn unreplaced(&self) -> Option<usize> {
+        let found = self.hosts.iter().position(|host| host.lost_as.is_some());
+        found.filter(|_| self.params.voters.is_majority())
+    }
+
     /// Describes the groups and members that each node knows, for diagnostics.
     pub(crate) fn shards(&self) -> String {
         let mut text = String::new();

@@ -4,7 +4,7 @@ mod leaders;
 mod message;
 
 use crate::disk::fetch::Offer;
-use crate::event::Class;
+use crate::event::{Class, ReplacementObstacle};
 use crate::peer::heartbeat::{put_heartbeats, take_heartbeats};
 use crate::peer::hello::VERSION;
 use crate::peer::round_trip::Stamp;
@@ -22,7 +22,7 @@ use core::time::Duration;
 pub(crate) use leaders::LeaderReport;
 use leaders::take_all;
 pub(crate) use message::{Acknowledged, CallId, GroupMessage, NotProposed, PartId, PeerMessage};
-use metadata::codec::{put_strings, take_strings};
+use metadata::codec::{put_members, put_strings, take_members, take_strings};
 use model::codec::Codec;
 use service::Query;
 
@@ -60,6 +60,9 @@ const KIND_LEADERS_QUERY: u8 = 40;
 const KIND_LEADERS_RESPONSE: u8 = 41;
 const KIND_LIVENESS_QUERY: u8 = 42;
 const KIND_LIVENESS_RESPONSE: u8 = 43;
+const KIND_REPLACEMENT_REQUEST: u8 = 44;
+const KIND_REPLACEMENT_REFUSED: u8 = 45;
+const KIND_SUCCESSOR: u8 = 46;
 
 /// In nanoseconds.
 const MICROSECOND: u64 = 1000;
@@ -143,6 +146,13 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::IncarnationResponse { asked, known } => {
             put_two(frame, [asked.0, known.unwrap_or_default().0], KIND_INCARNATION_RESPONSE)
         }
+        PeerMessage::ReplacementRequest => KIND_REPLACEMENT_REQUEST,
+        PeerMessage::ReplacementRefused(obstacle) => put_obstacle(frame, *obstacle),
+        PeerMessage::Successor { node, members } => {
+            frame.put_u64(node.0);
+            put_members(frame, members);
+            KIND_SUCCESSOR
+        }
         PeerMessage::Heartbeat { node, groups } => {
             put_heartbeats(frame, *node, groups);
             KIND_HEARTBEAT
@@ -174,6 +184,27 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
         PeerMessage::ResponsePartRequest { call_id, part } => {
             put_part_id(frame, (*call_id, *part), KIND_RESPONSE_PART_REQUEST)
         }
+    }
+}
+
+fn put_obstacle(frame: &mut Vec<u8>, obstacle: ReplacementObstacle) -> u8 {
+    match obstacle {
+        ReplacementObstacle::Twin => frame.put_u8(1),
+        ReplacementObstacle::FixedMembership => frame.put_u8(2),
+        ReplacementObstacle::Shard(group) => {
+            frame.put_u8(3);
+            frame.put_varint(group.0);
+        }
+    }
+    KIND_REPLACEMENT_REFUSED
+}
+
+fn take_obstacle(body: &mut Reader) -> Result<ReplacementObstacle, CodecError> {
+    match body.u8()? {
+        1 => Ok(ReplacementObstacle::Twin),
+        2 => Ok(ReplacementObstacle::FixedMembership),
+        3 => Ok(ReplacementObstacle::Shard(GroupId(body.varint()?))),
+        got => Err(CodecError::Invalid { what: "why not replaced", got: u64::from(got) }),
     }
 }
 
@@ -401,6 +432,7 @@ pub(crate) fn decode_frame(frame: Bytes) -> Result<Vec<GroupMessage>, CodecError
     Ok(envelopes)
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of message")]
 fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, CodecError> {
     Ok(Some(match kind {
         KIND_MESSAGE => PeerMessage::ProtocolMessage(ProtocolMessage::decode(body.rest())?),
@@ -445,6 +477,11 @@ fn take_message(kind: u8, body: &mut Reader) -> Result<Option<PeerMessage>, Code
             asked: Incarnation(body.u64()?),
             known: Some(Incarnation(body.u64()?)).filter(|process| *process > Incarnation::ZERO),
         },
+        KIND_REPLACEMENT_REQUEST => PeerMessage::ReplacementRequest,
+        KIND_REPLACEMENT_REFUSED => PeerMessage::ReplacementRefused(take_obstacle(body)?),
+        KIND_SUCCESSOR => {
+            PeerMessage::Successor { node: NodeId(body.u64()?), members: take_members(body)? }
+        }
         KIND_HEARTBEAT => {
             let (node, groups) = take_heartbeats(body)?;
             PeerMessage::Heartbeat { node, groups }
@@ -490,6 +527,7 @@ mod tests {
     use crate::peer::heartbeat::{Activity, DiskHealth};
     use crate::peer::heartbeat::{DefaultLead, NodeHeartbeat};
     use consensus::coordinator::Heartbeat;
+    use metadata::member::Member;
     use model::session::{SessionQuery, SessionStatus};
 
     #[expect(clippy::too_many_lines, reason = "one row for each message")]
@@ -573,6 +611,14 @@ mod tests {
             envelope(PeerMessage::ChunkRequest { id }),
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
+            envelope(PeerMessage::ReplacementRequest),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Twin)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::FixedMembership)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
+            envelope(PeerMessage::Successor {
+                node: NodeId(4),
+                members: vec![Member::new(NodeId(4), "d".into(), vec!["http://d:2380".into()])],
+            }),
             envelope(PeerMessage::IncarnationQuery),
             envelope(PeerMessage::IncarnationResponse {
                 asked: Incarnation(1),

@@ -6,6 +6,7 @@
 mod driver;
 mod formats;
 mod health;
+mod lost_disk;
 mod prompt;
 mod repair;
 mod serving;

@@ -81,6 +81,22 @@ groups:
             Run `trimaran status`. If disks are full, free space. If the quota is reached, delete keys and compact, then run
             `trimaran alarm disarm`.
           guide: docs/reference/disk-failures.md
+      - alert: TrimaranKeyspaceFull
+        expr: sum by (job, keyspace) (trimaran_keyspace_alarms{keyspace!="default"}) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The keyspace {{ $labels.keyspace }} of {{ $labels.job }} refuses writes that need space."
+          action: Run `trimaran doctor`. Delete data, raise the quota with `trimaran keyspace set --quota`, or add memory.
+          guide: docs/reference/bounds.md
+      - alert: TrimaranKeyspaceAlmostFull
+        expr: trimaran_keyspace_bytes{keyspace!="default"} / (trimaran_keyspace_quota_bytes > 0) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The shards of {{ $labels.keyspace }} that {{ $labels.instance }} leads take {{ $value | humanizePercentage }} of their quota."
+          action: Delete data, or raise the quota with `trimaran keyspace set --quota` if memory allows.
+          guide: docs/reference/bounds.md
       - alert: TrimaranQuotaAlmostReached
         expr: etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
         for: 10m

@@ -265,6 +265,7 @@ fn options(at: usize) -> BootOptions {
         },
         request_timeout: Duration::from_secs(7),
         quota: None,
+        data_bytes_max: None,
         keep_history: None,
         keep_revisions: None,
         listed_as: None,

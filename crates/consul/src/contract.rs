@@ -13,7 +13,7 @@ use bytes::Bytes;
 use core::ops::ControlFlow;
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use model::{Access, KeyRange, Need, Summary, Version, record};
+use model::{Access, KeyRange, Limits, Need, Summary, Version, record};
 
 /// Selects the changes after which a query may have another result. They show no more than that.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -28,6 +28,16 @@ impl WatchFilter {
     #[must_use]
     pub fn of(read: &Read) -> Option<Self> {
         read.source().map(|keys| Self { keys })
+    }
+}
+
+/// A node does nothing for a keyspace by itself, beside timing its sessions.
+#[derive(Debug)]
+pub struct Policy;
+
+impl model::machine::Policy<Data> for Policy {
+    fn new(_: Limits) -> Self {
+        Self
     }
 }
 
@@ -51,8 +61,20 @@ impl DataModel for Data {
         self.table.answer(query)
     }
 
-    fn rejection(&self, _: &Command, has_space: bool) -> Option<Response> {
-        (!has_space).then(|| Response::refused(self.revision(), Refusal::NoSpace))
+    fn rejection(&self, _: &Command) -> Option<Response> {
+        None
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        self.table.stored_bytes()
+    }
+
+    fn growth(&self, command: &Command) -> u64 {
+        self.table.growth(&command.action) as u64
+    }
+
+    fn no_space(&self) -> Response {
+        Response::refused(self.revision(), Refusal::NoSpace)
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {
@@ -229,7 +251,7 @@ impl contract::Command for Command {
         }
     }
 
-    /// A full keyspace still tells the truth about health, and gives up locks.
+    /// With full disks, a keyspace still tells the truth about health, and gives up locks.
     fn needs_no_space(&self) -> bool {
         let adds_nothing = |op: &Op| match &op.target {
             Target::Pair { value, .. } if op.verb == Verb::Unlock => value.is_empty(),
@@ -239,7 +261,14 @@ impl contract::Command for Command {
             Action::Txn { ops, .. } => ops.iter().all(adds_nothing),
             Action::CreateSession(_) | Action::Fire(_) | Action::Bootstrap(_) => false,
             Action::SetToken { is_update, .. } | Action::SetPolicy { is_update, .. } => *is_update,
-            _ => true,
+            Action::DestroySession(_)
+            | Action::DeleteToken(_)
+            | Action::DeletePolicy(_)
+            | Action::Members(_)
+            | Action::Join(_)
+            | Action::Reports { .. }
+            | Action::Expire { .. }
+            | Action::Renew { .. } => true,
         }
     }
 

@@ -11,7 +11,6 @@ mod catalog;
 mod contract;
 mod encode;
 mod key;
-mod policy;
 mod request;
 mod response;
 mod row;
@@ -22,8 +21,7 @@ pub use acl::{ANONYMOUS, AclPolicy, Grant, MANAGEMENT, Resource, Rule, Secret, T
 pub use catalog::{
     Check, Endpoint, Health, Meta, Monitor, NODE_CHECK, Node, Probe, ProbeTarget, Service, Turn,
 };
-pub use contract::{Change, WatchFilter};
-pub use policy::Policy;
+pub use contract::{Change, Policy, WatchFilter};
 pub use request::{Action, Command, Op, Query, Read, Report, Target, Verb};
 pub use response::{Failure, Instance, Refusal, Response};
 pub use row::{Event, Pair, Row, Session, Value};

@@ -108,6 +108,18 @@ impl ClusterStatus {
         self.keyspace("consul").is_some()
     }
 
+    /// The status of those shards of a keyspace that were reported.
+    pub fn shards_of(&self, keyspace: &Keyspace) -> impl Iterator<Item = &Held> {
+        keyspace.shards.iter().filter_map(|shard| self.of(shard.group))
+    }
+
+    /// The quota of a keyspace: its own, or the one that its shards report. `None` if that is unknown.
+    pub fn quota(&self, keyspace: &Keyspace) -> Option<u64> {
+        let share = self.shards_of(keyspace).map(|held| held.quota).min();
+        let reported = share.map(|share| share.saturating_mul(keyspace.shards.len() as u64));
+        [Some(keyspace.quota), reported].into_iter().flatten().find(|bytes| *bytes > 0)
+    }
+
     /// How many keys a keyspace has.
     pub fn keys(&self, keyspace: &Keyspace) -> u64 {
         keyspace.shards.iter().filter_map(|shard| self.of(shard.group)).map(|held| held.keys).sum()

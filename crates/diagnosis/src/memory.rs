@@ -19,6 +19,13 @@ pub const fn quota_for(memory_bytes: u64) -> u64 {
     (memory_bytes.saturating_sub(FIXED_BYTES) / 5 * 2) >> 20 << 20
 }
 
+/// The bytes that all shards of a node with this memory may hold. The fixed part allows for a load that a very small node
+/// does not see, so it may always use an eighth.
+#[must_use]
+pub fn data_limit(memory_bytes: u64) -> u64 {
+    quota_for(memory_bytes).max(memory_bytes / 8)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

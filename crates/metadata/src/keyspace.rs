@@ -25,6 +25,8 @@ pub struct Keyspace {
     pub protocol: ProtocolKind,
     /// The replication factor.
     pub replicas: usize,
+    /// Bytes of data and history that its shards may hold together; `None` selects the setting of each node.
+    pub quota: Option<u64>,
     /// Its shards; they share the slots evenly, in this order.
     pub shards: Vec<Shard>,
 }
@@ -120,6 +122,13 @@ pub enum KeyspaceChange {
         keyspace: KeyspaceId,
         /// How many.
         replicas: usize,
+    },
+    /// Set the quota of a keyspace.
+    SetQuota {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// See [`Keyspace::quota`].
+        quota: Option<u64>,
     },
     /// Move a shard to the given nodes.
     Place {

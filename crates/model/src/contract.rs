@@ -11,7 +11,7 @@ use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
-use crate::summary::Summary;
+use crate::summary::{Alarm, Summary};
 use alloc::vec::Vec;
 use base::Revision;
 use base::codec::Reader;
@@ -50,7 +50,7 @@ pub trait Command: Operation {
     /// Match without a wildcard, so that a new kind does not compile until it names its version.
     fn since(&self) -> Version;
 
-    /// Whether it needs no space, and so runs even when the quota or the disk is exhausted.
+    /// Whether it stores nothing in any state, and so may use the reserve of a full disk.
     fn needs_no_space(&self) -> bool;
 
     /// The most bytes that applying it stores beyond its own size.
@@ -218,8 +218,25 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     /// Reads the state as it is.
     fn query(&self, query: &Self::Query) -> Self::Response;
 
-    /// The response to a command that needs no log entry, because no state would accept it or it lacks space.
-    fn rejection(&self, command: &Self::Command, has_space: bool) -> Option<Self::Response>;
+    /// The response to a command that needs no log entry, because no state would accept it.
+    fn rejection(&self, command: &Self::Command) -> Option<Self::Response>;
+
+    /// The bytes that count towards the quota. Clients must be able to free them; what they cannot needs a bound of its own.
+    fn stored_bytes(&self) -> u64;
+
+    /// About how much a command can add to [`DataModel::stored_bytes`] in this state. One that adds nothing runs when the
+    /// shard is full, so this must be 0 for all that a client needs to delete data or to release a lock. Match without a
+    /// wildcard.
+    fn growth(&self, command: &Self::Command) -> u64;
+
+    /// The response to a command that does not fit.
+    fn no_space(&self) -> Self::Response;
+
+    /// Takes over the alarm of an exceeded quota, if the API promises that it stays until a client disarms it. The data
+    /// model must then list it in its [`Summary`]. Otherwise the alarm clears by itself.
+    fn latch_alarm(&mut self, _alarm: Alarm) -> bool {
+        false
+    }
 
     /// All changes from revision `from` on, in order.
     fn changes_since(

@@ -17,6 +17,7 @@ pub mod contract;
 pub mod digest;
 pub mod history;
 pub mod machine;
+pub mod quota;
 mod request;
 pub mod session;
 mod summary;

@@ -6,11 +6,9 @@ use base::codec::{Reader, Writer};
 use base::{NodeId, Revision};
 use core::time::Duration;
 
-/// The storage limits of a keyspace.
+/// How long a keyspace keeps history and sessions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Bytes of data and history; `None` is no limit.
-    pub quota: Option<u64>,
     /// The history retention period; `None` disables auto-compaction.
     pub keep_history: Option<Duration>,
     /// The number of revisions to retain, in place of a period.
@@ -44,7 +42,7 @@ pub enum AlarmKind {
     Corrupt = 2,
 }
 
-/// A member's alarm. It stays active until it is cleared.
+/// A member's alarm.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Alarm {
     /// The member's id.

@@ -453,6 +453,22 @@ pub enum Note {
         /// The failed operation.
         why: DiskError,
     },
+    /// A local shard has an alarm, and refuses writes.
+    Alarm {
+        /// Its group.
+        group: GroupId,
+        /// The name of its keyspace.
+        keyspace: String,
+        /// The gravest of its alarms.
+        kind: model::AlarmKind,
+        /// The node whose memory limit has raised it, if one has.
+        out_of_memory: Option<NodeId>,
+    },
+    /// A local shard no longer has an alarm.
+    AlarmEnded {
+        /// Its group.
+        group: GroupId,
+    },
     /// The disk has free space again.
     DiskHasSpace,
     /// An operation of the log has lasted for several election timeouts, and nothing becomes

@@ -58,6 +58,7 @@
     ("trimaranpb.Keyspaces", "Drain", "unary"),
     ("trimaranpb.Keyspaces", "Offline", "unary"),
     ("trimaranpb.Keyspaces", "Replicate", "unary"),
+    ("trimaranpb.Keyspaces", "SetQuota", "unary"),
     ("trimaranpb.Keyspaces", "Place", "unary"),
     ("trimaranpb.Upgrades", "Status", "unary"),
     ("trimaranpb.Upgrades", "Finish", "unary"),

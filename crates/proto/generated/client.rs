@@ -80,6 +80,7 @@ stub!(KeyspacesClient {
     unary drain("/trimaranpb.Keyspaces/Drain", crate::trimaranpb::DrainRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary offline("/trimaranpb.Keyspaces/Offline", crate::trimaranpb::OfflineRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary replicate("/trimaranpb.Keyspaces/Replicate", crate::trimaranpb::ReplicateRequest) -> crate::trimaranpb::KeyspacesResponse;
+    unary set_quota("/trimaranpb.Keyspaces/SetQuota", crate::trimaranpb::SetQuotaRequest) -> crate::trimaranpb::KeyspacesResponse;
     unary place("/trimaranpb.Keyspaces/Place", crate::trimaranpb::PlaceRequest) -> crate::trimaranpb::KeyspacesResponse;
 });
 stub!(UpgradesClient {

@@ -23,12 +23,6 @@ pub struct HeldSession {
 pub struct Subscriptions(zookeeper::Watches);
 
 impl Command {
-    /// Whether it belongs to an ordered connection, which keeps the number of a refused write for the next one.
-    #[must_use]
-    pub const fn is_ordered(&self) -> bool {
-        matches!(self, Self::ZooKeeper(_))
-    }
-
     /// Appends the leading commands of `later` that can share a log entry with this one. Returns how many.
     pub fn append<'a>(&mut self, later: impl Iterator<Item = &'a Self>) -> usize {
         match self {

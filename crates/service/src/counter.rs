@@ -49,7 +49,7 @@ pub struct Data {
     history: VecDeque<Count>,
 }
 
-/// A counter has no limits to enforce.
+/// A counter needs no housekeeping.
 #[derive(Debug)]
 pub struct Policy;
 
@@ -82,8 +82,22 @@ impl DataModel for Data {
         self.now
     }
 
-    fn rejection(&self, _: &Command, _: bool) -> Option<Count> {
+    fn rejection(&self, _: &Command) -> Option<Count> {
         None
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        0
+    }
+
+    fn growth(&self, command: &Command) -> u64 {
+        match command {
+            Command::Add(_) | Command::Reset => 0,
+        }
+    }
+
+    fn no_space(&self) -> Count {
+        self.now
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Count>, NotRetained> {
@@ -161,10 +175,6 @@ impl Checkpoint for Data {
 impl model::machine::Policy<Data> for Policy {
     fn new(_: Limits) -> Self {
         Self
-    }
-
-    fn has_space(&mut self, _: &Machine, _: &Command) -> bool {
-        true
     }
 }
 

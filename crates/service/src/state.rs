@@ -2,7 +2,8 @@
 
 use crate::list::{ServiceKind, each, per_service};
 use crate::request::{Change, Command, Events, Filter, Query, ServiceResponse};
-use base::{Index, KeyspaceId, NodeId, Revision, Time};
+use alloc::vec::Vec;
+use base::{Index, KeyspaceId, Revision, Time};
 use bytes::Bytes;
 use core::time::Duration;
 use model::chunk::SnapshotError;
@@ -10,6 +11,7 @@ use model::codec::Read;
 use model::contract::{DataModel, NotRetained, Page};
 use model::machine::snapshot::{Frozen, Restore as RestoreOf};
 use model::machine::{Applied, Machine, Policy as _};
+use model::quota::{Admission, Shortage, Space};
 use model::session::{SessionChange, Sessions};
 use model::{Limits, Summary, Version};
 
@@ -55,16 +57,56 @@ impl State {
         each!(State(it) = self => Ok(it.apply(index, log_time, body, is_awaited)?.map(|it| it.map(Into::into))))
     }
 
-    /// Reads the state as it is; `None` if the query is for another service.
+    /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has words for alarms, so its
+    /// query lists those of every service.
     #[must_use]
     pub fn query(&self, query: &Query) -> Option<ServiceResponse> {
+        if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
+            return Some(self.in_etcd_words(etcd::OpResult::Alarms(self.summary().alarms)));
+        }
         each!(State(it) = self, Query(query) = query => Some(it.query(query).into()), else None)
     }
 
-    /// The response to a command of this service that needs no log entry, because it is invalid or lacks space.
+    /// The response to a command of another service. There is one only to etcd's command to disarm: the alarms of other
+    /// services clear by themselves, so it succeeds and changes nothing.
     #[must_use]
-    pub fn rejection(&self, command: &Command, has_space: bool) -> Option<ServiceResponse> {
-        each!(State(it) = self, Command(command) = command => it.rejection(command, has_space).map(Into::into), else None)
+    pub fn answer_foreign(&self, command: &Command) -> Option<ServiceResponse> {
+        let disarms = matches!(command, Command::Etcd(etcd::Command::Alarm(it)) if !it.raise);
+        disarms.then(|| self.in_etcd_words(etcd::OpResult::Alarm(Vec::new())))
+    }
+
+    fn in_etcd_words(&self, result: etcd::OpResult) -> ServiceResponse {
+        etcd::Response { revision: self.revision(), result: Ok(result) }.into()
+    }
+
+    /// The response to a command of this service that needs no log entry, because it is invalid.
+    #[must_use]
+    pub fn rejection(&self, command: &Command) -> Option<ServiceResponse> {
+        each!(State(it) = self, Command(command) = command => it.rejection(command).map(Into::into), else None)
+    }
+
+    /// Decides whether a command may be proposed; `None` if it is for another service.
+    #[must_use]
+    pub fn admit(&self, command: &Command, space: &Space, in_flight: u64) -> Option<Admission> {
+        each!(State(it) = self, Command(command) = command => Some(it.admit(command, space, in_flight)), else None)
+    }
+
+    /// The response to a command that does not fit.
+    #[must_use]
+    pub fn no_space(&self) -> ServiceResponse {
+        each!(State(it) = self => it.no_space().into())
+    }
+
+    /// The bytes that count towards the quota.
+    #[must_use]
+    pub fn stored_bytes(&self) -> u64 {
+        each!(State(it) = self => it.stored_bytes())
+    }
+
+    /// Why the shard refuses to grow, if that ends by itself.
+    #[must_use]
+    pub fn shortage(&self) -> Option<Shortage> {
+        each!(State(it) = self => it.shortage())
     }
 
     /// Calls `visit` for every change from revision `from` on, in order.
@@ -199,21 +241,18 @@ impl Policy {
         each!(service => own::Policy::new(limits).into())
     }
 
-    /// Whether a command fits in the quota.
-    pub fn has_space(&mut self, state: &State, command: &Command) -> bool {
-        each!(Policy(it) = self, State(state) = state, Command(command) = command => it.has_space(state, command), else false)
-    }
-
-    /// The body of the next entry that node `me` should propose by itself, at node time `now`.
+    /// The body of the next entry that the node should propose by itself, at node time `now`.
     pub fn housekeeping(
         &mut self,
         state: &State,
-        me: NodeId,
+        space: &Space,
         leads: bool,
         now: Time,
     ) -> Option<Bytes> {
         each!(Policy(it) = self, State(state) = state => {
-            it.housekeeping(state, me, leads, now).map(|command| state.encode_own(&command))
+            state.end_of_shortage(space).filter(|_| leads).or_else(|| {
+                it.housekeeping(state, space, leads, now).map(|command| state.encode_own(&command))
+            })
         }, else None)
     }
 

@@ -40,8 +40,29 @@ impl DataModel for Data {
         self.answer(query)
     }
 
-    fn rejection(&self, _: &Command, has_space: bool) -> Option<Response> {
-        (!has_space).then(|| Response::of(self.zxid, Vec::from([Code::QuotaExceeded.into()])))
+    fn rejection(&self, _: &Command) -> Option<Response> {
+        None
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        self.statistics().bytes
+    }
+
+    fn growth(&self, command: &Command) -> u64 {
+        match command {
+            Command::Write { .. } => command.ops().map(|op| self.growth_of(op) as u64).sum(),
+            // A client needs a session to delete something. Sessions have a bound of their own.
+            Command::Connect { .. }
+            | Command::Close { .. }
+            | Command::Expire { .. }
+            | Command::Renew { .. }
+            | Command::Clean
+            | Command::Configure { .. } => 0,
+        }
+    }
+
+    fn no_space(&self) -> Response {
+        Response::of(self.zxid, Vec::from([Code::QuotaExceeded.into()]))
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {

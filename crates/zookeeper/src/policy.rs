@@ -1,16 +1,15 @@
-//! What a node does for a keyspace by itself: it enforces the quota, and as the leader deletes znodes that are due.
+//! What a node does for a keyspace by itself: as the leader it deletes znodes that are due.
 
 use crate::request::Command;
-use crate::state::{Data, ZNODE_COST};
-use base::{NodeId, Time};
+use crate::state::Data;
+use base::Time;
 use model::Limits;
-use model::contract::Command as _;
 use model::machine::Machine;
+use model::quota::Space;
 
 /// The unreplicated state of a keyspace on one node.
 #[derive(Debug)]
 pub struct Policy {
-    quota: Option<u64>,
     /// The newest log time, and the node time at which it was first seen. Only entries advance log time.
     seen: (u64, Time),
     /// Whether some znode will become due.
@@ -18,20 +17,14 @@ pub struct Policy {
 }
 
 impl model::machine::Policy<Data> for Policy {
-    fn new(limits: Limits) -> Self {
-        Self { quota: limits.quota, seen: (0, Time::ZERO), waits: false }
-    }
-
-    fn has_space(&mut self, machine: &Machine<Data>, command: &Command) -> bool {
-        let cost = || command.ops().map(|op| (ZNODE_COST + op.stored_bytes()) as u64).sum::<u64>();
-        command.needs_no_space()
-            || self.quota.is_none_or(|quota| machine.summary().bytes + cost() <= quota)
+    fn new(_: Limits) -> Self {
+        Self { seen: (0, Time::ZERO), waits: false }
     }
 
     fn housekeeping(
         &mut self,
         machine: &Machine<Data>,
-        _: NodeId,
+        _: &Space,
         leads: bool,
         now: Time,
     ) -> Option<Command> {

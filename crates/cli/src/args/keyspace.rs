@@ -15,13 +15,16 @@ pub(crate) enum KeyspaceCommand {
         /// Name of the keyspace
         name: String,
     },
-    /// Change the number of replicas of a keyspace
+    /// Change the number of replicas or the quota of a keyspace
     Set {
         /// Name of the keyspace
         name: String,
         /// Number of replicas of each shard
-        #[arg(long, value_name = "COUNT")]
-        replicas: u32,
+        #[arg(long, value_name = "COUNT", required_unless_present = "quota")]
+        replicas: Option<u32>,
+        /// Size limit for data and history, divided evenly among the shards; 0 means the --quota-backend-bytes of the members
+        #[arg(long, value_name = "BYTES")]
+        quota: Option<u64>,
     },
     /// Delete a keyspace
     Rm(KeyspaceRmArgs),
@@ -38,6 +41,9 @@ pub(crate) struct KeyspaceCreateArgs {
     /// Number of replicas of each shard [default: 3, or all nodes if there are fewer]
     #[arg(long, value_name = "COUNT")]
     pub(crate) replicas: Option<u32>,
+    /// Size limit for data and history, divided evenly among the shards [default: the --quota-backend-bytes of the members]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) quota: Option<u64>,
     /// Keep keys in one shard if they are equal up to the first CHAR, or up to its COUNT-th occurrence
     #[arg(long, value_name = "CHAR[:COUNT]")]
     pub(crate) partition: Option<String>,

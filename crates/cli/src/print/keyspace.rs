@@ -13,8 +13,17 @@ use std::cmp::Reverse;
 /// The group of the keyspace `default`.
 const DEFAULT_GROUP: u64 = 1;
 
-const KEYSPACE_TITLES: [&str; 8] =
-    ["Keyspace", "Shards", "Replicas", "Protocol", "Partition", "Keys", "Size", "Requests/s"];
+const KEYSPACE_TITLES: [&str; 9] = [
+    "Keyspace",
+    "Shards",
+    "Replicas",
+    "Protocol",
+    "Partition",
+    "Keys",
+    "Size",
+    "Quota",
+    "Requests/s",
+];
 const NODE_TITLES: [&str; 7] = ["Node", "Zone", "Weight", "Role", "Shards", "Leads", "State"];
 const SURVIVOR_TITLES: [&str; 7] =
     ["Keyspace", "Shard", "Newest", "Term", "Index", "Revision", "Keys"];
@@ -37,6 +46,7 @@ pub(crate) fn keyspaces(format: Format, cluster_status: &ClusterStatus) -> Vec<u
             partition(keyspace.partition.as_ref()),
             cluster_status.keys(keyspace).to_string(),
             size(groups.clone().filter_map(|it| cluster_status.of(it)).map(|it| it.bytes).sum()),
+            cluster_status.quota(keyspace).map_or_else(|| "-".into(), size),
             groups.map(|it| cluster_status.requests(it)).sum::<u64>().to_string(),
         ]
     };

@@ -44,6 +44,7 @@ mod outage;
 mod parity;
 mod protocol;
 mod proxy;
+mod quota;
 mod readers;
 mod removal;
 mod ring;

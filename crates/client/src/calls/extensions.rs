@@ -8,7 +8,7 @@ use proto::client::UpgradesClient;
 use proto::trimaranpb::{
     CreateKeyspaceRequest, DrainRequest, Event, FinishUpgradeRequest, KeyspacesResponse,
     ListKeyspacesRequest, OfflineRequest, PlaceRequest, RecentEventsRequest, RemoveKeyspaceRequest,
-    ReplicateRequest, UpgradeStatusRequest, UpgradeStatusResponse,
+    ReplicateRequest, SetQuotaRequest, UpgradeStatusRequest, UpgradeStatusResponse,
 };
 
 impl Client {
@@ -43,6 +43,12 @@ impl Client {
             replicas
         })))
         .await
+    }
+
+    /// Sets the bytes that the shards of a keyspace may hold together. 0 selects the members' `--quota-backend-bytes`.
+    pub async fn set_quota(&self, name: &str, bytes: u64) -> Result<KeyspacesResponse, Error> {
+        let request = SetQuotaRequest { name: name.to_owned(), bytes };
+        self.write(rpc!(KeyspacesClient::set_quota(request.clone()))).await
     }
 
     /// Assigns the shard of `group` to `members`.

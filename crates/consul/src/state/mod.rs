@@ -3,6 +3,7 @@
 mod acl;
 mod catalog;
 mod checks;
+mod growth;
 mod pairs;
 mod read;
 mod sessions;

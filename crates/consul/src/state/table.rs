@@ -22,6 +22,9 @@ pub(crate) const ROW_COST: usize = 192;
 /// When there are more tombstones, the older half is dropped. Dropping them together raises the floor rarely.
 const TOMBSTONES_MAX: u64 = 16_384;
 
+/// The same for their bytes. No client can free them, so they do not count towards the quota.
+const TOMBSTONE_BYTES_MAX: usize = 16 << 20;
+
 /// A row in the tree, with the hash and the length of its encoding.
 #[derive(Clone, Debug)]
 pub(super) struct Slot {
@@ -51,6 +54,8 @@ pub(crate) struct Table {
     /// The sums over all slots.
     hash: u64,
     bytes: usize,
+    /// The part of `bytes` that tombstones and their links take.
+    tombstone_bytes: usize,
 }
 
 /// The caller's token and then its policies; nothing if the caller may do everything.
@@ -81,6 +86,14 @@ fn encode(row: &Row) -> Vec<u8> {
 /// The accounted memory of a row.
 pub(crate) fn size_of_row(row: &Row) -> usize {
     ROW_COST + row.pair().map_or_else(|| encode(row).len(), |pair| row.key.len() + pair.value.len())
+}
+
+impl Slot {
+    fn tombstone_bytes(&self) -> usize {
+        let is_tombstone =
+            self.row.value == Value::Deleted || self.key.starts_with(key::TOMBSTONES.as_bytes());
+        if is_tombstone { self.bytes } else { 0 }
+    }
 }
 
 impl Item for Slot {
@@ -117,6 +130,7 @@ impl Default for Table {
             changed,
             hash: 0,
             bytes: 0,
+            tombstone_bytes: 0,
         }
     }
 }
@@ -176,12 +190,14 @@ impl Table {
             bytes: ROW_COST + encoded.len(),
         };
         (self.hash, self.bytes) = (self.hash.wrapping_add(slot.hash), self.bytes + slot.bytes);
+        self.tombstone_bytes += slot.tombstone_bytes();
         self.replace(&key, Edit::Set(slot))
     }
 
     fn replace(&mut self, key: &[u8], edit: Edit<Slot>) -> Option<Arc<Row>> {
         let old = self.rows.alter(key, |old| (edit, old.cloned()))?;
         (self.hash, self.bytes) = (self.hash.wrapping_sub(old.hash), self.bytes - old.bytes);
+        self.tombstone_bytes -= old.tombstone_bytes();
         Some(old.row)
     }
 
@@ -280,7 +296,8 @@ impl Table {
 
     fn drop_old_tombstones(&mut self) {
         let count = self.count(key::TOMBSTONES);
-        let excess = if count > TOMBSTONES_MAX { count - TOMBSTONES_MAX / 2 } else { 0 };
+        let is_over = count > TOMBSTONES_MAX || self.tombstone_bytes > TOMBSTONE_BYTES_MAX;
+        let excess = if is_over { count - count.min(TOMBSTONES_MAX) / 2 } else { 0 };
         for link in self.scan(key::TOMBSTONES).take(excess as usize).cloned().collect::<Vec<_>>() {
             if let Value::Link(key) = &link.value {
                 self.remove(key);
@@ -288,6 +305,11 @@ impl Table {
             self.remove(&link.key);
             self.floor = self.floor.max(link.modified);
         }
+    }
+
+    /// The accounted bytes without the tombstones.
+    pub(crate) const fn stored_bytes(&self) -> u64 {
+        (self.bytes - self.tombstone_bytes) as u64 + self.timers.bytes_held()
     }
 
     pub(crate) fn summary(&self) -> Summary {

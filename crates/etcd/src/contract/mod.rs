@@ -10,15 +10,17 @@ use crate::error::KvError;
 use crate::read::watch::{self, Events, WatchFilter};
 use crate::read::{range, scan};
 use crate::request::check::{check, check_range, check_txn};
-use crate::request::{Command, LeaseQuery, LeaseStatus, Query, RangeQuery};
+use crate::request::quota::cost;
+use crate::request::{AlarmChange, Command, LeaseQuery, LeaseStatus, Query, RangeQuery};
 use crate::response::{OpResult, Response};
 use crate::store::Change;
+use crate::store::pair::Pair;
 use base::Revision;
 use bytes::Bytes;
 use model::contract::{DataModel, Executed, NotRetained, Page};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
-use model::{KeyRange, Summary};
+use model::{Alarm, KeyRange, Summary};
 
 impl DataModel for Data {
     const SERVICE: u8 = 1;
@@ -71,9 +73,29 @@ impl DataModel for Data {
         })
     }
 
-    fn rejection(&self, command: &Command, has_space: bool) -> Option<Response> {
-        let why = check(command).err().or((!has_space).then_some(KvError::NoSpace))?;
-        Some(self.respond(Err(why)))
+    fn rejection(&self, command: &Command) -> Option<Response> {
+        check(command).err().map(|why| self.respond(Err(why)))
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        self.bytes_held()
+    }
+
+    /// Every put adds a version, however small its value. One that keeps its value stores that value again.
+    fn growth(&self, command: &Command) -> u64 {
+        let mut growth = cost(command);
+        let kept = |key| self.store.get(key, self.store.revision()).map_or(0, Pair::bytes);
+        command.each_put(&mut |put| growth += if put.value.is_none() { kept(&put.key) } else { 0 });
+        growth
+    }
+
+    fn no_space(&self) -> Response {
+        self.respond(Err(KvError::NoSpace))
+    }
+
+    fn latch_alarm(&mut self, alarm: Alarm) -> bool {
+        self.alarms.change(&AlarmChange { alarm, raise: true });
+        true
     }
 
     fn changes_since(&self, from: Revision) -> Result<impl Iterator<Item = Change>, NotRetained> {

@@ -43,6 +43,8 @@ impl Operation for Command {
             Self::LeaseGrant(LeaseGrant { id, .. }) | Self::LeaseRevoke { id } => {
                 Ok(Route::One(shards.of_session(*id)))
             }
+            // The alarms of shards clear by themselves. Any shard can say that there is none to disarm.
+            Self::Alarm(change) if !change.raise => Ok(Route::One(0)),
             _ => shards.one(&self.ranges()).map(Route::One),
         }
     }

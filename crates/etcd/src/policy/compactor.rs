@@ -67,12 +67,16 @@ impl Compactor {
         revision
     }
 
-    /// Whether history uses too much of the quota. `held` is the size of data and history together.
-    pub(crate) fn is_too_large(&self, quota: u64, held: u64, history: u64) -> bool {
-        let free = quota.saturating_sub(held.saturating_sub(history));
-        let most = (free / 2).max(quota / HISTORY_MIN);
-        self.period.is_some() && history > most
+    /// Whether history is kept for a period, which ends early if space is short.
+    pub(crate) const fn has_period(&self) -> bool {
+        self.period.is_some()
     }
+}
+
+/// Whether history uses too much of the quota. `held` is the size of data and history together.
+pub(crate) fn is_too_large(quota: u64, held: u64, history: u64) -> bool {
+    let free = quota.saturating_sub(held.saturating_sub(history));
+    history > (free / 2).max(quota / HISTORY_MIN)
 }
 
 #[cfg(test)]
@@ -109,9 +113,7 @@ mod tests {
 
     #[test]
     fn history_may_use_half_of_the_quota_left_by_live_data() {
-        let too_large = |data: u64, history: u64| {
-            Compactor::new(Some(HOUR)).is_too_large(12_800, data + history, history)
-        };
+        let too_large = |data: u64, history: u64| is_too_large(12_800, data + history, history);
         assert!(!too_large(0, 6_400) && too_large(0, 6_401));
         assert!(!too_large(12_000, 400) && too_large(12_000, 401));
         assert!(!too_large(12_700, 100) && too_large(12_700, 101), "a little in any case");
@@ -122,6 +124,6 @@ mod tests {
     fn disabled_compactor_never_compacts() {
         let mut off = Compactor::new(None);
         assert_eq!(ticks(&mut off, 50), [None; 50]);
-        assert!(!off.is_too_large(1_000, 1_000, 1_000));
+        assert!(!off.has_period());
     }
 }

@@ -78,6 +78,10 @@ impl Merge {
                 keys.sort_unstable();
             }
             (OpResult::Leases(ids), _) => ids.sort_unstable(),
+            (OpResult::Alarms(alarms), _) => {
+                alarms.sort_unstable();
+                alarms.dedup();
+            }
             _ => {}
         }
         Response { revision: REVISION_OF_SEVERAL, result: Ok(sum) }

@@ -7,7 +7,7 @@ use crate::codec::{
 };
 use crate::keyspace::Keyspace;
 use crate::member::{Member, Site};
-use crate::state::keyspaces::{put_keyspace, take_keyspace};
+use crate::state::keyspaces::{put_keyspace, take_keyspace, take_quota};
 use crate::users::{Caller, UsersChange};
 use crate::version::{IS_NEXT_RELEASE, Supported, Version};
 use alloc::string::String;
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use consensus::kind::ProtocolKind;
 use consensus::quorum::{Quorum, Voters};
 
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 const KIND_BOOTSTRAP: u8 = 1;
 const KIND_PUBLISH: u8 = 2;
 const KIND_INCARNATION: u8 = 3;
@@ -32,6 +32,7 @@ const KIND_ASSIGN: u8 = 13;
 const KIND_SETTLED: u8 = 14;
 const KIND_DRAIN: u8 = 15;
 const KIND_REPLICATE: u8 = 16;
+const KIND_SET_QUOTA: u8 = 40;
 const KIND_PLACE: u8 = 17;
 const KIND_REMOVE: u8 = 18;
 const KIND_DELETE_KEYSPACE: u8 = 19;
@@ -162,6 +163,13 @@ pub enum Change {
         /// How many.
         replicas: usize,
     },
+    /// Sets the quota of a keyspace.
+    SetQuota {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// See [`Keyspace::quota`].
+        quota: Option<u64>,
+    },
     /// Moves a shard at an operator's request.
     Place {
         /// The group of the shard.
@@ -204,6 +212,7 @@ impl Change {
             | Self::Drain { .. }
             | Self::Replicate { .. }
             | Self::Place { .. }
+            | Self::SetQuota { .. }
             | Self::Users(_) => Version::V1,
         }
     }
@@ -307,6 +316,11 @@ impl Change {
                 bytes.put_u8(KIND_PLACE);
                 bytes.put_u64(group.0);
                 put_nodes(bytes, nodes);
+            }
+            Self::SetQuota { keyspace, quota } => {
+                bytes.put_u8(KIND_SET_QUOTA);
+                bytes.put_u64(keyspace.0);
+                bytes.put_varint(quota.unwrap_or(0));
             }
             // `encode` handles the other variants.
             _ => {}
@@ -412,6 +426,10 @@ impl Change {
             KIND_PLACE => {
                 Self::Place { group: GroupId(reader.u64()?), nodes: take_nodes(&mut reader)? }
             }
+            KIND_SET_QUOTA => Self::SetQuota {
+                keyspace: KeyspaceId(reader.u64()?),
+                quota: take_quota(&mut reader)?,
+            },
             KIND_USERS => Self::Users(UsersChange::take(&mut reader)?),
             kind => return Err(CodecError::Invalid { what: "kind", got: u64::from(kind) }),
         };

@@ -17,7 +17,7 @@ use base::{Incarnation, Index, NodeId};
 use bytes::Bytes;
 
 /// The format that is written. A reader refuses every other one.
-const FORMAT: u8 = 8;
+const FORMAT: u8 = 9;
 /// The format from [`Version::NEXT`] on if [`IS_NEXT_RELEASE`].
 const FORMAT_NEXT: u8 = 255;
 

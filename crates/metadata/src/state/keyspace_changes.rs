@@ -58,6 +58,10 @@ impl Metadata {
                 let done = done.and_then(|()| self.keyspaces.place(index, group, &nodes));
                 Some(self.keyspaces_or(done))
             }
+            Change::SetQuota { keyspace, quota } => {
+                let done = self.keyspaces.set_quota(keyspace, quota);
+                Some(self.keyspaces_or(done))
+            }
             Change::DeleteKeyspace(id) => {
                 let deleted = self.keyspaces.delete(index, id);
                 if deleted.is_ok() {

@@ -163,6 +163,15 @@ impl Keyspaces {
         Ok(())
     }
 
+    pub(super) fn set_quota(
+        &mut self,
+        id: KeyspaceId,
+        quota: Option<u64>,
+    ) -> Result<(), KeyspaceError> {
+        self.all.get_mut(&id).ok_or(KeyspaceError::Unknown)?.quota = quota;
+        Ok(())
+    }
+
     /// Moves a shard to `nodes`, which must be eligible. Keeps the leader if possible.
     pub(super) fn place(
         &mut self,
@@ -338,6 +347,7 @@ pub(super) fn put_keyspace(bytes: &mut Vec<u8>, keyspace: &Keyspace) {
     bytes.put_u8(keyspace.partition.depth);
     bytes.extend([keyspace.protocol as u8, keyspace.service as u8]);
     bytes.put_varint(keyspace.replicas as u64);
+    bytes.put_varint(keyspace.quota.unwrap_or(0));
     bytes.put_varint(keyspace.shards.len() as u64);
     for shard in &keyspace.shards {
         put_nodes(bytes, &shard.nodes);
@@ -353,13 +363,19 @@ pub(super) fn take_keyspace(reader: &mut Reader) -> Result<Keyspace, CodecError>
         ProtocolKind::from_u8(protocol).map_or_else(|| invalid("protocol", protocol), Ok)?;
     let service = ServiceKind::from_u8(service).map_or_else(|| invalid("service", service), Ok)?;
     let replicas = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+    let quota = take_quota(reader)?;
     let shards = take_list(reader, GROUPS_MAX, |reader| {
         let nodes = take_nodes(reader)?;
         let leader = NodeId(reader.u64()?);
         Ok(Shard::new(nodes, leader))
     })?;
     let id = KeyspaceId::named(&name);
-    Ok(Keyspace { id, name, service, partition, protocol, replicas, shards })
+    Ok(Keyspace { id, name, service, partition, protocol, replicas, quota, shards })
+}
+
+/// 0 stands for a quota that is not set.
+pub(super) fn take_quota(reader: &mut Reader) -> Result<Option<u64>, CodecError> {
+    Ok(Some(reader.varint()?).filter(|bytes| *bytes > 0))
 }
 
 #[cfg(test)]
@@ -381,7 +397,16 @@ pub(super) mod tests {
         let id = KeyspaceId::named(&name);
         let mut all = Keyspaces::default();
         let service = ServiceKind::Etcd;
-        let keyspace = Keyspace { id, name, service, partition, protocol, replicas: 3, shards };
+        let keyspace = Keyspace {
+            id,
+            name,
+            service,
+            partition,
+            protocol,
+            replicas: 3,
+            quota: Some(7),
+            shards,
+        };
         all.create(Index(5), keyspace, |_| true).unwrap();
         all
     }

@@ -2,11 +2,14 @@
 //! bytes.
 //!
 //! ```text
-//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | otherwise: its command
+//! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | 254: nothing | 255: refusal
+//!           | otherwise: its command
+//! refusal   node v | 1 and needed bytes v, or 2 for memory | may latch u8
 //! ```
 
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::DataModel;
+use crate::quota::Refusal;
 use crate::request::envelope::Envelope;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
@@ -18,11 +21,19 @@ const FORMAT: u8 = 2;
 /// In place of a service: the entry is a fence.
 const FENCE: u8 = 0;
 
+/// In place of a service: the entry ends a shortage, or is a refusal.
+const ROOM: u8 = 254;
+const REFUSAL: u8 = 255;
+
 /// What an entry does.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Payload<C> {
     /// Follows a revocation of permissions: rejects all later requests that were authorized before this auth revision.
     Fence(u64),
+    /// Takes the place of a command that did not fit, and raises the alarm.
+    Refusal(Refusal),
+    /// The shard has room again: clears that alarm.
+    Room,
     /// A command of the data model.
     Command(C),
 }
@@ -42,6 +53,19 @@ pub fn encode_fence(envelope: &Envelope, auth_revision: u64) -> Bytes {
     out.into()
 }
 
+/// Encodes the refusal of the command that has this envelope.
+#[must_use]
+pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
+    let mut out = begin(envelope, REFUSAL);
+    refusal.put(&mut out);
+    out.into()
+}
+
+/// Encodes [`Payload::Room`].
+pub(super) fn encode_room(envelope: &Envelope) -> Bytes {
+    begin(envelope, ROOM).into()
+}
+
 fn begin(envelope: &Envelope, service: u8) -> Vec<u8> {
     let mut out = Vec::with_capacity(128);
     out.put_u8(FORMAT);
@@ -50,12 +74,14 @@ fn begin(envelope: &Envelope, service: u8) -> Vec<u8> {
     out
 }
 
-/// The inverse of [`encode`] and [`encode_fence`]. Byte strings are slices of `body`: nothing is copied.
+/// The inverse of the functions that encode. Byte strings are slices of `body`: nothing is copied.
 pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)> {
     let mut reader = Reader::new(body);
     let envelope = take_envelope(&mut reader)?;
     let payload = match reader.u8()? {
         FENCE => Payload::Fence(reader.varint()?),
+        ROOM => Payload::Room,
+        REFUSAL => Payload::Refusal(Refusal::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
         other => return invalid("service of a command", other),
     };

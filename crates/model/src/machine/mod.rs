@@ -8,15 +8,18 @@ pub mod entry;
 mod sequences;
 pub mod snapshot;
 
-use crate::codec::{Read, invalid};
+use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
+use crate::quota::{Admission, Refusal, Shortage, Space};
 use crate::request::envelope::Envelope;
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
 use crate::request::version::Version;
 use crate::session::{Sessions, fingerprint_keys};
 use crate::summary::{Limits, Summary};
-use base::{Index, KeyspaceId, NodeId, Time, mutant};
+use alloc::vec::Vec;
+use base::checksum::hash64;
+use base::{Index, KeyspaceId, Time, mutant};
 use bytes::Bytes;
 use core::ops::Deref;
 use core::time::Duration;
@@ -33,26 +36,25 @@ pub struct Machine<M: DataModel> {
     log_time: u64,
     /// The minimum auth revision at which a request must have been authorized.
     fence: u64,
+    /// Why the shard last refused a write, until its leader has found room.
+    shortage: Option<Shortage>,
     sequences: Sequences<M::Response>,
     data: M,
 }
 
-/// The outcome of a log entry: the data model's response, `None` for a fence, or why the data model was not asked.
+/// The outcome of a log entry: the data model's response, `None` if it needs none, or why the data model was not asked.
 pub type Applied<R> = Result<Option<R>, RequestError>;
 
-/// What a node does for a shard beside applying its log: it enforces the limits. This is not replicated.
+/// What a node does for a shard beside applying its log, such as discarding old history. This is not replicated.
 pub trait Policy<M: DataModel> {
     /// The policy for these limits.
     fn new(limits: Limits) -> Self;
 
-    /// Whether a command fits in the quota.
-    fn has_space(&mut self, machine: &Machine<M>, command: &M::Command) -> bool;
-
-    /// The next command that node `me` should propose by itself, at node time `now`.
+    /// The next command that the node should propose by itself, at node time `now`.
     fn housekeeping(
         &mut self,
         _machine: &Machine<M>,
-        _me: NodeId,
+        _space: &Space,
         _leads: bool,
         _now: Time,
     ) -> Option<M::Command> {
@@ -85,6 +87,7 @@ impl<M: DataModel> Machine<M> {
             applied: Index::ZERO,
             log_time: 0,
             fence: 0,
+            shortage: None,
             sequences: Sequences::new(),
             data,
         }
@@ -111,11 +114,58 @@ impl<M: DataModel> Machine<M> {
                 self.fence = self.fence.max(auth_revision);
                 Ok(None)
             }
-            Payload::Command(command) if self.is_authorized(&envelope, &command) => {
-                self.execute_once(&envelope, &command, is_awaited).map(Some)
+            Payload::Room => {
+                self.shortage = None;
+                Ok(None)
             }
-            Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
+            Payload::Refusal(refusal) if envelope.auth_revision >= self.fence => {
+                self.execute_once(&envelope, |it| it.refuse(refusal)).map(Some)
+            }
+            Payload::Command(command) if self.is_authorized(&envelope, &command) => self
+                .execute_once(&envelope, |it| it.data.apply(&command, it.log_time, is_awaited))
+                .map(Some),
+            Payload::Refusal(_) | Payload::Command(_) => Err(Unavailable::RightsChanged.into()),
         })
+    }
+
+    /// Raises the alarm for a write that did not fit.
+    fn refuse(&mut self, Refusal { shortage, may_latch }: Refusal) -> Executed<M::Response> {
+        if !(may_latch && self.data.latch_alarm(shortage.alarm())) {
+            self.shortage = Some(shortage);
+        }
+        Executed { response: self.data.no_space(), is_dropped: false }
+    }
+
+    /// Decides whether a command may be proposed. `in_flight` is the growth of the writes that this node has admitted and
+    /// not applied yet.
+    pub fn admit(&self, command: &M::Command, space: &Space, in_flight: u64) -> Admission {
+        let growth = self.data.growth(command);
+        if growth == 0 {
+            return Admission::Fits(0);
+        }
+        let stored = self.data.stored_bytes();
+        // The alarm stops refusing writes as soon as there is room, without waiting for the entry that clears it.
+        let lasting = self.shortage.filter(|it| space.confirms(*it, stored));
+        match lasting.or_else(|| space.shortage(stored, growth)) {
+            Some(shortage) => {
+                let may_latch = !space.is_sharded && matches!(shortage, Shortage::Quota { .. });
+                let is_reported = lasting.is_some() || self.data.summary().is_read_only();
+                Admission::Refused { refusal: Refusal { shortage, may_latch }, is_reported }
+            }
+            None if stored + growth + in_flight > space.quota => Admission::Undecided,
+            None => Admission::Fits(growth),
+        }
+    }
+
+    /// The entry with which a leader clears the alarm, if the shard has room again.
+    pub fn end_of_shortage(&self, space: &Space) -> Option<Bytes> {
+        let has_ended = !space.confirms(self.shortage?, self.data.stored_bytes());
+        has_ended.then(|| entry::encode_room(&self.own_envelope()))
+    }
+
+    /// Why the shard refuses to grow, unless its data model has latched the alarm.
+    pub const fn shortage(&self) -> Option<Shortage> {
+        self.shortage
     }
 
     /// Whether the caller's authorization is still valid. A node granted it at some auth revision and, for the end of a
@@ -133,8 +183,7 @@ impl<M: DataModel> Machine<M> {
     fn execute_once(
         &mut self,
         envelope: &Envelope,
-        command: &M::Command,
-        is_awaited: &dyn Fn() -> bool,
+        execute: impl FnOnce(&mut Self) -> Executed<M::Response>,
     ) -> Result<M::Response, RequestError> {
         let number = mutant!(RetryNotDeduplicated, envelope.number(), None);
         if let Some(number) = number
@@ -149,7 +198,7 @@ impl<M: DataModel> Machine<M> {
             return Ok(response.clone());
         }
         let before = self.revision();
-        let Executed { response, is_dropped } = self.data.apply(command, self.log_time, is_awaited);
+        let Executed { response, is_dropped } = execute(self);
         base::invariant!(I55, response.is_ok() || self.revision() == before);
         if let Some(number) = number.filter(|_| mutant!(ErrorNotCached, true, response.is_ok())) {
             self.sequences.record(number, envelope.user_since, self.applied, &response);
@@ -176,7 +225,7 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) => true,
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::Room => true,
             Payload::Command(command) => command.needs_no_space(),
         })
     }
@@ -185,15 +234,22 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) => Version::V1,
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::Room => Version::V1,
             Payload::Command(command) => command.since(),
         })
     }
 
     /// Encodes a command that a node proposes on its own behalf.
     pub fn encode_own(&self, command: &M::Command) -> Bytes {
-        let (keyspace, auth_revision) = (self.keyspace, Envelope::OF_NODE);
-        entry::encode::<M>(&Envelope { keyspace, auth_revision, ..Envelope::default() }, command)
+        entry::encode::<M>(&self.own_envelope(), command)
+    }
+
+    fn own_envelope(&self) -> Envelope {
+        Envelope {
+            keyspace: self.keyspace,
+            auth_revision: Envelope::OF_NODE,
+            ..Envelope::default()
+        }
     }
 
     /// The last entry that was applied or skipped.
@@ -227,20 +283,28 @@ impl<M: DataModel> Machine<M> {
         self.data.sweep(budget)
     }
 
-    /// The data model's statistics, with the cached responses counted as data.
+    /// The data model's statistics, with the cached responses counted as data, and the alarm of a shortage.
     pub fn summary(&self) -> Summary {
-        let summary = self.data.summary();
-        Summary { bytes: summary.bytes + self.cached_bytes(), ..summary }
+        let mut summary = self.data.summary();
+        summary.bytes += self.cached_bytes();
+        let alarm = self.shortage.map(Shortage::alarm).filter(|it| !summary.alarms.contains(it));
+        summary.alarms.extend(alarm);
+        summary
     }
 
-    /// The accounted bytes of the cached responses. They count towards the quota.
+    /// The accounted bytes of the cached responses. No client can free them, so they do not count towards the quota.
     pub const fn cached_bytes(&self) -> u64 {
         self.sequences.bytes_held()
     }
 
     /// A hash of the whole state, equal on all replicas at the same applied index.
     pub fn hash(&self) -> u64 {
-        digest(&[self.data.hash(), self.sequences.digest(), self.fence])
+        let hash = digest(&[self.data.hash(), self.sequences.digest(), self.fence]);
+        self.shortage.map_or(hash, |shortage| {
+            let mut bytes = Vec::new();
+            shortage.put(&mut bytes);
+            digest(&[hash, hash64(&bytes)])
+        })
     }
 
     /// Checks the invariants of the whole state and stops the process on a violation. For tests and the simulator.

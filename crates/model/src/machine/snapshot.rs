@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! head       keyspace u64 | applied u64 | log time u64 | fence u64 | hash u64 | the data model's head
+//!            | the shortage, if there is one
 //! sequences  for each client: user u64 | id u64 | sequence v | user since v | index v | 0, or 1 and the response
 //! others     the data model's chunks
 //! ```
@@ -13,6 +14,7 @@ use super::sequences::{LastWrite, Sequences};
 use crate::chunk::{self, ChunkBuilder, HEAD, SEQUENCES, SnapshotError, VALUES, refuse_if};
 use crate::codec::{Codec, read_number};
 use crate::contract::DataModel;
+use crate::quota::Shortage;
 use crate::request::envelope::ClientId;
 use crate::summary::Summary;
 use alloc::boxed::Box;
@@ -69,6 +71,7 @@ impl<M: DataModel> Frozen<M> {
             chunk.bytes.put_u64(number);
         }
         data.put_head(&mut chunk.bytes);
+        self.machine.shortage.iter().for_each(|it| it.put(&mut chunk.bytes));
         chunk.seal()
     }
 
@@ -171,8 +174,9 @@ impl<M: DataModel> PartialMachine<M> {
         let applied = Index(read_number(&mut head, "applied index")?);
         let (log_time, fence, hash) = (head.u64()?, head.u64()?, head.u64()?);
         let data = M::take_head(&mut head, log_time)?;
+        let shortage = (head.left() > 0).then(|| Shortage::take(&mut head)).transpose()?;
         head.finish()?;
-        let machine = Machine { applied, log_time, fence, ..Machine::new(keyspace) };
+        let machine = Machine { applied, log_time, fence, shortage, ..Machine::new(keyspace) };
         Ok(Self { machine, data, hash, kind: HEAD })
     }
 

@@ -135,6 +135,7 @@ impl ControlPlane {
             KeyspaceChange::Replicate { keyspace, replicas } => {
                 Change::Replicate { keyspace, replicas }
             }
+            KeyspaceChange::SetQuota { keyspace, quota } => Change::SetQuota { keyspace, quota },
             KeyspaceChange::Place { group, mut nodes } => {
                 nodes.sort_unstable();
                 host.requests.admit(now, (id, request), GroupId::METADATA, 0)?;

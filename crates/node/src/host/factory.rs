@@ -1,6 +1,7 @@
 //! Builds a replica from a group's stored state, at startup or for a new shard.
 
 use crate::disk::restore::Restored;
+use crate::host::quota::SpaceLimits;
 use crate::peer::outgoing::Sender;
 use crate::replica::log::ReplicatedLog;
 use crate::replica::log::retained_vote::RetainedVote;
@@ -24,6 +25,7 @@ pub(crate) struct Factory {
     pub(crate) timing: Timing,
     pub(crate) retention: Retention,
     pub(crate) limits: Limits,
+    pub(crate) space: SpaceLimits,
 }
 
 /// The initial state of one replica.

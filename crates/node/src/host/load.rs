@@ -2,6 +2,7 @@
 //! worked out when somebody asks.
 
 use super::groups::Groups;
+use super::quota::Quotas;
 use crate::event::{Caller, KeyspaceLoad, Load, Request};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -77,13 +78,24 @@ impl LoadMeter {
     }
 
     /// This node's part of each keyspace, `default` first.
-    pub(super) fn keyspace_loads(&self, replicas: &Groups, now: Time) -> Vec<KeyspaceLoad> {
-        let default =
-            self.keyspace_load(replicas, now, "default".into(), [GroupId::DEFAULT].into_iter());
+    pub(super) fn keyspace_loads(
+        &self,
+        replicas: &Groups,
+        quotas: &Quotas,
+        now: Time,
+    ) -> Vec<KeyspaceLoad> {
+        let default = self.keyspace_load(
+            replicas,
+            quotas,
+            now,
+            "default".into(),
+            [GroupId::DEFAULT].into_iter(),
+        );
         let others =
             replicas.metadata().into_iter().flat_map(|it| it.keyspaces().all()).map(|it| {
                 self.keyspace_load(
                     replicas,
+                    quotas,
                     now,
                     it.name.clone(),
                     it.shards.iter().map(|shard| shard.group),
@@ -95,6 +107,7 @@ impl LoadMeter {
     fn keyspace_load(
         &self,
         replicas: &Groups,
+        quotas: &Quotas,
         now: Time,
         name: String,
         groups: impl Iterator<Item = GroupId>,
@@ -104,6 +117,8 @@ impl LoadMeter {
             if let Some(leader) = replicas.get(group).filter(|it| it.log.leads()) {
                 let state = leader.machine().summary();
                 (load.keys, load.bytes) = (load.keys + state.keys, load.bytes + state.bytes);
+                load.quota += quotas.quota_of(replicas, group);
+                load.alarmed += u64::from(state.is_read_only());
             }
             if let Some(counter) = self.0.get(&group) {
                 load.total = load.total.combine(counter.total, u64::saturating_add);

@@ -5,6 +5,7 @@
 pub(crate) mod factory;
 pub(crate) mod groups;
 mod load;
+pub(crate) mod quota;
 
 use crate::disk::loads::Loads;
 use crate::disk::space::DiskSpace;
@@ -13,6 +14,7 @@ use crate::event::{Action, Halt, KeyspaceLoad, Load, Note, Request, Served};
 use crate::host::factory::Factory;
 use crate::host::groups::{Groups, Selection};
 use crate::host::load::LoadMeter;
+use crate::host::quota::Quotas;
 use crate::peer::addresses;
 use crate::peer::addresses::Peers;
 use crate::peer::connectivity::Connectivity;
@@ -50,6 +52,8 @@ pub(crate) struct ReplicaHost {
     durable: Lsn,
     /// Which disks are full.
     pub(crate) space: DiskSpace,
+    /// What each shard may hold.
+    pub(crate) quotas: Quotas,
     /// Which disks have stalled.
     pub(crate) stall: Stall,
     /// Checkpoint chunks to read for other nodes.
@@ -86,6 +90,7 @@ impl ReplicaHost {
             durable: wal.durable(),
             wal,
             space: DiskSpace::default(),
+            quotas: Quotas::new(factory.space),
             stall: Stall::new(timing.election),
             loads: Loads::default(),
             connectivity: Connectivity::new(timing.heartbeat, lately(timing), now),
@@ -230,6 +235,7 @@ impl ReplicaHost {
             hears: self.connectivity.hears(now, to),
             monitors: self.connectivity.monitors(to),
             disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() },
+            is_out_of_memory: self.quotas.is_out_of_memory(),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),
                 includes: log.participants().contains(&to),
@@ -282,6 +288,12 @@ impl ReplicaHost {
         }
     }
 
+    /// Measures what the replicas hold. Runs once per heartbeat interval.
+    pub(crate) fn measure_space(&mut self, now: Time, out: &mut Vec<Action>) {
+        let is_heard = |peer| self.connectivity.hears(now, peer);
+        self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);
+    }
+
     /// Counts a request that is addressed to a local replica.
     pub(crate) fn count(&mut self, now: Time, request: &Request, load: Load) {
         self.meter.count(&self.groups, now, request, load);
@@ -289,7 +301,7 @@ impl ReplicaHost {
 
     /// This node's part of each keyspace, `default` first.
     pub(crate) fn keyspace_loads(&self, now: Time) -> Vec<KeyspaceLoad> {
-        self.meter.keyspace_loads(&self.groups, now)
+        self.meter.keyspace_loads(&self.groups, &self.quotas, now)
     }
 
     pub(crate) fn users(&self) -> Option<&Users> {

@@ -207,6 +207,7 @@ impl Lane {
         self.detector.on_timeout(&mut self.host, now, out);
         let is_tick = self.host.connectivity.tick(now);
         if is_tick {
+            self.host.measure_space(now, out);
             self.detector.tick(&mut self.host, now, out);
             self.control.tick(&mut self.host, &mut self.watches, now, out);
             self.watches.tick(&mut self.host, now, out);

@@ -35,6 +35,7 @@ const STALLED: u8 = 4;
 const MONITORS: u8 = 8;
 const LEADS_DEFAULT: u8 = 16;
 const IN_DEFAULT: u8 = 32;
+const OUT_OF_MEMORY: u8 = 128;
 
 /// The part of a heartbeat that concerns the sending node.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -44,6 +45,8 @@ pub(crate) struct NodeHeartbeat {
     /// It wants the receiver's heartbeats.
     pub(crate) monitors: bool,
     pub(crate) disk: DiskHealth,
+    /// Its replicas hold as much as its memory allows.
+    pub(crate) is_out_of_memory: bool,
     /// Set if it leads `default`. A standby has no other way to learn that.
     pub(crate) leads_default: Option<DefaultLead>,
 }
@@ -68,10 +71,11 @@ pub(crate) struct DiskHealth {
 /// Encodes the body of a heartbeat message.
 pub(crate) fn put_heartbeats(frame: &mut Vec<u8>, node: NodeHeartbeat, groups: &[GroupHeartbeat]) {
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    let NodeHeartbeat { hears, monitors, disk, leads_default } = node;
+    let NodeHeartbeat { hears, monitors, disk, is_out_of_memory, leads_default } = node;
     let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
     let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
-    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | lead);
+    let memory = flag(is_out_of_memory, OUT_OF_MEMORY);
+    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | memory | lead);
     leads_default.into_iter().for_each(|lead| frame.put_varint(lead.term));
     for (group, activity, heartbeat) in groups {
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
@@ -118,7 +122,8 @@ pub(crate) fn take_heartbeats(
     }
     let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
     let (hears, monitors) = (own & HEARS != 0, own & MONITORS != 0);
-    Ok((NodeHeartbeat { hears, monitors, disk, leads_default }, groups))
+    let is_out_of_memory = own & OUT_OF_MEMORY != 0;
+    Ok((NodeHeartbeat { hears, monitors, disk, is_out_of_memory, leads_default }, groups))
 }
 
 fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {

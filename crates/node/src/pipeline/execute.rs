@@ -4,6 +4,7 @@ use crate::event::{
     Action, Load, NO_TERM, Queues, Response, Served, ShardStatus, Status, VersionStatus,
 };
 use crate::host::ReplicaHost;
+use crate::host::quota::out_of_memory;
 use crate::replica::Replica;
 use crate::replica::read::pending::ReadOrigin;
 use crate::replica::read::weak::{ReadStart, WeakRead, is_refresh_due};
@@ -15,18 +16,21 @@ use alloc::vec::Vec;
 use base::consistency::Freshness;
 use base::limits::ENTRY_BYTES_MAX;
 use base::{GroupId, NodeId, RequestId, Time};
+use bytes::Bytes;
 use consensus::members::quorum::Quorum;
 use metadata::member::Role;
 use metadata::state::change::Change;
 use model::contract::Command as _;
-use model::machine::entry::encode_fence;
+use model::machine::entry::{encode_fence, encode_refusal};
+use model::quota::Admission;
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
-use service::{Command, Query};
+use service::{Command, Query, State};
 
 /// The response if it is known at once; `Ok(None)` if the request was admitted and is answered later.
 pub(crate) type ExecuteResult = Result<Option<Response>, RequestError>;
 
-/// Starts a write. A command that is invalid in every state, or has no space, costs no log entry.
+/// Starts a write. A command that is invalid in every state costs no log entry, and one that does not fit at most a
+/// small one. A numbered write goes to the log in any case: a rejected command uses up its number too.
 pub(crate) fn write(
     host: &mut ReplicaHost,
     now: Time,
@@ -36,40 +40,55 @@ pub(crate) fn write(
 ) -> ExecuteResult {
     let (group, numbered) = (GroupId(request.keyspace.0), request.sequence.is_some());
     command.complete(&mut host.prng, host.factory.limits.service.session_ttl_min);
-    let mut admitted_bytes = None;
-    let started = host.with_replica(now, out, group, |replica, turn| {
-        if replica.machine().kind() != Some(command.service()) {
-            return Err(BadRequest::NoSuchKeyspace.into());
-        }
-        let Replica { log, state, .. } = replica;
-        let fits_quota = state.check_quota(&command);
-        log.dirty |= !fits_quota;
-        if !fits_quota && command.is_ordered() {
-            return Err(Unavailable::NoSpace.into());
-        }
-        // A numbered write goes to the log in any case: a rejected command uses up its number too.
-        if !numbered
-            && let Some(error) = state.service().and_then(|it| it.rejection(&command, fits_quota))
-        {
-            return Ok(Some(Response::Service(error)));
-        }
-        let body = command.encode(&request.envelope());
-        if body.len() > ENTRY_BYTES_MAX {
-            return Err(BadRequest::TooLarge.into());
-        }
-        check_disk_space(turn, replica, &body, command.needs_no_space())?;
-        turn.requests.admit(now, (id, request), group, body.len() + command.copied_bytes())?;
-        admitted_bytes = Some(body.len() as u64);
-        if command.waits_for_sweep() {
-            replica.writes.wait_for_sweep(id);
-        }
-        replica.write(turn, WriteOrigin::Client(id), body);
-        Ok(None)
-    });
-    if let Some(written_bytes) = admitted_bytes {
-        host.count(now, request, Load { reads: 0, writes: 1, written_bytes });
+    let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
+    let state = replica.machine().service();
+    if replica.machine().kind() != Some(command.service()) {
+        let response = state.and_then(|it| it.answer_foreign(&command));
+        return Ok(Some(Response::Service(response.ok_or(BadRequest::NoSuchKeyspace)?)));
     }
-    started.unwrap_or(Err(RequestError::Bad(BadRequest::NoSuchKeyspace)))
+    let rejection = state.and_then(|it| it.rejection(&command));
+    let is_valid = rejection.is_none();
+    if !numbered && !is_valid {
+        return Ok(rejection.map(Response::Service));
+    }
+    let body = command.encode(&request.envelope());
+    if body.len() > ENTRY_BYTES_MAX {
+        return Err(BadRequest::TooLarge.into());
+    }
+    let space = host.quotas.space_of(&host.groups, replica);
+    let in_flight = host.requests.growth(group);
+    let admission = state.filter(|_| is_valid).and_then(|it| it.admit(&command, &space, in_flight));
+    match admission.unwrap_or(Admission::Fits(0)) {
+        Admission::Fits(growth) => {
+            let written_bytes = body.len() as u64;
+            let started = host.with_replica(now, out, group, |replica, turn| {
+                check_disk_space(turn, replica, &body, command.needs_no_space())?;
+                turn.requests.admit(
+                    now,
+                    (id, request),
+                    group,
+                    body.len() + command.copied_bytes(),
+                )?;
+                turn.requests.reserve(id, growth);
+                if command.waits_for_sweep() {
+                    replica.writes.wait_for_sweep(id);
+                }
+                replica.write(turn, WriteOrigin::Client(id), body);
+                Ok::<(), RequestError>(())
+            });
+            started.ok_or(BadRequest::NoSuchKeyspace)??;
+            host.quotas.on_admitted(growth);
+            host.count(now, request, Load { reads: 0, writes: 1, written_bytes });
+            Ok(None)
+        }
+        Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
+        Admission::Refused { is_reported: true, .. } if !numbered => {
+            Ok(state.map(|it| Response::Service(it.no_space())))
+        }
+        Admission::Refused { refusal, .. } => {
+            write_small(host, now, (id, request), encode_refusal(&request.envelope(), refusal), out)
+        }
+    }
 }
 
 /// Starts the write of a fence.
@@ -80,8 +99,18 @@ pub(crate) fn fence(
     auth_revision: u64,
     out: &mut Vec<Action>,
 ) -> ExecuteResult {
-    let (group, body) =
-        (GroupId(request.keyspace.0), encode_fence(&request.envelope(), auth_revision));
+    write_small(host, now, (id, request), encode_fence(&request.envelope(), auth_revision), out)
+}
+
+/// Starts the write of an entry that stores nothing, and so may use the reserve of a full disk.
+fn write_small(
+    host: &mut ReplicaHost,
+    now: Time,
+    (id, request): (RequestId, &Request),
+    body: Bytes,
+    out: &mut Vec<Action>,
+) -> ExecuteResult {
+    let group = GroupId(request.keyspace.0);
     let started = host.with_replica(now, out, group, |replica, turn| {
         check_disk_space(turn, replica, &body, true)?;
         turn.requests.admit(now, (id, request), group, body.len())?;
@@ -320,6 +349,7 @@ pub(crate) fn status(
     let members_behind = host.metadata().map_or(0, |it| it.count_unsupporting(supported.newest));
     Ok(Some(Response::Status(Box::new(Status {
         version: VersionStatus { cluster: host.version, supported, members_behind },
+        quota: Some(host.quotas.quota_of(&host.groups, group)),
         disk_full: host.space.is_short(),
         full_disks: blocking_full_disks(host, replica),
         disk_wait: host.stall.wait(now),
@@ -355,6 +385,9 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
             non_voting: replica.log.protocol().status().non_voting,
             read_only: state.is_read_only() || !blocking_full_disks(host, replica).is_empty(),
+            quota: host.quotas.quota_of(&host.groups, group),
+            stored: replica.machine().service().map_or(bytes, State::stored_bytes),
+            out_of_memory: out_of_memory(replica),
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),

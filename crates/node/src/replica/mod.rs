@@ -533,7 +533,7 @@ impl Replica {
             commit: log.protocol().status().commit,
             applied: state.machine.applied(),
             state: state.machine.summary(),
-            quota: state.limits.quota,
+            quota: None,
             learner: log.members().learns(log.me),
             disk_full: false,
             full_disks: Vec::new(),

@@ -12,9 +12,10 @@ use base::codec::CodecError;
 use base::{RequestId, Time};
 use consensus::entry::{Entry, Place};
 use consensus::kind::ProtocolKind;
+use model::quota::Space;
 use model::session::{SessionLeader, Sessions};
 use model::{Limits, Unavailable};
-use service::{Command, Policy, Query, State};
+use service::{Policy, Query, State};
 
 /// A state machine and the position up to which it has applied the log.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub(crate) struct AppliedState {
     /// The timers of the service's sessions while this replica leads, and the queries that wait for them.
     pub(super) sessions: SessionLeader<(ReadOrigin, Query)>,
     pub(super) limits: Limits,
+    /// What the shard might hold at the last tick at which it was awake.
+    pub(crate) space: Option<Space>,
 }
 
 impl AppliedState {
@@ -45,6 +48,7 @@ impl AppliedState {
             policy,
             sessions,
             limits,
+            space: None,
         }
     }
 
@@ -112,17 +116,11 @@ impl AppliedState {
         is_current.then_some(()).ok_or(RequestError::Unavailable(Unavailable::RightsChanged))
     }
 
-    /// Whether a command fits the quota. If it does not, the service may react with its next housekeeping.
-    pub(crate) fn check_quota(&mut self, command: &Command) -> bool {
-        self.machine
-            .service()
-            .zip(self.policy.as_mut())
-            .is_none_or(|(state, it)| it.has_space(state, command))
-    }
-
     /// Whether the service has no work that is pending or will become due over time.
     pub(super) fn is_idle(&self) -> bool {
         self.policy.as_ref().is_none_or(Policy::is_idle)
+            // A higher quota or free memory ends it without a request.
+            && self.machine.service().and_then(State::shortage).is_none()
             && session_table(&self.machine).is_none_or(|(table, _)| table.owned().next().is_none())
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct Requests {
     /// I70: `bytes` is the sum over `held`.
     held: BTreeMap<RequestId, PendingRequest>,
     bytes: usize,
+    /// The sum of `growth` over `held`, for each group that has any.
+    growth: BTreeMap<GroupId, u64>,
     /// When each pending request reaches `timeout`. Finished ones stay until they are at the front at the end of a turn.
     timeouts: VecDeque<(Time, RequestId)>,
     /// The pending requests whose own deadline comes before that.
@@ -38,6 +40,8 @@ pub(crate) struct Requests {
 struct PendingRequest {
     group: GroupId,
     bytes: usize,
+    /// What it may add to the state of its group.
+    growth: u64,
     /// Its client is gone. The group may hold it until it times out.
     abandoned: bool,
     /// Its entry in `deadlines`.
@@ -52,7 +56,7 @@ impl Requests {
     /// No requests yet; each may take `timeout`.
     pub(crate) fn new(timeout: Duration) -> Self {
         let (held, timeouts, deadlines, responses) = Default::default();
-        Self { timeout, held, bytes: 0, timeouts, deadlines, responses }
+        Self { timeout, held, bytes: 0, growth: BTreeMap::new(), timeouts, deadlines, responses }
     }
 
     pub(crate) const fn timeout(&self) -> Duration {
@@ -89,11 +93,37 @@ impl Requests {
         let caller = (group == GroupId::METADATA).then(|| request.caller.clone());
         self.held.insert(
             id,
-            PendingRequest { group, bytes, abandoned: false, deadline, auth_revision, caller },
+            PendingRequest {
+                group,
+                bytes,
+                growth: 0,
+                abandoned: false,
+                deadline,
+                auth_revision,
+                caller,
+            },
         );
         self.timeouts.push_back((now + self.timeout, id));
         self.deadlines.extend(deadline.map(|it| (it, id)));
         Ok(())
+    }
+
+    /// Records what a pending write may add to the state of its group.
+    pub(crate) fn reserve(&mut self, id: RequestId, growth: u64) {
+        if let Some(held) = self.held.get_mut(&id).filter(|_| growth > 0) {
+            held.growth += growth;
+            *self.growth.entry(held.group).or_default() += growth;
+        }
+    }
+
+    /// What the pending writes of a group may add to its state.
+    pub(crate) fn growth(&self, group: GroupId) -> u64 {
+        self.growth.get(&group).copied().unwrap_or(0)
+    }
+
+    /// The same for all groups.
+    pub(crate) fn all_growth(&self) -> u64 {
+        self.growth.values().sum()
     }
 
     /// Finishes a pending request, and responds if its client still waits.
@@ -148,6 +178,12 @@ impl Requests {
     pub(crate) fn finish(&mut self, id: RequestId) -> bool {
         let Some(held) = self.held.remove(&id) else { return false };
         self.bytes -= held.bytes;
+        if let Some(growth) = self.growth.get_mut(&held.group) {
+            *growth -= held.growth;
+            if *growth == 0 {
+                self.growth.remove(&held.group);
+            }
+        }
         if let Some(deadline) = held.deadline {
             self.deadlines.remove(&(deadline, id));
         }
@@ -206,6 +242,7 @@ impl Requests {
     /// Removes all requests when the lane stops. Returns those whose clients still wait.
     pub(crate) fn drain(&mut self) -> Vec<RequestId> {
         self.bytes = 0;
+        self.growth.clear();
         self.timeouts.clear();
         self.deadlines.clear();
         let held = core::mem::take(&mut self.held).into_iter();

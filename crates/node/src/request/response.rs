@@ -195,6 +195,12 @@ pub struct ShardStatus {
     pub non_voting: bool,
     /// Writes that need space are refused.
     pub read_only: bool,
+    /// The shard's part of its keyspace's quota.
+    pub quota: u64,
+    /// The part of `bytes` that counts towards that.
+    pub stored: u64,
+    /// The node whose memory limit has raised an alarm.
+    pub out_of_memory: Option<NodeId>,
     /// The voters whose disks have stalled. They are reachable but acknowledge no writes.
     pub stalled: Vec<NodeId>,
     /// The voters that lack entries written five seconds ago, according to the leader.
@@ -242,6 +248,10 @@ pub struct KeyspaceLoad {
     pub keys: u64,
     /// Bytes that the states of these shards hold.
     pub bytes: u64,
+    /// The part of the quota that these shards have.
+    pub quota: u64,
+    /// How many of these shards have an alarm.
+    pub alarmed: u64,
     /// The shards that this node has lately served: the number of each, and its requests per second.
     pub active: Vec<(usize, u64)>,
 }

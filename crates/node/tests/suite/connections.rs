@@ -415,3 +415,22 @@ fn a_client_that_reads_no_events_is_closed_while_other_watches_fire_once() {
         assert!(scene.cluster.outputs[&client.id].is_empty());
     }
 }
+
+#[test]
+fn batch_that_exceeds_the_quota_runs_one_by_one_and_keeps_its_connection() {
+    let mut scene = Scene::new(3);
+    let client = scene.connect(scene.node(false), 0);
+    scene.write(client, create("/old", Mode::Persistent, false));
+    scene.reply(client);
+    let change = KeyspaceChange::SetQuota { keyspace: keyspace(), quota: Some(100) };
+    scene.cluster.answer(client.at, plain(Body::ChangeKeyspaces(change)));
+    // The first write is in flight while the others are queued.
+    scene.write(client, set("/old"));
+    scene.write(client, create("/new", Mode::Persistent, false));
+    scene.write(client, Op::Delete { path: "/old".into(), version: -1 });
+    scene.write(client, create("/new", Mode::Persistent, false));
+    assert!(matches!(scene.outcome(client), Outcome::Stat { .. }));
+    for expected in [Code::QuotaExceeded.into(), Outcome::Done, Code::QuotaExceeded.into()] {
+        assert_eq!(scene.outcome(client), expected);
+    }
+}

@@ -13,6 +13,7 @@ use metadata::users::{Caller, UsersChange};
 use metadata::version::{Supported, Version};
 use model::contract::DataModel;
 use model::machine::entry::{self, Payload};
+use model::quota::{Refusal, Shortage};
 use model::{Alarm, AlarmKind, Envelope, KeyRange};
 
 fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M::Command>) {
@@ -32,6 +33,9 @@ fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M
     };
     let mut bodies: Vec<Bytes> = commands.into_iter().map(encode).collect();
     bodies.push(entry::encode_fence(&envelope, 6));
+    for shortage in [Shortage::Quota { node: NodeId(9), needed: 7 }, Shortage::Memory(NodeId(9))] {
+        bodies.push(entry::encode_refusal(&envelope, Refusal { shortage, may_latch: true }));
+    }
     assert_unchanged(name, &bodies);
 }
 
@@ -165,6 +169,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
     let (node, group, urls) = (NodeId(9), GroupId(2), || vec!["http://a:1".to_owned()]);
     let spec = MemberSpec { name: "a".into(), peer_urls: urls() };
     let keyspace = Keyspace {
+        quota: Some(1 << 20),
         id: KeyspaceId::named("orders"),
         name: "orders".into(),
         partition: Partition::default(),
@@ -194,6 +199,7 @@ fn golden_entries_of_the_metadata_are_unchanged() {
         Change::Assign { group, nodes: vec![node], leader: node },
         Change::Settled { group, assigned: Index(4) },
         Change::Drain { node, on: true },
+        Change::SetQuota { keyspace: KeyspaceId(7), quota: Some(1 << 20) },
         Change::Replicate { keyspace: KeyspaceId(7), replicas: 3 },
         Change::Place { group, nodes: vec![node] },
     ];

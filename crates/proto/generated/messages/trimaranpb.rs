@@ -88,6 +88,14 @@ pub struct ReplicateRequest {
     pub replicas: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 0 selects the --quota-backend-bytes of the members.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlaceRequest {
     #[prost(uint64, tag = "1")]
     pub group: u64,
@@ -136,6 +144,9 @@ pub struct Keyspace {
     /// They share the 16384 slots evenly, in this order.
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<Shard>,
+    /// Bytes that they may hold together; 0 if the --quota-backend-bytes of the members decides.
+    #[prost(uint64, tag = "20")]
+    pub quota: u64,
     /// What they speak.
     #[prost(string, tag = "4")]
     pub protocol: ::prost::alloc::string::String,
@@ -199,6 +210,15 @@ pub struct Held {
     /// What this replica has served per second in the last 5 to 10 s. Each request counts at one replica.
     #[prost(message, optional, tag = "15")]
     pub load: ::core::option::Option<Load>,
+    /// Its part of its keyspace's quota.
+    #[prost(uint64, tag = "20")]
+    pub quota: u64,
+    /// The part of `bytes` that counts towards that.
+    #[prost(uint64, tag = "21")]
+    pub stored: u64,
+    /// The member whose memory limit has raised an alarm; 0 if none has.
+    #[prost(uint64, tag = "22")]
+    pub out_of_memory: u64,
 }
 /// Requests of clients to one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

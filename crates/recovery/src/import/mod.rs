@@ -274,6 +274,7 @@ impl Importer {
     ) -> Result<(), ImportError> {
         let id = KeyspaceId::named(name);
         let keyspace = Keyspace {
+            quota: None,
             id,
             name: name.into(),
             partition: Partition::default(),

@@ -94,8 +94,10 @@ pub struct ServerConfig {
     pub slow_request: Duration,
     /// A turn of the event loop that takes longer is logged and counted.
     pub slow_apply: Duration,
-    /// Bytes of data and history that the keyspace may hold; `None` is no limit.
+    /// Bytes of data and history that a keyspace without a quota of its own may hold; `None` is no limit.
     pub quota: Option<u64>,
+    /// Bytes of memory that the node may use; `None` if that is unknown.
+    pub memory_limit: Option<u64>,
     /// How long history is kept; `None`: until it is compacted explicitly.
     pub keep_history: Option<Duration>,
     /// How many revisions are kept, if `keep_history` is `None`.
@@ -344,6 +346,7 @@ impl ServerConfig {
             slow_request: Duration::from_millis(300),
             slow_apply: Duration::from_millis(100),
             quota: Some(2 << 30),
+            memory_limit: None,
             keep_history: Some(Duration::from_secs(3600)),
             keep_revisions: None,
             progress_notices: Duration::from_secs(600),

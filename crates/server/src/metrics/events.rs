@@ -151,6 +151,14 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
             ("unreadable", format!("cannot install a checkpoint of {group}: {why}"))
         }
         Note::DiskFull { why } => ("no-room", format!("the disk is full: {why}")),
+        Note::Alarm { group, keyspace, kind, out_of_memory } => (
+            "alarm",
+            format!(
+                "{group} of {keyspace} refuses writes: {}",
+                describe_alarm(*kind, *out_of_memory)
+            ),
+        ),
+        Note::AlarmEnded { group } => ("alarm-ended", format!("{group} takes writes again")),
         Note::DiskHasSpace => ("room", "the disk has free space again".into()),
         Note::DiskStalled { silent_for } => (
             "disk-stalled",
@@ -181,6 +189,14 @@ fn describe(note: &Note) -> Option<(&'static str, String)> {
         | Note::FalseAlarm { .. }
         | Note::MemberRemoved { .. } => return None,
     })
+}
+
+pub(crate) fn describe_alarm(kind: etcd::AlarmKind, out_of_memory: Option<base::NodeId>) -> String {
+    match (kind, out_of_memory) {
+        (etcd::AlarmKind::Corrupt, _) => "the alarm CORRUPT is active".into(),
+        (etcd::AlarmKind::NoSpace, None) => "it has reached its quota".into(),
+        (etcd::AlarmKind::NoSpace, Some(node)) => format!("{node} has reached its memory limit"),
+    }
 }
 
 pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {

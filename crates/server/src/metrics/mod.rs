@@ -40,6 +40,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     /// `None`: until it is compacted explicitly.
     keep_history: Option<Duration>,
+    memory_limit: Option<u64>,
     leader: Mutex<Option<NodeId>>,
     leader_changes: Counter,
     appends: Histogram,
@@ -70,6 +71,7 @@ impl Metrics {
             certificates,
             registry: Registry::default(),
             keep_history: config.keep_history,
+            memory_limit: config.memory_limit,
             leader: Mutex::default(),
             leader_changes: Counter::default(),
             // etcd's buckets: 1 ms, doubled 13 times.
@@ -162,7 +164,7 @@ impl Metrics {
         scrape.add_queues(&status.queues, waits);
         scrape.add_load(load);
         scrape.add_zookeeper(zookeeper);
-        scrape.add_process(process(), disk);
+        scrape.add_process(process(self.memory_limit), disk);
         scrape.add_certificates(&self.certificates);
         let mut text = String::new();
         // Writing to a string never fails.

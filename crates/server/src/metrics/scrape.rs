@@ -159,7 +159,7 @@ impl Scrape {
     /// A few series for each keyspace, and one for each of the busiest shards.
     pub(super) fn add_load(&mut self, keyspaces: &[KeyspaceLoad]) {
         let [reads, writes, written]: [Family<OwnedLabels, Counter>; 3] = Default::default();
-        let [keys, bytes, hot]: [Family<OwnedLabels, Gauge>; 3] = Default::default();
+        let [keys, bytes, quota, alarms, hot]: [Family<OwnedLabels, Gauge>; 5] = Default::default();
         let mut active = Vec::new();
         for load in keyspaces {
             let labels = vec![("keyspace", load.name.clone())];
@@ -168,6 +168,8 @@ impl Scrape {
             written.get_or_create(&labels).inc_by(load.total.written_bytes);
             keys.get_or_create(&labels).set(load.keys.cast_signed());
             bytes.get_or_create(&labels).set(load.bytes.cast_signed());
+            quota.get_or_create(&labels).set(load.quota.cast_signed());
+            alarms.get_or_create(&labels).set(load.alarmed.cast_signed());
             active.extend(
                 load.active.iter().map(|(shard, rate)| (Reverse(*rate), &load.name, shard)),
             );
@@ -182,6 +184,8 @@ impl Scrape {
         self.0.register("trimaran_keyspace_written_bytes", "Their size in the log", written);
         self.0.register("trimaran_keyspace_keys", "Keys of the shards that it leads", keys);
         self.0.register("trimaran_keyspace_bytes", "Bytes of those shards", bytes);
+        self.0.register("trimaran_keyspace_quota_bytes", "Their part of the quota", quota);
+        self.0.register("trimaran_keyspace_alarms", "Those of them with an alarm", alarms);
         self.0.register("trimaran_hot_shard_requests_per_second", "Its busiest shards", hot);
     }
 

@@ -94,10 +94,10 @@ fn disk_usage(path: &Path) -> DiskUsage {
 }
 
 /// Collects the statistics.
-pub(crate) fn process() -> ProcessStats {
+pub(crate) fn process(memory_limit: Option<u64>) -> ProcessStats {
     ProcessStats {
         memory: memory().unwrap_or(0),
-        memory_limit: crate::os::memory::limit().unwrap_or(0),
+        memory_limit: memory_limit.unwrap_or(0),
         descriptors: files_open(),
         descriptors_max: files_max(),
         cpu_seconds: [USER_TIME, SYSTEM_TIME].into_iter().filter_map(seconds_at).sum(),
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn process_and_disk_statistics_are_plausible() {
-        let (process, disk) = (process(), disk_usage(".".as_ref()));
+        let (process, disk) = (process(crate::os::memory::limit()), disk_usage(".".as_ref()));
         assert!((1..disk.size).contains(&disk.free), "{disk:?}");
         assert!(process.memory > 0 && process.descriptors >= 3, "{process:?}");
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();

@@ -10,7 +10,7 @@ use crate::lane::node_view::NodeView;
 use crate::lane::responses::{LaneResponse, Responder, ResponseQueue};
 use crate::lane::watch_queue::{WatchPayload, WatchQueue};
 use crate::metrics::Metrics;
-use crate::metrics::events::{describe_reason, describe_repair, list, name_cause};
+use crate::metrics::events::{describe_alarm, describe_reason, describe_repair, list, name_cause};
 use crate::os::clock;
 use crate::peer::PeerConnections;
 use crate::runtime::timing::{LoopTimes, RequestTimes};
@@ -262,6 +262,11 @@ impl Driver {
             Note::DiskFull { why } => {
                 warn!(%why, "the disk is full: this node stores no new entries until space is freed");
             }
+            Note::Alarm { group, keyspace, kind, out_of_memory } => {
+                let why = describe_alarm(*kind, *out_of_memory);
+                warn!(%group, keyspace, why, "a shard refuses writes: `trimaran doctor` names the remedy");
+            }
+            Note::AlarmEnded { group } => info!(%group, "a shard takes writes again"),
             Note::DiskHasSpace => info!("the disk has free space again"),
             Note::DiskStalled { silent_for } => {
                 warn!(

@@ -16,7 +16,6 @@ use crate::lane::node_view::NodeView;
 use crate::metrics::Metrics;
 use crate::os::clock;
 use crate::os::disk::RealDisk;
-use crate::os::memory;
 use crate::os::process::raise_file_limit;
 use crate::os::socket;
 use crate::os::threads;
@@ -303,13 +302,12 @@ fn open(config: &ServerConfig) -> Result<(RealDisk, Booted), ServerError> {
 fn warn_of_little_memory(config: &ServerConfig) {
     let quota = config.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX));
     let needed_bytes = diagnosis::memory::needed_for(quota);
-    if let Some(memory_bytes) = memory::limit().filter(|limit| *limit < needed_bytes) {
+    if let Some(memory_bytes) = config.memory_limit.filter(|limit| *limit < needed_bytes) {
         warn!(
             memory_bytes,
             needed_bytes,
-            quota_that_fits = diagnosis::memory::quota_for(memory_bytes),
-            "the machine or the control group has too little memory for the quota: the node may \
-             be killed before writes are refused; add memory or lower --quota-backend-bytes"
+            data_bytes_max = diagnosis::memory::data_limit(memory_bytes),
+            "the node has too little memory for the quota, and refuses growth before that is reached"
         );
     }
 }
@@ -331,6 +329,7 @@ fn boot_options(config: &ServerConfig) -> BootOptions {
         timing: Timing { heartbeat: config.heartbeat, election: config.election },
         request_timeout: config.request_timeout + config.election * 2,
         quota: config.quota,
+        data_bytes_max: config.memory_limit.map(diagnosis::memory::data_limit),
         keep_history: config.keep_history,
         keep_revisions: config.keep_revisions,
         listed_as: config.listed_as.clone(),

@@ -262,6 +262,7 @@ fn table() -> Vec<(&'static str, For, Bytes)> {
             }),
         ),
         ("trimaranpb.Keyspaces/Replicate", For::Root, frame(&own::ReplicateRequest::default())),
+        ("trimaranpb.Keyspaces/SetQuota", For::Root, frame(&own::SetQuotaRequest::default())),
         ("trimaranpb.Keyspaces/Place", For::Root, frame(&own::PlaceRequest::default())),
         ("trimaranpb.Keyspaces/Offline", For::Root, frame(&own::OfflineRequest::default())),
         ("trimaranpb.Keyspaces/Drain", For::Root, frame(&own::DrainRequest::default())),

@@ -10,4 +10,5 @@ pub mod live;
 pub mod online;
 pub mod permissions;
 pub mod progress;
+pub mod quota;
 pub mod zookeeper;

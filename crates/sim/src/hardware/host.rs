@@ -289,6 +289,7 @@ fn options(params: &Params, node: usize) -> BootOptions {
         timing: Timing { heartbeat: params.heartbeat, election: params.election },
         request_timeout: params.request_timeout,
         quota: params.quota,
+        data_bytes_max: None,
         keep_history: params.keep_history,
         keep_revisions: None,
         listed_as: None,

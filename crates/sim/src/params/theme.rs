@@ -160,6 +160,19 @@ impl Params {
         if self.theme == Theme::Shards && beside.chance(1, 3) {
             self.enable_churn(one_of(&mut beside, &[2, 8, 24]));
         }
+        self.draw_full_quota(prng);
+    }
+
+    /// Sometimes selects a quota that the keyspaces of the workloads reach early. Uses a separate random stream.
+    fn draw_full_quota(&mut self, prng: &Prng) {
+        let mut prng = prng.clone().fork().fork().fork();
+        let bytes = match self.theme {
+            Theme::Shards if self.churn == 0 => prng.between(8_000, 30_000),
+            Theme::ZooKeeper => prng.between(3_000, 8_000),
+            Theme::Consul | Theme::Apis => prng.between(8_000, 16_000),
+            _ => return,
+        };
+        self.quota = prng.chance(1, 4).then_some(bytes);
     }
 
     /// Enables keyspace churn. Segments are small, because a log forgets deleted groups when it drops a segment.

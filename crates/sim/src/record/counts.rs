@@ -162,6 +162,7 @@ counts! {
     compactions "compactions under open watches",
     /// Requests rejected immediately for lack of disk space.
     no_space "rejected for lack of space",
+    quota_refusals "refusals in the logs of full keyspaces",
     /// Requests that were answered.
     ok "ok",
     /// Requests that were refused and not done.

@@ -117,3 +117,23 @@ impl World {
         text
     }
 }
+
+impl World {
+    /// Checks that the shards of one keyspace have kept to the quota, if that is small.
+    pub(crate) fn check_quota<M: model::contract::DataModel>(&mut self, groups: &[base::GroupId]) {
+        let Some(quota) = self.params.quota else { return };
+        for group in groups {
+            let share = quota / groups.len() as u64;
+            match crate::check::quota::check::<M>(
+                self.invariants.logs.of(*group),
+                share,
+                self.size() as u64,
+            ) {
+                Ok(refusals) => self.counts.quota_refusals += refusals,
+                Err(why) => self
+                    .violations
+                    .push(crate::record::Violation::new("quota", format!("{group}: {why}"))),
+            }
+        }
+    }
+}

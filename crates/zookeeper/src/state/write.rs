@@ -50,6 +50,19 @@ impl Data {
         outcomes
     }
 
+    /// The bytes that an operation can add.
+    pub(crate) fn growth_of(&self, op: &Op) -> usize {
+        let replaced = |path, bytes: fn(&Znode) -> usize| {
+            op.stored_bytes().saturating_sub(self.znodes.get(path).map_or(0, bytes))
+        };
+        match op {
+            Op::Create { .. } => super::ZNODE_COST + op.stored_bytes(),
+            Op::SetData { path, .. } => replaced(path, Znode::length),
+            Op::SetAcl { path, .. } => replaced(path, |it| acl::bytes_of(&it.acls)),
+            Op::Delete { .. } | Op::Check { .. } | Op::Fail { .. } => 0,
+        }
+    }
+
     fn run(&mut self, context: &Context<'_>, op: &Op) -> Result<Outcome, Code> {
         let caller = context.credentials;
         match op {

@@ -2,6 +2,7 @@
 
 use super::endpoint::{endpoints, query_endpoints};
 use super::member::find;
+use super::shards::cluster_status;
 use crate::args::{AlarmCommand, DefragArgs, MoveLeaderArgs};
 use crate::command::context::ClientContext;
 use crate::command::number;
@@ -17,9 +18,36 @@ pub(crate) async fn alarm(
     let printer = context.printer()?;
     let mut response = context.client.alarms().await?;
     if matches!(command, AlarmCommand::Disarm) {
+        let raised = response.alarms.len();
         response = disarm(response, context).await?;
+        if response.alarms.len() < raised {
+            note!(
+                "an alarm that was not disarmed clears by itself once there is room; try: trimaran doctor"
+            );
+        }
     }
-    write(out, printer.alarms(&response))
+    write(out, printer.alarms(&response))?;
+    if context.keyspace.is_none() {
+        name_other_alarms(context).await;
+    }
+    Ok(())
+}
+
+/// Names the other keyspaces that refuse writes. They go to standard error, because scripts expect etcdctl's output.
+async fn name_other_alarms(context: &ClientContext) {
+    // etcd has no keyspaces.
+    let Ok(listed) = context.client.local_keyspaces().await else { return };
+    if listed.keyspaces.is_empty() {
+        return;
+    }
+    let Ok(status) = cluster_status(context).await else {
+        return note!("the alarms of the other keyspaces are unknown");
+    };
+    let others = status.keyspaces.iter().filter(|it| it.name != listed.current);
+    for keyspace in others.filter(|it| status.shards_of(it).any(|held| held.read_only)) {
+        let name = &keyspace.name;
+        note!("keyspace {name} has an alarm; try: trimaran --keyspace {name} alarm list");
+    }
 }
 
 /// Disarms every raised alarm and returns those alarms.

@@ -12,6 +12,7 @@ use crate::output::{Out, write};
 use crate::print;
 use client::own::{CreateKeyspaceRequest, Partition, Shard};
 use diagnosis::cluster_status::ClusterStatus;
+use diagnosis::size::size;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -35,7 +36,11 @@ pub(super) async fn run(
             write(out, print::keyspaces(context.format, &cluster_status))?;
             write(out, print::shards(context.format, &cluster_status))
         }
-        KeyspaceCommand::Set { name, replicas } => {
+        KeyspaceCommand::Set { name, replicas, quota } => {
+            if let Some(bytes) = quota {
+                set_quota(name, *bytes, context, out).await?;
+            }
+            let Some(replicas) = replicas else { return Ok(()) };
             context.client.replicate(name, *replicas).await?;
             let there = |cluster_status: &ClusterStatus| {
                 let keyspace = cluster_status.keyspace(name)?;
@@ -56,6 +61,22 @@ pub(super) async fn run(
             settle(context, out, progress).await
         }
     }
+}
+
+async fn set_quota(
+    name: &str,
+    bytes: u64,
+    context: &ClientContext,
+    out: Out<'_>,
+) -> Result<(), Failure> {
+    if name == "default" {
+        return Err(Failure::arguments(
+            "the quota of default is the --quota-backend-bytes of the members",
+        ));
+    }
+    context.client.set_quota(name, bytes).await?;
+    let quota = if bytes == 0 { "--quota-backend-bytes".into() } else { size(bytes) };
+    write(out, format!("{name}: the quota is {quota}\n"))
 }
 
 /// Restricts the status to one keyspace.
@@ -88,6 +109,13 @@ async fn create(
         return Err(Failure::arguments("--replicas 0: a keyspace needs at least one replica"));
     }
     context.client.create_keyspace(request).await?;
+    if let Some(bytes) = args.quota {
+        context.client.set_quota(name, bytes).await.map_err(|why| {
+            Failure::error(format!(
+                "{name} was created, but its quota may not be set: {why}\n  try: trimaran keyspace set {name} --quota {bytes}"
+            ))
+        })?;
+    }
     let count = *shards as usize;
     let mut last = (0, begun);
     loop {

@@ -220,6 +220,10 @@ fn limits(
             .transpose();
         given.map(|it| it.unwrap_or(default).min(most))
     };
+    config.memory_limit = match settings.of(&args.memory_limit, "memory-limit") {
+        Some(text) => Some(bytes("memory-limit", &text, MEMORY_BYTES_MIN)?),
+        None => server::memory::limit(),
+    };
     let limits = &mut config.request_limits;
     limits.bytes =
         limit(&args.max_request_bytes, "max-request-bytes", REQUEST_BYTES_MAX, limits.bytes)?;
@@ -358,6 +362,9 @@ fn notice_interval(text: &str, default: Duration) -> Result<Duration, String> {
 
 /// Smaller segments would have to be created too often.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+
+/// A smaller memory limit is a mistake in the unit.
+const MEMORY_BYTES_MIN: u64 = 1 << 20;
 
 /// A number of bytes, not below `least`.
 fn bytes(flag: &str, text: &str, least: u64) -> Result<u64, String> {

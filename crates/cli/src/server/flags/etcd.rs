@@ -56,7 +56,7 @@ pub(crate) const FLAGS: &[(&str, Treatment)] = &[
     ("warning-unary-request-duration", Done("")),
     ("warning-apply-duration", Done("the limit for one turn of the event loop")),
     ("auto-compaction-retention", Done("the default is 1h, unless the program is called `etcd`")),
-    ("quota-backend-bytes", Done("the limit for each shard")),
+    ("quota-backend-bytes", Done("the limit for each keyspace")),
     ("max-request-bytes", Done("more than 10 MiB is lowered to that, with a warning")),
     ("max-txn-ops", Done("more than 65,536 is lowered to that, with a warning")),
     ("cors", Done("no origin is allowed by default")),

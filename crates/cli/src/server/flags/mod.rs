@@ -111,10 +111,14 @@ pub(crate) struct ServerArgs {
     /// Longest silence of a leader before followers start an election, in milliseconds [default: 1000]
     #[arg(long, value_name = "MS")]
     pub(crate) election_timeout: Option<String>,
-    /// Size limit for the data and history of each shard; 0 means the default, a negative number the maximum of 8 GiB
-    /// [default: 2147483648]
+    /// Size limit for the data and history of each keyspace that has no quota of its own; 0 means the default, a negative
+    /// number the maximum of 8 GiB for each shard [default: 2147483648]
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(crate) quota_backend_bytes: Option<String>,
+    /// Memory that the node may use; its shards refuse to grow before they need more [default: that of the machine, or the
+    /// limit of the control group]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) memory_limit: Option<String>,
     /// Size limit for a write, at most 10485760 [default: 1572864]
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_request_bytes: Option<String>,

@@ -4,6 +4,7 @@ use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::memory::{needed_for, quota_for};
 use crate::size::size;
+use proto::trimaranpb::{Held, Keyspace};
 use std::collections::BTreeSet;
 
 /// The percentage of the quota that triggers a finding.
@@ -11,6 +12,9 @@ const NEARLY: u64 = 80;
 
 /// The history size that triggers a finding if there is no quota.
 const HISTORY_BYTES: u64 = 512 << 20;
+
+/// The group of the keyspace `default`.
+const DEFAULT_GROUP: u64 = 1;
 
 /// The space that `default` uses, in bytes.
 struct QuotaUsage {
@@ -42,20 +46,89 @@ impl QuotaUsage {
     fn remedy(&self, cluster: &ClusterFacts) -> String {
         match 2 * self.history > self.held {
             true => format!("trimaran compaction {}", cluster.revision()),
-            false => self.larger_quota("keys"),
+            false => {
+                let larger = self.quota.unwrap_or_default().saturating_mul(2);
+                format!("{}, or start members with --quota-backend-bytes {larger}", self.deletion())
+            }
         }
     }
 
-    fn larger_quota(&self, items: &str) -> String {
-        let larger = self.quota.unwrap_or_default().saturating_mul(2);
-        format!("delete {items}, or start members with --quota-backend-bytes {larger}")
+    /// How to free the space of live data. Deleted keys stay in the history until it is compacted.
+    const fn deletion(&self) -> &'static str {
+        if matches!(self.auto_compacts, Some(true)) {
+            "delete keys"
+        } else {
+            "delete keys and compact"
+        }
     }
 }
 
-/// Active alarms. All members report the same ones.
+/// How to gain space in a keyspace other than `default`.
+fn keyspace_remedy(cluster: &ClusterFacts, keyspace: &Keyspace, held: &Held) -> String {
+    let name = &keyspace.name;
+    let deletion = match name.as_str() {
+        "zookeeper" => "delete znodes",
+        _ if is_like_default(keyspace) => QuotaUsage::of(cluster).deletion(),
+        _ => "delete keys",
+    };
+    let larger = held.quota.max(held.stored).saturating_mul(2 * keyspace.shards.len() as u64);
+    format!("{deletion}, or: trimaran keyspace set {name} --quota {larger}")
+}
+
+/// Whether it has etcd's exact semantics: clients compact it, and its alarm stays until it is disarmed.
+fn is_like_default(keyspace: &Keyspace) -> bool {
+    keyspace.shards.len() == 1 && !matches!(keyspace.name.as_str(), "zookeeper" | "consul")
+}
+
+/// The keyspaces other than `default` that have an alarm, and the members whose memory limit has raised one.
+fn keyspace_alarms(cluster: &ClusterFacts) -> Vec<Finding> {
+    let Some(status) = &cluster.health.cluster_status else { return Vec::new() };
+    let all = status.keyspaces.iter().flat_map(|it| status.shards_of(it));
+    let members = all.chain(status.of(DEFAULT_GROUP)).map(|held| held.out_of_memory);
+    let members: BTreeSet<u64> = members.filter(|id| *id != 0).collect();
+    let out_of_memory = |id| {
+        let name = cluster.name(id);
+        let remedy = format!(
+            "{}, or restart {name} with more memory and a higher --memory-limit, if it has one; the alarm then clears \
+             automatically",
+            QuotaUsage::of(cluster).deletion()
+        );
+        let problem = format!("{name} has reached its memory limit");
+        Finding::new(
+            Severity::Critical,
+            problem,
+            "its shards refuse writes that need space",
+            remedy,
+        )
+    };
+    let full = |keyspace: &Keyspace| {
+        // Full disks have their own finding.
+        let has_alarm = |it: &&Held| it.read_only && it.out_of_memory == 0 && it.full.is_empty();
+        let held = status.shards_of(keyspace).filter(has_alarm).max_by_key(|it| it.stored)?;
+        let name = &keyspace.name;
+        let then = match is_like_default(keyspace) {
+            true => format!("then: trimaran --keyspace {name} alarm disarm"),
+            false => "the alarm then clears automatically".to_owned(),
+        };
+        let problem = format!("an alarm is active in keyspace {name}");
+        let remedy = format!("{}; {then}", keyspace_remedy(cluster, keyspace, held));
+        Some(Finding::new(
+            Severity::Critical,
+            problem,
+            "writes that need space are refused",
+            remedy,
+        ))
+    };
+    members.into_iter().map(out_of_memory).chain(status.keyspaces.iter().filter_map(full)).collect()
+}
+
+/// Active alarms. All members report the same ones for `default`.
 pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
     let errors = cluster.responding().flat_map(|(_, status)| &status.errors);
-    let alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
+    let mut alarms: BTreeSet<(u64, &str)> = errors.filter_map(|error| alarm(error)).collect();
+    if let Some(held) = cluster.health.cluster_status.as_ref().and_then(|it| it.of(DEFAULT_GROUP)) {
+        alarms.remove(&(held.out_of_memory, "NOSPACE"));
+    }
     let full = |id: u64| {
         let mut status = cluster.responding().filter(|(node, _)| node.member.id == id);
         status.any(|(_, status)| {
@@ -74,13 +147,14 @@ pub(super) fn alarms(cluster: &ClusterFacts) -> Found {
             ),
             _ => (
                 "the data of a member may differ from that of the others",
-                "trimaran endpoint hashkv --cluster, and keep a copy of each data directory that differs".to_owned(),
+                "trimaran endpoint hashkv --cluster, keep a copy of each data directory that differs and replace its member; \
+                 then: trimaran alarm disarm".to_owned(),
             ),
         };
         let problem = format!("alarm {kind} is active on {}", cluster.name(id));
         Finding::new(Severity::Critical, problem, impact, remedy)
     };
-    Some(alarms.into_iter().map(finding).collect())
+    Some(alarms.into_iter().map(finding).chain(keyspace_alarms(cluster)).collect())
 }
 
 /// Parses the member and the kind from `memberID:7 alarm:NOSPACE`.
@@ -89,38 +163,38 @@ fn alarm(error: &str) -> Option<(u64, &str)> {
     Some((id.parse().ok()?, kind.trim()))
 }
 
-/// Keyspaces and shards near their quota. History does not count if it is compacted automatically.
+/// Keyspaces whose fullest shard is near its quota. The history of `default` does not count if it is compacted automatically.
 pub(super) fn quota(cluster: &ClusterFacts) -> Found {
     let usage = QuotaUsage::of(cluster);
-    let Some(quota) = usage.quota else { return Some(Vec::new()) };
-    let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
-    let mut all = vec![("default".to_owned(), usage.held.saturating_sub(gone))];
-    if let Some(cluster_status) = &cluster.health.cluster_status {
-        for keyspace in &cluster_status.keyspaces {
-            let held = keyspace.shards.iter().map(|shard| cluster_status.of(shard.group));
-            let held = held.map(|held| held.map_or(0, |held| held.bytes));
-            let name = |number| format!("shard {number} of {}", keyspace.name);
-            all.extend(held.enumerate().map(|(number, held)| (name(number), held)));
-        }
-    }
-    let percent = |held: u64| held.saturating_mul(100) / quota;
-    let full = all.into_iter().filter(|(_, held)| percent(*held) >= NEARLY);
-    let findings = full.map(|(name, held)| {
-        let of = size(quota);
-        let problem = format!("{name} has used {} % of its quota of {of}", percent(held));
-        let remedy = match name.strip_suffix(" of zookeeper") {
-            // A tree has no history that a compaction could free.
-            Some(_) => usage.larger_quota("znodes"),
-            None => usage.remedy(cluster),
-        };
-        Finding::new(
+    let finding = |name: &str, held: u64, quota: u64, remedy: String| {
+        let percent = held.saturating_mul(100).checked_div(quota).filter(|it| *it >= NEARLY)?;
+        let problem = format!("{name} has used {percent} % of its quota of {}", size(quota));
+        Some(Finding::new(
             Severity::Warning,
             problem,
             "writes are refused when the quota is reached",
             remedy,
-        )
-    });
-    Some(findings.collect())
+        ))
+    };
+    let gone = if usage.auto_compacts == Some(true) { usage.history } else { 0 };
+    let held = usage.held.saturating_sub(gone);
+    let mut findings =
+        Vec::from_iter(finding("default", held, usage.quota.unwrap_or(0), usage.remedy(cluster)));
+    let Some(status) = &cluster.health.cluster_status else { return Some(findings) };
+    for keyspace in &status.keyspaces {
+        let shards = keyspace.shards.iter().enumerate();
+        let reported = shards.filter_map(|(number, shard)| Some((number, status.of(shard.group)?)));
+        if let Some((number, held)) = reported.max_by_key(|(_, held)| held.stored) {
+            let name = format!("shard {number} of {}", keyspace.name);
+            findings.extend(finding(
+                &name,
+                held.stored,
+                held.quota,
+                keyspace_remedy(cluster, keyspace, held),
+            ));
+        }
+    }
+    Some(findings)
 }
 
 /// Members whose machine or control group has too little memory for what they may hold: `default` at its quota, and
@@ -154,7 +228,7 @@ pub(super) fn memory(cluster: &ClusterFacts) -> Found {
         findings.push(Finding::new(
             severity,
             problem,
-            "it may be killed before writes are refused",
+            "writes are refused before the quota is reached",
             remedy,
         ));
     }

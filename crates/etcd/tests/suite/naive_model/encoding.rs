@@ -17,6 +17,9 @@ use proptest::prelude::*;
 fn decode(body: Bytes) -> Result<(Envelope, Command), CodecError> {
     match entry::decode::<etcd::Data>(body)? {
         (envelope, Payload::Command(command)) => Ok((envelope, command)),
+        (_, Payload::Refusal(_) | Payload::Room) => {
+            Err(CodecError::Invalid { what: "alarm", got: 0 })
+        }
         (_, Payload::Fence(got)) => Err(CodecError::Invalid { what: "fence", got }),
     }
 }

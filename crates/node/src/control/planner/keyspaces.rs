@@ -155,7 +155,16 @@ pub(crate) fn planned(
     let replicas = placed.first().map_or(0, |placed| placed.replicas.len());
     let shards = placed.into_iter().map(shard).collect();
     let keyspace = KeyspaceId::named(&name);
-    let keyspace = Keyspace { id: keyspace, name, service, partition, protocol, replicas, shards };
+    let keyspace = Keyspace {
+        id: keyspace,
+        name,
+        service,
+        partition,
+        protocol,
+        replicas,
+        quota: None,
+        shards,
+    };
     PlannerStep::Change(id, Change::CreateKeyspace(keyspace))
 }
 

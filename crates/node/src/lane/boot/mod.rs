@@ -13,6 +13,7 @@ pub use crate::event::Peer;
 use crate::host::ReplicaHost;
 use crate::host::factory::{Factory, NewReplica};
 use crate::host::groups::Groups;
+use crate::host::quota::SpaceLimits;
 use crate::lane::Lane;
 use crate::peer::addresses;
 use crate::replica::Limits;
@@ -21,7 +22,6 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use base::limits::STATE_BYTES_MAX;
 use base::{ClusterId, GroupId, Incarnation, Index, NodeId, Time};
 use bytes::Bytes;
 pub use consensus::contract::Timing;
@@ -91,8 +91,10 @@ pub struct BootOptions {
     pub timing: Timing,
     /// How long a request may take.
     pub request_timeout: Duration,
-    /// Bytes of data and history that a keyspace may hold; `None` is no limit.
+    /// Bytes of data and history that a keyspace without a quota of its own may hold; `None` is no limit.
     pub quota: Option<u64>,
+    /// Bytes that all shards on this node may hold together, so that its memory suffices; `None` is no limit.
+    pub data_bytes_max: Option<u64>,
     /// How long history is kept; `None`: until a client discards it.
     pub keep_history: Option<Duration>,
     /// How many revisions are kept, in place of a period.
@@ -344,12 +346,10 @@ fn assemble(
         protocol: bootstrap.protocol,
         timing: options.timing,
         retention: retention(options),
+        space: SpaceLimits { quota: options.quota, data_bytes: options.data_bytes_max },
         limits: Limits {
             service: model::Limits {
                 session_ttl_min: session_ttl_min(options.timing.election),
-                quota: Some(
-                    options.quota.map_or(STATE_BYTES_MAX, |quota| quota.min(STATE_BYTES_MAX)),
-                ),
                 keep_history: options.keep_history,
                 keep_revisions: options.keep_revisions,
             },

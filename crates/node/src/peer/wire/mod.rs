@@ -539,6 +539,7 @@ mod tests {
             }),
             envelope(PeerMessage::Heartbeat {
                 node: NodeHeartbeat {
+                    is_out_of_memory: true,
                     hears: false,
                     monitors: true,
                     disk: stalled,

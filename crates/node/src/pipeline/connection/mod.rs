@@ -320,9 +320,11 @@ impl Clients {
             }
         }
         client.place = None;
-        client.queue.finish();
-        for response in response.split() {
-            self.send(cx, id, ClientOutput::Response(Ok(response)));
+        let responses = response.split();
+        if client.queue.finish(responses.len()) {
+            for response in responses {
+                self.send(cx, id, ClientOutput::Response(Ok(response)));
+            }
         }
         self.advance(cx, id);
     }

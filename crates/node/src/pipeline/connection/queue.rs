@@ -97,12 +97,18 @@ impl RequestQueue {
         self.is_running = false;
     }
 
-    /// Removes the requests of the running attempt, which has its response.
-    pub(super) fn finish(&mut self) {
+    /// Removes the requests of the running attempt, which has so many responses. Returns false if it has fewer responses
+    /// than requests: the batch did not fit in the quota, and its requests run again one by one, under new numbers.
+    pub(super) fn finish(&mut self, responses: usize) -> bool {
         if let (None, Some((.., number))) = (self.query().map(drop), &mut self.number) {
             *number += 1;
         }
+        let is_answered = responses >= self.batch;
+        if !is_answered {
+            self.singly = core::mem::take(&mut self.batch);
+        }
         self.pop();
+        is_answered
     }
 
     fn pop(&mut self) {

@@ -250,9 +250,14 @@ impl WritePath {
         if log.leader().is_none() || turn.group_time < self.housekeeping_after {
             return;
         }
-        let AppliedState { machine, policy, .. } = state;
+        let AppliedState { machine, policy, space, .. } = state;
         let body = machine.housekeeping(turn.own, log.leads()).or_else(|| {
-            policy.as_mut()?.housekeeping(machine.service()?, log.me, log.leads(), turn.now)
+            policy.as_mut()?.housekeeping(
+                machine.service()?,
+                space.as_ref()?,
+                log.leads(),
+                turn.now,
+            )
         });
         if let Some(body) = body {
             self.housekeeping_after =

@@ -57,6 +57,7 @@ pub(crate) fn options(name: &str, seed: u64) -> BootOptions {
         },
         request_timeout: Duration::from_secs(5),
         quota: None,
+        data_bytes_max: None,
         keep_history: None,
         keep_revisions: None,
         listed_as: None,
@@ -128,9 +129,11 @@ pub(crate) struct Cluster {
     severed: BTreeSet<(usize, usize)>,
     /// The number of initial members, if it is not that of the options.
     founders: Option<usize>,
-    asks: u64,
+    /// How many requests were made.
+    pub(crate) asks: u64,
     kills: u64,
-    options: fn(&str, u64) -> BootOptions,
+    /// The options of the next start of a node.
+    pub(crate) options: fn(&str, u64) -> BootOptions,
     /// Whom each node can send to: those it was told of.
     peers: Vec<BTreeSet<NodeId>>,
     /// Who heard that it is no member any more, and stopped.

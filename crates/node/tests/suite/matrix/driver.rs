@@ -132,6 +132,75 @@ impl Client {
         Ok(self.request(Body::Write(command)))
     }
 
+    pub(super) fn delete(self, site: &mut Site, key: &str) -> Result<(), Response> {
+        let command = match self.keyspace {
+            Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
+                let range = KeyRange::One(key.to_owned().into());
+                etcd::Command::DeleteRange(etcd::DeleteRange { range, want_previous: false }).into()
+            }
+            Keyspace::Consul => on_pair(consul::Verb::Delete, key, None),
+            Keyspace::ZooKeeper => {
+                let op = zookeeper::Op::Delete { path: key.to_owned().into(), version: -1 };
+                on_znode(self.connect(site)?, op)
+            }
+        };
+        self.run(site, command).map(drop)
+    }
+
+    /// Takes a lock on a key that does not exist. Returns the commands that release it and end its session.
+    pub(super) fn lock(
+        self,
+        site: &mut Site,
+        key: &str,
+    ) -> Result<Vec<service::Command>, Response> {
+        let (take, release) = match self.keyspace {
+            Keyspace::Default | Keyspace::OneShard | Keyspace::ManyShards => {
+                let grant = etcd::Command::LeaseGrant(etcd::LeaseGrant { id: 0, ttl_s: 600 });
+                let granted = self.run(site, grant.into())?;
+                let ServiceResponse::Etcd(etcd::Response {
+                    result: Ok(etcd::OpResult::LeaseGrant { id, .. }),
+                    ..
+                }) = granted
+                else {
+                    panic!("{granted:?}")
+                };
+                let put = etcd::Command::Put(etcd::Put { lease: Some(id), ..pair(key, HOLDER) });
+                (put.into(), vec![etcd::Command::LeaseRevoke { id }.into()])
+            }
+            Keyspace::Consul => {
+                let id = consul::Uuid(site.cluster.asks.into());
+                let session = consul::Session { id, node: "agent".into(), ..Default::default() };
+                let agent =
+                    Some(Box::new(consul::Node { name: "agent".into(), ..Default::default() }));
+                let create = consul::Action::CreateSession(session.into());
+                self.run(site, consul::Command { agent, ..create.into() }.into())?;
+                let destroy = consul::Command::from(consul::Action::DestroySession(id));
+                let release = vec![on_pair(consul::Verb::Unlock, key, Some(id)), destroy.into()];
+                (on_pair(consul::Verb::Lock, key, Some(id)), release)
+            }
+            Keyspace::ZooKeeper => {
+                let session = self.connect(site)?;
+                let create = zookeeper::Op::Create {
+                    path: key.to_owned().into(),
+                    data: Some(HOLDER.into()),
+                    acls: [Acl::world(permission::ALL)].into(),
+                    mode: Mode::Ephemeral,
+                    is_sequential: false,
+                };
+                (on_znode(session, create), vec![zookeeper::Command::Close { session }.into()])
+            }
+        };
+        self.run(site, take).map(|_| release)
+    }
+
+    pub(super) fn run(
+        self,
+        site: &mut Site,
+        command: service::Command,
+    ) -> Result<ServiceResponse, Response> {
+        self.send(site, self.request(Body::Write(command)))
+    }
+
     /// Opens a session of ZooKeeper's.
     fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
         let secret = "secret".into();
@@ -194,6 +263,20 @@ impl Client {
         site.cluster.run(|it| it.watched.iter().any(|(watch, _)| *watch == key));
         key
     }
+}
+
+/// The value of a lock. Consul's clients send it again when they release the lock.
+const HOLDER: &str = "holder";
+
+fn on_pair(verb: consul::Verb, key: &str, session: Option<consul::Uuid>) -> service::Command {
+    let pair = consul::Target::Pair { key: key.into(), value: HOLDER.into(), flags: 0, session };
+    let ops = vec![consul::Op::new(verb, pair)];
+    consul::Command::from(consul::Action::Txn { ops, wants_rows: false }).into()
+}
+
+fn on_znode(session: Attachment, op: zookeeper::Op) -> service::Command {
+    let transactions = vec![vec![op]];
+    zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions }.into()
 }
 
 /// The value in the response to the read of one key.

@@ -15,6 +15,9 @@ use std::time::Duration;
 /// How long a member may be silent before others take its place.
 pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(10);
 
+/// The quota of every keyspace.
+pub(super) const QUOTA: u64 = 120_000;
+
 /// How a cluster came to be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum History {
@@ -47,7 +50,7 @@ pub(super) struct Site {
 
 fn site_options(name: &str, seed: u64) -> BootOptions {
     let repair = RepairPolicy { replace_after: Some(REPLACE_AFTER), ..RepairPolicy::default() };
-    BootOptions { repair, ..options(name, seed) }
+    BootOptions { repair, quota: Some(QUOTA), ..options(name, seed) }
 }
 
 impl Site {
@@ -76,7 +79,7 @@ impl Site {
         site
     }
 
-    fn founded(members: usize) -> Self {
+    pub(super) fn founded(members: usize) -> Self {
         let mut site = Self { cluster: Cluster::founded(members, site_options) };
         site.cluster.run(Cluster::led);
         for keyspace in Keyspace::ALL {
@@ -90,7 +93,7 @@ impl Site {
         site
     }
 
-    fn restore(&mut self) {
+    pub(super) fn restore(&mut self) {
         let shards = metadata(&self.cluster).keyspaces().shards().map(|it| it.group);
         let groups: Vec<_> =
             [GroupId::METADATA, GroupId::DEFAULT].into_iter().chain(shards).collect();

@@ -451,6 +451,9 @@ fn describe_keyspace_change(change: &KeyspaceChange) -> String {
         KeyspaceChange::Replicate { keyspace, replicas } => {
             format!("SetReplicas {} {replicas}", format_keyspace(*keyspace))
         }
+        KeyspaceChange::SetQuota { keyspace, quota } => {
+            format!("SetQuota {} {}", format_keyspace(*keyspace), quota.unwrap_or(0))
+        }
         KeyspaceChange::Place { group, nodes } => {
             let nodes: Vec<String> = nodes.iter().map(|node| format!("{:x}", node.0)).collect();
             format!("PlaceShard {} {}", group.0, truncate(nodes.join(",").as_bytes()))

@@ -70,6 +70,18 @@ impl KeyspacesService {
             .await
     }
 
+    pub(crate) async fn set_quota(
+        &self,
+        request: Request<wire::SetQuotaRequest>,
+    ) -> KeyspacesResult {
+        let call = call_of(&request)?;
+        let wire::SetQuotaRequest { name, bytes } = request.into_inner();
+        let keyspace = KeyspaceId::named(&name);
+        let quota = Some(bytes).filter(|bytes| *bytes > 0);
+        self.execute(&call, Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota }))
+            .await
+    }
+
     pub(crate) async fn place(&self, request: Request<wire::PlaceRequest>) -> KeyspacesResult {
         let call = call_of(&request)?;
         let wire::PlaceRequest { group, members } = request.into_inner();
@@ -164,7 +176,15 @@ pub(in crate::frontend) fn to_wire(keyspace: Keyspace) -> wire::Keyspace {
     let shards = keyspace.shards.into_iter().map(shard).collect();
     let protocol = keyspace.protocol.name().to_owned();
     let replicas = u32::try_from(keyspace.replicas).unwrap_or(u32::MAX);
-    wire::Keyspace { name: keyspace.name, partition: Some(partition), shards, protocol, replicas }
+    let quota = keyspace.quota.unwrap_or(0);
+    wire::Keyspace {
+        name: keyspace.name,
+        partition: Some(partition),
+        shards,
+        protocol,
+        replicas,
+        quota,
+    }
 }
 
 pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
@@ -187,6 +207,9 @@ pub(in crate::frontend) fn held_to_wire(held: ShardStatus) -> wire::Held {
         reached: ids(held.reached),
         non_voting,
         read_only,
+        quota: held.quota,
+        stored: held.stored,
+        out_of_memory: held.out_of_memory.map_or(0, |node| node.0),
         stalled: ids(held.stalled),
         behind: ids(held.behind),
         full: ids(held.full),

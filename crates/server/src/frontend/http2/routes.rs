@@ -131,6 +131,7 @@ routes! {
         Drain => unary drain,
         Offline => unary offline,
         Replicate => unary replicate,
+        SetQuota => unary set_quota,
         Place => unary place,
     }
     upgrades: UpgradesService = "trimaranpb.Upgrades" {

@@ -7,6 +7,7 @@ use base::Revision;
 use consensus::entry::EntryKind;
 use etcd::Command;
 use model::machine::entry::{Payload, decode};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The keyspace after an entry.
@@ -47,6 +48,8 @@ pub struct Replay {
     pub model: Model,
     /// The state before the first entry, then the one after each.
     pub steps: Vec<ReplayStep>,
+    /// The sequence numbers that were used up by a refusal for lack of space.
+    pub refused: BTreeSet<(u64, u64)>,
 }
 
 impl Replay {
@@ -64,6 +67,7 @@ impl Replay {
         let mut steps = vec![first];
         // The least revision of the users against which a caller must have been checked.
         let mut fence = 0;
+        let mut refused = BTreeSet::new();
         for AppliedEntry { entry, at } in lines {
             let done = match entry.kind {
                 EntryKind::Open | EntryKind::Members | EntryKind::NoOp => None,
@@ -73,7 +77,16 @@ impl Replay {
                         fence = fence.max(revision);
                         None
                     }
-                    Ok((envelope, Payload::Command(_))) if envelope.auth_revision < fence => None,
+                    Ok((envelope, _)) if envelope.auth_revision < fence => None,
+                    Ok((_, Payload::Room)) => None,
+                    Ok((envelope, Payload::Refusal(refusal))) => {
+                        let latched = refusal.may_latch.then(|| refusal.shortage.alarm());
+                        let reply = model.refuse(envelope.sequence, entry.log_time, latched);
+                        let is_refused =
+                            reply.is_ok_and(|it| it.result == Err(etcd::KvError::NoSpace));
+                        refused.extend(envelope.sequence.filter(|_| is_refused));
+                        None
+                    }
                     Ok((envelope, Payload::Command(command))) => {
                         let (asked, number) = (asked(envelope.wall_ms), envelope.sequence);
                         let reply = model.apply(number, entry.log_time, &command).ok();
@@ -92,7 +105,7 @@ impl Replay {
                 unversioned,
             });
         }
-        Ok(Self { model, steps })
+        Ok(Self { model, steps, refused })
     }
 
     /// Every revision at which history was ever compacted, with how many

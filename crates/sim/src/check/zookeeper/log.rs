@@ -63,13 +63,10 @@ impl Log {
             let machine = machine.get_or_insert_with(|| Machine::new(envelope.keyspace));
             let before = machine.revision();
             let applied = machine.apply(entry.index, entry.log_time, &entry.body, &|| true);
-            let (Payload::Command(command), Ok(Some(response))) =
-                (payload, applied.map_err(unreadable)?)
-            else {
-                continue;
-            };
+            let Ok(Some(response)) = applied.map_err(unreadable)? else { continue };
             // A repeated number gets the cached response.
             let is_first = envelope.sequence.is_none_or(|number| numbers.insert(number));
+            let Payload::Command(command) = payload else { continue };
             if is_first || machine.revision() > before {
                 let changes = machine.changes_since(before.next());
                 log.changes.extend(changes.map_err(|why| format!("{why:?}"))?);

@@ -19,7 +19,7 @@ use caller::{Caller, Phase};
 use consul::{Health, NODE_CHECK, Read};
 use core::time::Duration;
 use frontend::{Frontend, KEYSPACE, WaitOver};
-use metadata::keyspace::ServiceKind;
+use metadata::keyspace::{KeyspaceChange, ServiceKind};
 use node::event::{Body, Response, ServiceResponse};
 use poller::Poller;
 use requests::{Asked, RESOURCES};
@@ -46,6 +46,8 @@ pub(crate) struct ConsulWorkload {
     pending: Pending<()>,
     /// The reads that have yet to show that nothing is alive, after all callers have left.
     remains: Vec<Read>,
+    /// The keyspace may be full, and the last locks need room: an operator has yet to raise its quota.
+    needs_quota: bool,
 }
 
 impl Workload for ConsulWorkload {
@@ -77,6 +79,8 @@ impl Workload for ConsulWorkload {
     }
 
     fn verify(&mut self, driver: &mut Driver) {
+        driver.world.check_quota::<consul::Data>(self.group.as_slice());
+        self.needs_quota = driver.world.params.may_exceed_quota();
         self.callers.iter_mut().for_each(|(it, _)| it.phase = Phase::LastLock);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.remains.is_empty()) {
@@ -120,7 +124,7 @@ impl ConsulWorkload {
         let callers = (0..CALLERS).map(new).collect();
         let (frontend, history, pending) = Default::default();
         let remains = vec![Read::Sessions(None), Read::Checks];
-        Self { prng, callers, frontend, history, group: None, pending, remains }
+        Self { prng, callers, frontend, history, group: None, pending, remains, needs_quota: false }
     }
 
     fn on_caller_timer(&mut self, index: usize, world: &mut World) {
@@ -151,6 +155,10 @@ impl ConsulWorkload {
             return;
         } else if self.group.is_none() {
             generate::find_or_create(KEYSPACE, ServiceKind::Consul, &mut self.prng, world)
+        } else if self.needs_quota {
+            let keyspace = KeyspaceId::named(KEYSPACE);
+            let change = KeyspaceChange::SetQuota { keyspace, quota: Some(u64::MAX) };
+            generate::of_cluster(Body::ChangeKeyspaces(change))
         } else if let Some(read) = self.remains.last().filter(|_| have_left) {
             let query = consul::Query::from(read.clone());
             generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()))
@@ -164,6 +172,9 @@ impl ConsulWorkload {
 
     fn on_admin_response(&mut self, response: &Response, world: &mut World) {
         match response {
+            Response::Keyspaces(all) if self.group.is_some() => {
+                self.needs_quota &= all.iter().all(|it| it.quota.is_none());
+            }
             Response::Keyspaces(all) => {
                 self.group = generate::first_group(all, KEYSPACE);
                 if self.group.is_some() {

@@ -97,6 +97,8 @@ pub(crate) struct ShardWorkload {
     known: Vec<u64>,
     /// How often the counted key was written, as far as that was acknowledged; it may be once more.
     counted: u64,
+    /// How many of its writes were refused for lack of space. Each has used up a sequence number.
+    refused: u64,
     lease: Option<i64>,
     /// Keys that are, or may be, attached to the lease.
     leased: BTreeSet<u64>,
@@ -140,6 +142,12 @@ impl Workload for ShardWorkload {
             driver.world.violations.extend(self.late(&driver.world));
         }
     }
+
+    fn check_history(&mut self, driver: &mut Driver) {
+        let groups: Vec<_> =
+            self.seen.iter().flat_map(|it| &it.shards).map(|it| it.group).collect();
+        driver.world.check_quota::<etcd::Data>(&groups);
+    }
 }
 
 impl ShardWorkload {
@@ -157,6 +165,7 @@ impl ShardWorkload {
             last_key: 0,
             known: Vec::new(),
             counted: 0,
+            refused: 0,
             lease: None,
             leased: BTreeSet::new(),
             revokes: 0,
@@ -232,7 +241,10 @@ impl ShardWorkload {
             return Some((self.pending_read(), read_all()));
         }
         if actor == COUNTER && self.prng.chance(1, 2) {
-            return Some((ShardRequest::Count(self.counted + 1), count(self.counted + 1)));
+            return Some((
+                ShardRequest::Count(self.counted + 1),
+                count(self.counted + self.refused + 1),
+            ));
         }
         self.last_key += 1;
         let (key, lease) = (self.last_key, self.lease.filter(|_| self.prng.chance(1, 4)));
@@ -347,6 +359,17 @@ impl ShardWorkload {
             }
             (ShardRequest::Create, Response::KeyspaceUnchanged(KeyspaceError::Exists)) => None,
             (ShardRequest::Create | ShardRequest::Change, Response::KeyspaceUnchanged(_)) => None,
+            (ShardRequest::Put(_) | ShardRequest::Grant, etcd_result!(Err(KvError::NoSpace)))
+                if world.params.may_exceed_quota() =>
+            {
+                None
+            }
+            (ShardRequest::Count(_), etcd_result!(Err(KvError::NoSpace)))
+                if world.params.may_exceed_quota() =>
+            {
+                self.refused += 1;
+                None
+            }
             (_, etcd_result!(Ok(reply))) => self.check_reply(asked, reply),
             (ShardRequest::Revoke, etcd_result!(Err(KvError::LeaseNotFound)))
                 if self.revokes > 1 =>
@@ -437,15 +460,15 @@ fn write(command: Command) -> Request {
     generate::request(id(), Body::Write(command.into()))
 }
 
-/// The counted key is written for the `times`th time.
-fn count(times: u64) -> Request {
+/// The write of the counted key that has this sequence number.
+fn count(sequence: u64) -> Request {
     let put = Put {
         key: format!("{COUNTED:08}").into(),
         value: Some(Bytes::new()),
         lease: Some(0),
         want_previous: false,
     };
-    Request { sequence: Some((1, times)), ..write(Command::Put(put)) }
+    Request { sequence: Some((1, sequence)), ..write(Command::Put(put)) }
 }
 
 fn read_all() -> Request {

@@ -228,6 +228,13 @@ impl Client {
                 self.session.on_event(change);
                 self.lock.on_event(&change.path);
             }
+            ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it)))
+                if world.params.may_exceed_quota()
+                    && it.outcomes().eq([&Code::QuotaExceeded.into()]) =>
+            {
+                world.counts.failed += 1;
+                self.on_response(None, *newest, world);
+            }
             ClientOutput::Response(Ok(ServiceResponse::ZooKeeper(it))) if it.replies.len() == 1 => {
                 *newest = it.replies.iter().fold(*newest, |newest, it| newest.max(it.zxid));
                 world.counts.ok += 1;

@@ -98,8 +98,10 @@ impl Workload for ZooKeeperWorkload {
     }
 
     fn check_history(&mut self, driver: &mut Driver) {
-        let World { invariants, counts, violations, .. } = &mut driver.world;
-        let mut history = History { disk_was_full: counts.fills > 0, ..History::default() };
+        driver.world.check_quota::<zookeeper::Data>(self.group.as_slice());
+        let World { invariants, counts, violations, params, .. } = &mut driver.world;
+        let disk_was_full = counts.fills > 0 || params.may_exceed_quota();
+        let mut history = History { disk_was_full, ..History::default() };
         self.clients.iter_mut().for_each(|it| it.add_to(&mut history));
         let entries = self.group.map(|group| invariants.logs.of(group)).unwrap_or_default();
         match Log::replay(entries) {

@@ -61,3 +61,17 @@ fn the_clients_of_all_three_apis_share_a_cluster() {
         assert!(report.counts.sessions_moved > 0 && report.counts.checks_expired > 0, "{report}");
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
+    for theme in [Theme::ZooKeeper, Theme::Consul, Theme::Shards] {
+        let mut refusals = 0;
+        for (seed, protocol) in (0..16).zip(ProtocolKind::ALL.iter().copied().cycle()) {
+            let report = run(Options { seed, theme: Some(theme), protocol, ..Options::default() });
+            assert!(report.passed(), "{report}");
+            refusals += report.counts.quota_refusals;
+        }
+        assert!(refusals > 0, "{theme:?}");
+    }
+}

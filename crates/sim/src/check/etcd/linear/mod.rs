@@ -88,7 +88,6 @@ impl<'a> LinearChecker<'a> {
         match command {
             Command::LeaseExpire { .. } | Command::LeaseRenew { .. } => true,
             Command::Compact(_) => self.rules.keeps,
-            Command::Alarm(change) => self.rules.quota && change.raise,
             _ => false,
         }
     }
@@ -132,7 +131,8 @@ impl<'a> LinearChecker<'a> {
     ) -> Result<Option<usize>, String> {
         if let Operation::Write(command, number) = &asked.what {
             // A sequence number is consumed by a log entry, even if the command is rejected.
-            let off_log = number.is_none() && self.lacks_space(command, answer);
+            let off_log = number.is_none_or(|it| self.replay.refused.contains(&it))
+                && self.lacks_space(command, answer);
             return self.write(op, asked, answer, floor, off_log);
         }
         let permission = |place: &usize| self.answers_at(*place, asked, answer);

@@ -79,10 +79,32 @@ impl Model {
         log_time: u64,
         command: &Command,
     ) -> Result<etcd::Response, model::BadRequest> {
-        let Some((client, number)) = number else { return Ok(self.run(log_time, command)) };
+        self.once(number, log_time, |model| model.run(log_time, command))
+    }
+
+    /// Applies the refusal of a write that did not fit, unless its sequence number marks it as a duplicate.
+    pub fn refuse(
+        &mut self,
+        number: SequenceNumber,
+        log_time: u64,
+        latched: Option<etcd::Alarm>,
+    ) -> Result<etcd::Response, model::BadRequest> {
+        self.once(number, log_time, |model| {
+            Rc::make_mut(&mut model.unversioned).alarms.extend(latched);
+            etcd::Response { revision: model.revision(), result: Err(KvError::NoSpace) }
+        })
+    }
+
+    fn once(
+        &mut self,
+        number: SequenceNumber,
+        log_time: u64,
+        run: impl FnOnce(&mut Self) -> etcd::Response,
+    ) -> Result<etcd::Response, model::BadRequest> {
+        let Some((client, number)) = number else { return Ok(run(self)) };
         let (last, kept) = self.last.get(&client).cloned().unwrap_or_default();
         if number == last + 1 {
-            let reply = self.run(log_time, command);
+            let reply = run(self);
             let kept = (size(&reply) <= SEQUENCE_REPLY_BYTES_MAX).then(|| reply.clone());
             self.last.insert(client, (number, kept));
             return Ok(reply);

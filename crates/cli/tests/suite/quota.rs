@@ -1,0 +1,121 @@
+//! A full keyspace is visible, and the remedy that `doctor` prints works.
+
+use crate::harness::{Cluster, Output, consul, run, wait_until, zookeeper};
+use crate::proxy::proxy;
+use std::time::Duration;
+
+const QUOTA_FLAG: [&str; 2] = ["--with", "quota-backend-bytes=2000000"];
+
+/// Twice as many values as fit in the quota.
+const VALUES_MAX: usize = 40;
+const VALUE_BYTES: usize = 100_000;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn at(endpoint: &str, words: &[&str]) -> Output {
+    let timeouts = ["--dial-timeout", "60s", "--command-timeout", "60s"];
+    run(&[&["--endpoints", endpoint], &timeouts[..], words].concat())
+}
+
+/// Returns how many values `write` has stored before it was refused.
+fn fill(mut write: impl FnMut(&str, &str) -> bool) -> usize {
+    let value = "x".repeat(VALUE_BYTES);
+    (0..VALUES_MAX).find(|number| !write(&format!("k{number}"), &value)).expect("the quota holds")
+}
+
+/// The line of `doctor` that has this text.
+fn remedy(endpoint: &str, text: &str) -> String {
+    let output = at(endpoint, &["doctor"]);
+    let line = output.out.lines().find(|line| line.contains(text));
+    line.unwrap_or_else(|| panic!("{output:?}")).to_owned()
+}
+
+/// Runs the commands of a remedy.
+fn perform(endpoint: &str, remedy: &str) {
+    for command in remedy.split("trimaran ").skip(1) {
+        let words = command.split(';').next().unwrap().split_whitespace();
+        at(endpoint, &words.collect::<Vec<_>>()).ok();
+    }
+}
+
+fn assert_reported(endpoint: &str, keyspace: &str) {
+    let listed = at(endpoint, &["--keyspace", keyspace, "alarm", "list"]).ok();
+    assert!(listed.contains("alarm:NOSPACE"), "{listed}");
+    let problem = format!("{keyspace}: writes that need space are refused");
+    wait_until("status shows it", || at(endpoint, &["status"]).out.contains(&problem));
+    let listed = at(endpoint, &["alarm", "list"]);
+    assert!(listed.err.contains(&format!("keyspace {keyspace} has an alarm")), "{listed:?}");
+}
+
+#[test]
+fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the_remedy() {
+    let cluster = Cluster::up_with("quota-apis", 1, &QUOTA_FLAG);
+    let endpoint = &cluster.endpoints()[0];
+    let mut client = zookeeper::Client::connect(cluster.ports("zookeeper")[0], 0, None);
+    let port = cluster.ports("consul")[0];
+    let mut create = |key: &str, value: &str| client.create(&format!("/{key}"), value, 0).is_ok();
+    let mut put = |key: &str, value: &str| {
+        consul::call(port, &format!("PUT /v1/kv/{key}"), value, TIMEOUT).unwrap().status == 200
+    };
+    let apis: [(&str, &mut dyn FnMut(&str, &str) -> bool); 2] =
+        [("zookeeper", &mut create), ("consul", &mut put)];
+    for (keyspace, write) in apis {
+        fill(&mut *write);
+        assert_reported(endpoint, keyspace);
+        let metrics = consul::send(endpoint, "GET /metrics", "", TIMEOUT);
+        let metrics = std::io::read_to_string(metrics.unwrap()).unwrap();
+        assert!(
+            metrics.contains(&format!("trimaran_keyspace_alarms{{keyspace=\"{keyspace}\"}} 1"))
+        );
+        let event = format!("of {keyspace} refuses writes");
+        wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
+        at(endpoint, &["--keyspace", keyspace, "alarm", "disarm"]).ok();
+
+        perform(endpoint, &remedy(endpoint, &format!("keyspace set {keyspace}")));
+        assert!(write("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
+        wait_until("it is healthy", || at(endpoint, &["status"]).out.starts_with("healthy"));
+    }
+}
+
+/// The proxy numbers its writes, and they were not checked. The alarm of a shard could not be disarmed.
+#[test]
+#[ignore = "long"]
+fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
+    let cluster = Cluster::up_with("quota-etcd", 1, &QUOTA_FLAG);
+    let endpoint = &cluster.endpoints()[0];
+    let (_proxy, proxied) = proxy(&[format!("--endpoints={endpoint}")]);
+    for (keyspace, shards) in [("one", "1"), ("two", "2")] {
+        at(endpoint, &["keyspace", "create", keyspace, "--shards", shards, "--quota", "1000000"])
+            .ok();
+        assert!(at(endpoint, &["keyspace", "show", keyspace]).ok().contains(" 1.0 MB "));
+        let call = |words: &[&str]| at(&proxied, &[&["--keyspace", keyspace], words].concat());
+        let put = |key: &str, value: &str| call(&["put", key, value]).code == Some(0);
+        let stored = fill(put);
+        assert!(stored <= 10, "{stored}");
+        assert!(call(&["alarm", "list"]).ok().contains("alarm:NOSPACE"));
+        assert_reported(endpoint, keyspace);
+
+        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains("delete keys, or"));
+        (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
+        call(&["alarm", "disarm"]).ok();
+        wait_until("it takes writes", || put("after", "v"));
+
+        fill(put);
+        perform(endpoint, &remedy(endpoint, &format!("keyspace set {keyspace}")));
+        assert!(put("after", &"x".repeat(VALUE_BYTES)), "{keyspace}");
+    }
+}
+
+#[test]
+fn node_at_its_memory_limit_refuses_growth_until_keys_are_deleted() {
+    let cluster = Cluster::up_with("quota-memory", 1, &["--with", "memory-limit=8000000"]);
+    let endpoint = &cluster.endpoints()[0];
+    let put = |key: &str, value: &str| at(endpoint, &["put", key, value]).code == Some(0);
+    fill(put);
+    assert!(at(endpoint, &["alarm", "list"]).ok().contains("alarm:NOSPACE"));
+    remedy(endpoint, "n1 has reached its memory limit");
+    remedy(endpoint, "delete keys, or restart n1 with more memory");
+    at(endpoint, &["del", "--prefix", "k"]).ok();
+    wait_until("it takes writes", || put("after", "v"));
+    wait_until("the alarm has cleared", || at(endpoint, &["alarm", "list"]).ok().is_empty());
+}

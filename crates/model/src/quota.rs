@@ -1,0 +1,134 @@
+//! The rule of the quota, for every data model: whether a write fits, and when a shard has room again.
+//!
+//! The node that proposes a write decides, with its own [`Space`]. If the write does not fit, a [`Refusal`] takes its
+//! place in the log. Applying that raises the alarm and uses up the write's number; it looks at no limit, so replicas with
+//! different limits stay equal (docs/decisions/0070-quota.md).
+
+use crate::codec::{Codec, Read, invalid, read_flags};
+use crate::summary::{Alarm, AlarmKind};
+use alloc::vec::Vec;
+use base::NodeId;
+use base::codec::{Reader, Writer};
+
+/// What a shard may hold, as one node knows it now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Space {
+    /// The node that knows it.
+    pub node: NodeId,
+    /// The shard's part of its keyspace's quota.
+    pub quota: u64,
+    /// Whether the keyspace has other shards. No client can then compact it or disarm its alarm.
+    pub is_sharded: bool,
+    /// Bytes that all shards on this node together may still add.
+    pub free_memory: u64,
+    /// A node with a replica of the shard that has reached its memory limit.
+    pub out_of_memory: Option<NodeId>,
+}
+
+/// Why a shard refuses to grow. It is reported as an alarm, which the leader clears once there is room.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shortage {
+    /// A write did not fit in the quota.
+    Quota {
+        /// The node that refused it.
+        node: NodeId,
+        /// The shard is full until so many bytes are free. Otherwise the alarm would end as soon as it began.
+        needed: u64,
+    },
+    /// This node has reached its memory limit.
+    Memory(NodeId),
+}
+
+/// The log entry of a write that did not fit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Refusal {
+    /// The reason.
+    pub shortage: Shortage,
+    /// Whether the alarm may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
+    pub may_latch: bool,
+}
+
+/// What a node does with a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Admission {
+    /// It proposes the write, which may add so many bytes.
+    Fits(u64),
+    /// It fits unless the writes in flight take effect. The client must try again.
+    Undecided,
+    /// It does not fit.
+    Refused {
+        /// What the log gets in its place.
+        refusal: Refusal,
+        /// The alarm is active already, so a write without a number needs no entry.
+        is_reported: bool,
+    },
+}
+
+impl Space {
+    /// What keeps a shard that stores `stored` bytes from adding `growth`.
+    pub(crate) fn shortage(&self, stored: u64, growth: u64) -> Option<Shortage> {
+        // A write that is larger than the whole quota must not keep the alarm active for ever.
+        let quota = Shortage::Quota { node: self.node, needed: growth.min(self.quota / 2) };
+        let is_over = stored.saturating_add(growth) > self.quota;
+        is_over.then_some(quota).or(self.out_of_memory.map(Shortage::Memory))
+    }
+
+    /// Whether a shortage still holds.
+    pub(crate) fn confirms(&self, shortage: Shortage, stored: u64) -> bool {
+        match shortage {
+            Shortage::Quota { needed, .. } => {
+                stored.saturating_add(needed.min(self.quota / 2)) > self.quota
+            }
+            Shortage::Memory(_) => self.out_of_memory.is_some(),
+        }
+    }
+
+    /// The most that a shard which stores `stored` bytes can reach, within its quota and this node's memory.
+    #[must_use]
+    pub fn capacity(&self, stored: u64) -> u64 {
+        self.quota.min(stored.saturating_add(self.free_memory))
+    }
+}
+
+impl Shortage {
+    /// The alarm that reports it.
+    #[must_use]
+    pub const fn alarm(self) -> Alarm {
+        let (Self::Quota { node, .. } | Self::Memory(node)) = self;
+        Alarm { member: node.0, kind: AlarmKind::NoSpace }
+    }
+}
+
+impl Codec for Shortage {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.alarm().member);
+        match self {
+            Self::Quota { needed, .. } => {
+                out.put_u8(1);
+                out.put_varint(*needed);
+            }
+            Self::Memory(_) => out.put_u8(2),
+        }
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let node = NodeId(reader.varint()?);
+        match reader.u8()? {
+            1 => Ok(Self::Quota { node, needed: reader.varint()? }),
+            2 => Ok(Self::Memory(node)),
+            other => invalid("kind of shortage", other),
+        }
+    }
+}
+
+impl Codec for Refusal {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.shortage.put(out);
+        out.put_u8(self.may_latch.into());
+    }
+
+    fn take(reader: &mut Reader) -> Read<Self> {
+        let shortage = Shortage::take(reader)?;
+        Ok(Self { shortage, may_latch: read_flags(reader, 1, "refusal flags")? != 0 })
+    }
+}

@@ -1,0 +1,134 @@
+//! Knows what each shard may hold: its part of its keyspace's quota, and the memory of the nodes that hold it.
+//! [`model::quota`] has the rule that uses it.
+
+use super::groups::Groups;
+use crate::event::{Action, Note};
+use crate::replica::Replica;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+use base::limits::STATE_BYTES_MAX;
+use base::{GroupId, NodeId};
+use model::quota::{Shortage, Space};
+use service::State;
+
+/// The limits that a node was started with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SpaceLimits {
+    /// The quota of a keyspace that has none of its own.
+    pub(crate) quota: Option<u64>,
+    /// Bytes that all replicas of the node may hold together.
+    pub(crate) data_bytes: Option<u64>,
+}
+
+/// The limits of this node, and how near it and its peers are to them.
+#[derive(Debug)]
+pub(crate) struct Quotas {
+    limits: SpaceLimits,
+    /// What the replicas held at the last tick, plus the growth of the writes in flight then and admitted since.
+    used: u64,
+    /// The peers that are heard and say that they have reached their memory limit.
+    full_peers: BTreeSet<NodeId>,
+    /// The groups that had an alarm at the last tick.
+    alarmed: BTreeSet<GroupId>,
+}
+
+impl Quotas {
+    pub(crate) const fn new(limits: SpaceLimits) -> Self {
+        Self { limits, used: 0, full_peers: BTreeSet::new(), alarmed: BTreeSet::new() }
+    }
+
+    fn free_memory(&self) -> u64 {
+        self.limits.data_bytes.map_or(u64::MAX, |most| most.saturating_sub(self.used))
+    }
+
+    /// Whether this node has reached its memory limit.
+    pub(crate) fn is_out_of_memory(&self) -> bool {
+        self.free_memory() == 0
+    }
+
+    /// A shard's part of the quota of its keyspace.
+    pub(crate) fn quota_of(&self, groups: &Groups, group: GroupId) -> u64 {
+        let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
+        let whole = keyspace.and_then(|it| it.quota).or(self.limits.quota).unwrap_or(u64::MAX);
+        let shards = keyspace.map_or(1, |it| it.shards.len().max(1));
+        (whole / shards as u64).min(STATE_BYTES_MAX)
+    }
+
+    /// What the shard of a local replica may hold. Every replica must store what is committed, so one without memory
+    /// stops the growth of the shard.
+    pub(crate) fn space_of(&self, groups: &Groups, Replica { log, .. }: &Replica) -> Space {
+        let group = log.sender.group;
+        let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
+        let holds = |node: &NodeId| log.members().votes(*node) || log.members().learns(*node);
+        let own = self.is_out_of_memory().then_some(log.me);
+        Space {
+            node: log.me,
+            quota: self.quota_of(groups, group),
+            // Without the metadata it may be, and its alarm must not wait for a command that cannot reach it.
+            is_sharded: keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1),
+            free_memory: self.free_memory(),
+            out_of_memory: own.or_else(|| self.full_peers.iter().copied().find(holds)),
+        }
+    }
+
+    /// Counts a write that this node has admitted.
+    pub(crate) const fn on_admitted(&mut self, growth: u64) {
+        self.used = self.used.saturating_add(growth);
+    }
+
+    /// Another node says whether it has reached its memory limit.
+    pub(crate) fn on_heartbeat(&mut self, from: NodeId, is_out_of_memory: bool) {
+        if is_out_of_memory {
+            self.full_peers.insert(from);
+        } else {
+            self.full_peers.remove(&from);
+        }
+    }
+
+    /// Measures the replicas, reports the alarms that began or ended, and tells the awake replicas their space.
+    pub(crate) fn tick(
+        &mut self,
+        groups: &mut Groups,
+        in_flight: u64,
+        is_heard: impl Fn(NodeId) -> bool,
+        out: &mut Vec<Action>,
+    ) {
+        self.full_peers.retain(|peer| is_heard(*peer));
+        self.alarmed.retain(|group| groups.has(*group));
+        self.used = in_flight;
+        for (group, replica) in groups.range(GroupId::DEFAULT..) {
+            let summary = replica.machine().summary();
+            self.used += summary.bytes;
+            let is_alarmed = summary.is_read_only() && !replica.is_dormant;
+            if is_alarmed && self.alarmed.insert(group) {
+                out.push(Action::Note(alarm_note(groups, group, replica)));
+            } else if !is_alarmed && self.alarmed.remove(&group) {
+                out.push(Action::Note(Note::AlarmEnded { group }));
+            }
+        }
+        let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, it));
+        for (group, space) in groups.awake().map(space).collect::<Vec<_>>() {
+            groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
+        }
+    }
+}
+
+/// The node whose memory limit has raised the alarm of a replica's shard.
+pub(crate) fn out_of_memory(replica: &Replica) -> Option<NodeId> {
+    match replica.machine().service().and_then(State::shortage)? {
+        Shortage::Memory(node) => Some(node),
+        Shortage::Quota { .. } => None,
+    }
+}
+
+fn alarm_note(groups: &Groups, group: GroupId, replica: &Replica) -> Note {
+    let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
+    let unnamed = if group == GroupId::DEFAULT { "default" } else { "unknown" };
+    let kinds = replica.machine().summary().alarms.into_iter().map(|it| it.kind);
+    Note::Alarm {
+        group,
+        keyspace: keyspace.map_or(unnamed, |it| &it.name).into(),
+        kind: kinds.max().unwrap_or(model::AlarmKind::NoSpace),
+        out_of_memory: out_of_memory(replica),
+    }
+}

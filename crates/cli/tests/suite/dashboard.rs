@@ -35,7 +35,7 @@ fn call(at: &str, path: &str, token: Option<&str>, body: Value) -> (u16, Value) 
     (status, serde_json::from_str(&body).expect(&body))
 }
 
-fn view_when(at: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) fn view_when(at: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
     let mut view = Value::Null;
     wait_until(what, || {
         let status;

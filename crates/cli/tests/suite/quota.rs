@@ -1,5 +1,6 @@
 //! A full keyspace is visible, and the remedy that `doctor` prints works.
 
+use crate::dashboard::view_when;
 use crate::harness::{Cluster, Output, consul, run, wait_until, zookeeper};
 use crate::proxy::proxy;
 use std::time::Duration;
@@ -43,6 +44,8 @@ fn assert_reported(endpoint: &str, keyspace: &str) {
     assert!(listed.contains("alarm:NOSPACE"), "{listed}");
     let problem = format!("{keyspace}: writes that need space are refused");
     wait_until("status shows it", || at(endpoint, &["status"]).out.contains(&problem));
+    let address = endpoint.trim_start_matches("http://");
+    view_when(address, "the dashboard shows it", |view| view.to_string().contains(&problem));
     let listed = at(endpoint, &["alarm", "list"]);
     assert!(listed.err.contains(&format!("keyspace {keyspace} has an alarm")), "{listed:?}");
 }

@@ -162,6 +162,7 @@ counts! {
     compactions "compactions under open watches",
     /// Requests rejected immediately for lack of disk space.
     no_space "rejected for lack of space",
+    /// Entries that took the place of a write to a full keyspace other than `default`.
     quota_refusals "refusals in the logs of full keyspaces",
     /// Requests that were answered.
     ok "ok",

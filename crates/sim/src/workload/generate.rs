@@ -53,6 +53,18 @@ pub(crate) fn first_group(all: &[Keyspace], name: &str) -> Option<GroupId> {
     Some(all.iter().find(|it| it.name == name)?.shards.first()?.group)
 }
 
+/// What an operator does for a keyspace that is full.
+pub(crate) fn raise_quota(name: &str) -> Request {
+    let change =
+        KeyspaceChange::SetQuota { keyspace: KeyspaceId::named(name), quota: Some(u64::MAX) };
+    of_cluster(Body::ChangeKeyspaces(change))
+}
+
+/// Whether [`raise_quota`] has taken effect.
+pub(crate) fn has_quota(all: &[Keyspace], name: &str) -> bool {
+    all.iter().any(|it| it.name == name && it.quota.is_some())
+}
+
 /// A read of all numeric keys, across all shards.
 pub(crate) fn keys_of(keyspace: KeyspaceId) -> Request {
     let query =

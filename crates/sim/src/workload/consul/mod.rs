@@ -19,7 +19,7 @@ use caller::{Caller, Phase};
 use consul::{Health, NODE_CHECK, Read};
 use core::time::Duration;
 use frontend::{Frontend, KEYSPACE, WaitOver};
-use metadata::keyspace::{KeyspaceChange, ServiceKind};
+use metadata::keyspace::ServiceKind;
 use node::event::{Body, Response, ServiceResponse};
 use poller::Poller;
 use requests::{Asked, RESOURCES};
@@ -156,9 +156,7 @@ impl ConsulWorkload {
         } else if self.group.is_none() {
             generate::find_or_create(KEYSPACE, ServiceKind::Consul, &mut self.prng, world)
         } else if self.needs_quota {
-            let keyspace = KeyspaceId::named(KEYSPACE);
-            let change = KeyspaceChange::SetQuota { keyspace, quota: Some(u64::MAX) };
-            generate::of_cluster(Body::ChangeKeyspaces(change))
+            generate::raise_quota(KEYSPACE)
         } else if let Some(read) = self.remains.last().filter(|_| have_left) {
             let query = consul::Query::from(read.clone());
             generate::request(KeyspaceId::named(KEYSPACE), Body::Read(query.into()))
@@ -173,7 +171,7 @@ impl ConsulWorkload {
     fn on_admin_response(&mut self, response: &Response, world: &mut World) {
         match response {
             Response::Keyspaces(all) if self.group.is_some() => {
-                self.needs_quota &= all.iter().all(|it| it.quota.is_none());
+                self.needs_quota &= !generate::has_quota(all, KEYSPACE);
             }
             Response::Keyspaces(all) => {
                 self.group = generate::first_group(all, KEYSPACE);

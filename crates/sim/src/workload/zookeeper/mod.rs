@@ -45,6 +45,8 @@ pub(crate) struct ZooKeeperWorkload {
     newest: Revision,
     /// All clients have left, and no session and no ephemeral znode remains.
     is_empty: bool,
+    /// The keyspace may be full, and the last locks need room: an operator has yet to raise its quota.
+    needs_quota: bool,
 }
 
 impl Workload for ZooKeeperWorkload {
@@ -87,6 +89,8 @@ impl Workload for ZooKeeperWorkload {
     }
 
     fn verify(&mut self, driver: &mut Driver) {
+        driver.world.check_quota::<zookeeper::Data>(self.group.as_slice());
+        self.needs_quota = driver.world.params.may_exceed_quota();
         self.clients.iter_mut().for_each(Client::finish);
         let end = driver.world.now() + driver.world.params.election_budget() * ELECTIONS_MAX;
         if !driver.run_until(self, end, |it, _| it.is_empty) {
@@ -98,7 +102,6 @@ impl Workload for ZooKeeperWorkload {
     }
 
     fn check_history(&mut self, driver: &mut Driver) {
-        driver.world.check_quota::<zookeeper::Data>(self.group.as_slice());
         let World { invariants, counts, violations, params, .. } = &mut driver.world;
         let disk_was_full = counts.fills > 0 || params.may_exceed_quota();
         let mut history = History { disk_was_full, ..History::default() };
@@ -120,7 +123,15 @@ impl ZooKeeperWorkload {
         let clients =
             (0..CLIENTS).map(|index| Client::new(index, prng.fork(), &world.params)).collect();
         let pending = Pending::default();
-        Self { prng, clients, group: None, pending, newest: Revision::ZERO, is_empty: false }
+        Self {
+            prng,
+            clients,
+            group: None,
+            pending,
+            newest: Revision::ZERO,
+            is_empty: false,
+            needs_quota: false,
+        }
     }
 
     /// Creates the keyspace at the beginning, and counts its sessions at the end.
@@ -130,6 +141,8 @@ impl ZooKeeperWorkload {
             return;
         } else if self.group.is_none() {
             generate::find_or_create(KEYSPACE, ServiceKind::ZooKeeper, &mut self.prng, world)
+        } else if self.needs_quota {
+            generate::raise_quota(KEYSPACE)
         } else if self.clients.iter().all(|it| it.phase == Phase::Done) {
             generate::request(KeyspaceId::named(KEYSPACE), Body::Read(Query::Statistics.into()))
         } else {
@@ -142,6 +155,9 @@ impl ZooKeeperWorkload {
 
     fn on_admin_response(&mut self, response: &Response, world: &mut World) {
         match response {
+            Response::Keyspaces(all) if self.group.is_some() => {
+                self.needs_quota &= !generate::has_quota(all, KEYSPACE);
+            }
             Response::Keyspaces(all) => {
                 self.group = generate::first_group(all, KEYSPACE);
                 if self.group.is_some() {

@@ -106,7 +106,7 @@ fn etcd_requests_to_a_counter_keyspace_are_rejected() {
     let put = Body::Write(Command::Put(pair("a", "b")).into());
     let refused = Response::Error(RequestError::Bad(BadRequest::NoSuchKeyspace));
     assert_eq!(cluster.answer(0, of_counter(put)), refused);
-    assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Alarms.into()))), refused);
+    assert_eq!(cluster.answer(0, of_counter(Body::Read(Query::Leases.into()))), refused);
     assert_eq!(read(&mut cluster, 2), 0);
 }
 

@@ -63,7 +63,17 @@ impl Client {
 
     /// Writes new keys until one is refused. Each numbered write is the first of its client.
     fn fill(self, site: &mut Site, is_numbered: bool) -> Refused {
-        for number in 0..VALUES_MAX {
+        let first = self.fill_from(site, 0, is_numbered);
+        if self.keyspace != Keyspace::ManyShards {
+            return first;
+        }
+        // A full shard discards its history, which may make room for one more.
+        site.wait(MOMENT);
+        self.fill_from(site, first.number, is_numbered)
+    }
+
+    fn fill_from(self, site: &mut Site, first: u64, is_numbered: bool) -> Refused {
+        for number in first..VALUES_MAX {
             let mut request = self.large_write(site, &key(number));
             request.sequence = is_numbered.then_some((site.cluster.asks, 1));
             if let Err(response) = self.send(site, request.clone()) {

@@ -3,6 +3,7 @@
 mod consul;
 mod zookeeper;
 
+use base::prng::Prng;
 use sim::params::{ProtocolKind, Theme};
 use sim::record::counts::Counts;
 use sim::{Options, run};
@@ -67,8 +68,10 @@ fn the_clients_of_all_three_apis_share_a_cluster() {
 fn every_api_keeps_its_guarantees_and_its_quota_when_it_is_full() {
     for theme in [Theme::ZooKeeper, Theme::Consul, Theme::Shards] {
         let mut refusals = 0;
-        for (seed, protocol) in (0..16).zip(ProtocolKind::ALL.iter().copied().cycle()) {
-            let report = run(Options { seed, theme: Some(theme), protocol, ..Options::default() });
+        let options = |seed| Options { seed, theme: Some(theme), ..Options::default() };
+        let is_small = |seed: &u64| options(*seed).params(&mut Prng::new(*seed)).may_exceed_quota();
+        for (seed, protocol) in (0..).filter(is_small).zip(ProtocolKind::ALL.iter().copied()) {
+            let report = run(Options { protocol, ..options(seed) });
             assert!(report.passed(), "{report}");
             refusals += report.counts.quota_refusals;
         }

@@ -63,13 +63,14 @@ impl Client {
 
     /// Writes new keys until one is refused. Each numbered write is the first of its client.
     fn fill(self, site: &mut Site, is_numbered: bool) -> Refused {
-        let first = self.fill_from(site, 0, is_numbered);
-        if self.keyspace != Keyspace::ManyShards {
-            return first;
+        let mut refused = self.fill_from(site, 0, is_numbered);
+        // A full shard discards its history, which may make room for one more. Each shard has a turn.
+        let turns = if self.keyspace == Keyspace::ManyShards { self.shards(site).len() } else { 0 };
+        for _ in 0..turns {
+            site.wait(MOMENT);
+            refused = self.fill_from(site, refused.number, is_numbered);
         }
-        // A full shard discards its history, which may make room for one more.
-        site.wait(MOMENT);
-        self.fill_from(site, first.number, is_numbered)
+        refused
     }
 
     fn fill_from(self, site: &mut Site, first: u64, is_numbered: bool) -> Refused {

@@ -27,6 +27,8 @@ pub struct Keyspace {
     pub replicas: usize,
     /// No operator has set `replicas`, so it follows the members: see [`crate::state::Metadata::usual_replicas`].
     pub has_automatic_replicas: bool,
+    /// Bytes of data and history that its shards may hold together; `None` selects the setting of each node.
+    pub quota: Option<u64>,
     /// Its shards; they share the slots evenly, in this order.
     pub shards: Vec<Shard>,
 }
@@ -122,6 +124,13 @@ pub enum KeyspaceChange {
         keyspace: KeyspaceId,
         /// How many.
         replicas: usize,
+    },
+    /// Set the quota of a keyspace.
+    SetQuota {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// See [`Keyspace::quota`].
+        quota: Option<u64>,
     },
     /// Move a shard to the given nodes.
     Place {

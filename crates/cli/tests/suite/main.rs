@@ -46,6 +46,7 @@ mod outage;
 mod parity;
 mod protocol;
 mod proxy;
+mod quota;
 mod readers;
 mod removal;
 mod restored_sessions;

@@ -164,6 +164,7 @@ mod tests {
             protocol: ProtocolKind::Raft,
             replicas: 1,
             has_automatic_replicas: false,
+            quota: None,
             shards,
         })
     }

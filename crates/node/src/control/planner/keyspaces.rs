@@ -164,6 +164,7 @@ pub(crate) fn planned(
         protocol,
         replicas,
         has_automatic_replicas,
+        quota: None,
         shards,
     };
     PlannerStep::Change(id, Change::CreateKeyspace(keyspace))

@@ -8,6 +8,7 @@ mod formats;
 mod health;
 mod lost_disk;
 mod prompt;
+mod quota;
 mod repair;
 mod serving;
 mod site;

@@ -60,8 +60,8 @@ fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the
     let mut put = |key: &str, value: &str| {
         consul::call(port, &format!("PUT /v1/kv/{key}"), value, TIMEOUT).unwrap().status == 200
     };
-    let apis: [(&str, &mut dyn FnMut(&str, &str) -> bool); 2] =
-        [("zookeeper", &mut create), ("consul", &mut put)];
+    type Write<'a> = &'a mut dyn FnMut(&str, &str) -> bool;
+    let apis: [(&str, Write<'_>); 2] = [("zookeeper", &mut create), ("consul", &mut put)];
     for (keyspace, write) in apis {
         fill(&mut *write);
         assert_reported(endpoint, keyspace);

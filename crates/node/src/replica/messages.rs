@@ -36,6 +36,7 @@ impl Replica {
         None
     }
 
+    #[expect(clippy::too_many_lines, reason = "it names every kind of message")]
     fn dispatch(
         &mut self,
         turn: &mut TurnContext<'_>,

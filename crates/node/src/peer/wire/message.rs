@@ -1,6 +1,6 @@
 //! Defines the messages between nodes.
 
-use super::LeaderReport;
+use super::leaders::LeaderReport;
 use crate::disk::fetch::Offer;
 use crate::event::{Class, Member, ReplacementObstacle};
 use crate::peer::heartbeat::{GroupHeartbeat, NodeHeartbeat};

@@ -1,5 +1,7 @@
 //! The keyspaces of the matrix, and a small client for the data model of each.
 
+#![expect(clippy::result_large_err, reason = "the rows match on the response that refused a call")]
+
 use super::Site;
 use crate::harness::{about, pair};
 use base::{KeyspaceId, WatchKey};

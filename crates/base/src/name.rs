@@ -4,6 +4,9 @@ use crate::checksum::hash64;
 use crate::id::KeyspaceId;
 
 impl KeyspaceId {
+    /// Stands for the metadata group where a keyspace is expected.
+    pub const METADATA: Self = Self(0);
+
     /// The keyspace that every cluster has.
     pub const DEFAULT: Self = Self(1);
 

@@ -10,6 +10,10 @@ use alloc::vec::Vec;
 use base::NodeId;
 use base::codec::{Reader, Writer};
 
+/// History may always use `1 / HISTORY_MIN` of a limit. If data leaves less than twice that, rejecting writes is
+/// preferable to discarding nearly all history every few writes.
+const HISTORY_MIN: u64 = 128;
+
 /// What a shard may hold, as one node knows it now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
@@ -19,8 +23,8 @@ pub struct Space {
     pub quota: u64,
     /// Whether the keyspace has other shards. No client can then compact it or disarm its alarm.
     pub is_sharded: bool,
-    /// Bytes that all shards on this node together may still add.
-    pub free_memory: u64,
+    /// Bytes of history that it should keep at most, because history crowds the memory of a node with a replica.
+    pub history_max: Option<u64>,
     /// A node with a replica of the shard that has reached its memory limit.
     pub out_of_memory: Option<NodeId>,
 }
@@ -32,7 +36,7 @@ pub enum Shortage {
     Quota {
         /// The node that refused it.
         node: NodeId,
-        /// The shard is full until so many bytes are free. Otherwise the alarm would end as soon as it began.
+        /// The alarm lasts until so many bytes are free. Otherwise it would end as soon as it began.
         needed: u64,
     },
     /// This node has reached its memory limit.
@@ -82,12 +86,14 @@ impl Space {
             Shortage::Memory(_) => self.out_of_memory.is_some(),
         }
     }
+}
 
-    /// The most that a shard which stores `stored` bytes can reach, within its quota and this node's memory.
-    #[must_use]
-    pub fn capacity(&self, stored: u64) -> u64 {
-        self.quota.min(stored.saturating_add(self.free_memory))
-    }
+/// Whether history uses too much of a quota or of a node's memory: more than half of what the data leaves free. `held` is
+/// the size of data and history together. All are in bytes.
+#[must_use]
+pub fn is_history_too_large(limit: u64, held: u64, history: u64) -> bool {
+    let free = limit.saturating_sub(held.saturating_sub(history));
+    history > (free / 2).max(limit / HISTORY_MIN)
 }
 
 impl Shortage {
@@ -130,5 +136,20 @@ impl Codec for Refusal {
     fn take(reader: &mut Reader) -> Read<Self> {
         let shortage = Shortage::take(reader)?;
         Ok(Self { shortage, may_latch: read_flags(reader, 1, "refusal flags")? != 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_may_use_half_of_the_quota_left_by_live_data() {
+        let too_large =
+            |data: u64, history: u64| is_history_too_large(12_800, data + history, history);
+        assert!(!too_large(0, 6_400) && too_large(0, 6_401));
+        assert!(!too_large(12_000, 400) && too_large(12_000, 401));
+        assert!(!too_large(12_700, 100) && too_large(12_700, 101), "a little in any case");
+        assert!(!too_large(20_000, 100) && too_large(20_000, 101));
     }
 }

@@ -12,10 +12,6 @@ use core::time::Duration;
 /// Samples per period: history is kept for the period and at most a tenth more.
 const SAMPLES: u32 = 10;
 
-/// History may always use `1 / HISTORY_MIN` of the quota. If data leaves less than twice that, rejecting writes is
-/// preferable to discarding nearly all history every few writes.
-const HISTORY_MIN: u64 = 128;
-
 /// The time between compactions by the number of revisions, as in etcd.
 const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -73,12 +69,6 @@ impl Compactor {
     }
 }
 
-/// Whether history uses too much of the quota. `held` is the size of data and history together.
-pub(crate) fn is_too_large(quota: u64, held: u64, history: u64) -> bool {
-    let free = quota.saturating_sub(held.saturating_sub(history));
-    history > (free / 2).max(quota / HISTORY_MIN)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,15 +99,6 @@ mod tests {
         let revisions = ticks(&mut Compactor::new(Some(HOUR)), 13);
         assert_eq!(revisions[..10], [None; 10]);
         assert_eq!(revisions[10..], [Some(100), Some(101), Some(102)]);
-    }
-
-    #[test]
-    fn history_may_use_half_of_the_quota_left_by_live_data() {
-        let too_large = |data: u64, history: u64| is_too_large(12_800, data + history, history);
-        assert!(!too_large(0, 6_400) && too_large(0, 6_401));
-        assert!(!too_large(12_000, 400) && too_large(12_000, 401));
-        assert!(!too_large(12_700, 100) && too_large(12_700, 101), "a little in any case");
-        assert!(!too_large(20_000, 100) && too_large(20_000, 101));
     }
 
     #[test]

@@ -6,10 +6,10 @@ mod compactor;
 use crate::apply::state::Data;
 use crate::request::{Command, Compact};
 use base::{Revision, Time};
-use compactor::{Compactor, is_too_large};
+use compactor::Compactor;
 use core::time::Duration;
 use model::Limits;
-use model::quota::Space;
+use model::quota::{Shortage, Space, is_history_too_large};
 
 type Machine = model::machine::Machine<Data>;
 
@@ -54,14 +54,19 @@ impl Policy {
             return None;
         }
         let history = machine.store.bytes_of_history();
-        let is_short = machine.shortage().is_some() || space.out_of_memory.is_some();
-        if is_short && history > 0 {
-            return Some(machine.store.revision());
-        }
         let held = machine.bytes_held();
-        is_too_large(space.capacity(held), held, history).then(|| {
-            base::sometimes!(HistoryCompactedForSpace);
-            machine.store.middle()
-        })
+        let is_in_the_way = match machine.shortage() {
+            Some(Shortage::Quota { needed, .. }) => {
+                held + needed > space.quota && held - history + needed <= space.quota
+            }
+            Some(Shortage::Memory(_)) | None => false,
+        };
+        let crowds_memory = space.history_max.is_some_and(|most| history > most);
+        (is_in_the_way || crowds_memory || is_history_too_large(space.quota, held, history)).then(
+            || {
+                base::sometimes!(HistoryCompactedForSpace);
+                machine.store.middle()
+            },
+        )
     }
 }

@@ -92,19 +92,20 @@ impl Metadata {
         if self.members.get(&node).ok_or(KeyspaceError::NoMember)?.role == Role::Learner {
             return Err(KeyspaceError::Learner);
         }
-        if on && !self.can_drain(node) {
-            return Err(KeyspaceError::TooFewHolders { replicas: self.keyspaces.replicas() });
+        // An automatic number falls with the members, but a drain must not make it unsafe.
+        let needed = |it: &Keyspace| match it.has_automatic_replicas {
+            true => it.replicas.min(REPLICAS_USUAL),
+            false => it.replicas,
+        };
+        let replicas = self.keyspaces.all().map(needed).max().unwrap_or_default();
+        if on && self.holders().filter(|member| member.id != node).count() < replicas {
+            return Err(KeyspaceError::TooFewHolders { replicas });
         }
         self.keyspaces.drain(node, on);
         Ok(())
     }
 
-    /// Whether the others are enough to hold everything.
-    fn can_drain(&self, node: NodeId) -> bool {
-        self.holders().filter(|member| member.id != node).count() >= self.keyspaces.replicas()
-    }
-
-    /// The same for a node that leaves the cluster. Automatic numbers of replicas fall with the number of members.
+    /// Whether the others are enough to hold everything. Automatic numbers of replicas fall with the number of members.
     pub fn can_leave(&self, node: NodeId) -> bool {
         let staying = self.holders().filter(|member| member.id != node).count();
         let needed = |it: &Keyspace| if it.has_automatic_replicas { 1 } else { it.replicas };

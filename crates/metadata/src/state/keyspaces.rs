@@ -228,11 +228,6 @@ impl Keyspaces {
         }
     }
 
-    /// The largest replication factor.
-    pub(super) fn replicas(&self) -> usize {
-        self.all.values().map(|keyspace| keyspace.replicas).max().unwrap_or_default()
-    }
-
     /// Deletes a keyspace and reserves its name until its nodes have confirmed.
     pub(super) fn delete(&mut self, index: Index, id: KeyspaceId) -> Result<(), KeyspaceError> {
         let gone = self.remove(id)?;

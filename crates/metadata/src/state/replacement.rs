@@ -1,5 +1,6 @@
 //! Replaces a member that has lost its disk by one with a new id. See docs/decisions/0067-replacing-an-emptied-member.md.
 
+use super::tombstones::HOLDERS_MAX;
 use super::{Keyspaces, Metadata};
 use crate::keyspace::Shard;
 use crate::member::{Member, Presence, Role};
@@ -45,29 +46,31 @@ impl Metadata {
             Presence::Offline => Presence::Offline,
         };
         self.keyspaces.on_replaced(index, old, new);
+        self.keyspaces.on_removed(index, old, |node| self.members.contains_key(&node));
         self.forget(old);
         self.members.insert(new, Member { id: new, presence, ..member });
     }
 }
 
 impl Keyspaces {
-    /// Moves the shards of `old` to `new`. That is a holder since `index`, so it founds no group.
+    /// Assigns the shards of `old` to `new`. That is a holder since `index`, so it founds no group. A shard without room
+    /// for another holder must settle first, and gets its missing replica from the planner.
     fn on_replaced(&mut self, index: Index, old: NodeId, new: NodeId) {
         if self.is_drained(old) {
             self.drain(new, true);
         }
         for shard in self.all.values_mut().flat_map(|keyspace| &mut keyspace.shards) {
-            if shard.nodes.contains(&old) {
+            if shard.nodes.contains(&old) && shard.holders.len() < HOLDERS_MAX {
+                shard.nodes.retain(|node| *node != old);
                 shard.nodes.push(new);
                 shard.nodes.sort_unstable();
                 shard.hold(index);
                 base::invariant!(I162, shard.since(new) > Some(shard.made));
-            }
-            if shard.leader == old {
-                shard.leader = new;
+                if shard.leader == old {
+                    shard.leader = new;
+                }
             }
         }
-        self.on_left(index, old);
     }
 }
 
@@ -101,6 +104,22 @@ mod tests {
         let shard = metadata.keyspaces.shard(GROUP).unwrap();
         assert_eq!((&shard.nodes, shard.leader, shard.moving), (&nodes(&[2, 3, 9]), NEW, true));
         assert_eq!((shard.made, shard.since(NEW)), (Index(5), Some(Index(7))));
+    }
+
+    /// A node on a volume that does not survive its restarts.
+    #[test]
+    fn successors_that_never_catch_up_do_not_exceed_the_holders_of_a_shard() {
+        let mut metadata = metadata();
+        let mut old = OLD;
+        for number in 10..10 + 2 * HOLDERS_MAX as u64 {
+            let new = NodeId(number);
+            metadata.apply(Index(number), Some(Change::Replace { old, new }));
+            assert!(metadata.has(new));
+            old = new;
+        }
+        let shard = metadata.keyspaces.shard(GROUP).unwrap();
+        assert_eq!(shard.holders.len(), HOLDERS_MAX);
+        assert_eq!(shard.nodes, nodes(&[2, 3]));
     }
 
     #[test]

@@ -144,12 +144,13 @@ impl<M: DataModel> Machine<M> {
             return Admission::Fits(0);
         }
         let stored = self.data.stored_bytes();
-        // The alarm stops refusing writes as soon as there is room, without waiting for the entry that clears it.
-        let lasting = self.shortage.filter(|it| space.confirms(*it, stored));
-        match lasting.or_else(|| space.shortage(stored, growth)) {
+        match space.shortage(stored, growth) {
             Some(shortage) => {
-                let may_latch = !space.is_sharded && matches!(shortage, Shortage::Quota { .. });
-                let is_reported = lasting.is_some() || self.data.summary().is_read_only();
+                let is_lasting = self.shortage.is_some_and(|it| space.confirms(it, stored));
+                let is_reported = is_lasting || self.data.summary().is_read_only();
+                // The state of this node may be old, and the alarm that it shows disarmed since.
+                let may_latch =
+                    !is_reported && !space.is_sharded && matches!(shortage, Shortage::Quota { .. });
                 Admission::Refused { refusal: Refusal { shortage, may_latch }, is_reported }
             }
             None if stored + growth + in_flight > space.quota => Admission::Undecided,

@@ -146,7 +146,7 @@ impl FailureDetector {
         }
         self.redial.on_heartbeat(now, from, hears);
         host.space.on_heartbeat(from, disk.full);
-        host.quotas.on_heartbeat(from, node.is_out_of_memory);
+        host.quotas.on_heartbeat(from, node.memory);
         host.stall.on_heartbeat(from, disk.stalled);
         for (group, activity, heartbeat) in groups {
             if group == GroupId::METADATA

@@ -12,7 +12,6 @@ use super::membership::is_settled;
 use crate::event::{Action, Note, RepairStep, ReplacementObstacle};
 use crate::host::ReplicaHost;
 use crate::peer::wire::PeerMessage;
-use crate::replica::log::ReplicatedLog;
 use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -62,13 +61,18 @@ impl Replacements {
         if !metadata.has(from) || metadata.incarnation(from) == Some(incarnation) {
             return;
         }
+        let unsettled = unsettled_groups(metadata, from);
+        let has_fixed_members = !log.members().is_majority();
+        unsettled.iter().for_each(|group| host.track_leader(now, *group));
         let first = Request { incarnation, repeated: now, quiet_since: now, has_twin: false };
         let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
         let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
         let obstacle = if now.since(request.quiet_since) < patience {
             request.has_twin.then_some(ReplacementObstacle::Twin)
-        } else if let Some(obstacle) = self.obstacle(host, now, log, from) {
-            Some(obstacle)
+        } else if has_fixed_members {
+            Some(ReplacementObstacle::FixedMembership)
+        } else if let Some(group) = self.group_that_needs(host, now, from, &unsettled) {
+            Some(ReplacementObstacle::Shard(group))
         } else {
             request = first;
             propose(host, now, from, out);
@@ -89,20 +93,26 @@ impl Replacements {
         }
     }
 
-    /// Why some group could not replace `node`. `log` is that of the metadata group.
-    fn obstacle(
+    /// A group that has no quorum without `node`. Of the `unsettled` ones only a leader proves the opposite.
+    fn group_that_needs(
         &self,
         host: &ReplicaHost,
         now: Time,
-        log: &ReplicatedLog,
         node: NodeId,
-    ) -> Option<ReplacementObstacle> {
-        if !log.members().is_majority() {
-            return Some(ReplacementObstacle::FixedMembership);
-        }
+        unsettled: &[GroupId],
+    ) -> Option<GroupId> {
         let is_up = |other| host.reaches(now, other) && !self.requests.contains_key(&other);
-        host.metadata()?.shard_that_needs(node, is_up).map(ReplacementObstacle::Shard)
+        let is_in_doubt = |group: &GroupId| host.has_leader(now, *group) != Some(true);
+        let needing = host.metadata()?.shard_that_needs(node, is_up);
+        needing.or_else(|| unsettled.iter().copied().find(is_in_doubt))
     }
+}
+
+/// The groups of a member whose voters the metadata does not know: `default`, and the shards that are moving.
+fn unsettled_groups(metadata: &Metadata, node: NodeId) -> Vec<GroupId> {
+    let shards = metadata.keyspaces().shards();
+    let moving = shards.filter(|it| it.moving && it.since(node).is_some()).map(|it| it.group);
+    [GroupId::DEFAULT].into_iter().chain(moving).collect()
 }
 
 fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>) {
@@ -113,7 +123,7 @@ fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>
     });
 }
 
-/// Whether this node votes in the groups of all members if it should, and no group counts on a predecessor of it.
+/// Whether this node votes in the groups of all members if it should, and none of its groups counts on a predecessor of it.
 /// Until then the loss of another member may cost a quorum.
 pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bool {
     let me = host.own.me;
@@ -129,7 +139,8 @@ pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bo
                 && !members.voters().into_iter().any(is_predecessor)
         })
     };
-    let mut holders = metadata.keyspaces().shards().flat_map(|shard| &shard.holders);
+    let assigned = metadata.keyspaces().shards().filter(|shard| shard.nodes.contains(&me));
+    let mut holders = assigned.flat_map(|shard| &shard.holders);
     (!metadata.has_role(me, Role::Voter)
         || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
         && !holders.any(|holder| is_predecessor(holder.node))

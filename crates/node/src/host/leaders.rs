@@ -7,6 +7,7 @@
 use super::ReplicaHost;
 use crate::peer::wire::{LeaderReport, PeerMessage};
 use crate::replica::Replica;
+use crate::request::response::KeyspaceStatus;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, NodeId, Time};
@@ -27,8 +28,6 @@ struct Tracked {
     next_query: Time,
     /// The newest report of each holder, and when it came.
     reports: BTreeMap<NodeId, (Time, LeaderReport)>,
-    /// When a report last named a leader.
-    last_led: Time,
 }
 
 /// What this node knows of a group without a local replica.
@@ -38,17 +37,16 @@ pub(crate) enum RemoteLead<'a> {
     Unknown,
     /// A holder has named a leader.
     Led { source: NodeId, at: Time, report: &'a LeaderReport },
-    /// No holder that answers knows a leader.
-    Leaderless { since: Time, report: Option<&'a LeaderReport> },
+    /// No holder that answers knows a leader. `newest` is the report with the newest term, and when it came.
+    Leaderless { newest: Option<(Time, &'a LeaderReport)> },
 }
 
 impl Leaders {
     pub(crate) fn on_reports(&mut self, now: Time, from: NodeId, reports: Vec<LeaderReport>) {
         for report in reports {
             let Some(tracked) = self.tracked.get_mut(&report.group) else { continue };
-            if report.leader.is_some() {
-                tracked.last_led = now;
-            } else if tracked.reports.get(&from).is_some_and(|(_, it)| it.leader.is_some()) {
+            let had_leader = tracked.reports.get(&from).is_some_and(|(_, it)| it.leader.is_some());
+            if had_leader && report.leader.is_none() {
                 // The other holders may have elected one.
                 tracked.next_query = now;
             }
@@ -70,17 +68,11 @@ impl ReplicaHost {
     /// Tracks the leader of a group for as long as a request may take.
     pub(crate) fn track_leader(&mut self, now: Time, group: GroupId) {
         let until = now + self.requests.timeout();
-        let new = || Tracked {
-            since: now,
-            until,
-            next_query: now,
-            reports: BTreeMap::new(),
-            last_led: now,
-        };
+        let new = || Tracked { since: now, until, next_query: now, reports: BTreeMap::new() };
         self.leaders.tracked.entry(group).or_insert_with(new).until = until;
     }
 
-    /// The leader of a tracked group. Of several reports the newest term counts, and then the leader's own word.
+    /// The leader of a tracked group. Of the reports that name one, the newest term counts, and then the leader's own word.
     pub(crate) fn remote_lead(&self, now: Time, group: GroupId) -> RemoteLead<'_> {
         let Some(tracked) = self.leaders.tracked.get(&group) else { return RemoteLead::Unknown };
         let timeout = self.election_timeout();
@@ -95,10 +87,7 @@ impl ReplicaHost {
             _ if now.since(tracked.since) >= timeout
                 || valid.count() >= self.holders(now, group).len() =>
             {
-                RemoteLead::Leaderless {
-                    since: tracked.last_led,
-                    report: best.map(|(_, (_, it))| it),
-                }
+                RemoteLead::Leaderless { newest: best.map(|(_, (at, it))| (*at, it)) }
             }
             _ => RemoteLead::Unknown,
         }
@@ -172,25 +161,36 @@ impl ReplicaHost {
     }
 
     /// Answers another node's questions. A group of which this node has no replica is reported without a leader.
-    pub(crate) fn on_leaders_query(&mut self, from: NodeId, groups: &[GroupId]) {
-        let reports = groups.iter().map(|group| self.leader_report(*group)).collect();
+    pub(crate) fn on_leaders_query(&mut self, now: Time, from: NodeId, groups: &[GroupId]) {
+        let reports = groups.iter().map(|group| self.leader_report(now, *group)).collect();
         self.send(from, PeerMessage::LeadersResponse { reports });
     }
 
     /// What the local replica of a group says of it.
-    pub(super) fn leader_report(&self, group: GroupId) -> LeaderReport {
+    pub(super) fn leader_report(&self, now: Time, group: GroupId) -> LeaderReport {
         let Some(replica @ Replica { log, .. }) =
             self.groups.get(group).filter(|_| self.holds(group))
         else {
-            return LeaderReport { group, ..LeaderReport::default() };
+            return LeaderReport {
+                group,
+                last_contact: KeyspaceStatus::NO_CONTACT,
+                ..LeaderReport::default()
+            };
         };
         let keyspace = self.metadata().and_then(|it| it.keyspaces().of_shard(group));
         let is_only_shard = keyspace.is_none_or(|it| it.shards.len() == 1);
+        // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
+        let contact = match log.leader() {
+            Some(_) if log.leads() => now,
+            Some(leader) => self.connectivity.heard(leader).unwrap_or(log.lead_since),
+            None => log.lead_since,
+        };
         LeaderReport {
             group,
             leader: log.leader(),
             term: log.term(),
-            is_full: self.refuses_growth(replica),
+            last_contact: now.since(contact),
+            alarm: self.alarm(replica),
             voters: if is_only_shard { log.members().voters() } else { Vec::new() },
         }
     }

@@ -246,7 +246,7 @@ impl ReplicaHost {
             hears: self.connectivity.hears(now, to),
             monitors: self.connectivity.monitors(to),
             disk: DiskHealth { full: self.space.is_short(), stalled: self.stall.is_stalled() },
-            is_out_of_memory: self.quotas.is_out_of_memory(),
+            memory: self.quotas.memory(),
             leads_default: default.map(|log| DefaultLead {
                 term: log.term(),
                 includes: log.participants().contains(&to),
@@ -301,6 +301,10 @@ impl ReplicaHost {
 
     /// Measures what the replicas hold. Runs once per heartbeat interval.
     pub(crate) fn measure_space(&mut self, now: Time, out: &mut Vec<Action>) {
+        // A quiescent leader would not compact.
+        for group in self.quotas.with_too_much_history(&self.groups) {
+            self.with_replica(now, out, group, |_, _| ());
+        }
         let is_heard = |peer| self.connectivity.hears(now, peer);
         self.quotas.tick(&mut self.groups, self.requests.all_growth(), is_heard, out);
     }

@@ -3,12 +3,13 @@
 
 use super::groups::Groups;
 use crate::event::{Action, Note};
+use crate::peer::heartbeat::MemoryHealth;
 use crate::replica::Replica;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use base::limits::STATE_BYTES_MAX;
 use base::{GroupId, NodeId};
-use model::quota::{Shortage, Space};
+use model::quota::{Shortage, Space, is_history_too_large};
 use service::State;
 
 /// The limits that a node was started with.
@@ -26,24 +27,34 @@ pub(crate) struct Quotas {
     limits: SpaceLimits,
     /// What the replicas held at the last tick, plus the growth of the writes in flight then and admitted since.
     used: u64,
-    /// The peers that are heard and say that they have reached their memory limit.
-    full_peers: BTreeSet<NodeId>,
+    /// The most history that a replica should keep, if all of it together took too much memory at the last tick.
+    history_max: Option<u64>,
+    /// The peers that are heard and say that they are short of memory.
+    short_peers: BTreeMap<NodeId, MemoryHealth>,
     /// The groups that had an alarm at the last tick.
     alarmed: BTreeSet<GroupId>,
 }
 
 impl Quotas {
     pub(crate) const fn new(limits: SpaceLimits) -> Self {
-        Self { limits, used: 0, full_peers: BTreeSet::new(), alarmed: BTreeSet::new() }
+        Self {
+            limits,
+            used: 0,
+            history_max: None,
+            short_peers: BTreeMap::new(),
+            alarmed: BTreeSet::new(),
+        }
     }
 
-    fn free_memory(&self) -> u64 {
-        self.limits.data_bytes.map_or(u64::MAX, |most| most.saturating_sub(self.used))
+    /// What this node tells its peers.
+    pub(crate) fn memory(&self) -> MemoryHealth {
+        let is_full = self.limits.data_bytes.is_some_and(|most| self.used >= most);
+        MemoryHealth { is_full, history_max: self.history_max }
     }
 
-    /// Whether this node has reached its memory limit.
-    pub(crate) fn is_out_of_memory(&self) -> bool {
-        self.free_memory() == 0
+    /// Whether a peer says that it has reached its memory limit.
+    pub(crate) fn is_full(&self, peer: NodeId) -> bool {
+        self.short_peers.get(&peer).is_some_and(|it| it.is_full)
     }
 
     /// A shard's part of the quota of its keyspace.
@@ -59,15 +70,17 @@ impl Quotas {
     pub(crate) fn space_of(&self, groups: &Groups, Replica { log, .. }: &Replica) -> Space {
         let group = log.sender.group;
         let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
-        let holds = |node: &NodeId| log.members().votes(*node) || log.members().learns(*node);
-        let own = self.is_out_of_memory().then_some(log.me);
+        let holds = |node: NodeId| log.members().votes(node) || log.members().learns(node);
+        let peers = self.short_peers.iter().filter(|(node, _)| holds(**node));
+        let mut holders =
+            [(log.me, self.memory())].into_iter().chain(peers.map(|(node, it)| (*node, *it)));
         Space {
             node: log.me,
             quota: self.quota_of(groups, group),
             // Without the metadata it may be, and its alarm must not wait for a command that cannot reach it.
             is_sharded: keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1),
-            free_memory: self.free_memory(),
-            out_of_memory: own.or_else(|| self.full_peers.iter().copied().find(holds)),
+            history_max: holders.clone().filter_map(|(_, it)| it.history_max).min(),
+            out_of_memory: holders.find(|(_, it)| it.is_full).map(|(node, _)| node),
         }
     }
 
@@ -76,13 +89,26 @@ impl Quotas {
         self.used = self.used.saturating_add(growth);
     }
 
-    /// Another node says whether it has reached its memory limit.
-    pub(crate) fn on_heartbeat(&mut self, from: NodeId, is_out_of_memory: bool) {
-        if is_out_of_memory {
-            self.full_peers.insert(from);
+    /// Another node says how near it is to its memory limit.
+    pub(crate) fn on_heartbeat(&mut self, from: NodeId, memory: MemoryHealth) {
+        if memory == MemoryHealth::default() {
+            self.short_peers.remove(&from);
         } else {
-            self.full_peers.remove(&from);
+            self.short_peers.insert(from, memory);
         }
+    }
+
+    /// The groups that this node leads and that have more history than one of their holders has memory for.
+    pub(crate) fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
+        if self.history_max.is_none() && self.short_peers.is_empty() {
+            return Vec::new();
+        }
+        let has_too_much = |replica: &Replica| {
+            let most = self.space_of(groups, replica).history_max;
+            most.is_some_and(|most| replica.machine().summary().history > most)
+        };
+        let led = groups.range(GroupId::DEFAULT..).filter(|(_, it)| it.log.leads());
+        led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
     }
 
     /// Measures the replicas, reports the alarms that began or ended, and tells the awake replicas their space.
@@ -93,12 +119,18 @@ impl Quotas {
         is_heard: impl Fn(NodeId) -> bool,
         out: &mut Vec<Action>,
     ) {
-        self.full_peers.retain(|peer| is_heard(*peer));
+        self.short_peers.retain(|peer, _| is_heard(*peer));
         self.alarmed.retain(|group| groups.has(*group));
         self.used = in_flight;
+        let mut history = 0;
+        let mut longest = 0;
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
             self.used += summary.bytes;
+            if !replica.is_dormant {
+                history += summary.history;
+                longest = longest.max(summary.history);
+            }
             let is_alarmed = summary.is_read_only() && !replica.is_dormant;
             if is_alarmed && self.alarmed.insert(group) {
                 out.push(Action::Note(alarm_note(groups, group, replica)));
@@ -106,6 +138,9 @@ impl Quotas {
                 out.push(Action::Note(Note::AlarmEnded { group }));
             }
         }
+        // The longest histories are halved first, so a keyspace with little history keeps it.
+        let is_too_large = |most| is_history_too_large(most, self.used, history);
+        self.history_max = self.limits.data_bytes.is_some_and(is_too_large).then_some(longest / 2);
         let space = |it: &Replica| (it.log.sender.group, self.space_of(groups, it));
         for (group, space) in groups.awake().map(space).collect::<Vec<_>>() {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));

@@ -9,7 +9,8 @@ use crate::request::response::{FollowerCounts, KeyspaceStatus};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use base::{GroupId, KeyspaceId, NodeId, RequestId, Time};
-use model::{BadRequest, RequestError, Unavailable};
+use core::time::Duration;
+use model::{AlarmKind, BadRequest, RequestError, Unavailable};
 
 /// The requests for a status that wait, and what the driver has been told.
 #[derive(Debug, Default)]
@@ -45,7 +46,8 @@ impl ReplicaHost {
     }
 
     /// Answers an admitted request once [`Self::keyspace_status`] is known.
-    pub(crate) fn await_status(&mut self, id: RequestId, keyspace: KeyspaceId) {
+    pub(crate) fn await_status(&mut self, now: Time, id: RequestId, keyspace: KeyspaceId) {
+        self.query_leaders(now);
         self.status.waiting.push((id, keyspace));
     }
 
@@ -63,7 +65,7 @@ impl ReplicaHost {
         }
     }
 
-    /// Tells the driver which named keyspaces have lost or found their leaders. One has lost them if no shard is known
+    /// Tells the driver which named keyspaces, or the metadata, have lost or found their leaders. A keyspace has lost them if no shard is known
     /// to have a leader, and some shard is known to have none.
     pub(crate) fn report_leaderless(&mut self, now: Time, out: &mut Vec<Action>) {
         let mut leaderless = BTreeSet::new();
@@ -73,6 +75,9 @@ impl ReplicaHost {
                 leaderless.insert(keyspace.id);
             }
         }
+        if self.groups.get(GroupId::METADATA).is_some_and(|it| it.log.leader().is_none()) {
+            leaderless.insert(KeyspaceId::METADATA);
+        }
         for keyspace in leaderless.symmetric_difference(&self.status.leaderless) {
             let has_leader = !leaderless.contains(keyspace);
             out.push(Action::Note(Note::KeyspaceLeader { keyspace: *keyspace, has_leader }));
@@ -80,9 +85,10 @@ impl ReplicaHost {
         self.status.leaderless = leaderless;
     }
 
-    /// Whether a shard refuses the writes that need space, because of an alarm or of full disks.
-    pub(crate) fn refuses_growth(&self, replica: &Replica) -> bool {
-        replica.machine().summary().is_read_only() || !self.blocking_full_disks(replica).is_empty()
+    /// The gravest reason for which a shard refuses writes. Full disks count as a lack of space.
+    pub(crate) fn alarm(&self, replica: &Replica) -> Option<AlarmKind> {
+        let full = self.blocking_full_disks(replica);
+        replica.machine().summary().alarms_with_disks(&full).iter().map(|it| it.kind).max()
     }
 
     /// The members whose full disks stop the writes of a group; empty if a quorum has space.
@@ -134,21 +140,20 @@ impl ReplicaHost {
         let Some(replica) = self.groups.get(group).filter(|_| self.is_informed(group)) else {
             return match self.remote_lead(now, group) {
                 RemoteLead::Unknown => None,
-                RemoteLead::Led { at, report, .. } => Some(reported(Some(report), now, at)),
-                RemoteLead::Leaderless { since, report } => Some(reported(report, now, since)),
+                RemoteLead::Led { at, report, .. } => Some(reported(report, now.since(at))),
+                RemoteLead::Leaderless { newest: Some((at, report)) } => {
+                    Some(reported(report, now.since(at)))
+                }
+                RemoteLead::Leaderless { newest: None } => {
+                    Some(reported(&LeaderReport::default(), KeyspaceStatus::NO_CONTACT))
+                }
             };
         };
         let log = &replica.log;
-        // A quiescent group sends no messages, and relies on the heartbeats of the leader's node.
-        let contact = match log.leader() {
-            Some(_) if log.leads() => now,
-            Some(leader) => self.connectivity.heard(leader).unwrap_or(log.lead_since),
-            None => log.lead_since,
-        };
         Some(KeyspaceStatus {
             lacks_vote: log.protocol().status().non_voting,
             followers: log.leads().then(|| self.follower_counts(now, replica)),
-            ..reported(Some(&self.leader_report(group)), now, contact)
+            ..reported(&self.leader_report(now, group), Duration::ZERO)
         })
     }
 
@@ -164,16 +169,15 @@ impl ReplicaHost {
     }
 }
 
-/// The status of one shard by a replica's report, if any answers. `contact` is when a leader was last heard of.
-fn reported(report: Option<&LeaderReport>, now: Time, contact: Time) -> KeyspaceStatus {
-    let leader = report.and_then(|it| it.leader);
+/// The status of one shard by a replica's report, which has this age.
+fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
     KeyspaceStatus {
-        leader,
-        leaderless_shards: usize::from(leader.is_none()),
-        last_contact: now.since(contact),
-        voters: report.map(|it| it.voters.clone()).unwrap_or_default(),
+        leader: report.leader,
+        leaderless_shards: usize::from(report.leader.is_none()),
+        last_contact: report.last_contact.saturating_add(age).min(KeyspaceStatus::NO_CONTACT),
+        voters: report.voters.clone(),
         followers: None,
         lacks_vote: false,
-        is_full: report.is_some_and(|it| it.is_full),
+        alarm: report.alarm,
     }
 }

@@ -104,7 +104,7 @@ impl Lane {
                 router.on_quiescence_response(host, subrequests, now, (from, call_id), groups);
                 self.run_subrequests(now, out);
             }
-            PeerMessage::LeadersQuery { groups } => host.on_leaders_query(from, &groups),
+            PeerMessage::LeadersQuery { groups } => host.on_leaders_query(now, from, &groups),
             PeerMessage::LeadersResponse { reports } => {
                 host.leaders.on_reports(now, from, reports);
                 host.complete_statuses(now);

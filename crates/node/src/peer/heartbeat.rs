@@ -35,6 +35,7 @@ const STALLED: u8 = 4;
 const MONITORS: u8 = 8;
 const LEADS_DEFAULT: u8 = 16;
 const IN_DEFAULT: u8 = 32;
+const LIMITS_HISTORY: u8 = 64;
 const OUT_OF_MEMORY: u8 = 128;
 
 /// The part of a heartbeat that concerns the sending node.
@@ -45,8 +46,7 @@ pub(crate) struct NodeHeartbeat {
     /// It wants the receiver's heartbeats.
     pub(crate) monitors: bool,
     pub(crate) disk: DiskHealth,
-    /// Its replicas hold as much as its memory allows.
-    pub(crate) is_out_of_memory: bool,
+    pub(crate) memory: MemoryHealth,
     /// Set if it leads `default`. A standby has no other way to learn that.
     pub(crate) leads_default: Option<DefaultLead>,
 }
@@ -68,15 +68,26 @@ pub(crate) struct DiskHealth {
     pub(crate) stalled: bool,
 }
 
+/// How near the sender is to its memory limit.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct MemoryHealth {
+    /// Its replicas hold as much as its memory allows.
+    pub(crate) is_full: bool,
+    /// Their history takes too much of it: each should keep at most so many bytes.
+    pub(crate) history_max: Option<u64>,
+}
+
 /// Encodes the body of a heartbeat message.
 pub(crate) fn put_heartbeats(frame: &mut Vec<u8>, node: NodeHeartbeat, groups: &[GroupHeartbeat]) {
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-    let NodeHeartbeat { hears, monitors, disk, is_out_of_memory, leads_default } = node;
+    let NodeHeartbeat { hears, monitors, disk, memory, leads_default } = node;
     let lead = leads_default.map_or(0, |lead| LEADS_DEFAULT | flag(lead.includes, IN_DEFAULT));
     let disk = flag(disk.full, FULL) | flag(disk.stalled, STALLED);
-    let memory = flag(is_out_of_memory, OUT_OF_MEMORY);
-    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | memory | lead);
+    let room =
+        flag(memory.is_full, OUT_OF_MEMORY) | flag(memory.history_max.is_some(), LIMITS_HISTORY);
+    frame.put_u8(flag(hears, HEARS) | flag(monitors, MONITORS) | disk | room | lead);
     leads_default.into_iter().for_each(|lead| frame.put_varint(lead.term));
+    memory.history_max.into_iter().for_each(|bytes| frame.put_varint(bytes));
     for (group, activity, heartbeat) in groups {
         let follows = flag(heartbeat.silence.is_some(), FOLLOWS);
         frame.put_varint(group.0);
@@ -100,6 +111,7 @@ pub(crate) fn take_heartbeats(
     let own = body.u8()?;
     let term = (own & LEADS_DEFAULT != 0).then(|| body.varint()).transpose()?;
     let leads_default = term.map(|term| DefaultLead { term, includes: own & IN_DEFAULT != 0 });
+    let history_max = (own & LIMITS_HISTORY != 0).then(|| body.varint()).transpose()?;
     let mut groups = Vec::new();
     while body.left() > 0 {
         let (group, flags) = (GroupId(body.varint()?), body.u8()?);
@@ -122,8 +134,8 @@ pub(crate) fn take_heartbeats(
     }
     let disk = DiskHealth { full: own & FULL != 0, stalled: own & STALLED != 0 };
     let (hears, monitors) = (own & HEARS != 0, own & MONITORS != 0);
-    let is_out_of_memory = own & OUT_OF_MEMORY != 0;
-    Ok((NodeHeartbeat { hears, monitors, disk, is_out_of_memory, leads_default }, groups))
+    let memory = MemoryHealth { is_full: own & OUT_OF_MEMORY != 0, history_max };
+    Ok((NodeHeartbeat { hears, monitors, disk, memory, leads_default }, groups))
 }
 
 fn put_ballot(frame: &mut Vec<u8>, ballot: Ballot) {

@@ -392,7 +392,7 @@ pub(crate) fn keyspace_status(
         return Ok(Some(status.into()));
     }
     host.requests.admit(now, (id, request), GroupId::METADATA, size_of::<RequestId>())?;
-    host.await_status(id, request.keyspace);
+    host.await_status(now, id, request.keyspace);
     Ok(None)
 }
 
@@ -413,7 +413,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             voters: members.voters(),
             reached: members.voters().into_iter().filter(|id| host.reaches(now, *id)).collect(),
             non_voting: replica.log.protocol().status().non_voting,
-            read_only: host.refuses_growth(replica),
+            read_only: host.alarm(replica).is_some(),
             quota: host.quotas.quota_of(&host.groups, group),
             stored: replica.machine().service().map_or(bytes, State::stored_bytes),
             out_of_memory: out_of_memory(replica),

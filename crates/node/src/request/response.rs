@@ -276,8 +276,8 @@ pub struct KeyspaceStatus {
     pub followers: Option<FollowerCounts>,
     /// A local replica counts for no quorum, because it may have forgotten its votes.
     pub lacks_vote: bool,
-    /// Some shard refuses the writes that need space.
-    pub is_full: bool,
+    /// The gravest reason for which some shard refuses writes.
+    pub alarm: Option<model::AlarmKind>,
 }
 
 /// The other voters of a shard, as its leader sees them.
@@ -290,6 +290,9 @@ pub struct FollowerCounts {
 }
 
 impl KeyspaceStatus {
+    /// The `last_contact` if nothing is known of a shard's leader.
+    pub const NO_CONTACT: Duration = Duration::from_millis(u32::MAX as u64);
+
     /// The status of these shards and a further one.
     pub(crate) fn and(self, other: &Self) -> Self {
         Self {
@@ -297,7 +300,7 @@ impl KeyspaceStatus {
             leaderless_shards: self.leaderless_shards + other.leaderless_shards,
             last_contact: self.last_contact.max(other.last_contact),
             lacks_vote: self.lacks_vote || other.lacks_vote,
-            is_full: self.is_full || other.is_full,
+            alarm: self.alarm.max(other.alarm),
             ..self
         }
     }

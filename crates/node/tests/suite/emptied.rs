@@ -1,6 +1,7 @@
 //! Members that return on an empty disk: when they are replaced, and when they must wait.
 
-use crate::harness::{Cluster, about, options, pair, plain, revision};
+use crate::harness::links::Links;
+use crate::harness::{Cluster, about, options, pair, plain, put, revision};
 use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
 use base::{GroupId, KeyspaceId};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
@@ -171,6 +172,38 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
     cluster.run(|it| it.removed.contains(&2));
     assert!(!metadata(&cluster).has(old));
     assert_eq!(boot(&mut cluster.disks[2], &options("c", 1), cluster.now).unwrap().me, old);
+}
+
+/// The successor of another member votes in the metadata group already, but still copies `default`.
+#[test]
+fn a_member_is_not_replaced_while_default_needs_its_disk() {
+    let mut cluster = Cluster::founded(3, options);
+    cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
+    for number in 0..20 {
+        revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(100_000))));
+    }
+    cluster.links = Some(Links::new(Duration::from_millis(1), 1_000_000));
+    let old = id(&cluster, 0);
+    empty(&mut cluster, 0);
+    cluster.start(0);
+    let has_successor = |it: &Cluster, group| {
+        voters(it, group).is_some_and(|all| all.len() == 3 && !all.contains(&old))
+    };
+    cluster.run(|it| has_successor(it, GroupId::METADATA));
+    wait(&mut cluster, Duration::from_millis(100));
+    assert!(!has_successor(&cluster, GroupId::DEFAULT));
+
+    let needed = id(&cluster, 1);
+    let disk = empty(&mut cluster, 1);
+    cluster.start(1);
+    wait(&mut cluster, LONG);
+    assert_eq!(id(&cluster, 1), needed);
+    let obstacle = ReplacementObstacle::Shard(GroupId::DEFAULT);
+    assert!(cluster.notes.contains(&(1, Note::NotReplaced(obstacle))));
+    empty(&mut cluster, 1);
+    cluster.disks[1] = disk;
+    cluster.start(1);
+    cluster.run(|it| is_ready(it, 0) && is_ready(it, 1));
 }
 
 #[test]

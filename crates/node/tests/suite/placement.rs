@@ -1,9 +1,10 @@
 //! Placement at its limits: the largest groups, uneven zones, maintenance during a repair, and moves that cannot go on.
 
-use crate::harness::{Cluster, NAMES, options, plain};
+use crate::harness::{Cluster, NAMES, about, options, pair, plain, revision};
 use crate::scaling::{create, grow, id, is_settled, lane, metadata, voters, wait};
+use base::limits::MOVES_MAX;
 use base::{GroupId, NodeId};
-use metadata::keyspace::KeyspaceChange;
+use metadata::keyspace::{KeyspaceChange, Shard};
 use metadata::member::Presence;
 use node::event::{Body, MoveObstacle, Note, Response};
 use node::lane::boot::{BootOptions, RepairPolicy, Site};
@@ -147,4 +148,54 @@ fn move_to_a_node_that_the_leader_does_not_reach_is_reported_with_its_reason() {
         cluster.heal();
         cluster.run(is_settled);
     }
+}
+
+#[test]
+fn move_ends_if_its_new_holder_dies_and_there_is_no_spare() {
+    let mut cluster = started(4, quick_repair);
+    let (group, holders, others) = one_shard(&mut cluster, 3);
+    let keyspace = metadata(&cluster).keyspaces().of_shard(group).unwrap().id;
+    let is_moving = |it: &Cluster| metadata(it).keyspaces().shard(group).unwrap().moving;
+    let more = KeyspaceChange::Replicate { keyspace, replicas: 4 };
+    cluster.ask(holders[0], plain(Body::ChangeKeyspaces(more)));
+    cluster.run(is_moving);
+    cluster.kill(others[0]);
+    cluster.run(|it| !is_moving(it));
+    assert_eq!(metadata(&cluster).all().count(), 4, "it ends before the member is removed");
+    assert_eq!(voters(&cluster, group), Some(ids(&cluster, &holders)));
+}
+
+/// The moves to a member whose disk has stalled took the whole budget.
+#[test]
+#[ignore = "long"]
+fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
+    const SLOW: usize = 5;
+    const VICTIM: usize = 4;
+    let mut cluster = started(6, quick_repair);
+    let drain = |cluster: &mut Cluster, on| {
+        let node = id(cluster, SLOW);
+        cluster.ask(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on })));
+    };
+    drain(&mut cluster, true);
+    let Response::Keyspaces(all) = create(&mut cluster, 0, 12, 3) else { panic!("not created") };
+    wait(&mut cluster, Duration::from_secs(2));
+    // No shard is small.
+    for number in 0..150 {
+        let put = etcd::Command::Put(pair(&format!("{number}"), &"v".repeat(60_000)));
+        revision(&cluster.answer(0, about(all[0].id, Body::Write(put.into()))));
+    }
+    let shards = |it: &Cluster| metadata(it).keyspaces().shards().cloned().collect::<Vec<_>>();
+    drain(&mut cluster, false);
+    cluster.run(|it| shards(it).iter().filter(|shard| shard.moving).count() == MOVES_MAX);
+    cluster.stalled.insert(SLOW);
+    let slow = id(&cluster, SLOW);
+    let dead = id(&cluster, VICTIM);
+    let needs_repair = |it: &Shard| it.since(dead).is_some() && it.since(slow).is_none();
+    let lacking: Vec<_> = shards(&cluster).into_iter().filter(needs_repair).collect();
+    assert!(!lacking.is_empty());
+    cluster.kill(VICTIM);
+    cluster.run(|it| {
+        let keyspaces = metadata(it).keyspaces();
+        lacking.iter().all(|old| keyspaces.shard(old.group).unwrap().since(dead).is_none())
+    });
 }

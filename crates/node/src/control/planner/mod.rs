@@ -118,6 +118,16 @@ impl PlannerView<'_> {
             || self.host.connectivity.is_heard_by_others(self.now, node)
     }
 
+    /// Whether a member answers, and has a working disk and the room for another replica.
+    fn can_take_replica(&self, node: NodeId) -> bool {
+        let host = self.host;
+        let is_full = match node == host.own.me {
+            true => host.space.is_short() || host.quotas.memory().is_full,
+            false => host.space.is_full(node) || host.quotas.is_full(node),
+        };
+        self.is_reachable(node) && !is_full && !host.stall.has(host.own.me, node)
+    }
+
     fn is_reachable(&self, node: NodeId) -> bool {
         node == self.host.own.me || self.host.connectivity.hears(self.now, node)
     }

@@ -3,12 +3,15 @@
 //! The metadata leader knows the sizes of its own replicas only. Keys without a partition are spread evenly, so the
 //! largest of those stands for the other shards of such a keyspace. With a partition it does so only if the leader holds
 //! many. Any other shard counts as large.
+//!
+//! Moves that may wait for a silent or full member have a budget of their own, so that they hold up no others.
 
 use super::PlannerView;
 use alloc::collections::BTreeSet;
-use base::GroupId;
 use base::limits::MOVES_MAX;
+use base::{GroupId, NodeId};
 use metadata::keyspace::Shard;
+use metadata::member::Presence;
 
 /// A shard with at most this many bytes of data and history is small.
 const SMALL_BYTES_MAX: u64 = 256 << 10;
@@ -22,16 +25,25 @@ const SAMPLE_MIN: usize = 16;
 /// How many more shards may begin to move.
 pub(super) struct MoveBudget {
     small: BTreeSet<GroupId>,
+    /// The moves that are counted already. Another plan for one of them costs nothing.
+    counted: BTreeSet<GroupId>,
     /// In small shards.
     left: usize,
+    /// The same for the shards that are [obstructed](is_obstructed).
+    left_obstructed: usize,
 }
 
 impl MoveBudget {
     /// What the shards that are moving leave of the budget.
-    pub(super) fn new(view: &PlannerView<'_>, is_moving: impl Fn(&Shard) -> bool) -> Self {
-        let mut budget = Self { small: small_shards(view), left: MOVES_MAX * SMALL_PER_MOVE };
-        for shard in view.metadata.keyspaces().shards().filter(|shard| is_moving(shard)) {
-            budget.left = budget.left.saturating_sub(budget.cost(shard.group));
+    pub(super) fn new(view: &PlannerView<'_>) -> Self {
+        let left = MOVES_MAX * SMALL_PER_MOVE;
+        let small = small_shards(view);
+        let mut budget = Self { small, counted: BTreeSet::new(), left, left_obstructed: left };
+        for shard in view.metadata.keyspaces().shards().filter(|shard| may_copy(view, shard)) {
+            let cost = budget.cost(shard.group);
+            let left = budget.left_for(view, shard);
+            *left = left.saturating_sub(cost);
+            budget.counted.insert(shard.group);
         }
         budget
     }
@@ -41,15 +53,40 @@ impl MoveBudget {
     }
 
     /// Counts the move of a shard if it fits, and returns whether it does.
-    pub(super) fn take(&mut self, group: GroupId) -> bool {
-        let left = self.left.checked_sub(self.cost(group));
-        self.left = left.unwrap_or(self.left);
-        left.is_some()
+    pub(super) fn take(&mut self, view: &PlannerView<'_>, shard: &Shard) -> bool {
+        let cost = if self.counted.contains(&shard.group) { 0 } else { self.cost(shard.group) };
+        let left = self.left_for(view, shard);
+        left.checked_sub(cost).map(|rest| *left = rest).is_some()
+    }
+
+    fn left_for(&mut self, view: &PlannerView<'_>, shard: &Shard) -> &mut usize {
+        if is_obstructed(view, shard) { &mut self.left_obstructed } else { &mut self.left }
     }
 
     fn cost(&self, group: GroupId) -> usize {
         if self.small.contains(&group) { 1 } else { SMALL_PER_MOVE }
     }
+}
+
+/// The nodes that a shard is assigned to, and that may have no complete replica yet.
+fn arriving(shard: &Shard) -> impl Iterator<Item = NodeId> {
+    shard.nodes.iter().copied().filter(|node| shard.since(*node) > Some(shard.settled))
+}
+
+fn is_up(view: &PlannerView<'_>, node: NodeId) -> bool {
+    view.metadata.member(node).is_some_and(|it| it.presence == Presence::Up)
+}
+
+/// Whether a shard is moving, and has both a majority to copy from and living nodes to copy to.
+fn may_copy(view: &PlannerView<'_>, shard: &Shard) -> bool {
+    let is_alive = |node| is_up(view, node) || view.is_reachable(node);
+    shard.moving && arriving(shard).all(is_alive) && shard.has_majority(is_alive)
+}
+
+/// Whether a move of the shard may have to wait for a member that is not declared dead.
+fn is_obstructed(view: &PlannerView<'_>, shard: &Shard) -> bool {
+    shard.holders.iter().any(|it| is_up(view, it.node) && !view.is_reachable(it.node))
+        || !arriving(shard).all(|node| view.can_take_replica(node))
 }
 
 fn small_shards(view: &PlannerView<'_>) -> BTreeSet<GroupId> {

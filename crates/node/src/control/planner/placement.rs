@@ -63,7 +63,7 @@ impl Planner {
         if self.placement.planned_for.as_ref() == Some(&state) && !again {
             return;
         }
-        if MoveBudget::new(view, |shard| move_can_finish(shard, &state.1)).is_spent() {
+        if MoveBudget::new(view).is_spent() {
             return;
         }
         let wanted = PlanScope::Existing(by_replicas(keyspaces));
@@ -83,7 +83,7 @@ impl Planner {
         let keyspaces = view.metadata.keyspaces();
         let nodes = self.placement.planned_for.as_ref().map(|(_, nodes)| nodes.as_slice());
         let nodes = nodes.unwrap_or_default();
-        let mut budget = MoveBudget::new(view, |shard| move_can_finish(shard, nodes));
+        let mut budget = MoveBudget::new(view);
         let mut assigned = Vec::new();
         let mut is_waiting = false;
         let changes = with_substitutes(view, changes, &mut is_waiting);
@@ -114,16 +114,17 @@ impl Planner {
             {
                 continue;
             }
-            // A move to a silent node, or of a shard without a majority, would hold up the others.
+            // A move to a silent or full node, or of a shard without a majority, would hold up the others.
             let is_heard = |node: NodeId| view.is_reachable(node);
-            let arrives = to.iter().all(|node| shard.nodes.contains(node) || is_heard(*node));
+            let arrives =
+                to.iter().all(|node| shard.nodes.contains(node) || view.can_take_replica(*node));
             if !self.liveness.may_act()
                 || moves && !(arrives && (shard.moving || shard.has_majority(is_heard)))
             {
                 is_waiting = true;
                 continue;
             }
-            if moves && !budget.take(group) {
+            if moves && !budget.take(view, shard) {
                 continue;
             }
             let leader = leader.or(to.first().copied()).unwrap_or_default();
@@ -217,7 +218,7 @@ impl Planner {
 }
 
 /// The planned changes, with another placement for each shard that needs a repair which the plan does not give. Sets
-/// `is_waiting` if a member that does not answer now may complete a repair later.
+/// `is_waiting` if a member that cannot take a replica now may complete a repair later.
 fn with_substitutes(
     view: &PlannerView<'_>,
     planned: Vec<(GroupId, Placed)>,
@@ -225,7 +226,7 @@ fn with_substitutes(
 ) -> BTreeMap<GroupId, Placed> {
     let mut changes: BTreeMap<GroupId, Placed> = planned.into_iter().collect();
     let mut substitutes = Substitutes::new(view);
-    let is_late = |it: &Member| it.presence == Presence::Up && !view.is_reachable(it.id);
+    let is_late = |it: &Member| it.presence == Presence::Up && !view.can_take_replica(it.id);
     let has_late_member = view.metadata.all().any(is_late);
     for keyspace in view.metadata.keyspaces().all() {
         for shard in &keyspace.shards {

@@ -1,5 +1,5 @@
 //! Repairs the placement of one shard where the plan for all shards cannot be followed: there is none because too few
-//! members are left, or it would move the shard off a member that is offline, or onto one that does not answer.
+//! members are left, or it would move the shard off a member that is offline, or onto one that cannot take it.
 //!
 //! It changes only what needs repair, so the load may be uneven until a plan can be followed again.
 
@@ -32,13 +32,14 @@ impl<'a> Substitutes<'a> {
         shard.nodes.len() != replicas || !shard.nodes.iter().all(|node| self.may_keep(*node))
     }
 
-    /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that answer.
+    /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that can take one.
     pub(super) fn can_follow(&self, shard: &Shard, planned: &Placed) -> bool {
         let is_offline =
             |node: NodeId| self.has_presence(node, Presence::Offline) && self.may_keep(node);
         let mut leaving = shard.nodes.iter().filter(|node| !planned.replicas.contains(node));
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
-        !leaving.any(|node| is_offline(*node)) && arriving.all(|node| self.view.is_reachable(*node))
+        !leaving.any(|node| is_offline(*node))
+            && arriving.all(|node| self.view.can_take_replica(*node))
     }
 
     /// The shard's placement with as many substitutes as there are.
@@ -55,6 +56,11 @@ impl<'a> Substitutes<'a> {
         {
             *self.load.entry(substitute).or_default() += 1;
             nodes.push(substitute);
+        }
+        // A move to a dead node would never end.
+        let is_complete = |node: &NodeId| shard.since(*node) <= Some(shard.settled);
+        if !nodes.is_empty() {
+            lost.retain(|node| is_complete(node) || !self.has_presence(*node, Presence::Dead));
         }
         // A holder without a substitute stays. A drained one is of more use than a dead one.
         lost.sort_by_key(|node| self.has_presence(*node, Presence::Dead));
@@ -81,7 +87,7 @@ impl<'a> Substitutes<'a> {
             it.may_hold()
                 && it.presence == Presence::Up
                 && self.may_keep(it.id)
-                && self.view.is_reachable(it.id)
+                && self.view.can_take_replica(it.id)
                 && !nodes.contains(&it.id)
         };
         let able = self.view.metadata.all().filter(is_able);

@@ -4,6 +4,8 @@ use alloc::vec::Vec;
 use base::codec::{CodecError, Reader, Writer};
 use base::limits::VOTERS_MAX;
 use base::{GroupId, NodeId};
+use core::time::Duration;
+use model::AlarmKind;
 
 /// What a replica knows of its group, for a node without one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -12,8 +14,10 @@ pub(crate) struct LeaderReport {
     pub(crate) leader: Option<NodeId>,
     /// 0 if the sender has no replica.
     pub(crate) term: u64,
-    /// Whether the shard refuses the writes that need space.
-    pub(crate) is_full: bool,
+    /// How long ago the sender heard of a leader; zero for the leader itself. It travels in milliseconds.
+    pub(crate) last_contact: Duration,
+    /// The gravest reason for which the shard refuses writes.
+    pub(crate) alarm: Option<AlarmKind>,
     /// Empty if the keyspace has several shards.
     pub(crate) voters: Vec<NodeId>,
 }
@@ -23,7 +27,8 @@ impl LeaderReport {
         frame.put_varint(self.group.0);
         frame.put_u64(self.leader.unwrap_or_default().0);
         frame.put_varint(self.term);
-        frame.put_u8(u8::from(self.is_full));
+        frame.put_varint(u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX));
+        frame.put_u8(self.alarm.map_or(0, |kind| kind as u8));
         frame.put_varint(self.voters.len() as u64);
         self.voters.iter().for_each(|node| frame.put_u64(node.0));
     }
@@ -32,14 +37,20 @@ impl LeaderReport {
         let group = GroupId(body.varint()?);
         let leader = Some(NodeId(body.u64()?)).filter(|node| *node != NodeId::ZERO);
         let term = body.varint()?;
-        let is_full = body.u8()? != 0;
+        let last_contact = Duration::from_millis(body.varint()?);
+        let alarm = match body.u8()? {
+            0 => None,
+            1 => Some(AlarmKind::NoSpace),
+            2 => Some(AlarmKind::Corrupt),
+            got => return Err(CodecError::Invalid { what: "kind of alarm", got: got.into() }),
+        };
         let count = body.varint()?;
         // A joint configuration has two sets of voters.
         if count > 2 * VOTERS_MAX as u64 {
             return Err(CodecError::Invalid { what: "count of voters", got: count });
         }
         let voters = (0..count).map(|_| body.u64().map(NodeId)).collect::<Result<_, _>>()?;
-        Ok(Self { group, leader, term, is_full, voters })
+        Ok(Self { group, leader, term, last_contact, alarm, voters })
     }
 }
 

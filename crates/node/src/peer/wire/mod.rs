@@ -601,7 +601,8 @@ mod tests {
                         group: GroupId(2),
                         leader: Some(NodeId(1)),
                         term: 3,
-                        is_full: true,
+                        alarm: Some(model::AlarmKind::NoSpace),
+                        last_contact: Duration::from_millis(300),
                         voters: vec![NodeId(1)],
                     },
                 ],
@@ -631,7 +632,10 @@ mod tests {
             }),
             envelope(PeerMessage::Heartbeat {
                 node: NodeHeartbeat {
-                    is_out_of_memory: true,
+                    memory: crate::peer::heartbeat::MemoryHealth {
+                        is_full: true,
+                        history_max: Some(300),
+                    },
                     hears: false,
                     monitors: true,
                     disk: stalled,

@@ -69,6 +69,13 @@ struct RemoteCall {
 }
 
 impl RemoteCall {
+    /// The heartbeats tell who leads `default`.
+    fn track_leader(&self, host: &mut ReplicaHost, now: Time) {
+        if self.group > GroupId::DEFAULT {
+            host.track_leader(now, self.group);
+        }
+    }
+
     /// Sends the call to the best reachable node, if there is one.
     fn dispatch(&mut self, host: &mut ReplicaHost, now: Time, call_id: CallId) {
         let candidates = host.candidates(now, self.group);
@@ -193,10 +200,7 @@ impl RemoteCalls {
 
     fn start(&mut self, host: &mut ReplicaHost, now: Time, mut call: RemoteCall) {
         self.last.number += 1;
-        // The heartbeats tell who leads `default`.
-        if call.group > GroupId::DEFAULT {
-            host.track_leader(now, call.group);
-        }
+        call.track_leader(host, now);
         call.dispatch(host, now, self.last);
         self.sent.insert(self.last, call);
     }
@@ -243,6 +247,7 @@ impl RemoteCalls {
                 host.requests.fail(call.id, UnknownOutcome::OutcomeLost);
                 return false;
             }
+            call.track_leader(host, now);
             if call.needs_another_node(host, now) {
                 call.declined.clear();
                 call.dispatch(host, now, *call_id);

@@ -1,5 +1,6 @@
 //! Health is computed once, and is true at every member.
 
+use super::driver::KEY;
 use super::{Client, Keyspace, Site, WayIn, rows};
 use crate::harness::plain;
 use crate::scaling::{id, voters};
@@ -11,6 +12,7 @@ rows!(
     every_way_in_names_the_real_leader_and_voters,
     every_survivor_knows_that_the_quorum_is_lost,
     every_member_reports_a_killed_one_as_silent,
+    watching_member_that_is_cut_off_never_says_that_the_leader_is_back,
 );
 
 fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
@@ -24,10 +26,7 @@ fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
 fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
-        assert_eq!(
-            (status.leaderless_shards, status.lacks_vote, status.is_full),
-            (0, false, false)
-        );
+        assert_eq!((status.leaderless_shards, status.lacks_vote, status.alarm), (0, false, None));
         assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");
         if client.keyspace == Keyspace::ManyShards {
             continue;
@@ -45,15 +44,17 @@ fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
 
 /// Each keyspace loses all replicas but one, while the others may keep their quorums.
 fn every_survivor_knows_that_the_quorum_is_lost(site: &mut Site) {
+    const WAIT: Duration = Duration::from_secs(3);
     for keyspace in Keyspace::ALL {
         let mut killed = site.nodes(keyspace, WayIn::Follower).split_off(1);
         killed.extend(site.nodes(keyspace, WayIn::Leader));
         killed.iter().for_each(|at| site.cluster.kill(*at));
         site.cluster.notes.clear();
-        site.wait(Duration::from_secs(1));
+        site.wait(WAIT);
         for at in site.running() {
             let status = status(site, Client { keyspace, at });
             assert_eq!(status.leader, None, "{keyspace:?} at {at}");
+            assert!(status.last_contact > WAIT / 2, "{keyspace:?} at {at}: {status:?}");
             if ![Keyspace::Default, Keyspace::ManyShards].contains(&keyspace) {
                 let lost =
                     (at, Note::KeyspaceLeader { keyspace: keyspace.id(), has_leader: false });
@@ -80,4 +81,19 @@ fn every_member_reports_a_killed_one_as_silent(site: &mut Site) {
     site.cluster.start(1);
     site.wait(Duration::from_secs(2));
     site.running().into_iter().for_each(|at| assert_eq!(silent(site, at), [], "at {at}"));
+}
+
+/// The poll for the watch waits for longer than a leader is tracked after its start.
+fn watching_member_that_is_cut_off_never_says_that_the_leader_is_back(site: &mut Site) {
+    let keyspace = Keyspace::OneShard;
+    let client = site.client(keyspace, WayIn::WithoutReplica).unwrap();
+    client.watch(site, KEY);
+    site.wait(Duration::from_secs(1));
+    site.cluster.notes.clear();
+    site.cluster.cut = Some(client.at);
+    site.wait(Duration::from_secs(9));
+    let note =
+        |has_leader| (client.at, Note::KeyspaceLeader { keyspace: keyspace.id(), has_leader });
+    assert!(site.cluster.notes.contains(&note(false)));
+    assert!(!site.cluster.notes.contains(&note(true)));
 }

@@ -308,3 +308,37 @@ fn corrupt_alarm_refuses_writes_until_it_is_disarmed() {
         client.assert_has_room(site);
     }
 }
+
+#[test]
+fn write_that_fits_is_taken_after_a_larger_one_was_refused() {
+    let site = &mut Site::founded(1);
+    let large = "v".repeat(QUOTA as usize * 3 / 5);
+    for keyspace in [Keyspace::ZooKeeper, Keyspace::Consul] {
+        let client = Client { keyspace, at: 0 };
+        client.write(site, &key(0), &large).unwrap();
+        assert!(client.write(site, &key(1), &large).is_err_and(|it| is_refusal(&it)));
+        assert_eq!(client.write(site, &key(2), "small"), Ok(()), "{keyspace:?}");
+    }
+}
+
+/// The leaders have plenty of memory, and the data alone fits the small node many times.
+#[test]
+fn history_is_compacted_before_it_fills_the_memory_of_any_holder() {
+    const LIMIT: u64 = 200_000;
+    let site = &mut Site::founded(3);
+    site.cluster.options = |name: &str, seed| {
+        let data_bytes_max = (name == "c").then_some(LIMIT);
+        BootOptions { data_bytes_max, ..crate::harness::options(name, seed) }
+    };
+    for at in site.running() {
+        site.cluster.kill(at);
+        site.cluster.start(at);
+    }
+    site.settle();
+    let client = Client { keyspace: Keyspace::ManyShards, at: 0 };
+    let value = "v".repeat(2_000);
+    for number in 0..3 * LIMIT / value.len() as u64 {
+        assert_eq!(client.write(site, &key(number % 10), &value), Ok(()), "write {number}");
+        site.wait(Duration::from_millis(20));
+    }
+}

@@ -2,16 +2,20 @@
 
 use super::site::REPLACE_AFTER;
 use super::{Keyspace, Site, WayIn, rows};
+use crate::harness::plain;
 use crate::scaling::{id, metadata, voters};
 use base::GroupId;
 use base::limits::REPLICAS_USUAL;
+use metadata::keyspace::KeyspaceChange;
 use metadata::member::Presence;
+use node::event::{Body, Response};
 use std::time::Duration;
 
 rows!(
     replicas_follow_the_size_of_the_cluster,
     dead_holders_are_replaced_while_members_are_left,
     member_that_only_the_metadata_leader_cannot_hear_is_not_dead,
+    member_can_be_drained_while_three_are_left,
 );
 
 fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
@@ -51,4 +55,14 @@ fn member_that_only_the_metadata_leader_cannot_hear_is_not_dead(site: &mut Site)
     site.cluster.sever(leaders[0], others[others.len() - 1]);
     site.wait(2 * REPLACE_AFTER);
     assert!(metadata(&site.cluster).all().all(|it| it.presence == Presence::Up));
+}
+
+/// Automatic numbers of replicas fall with the members that may hold shards.
+fn member_can_be_drained_while_three_are_left(site: &mut Site) {
+    let node = id(&site.cluster, 1);
+    let drain = Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true });
+    let response = site.cluster.answer(0, plain(drain));
+    assert!(!matches!(response, Response::KeyspaceUnchanged(_)), "{response:?}");
+    site.cluster.run(|it| !metadata(it).keyspaces().has_holder(node));
+    site.assert_serves();
 }

@@ -10,6 +10,7 @@ use crate::os::process::{files_max, files_open};
 use api::etcd::error::Status;
 use api::zookeeper::{Followers, KeyspaceReport, Login, Report};
 use base::KeyspaceId;
+use metadata::member::Role;
 use node::event::{Body, Caller, Member, Response, ServiceResponse, StateQuery};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -37,7 +38,8 @@ pub(crate) async fn publish_members(dispatcher: &Dispatcher) -> Option<()> {
     let text = |members: Vec<Member>| {
         let line = |(member, number): (&Member, usize)| {
             let address = member.peer_urls.first()?.split_once("://")?.1;
-            Some(format!("server.{number}={address}:0:participant\n"))
+            let role = if member.role == Role::Standby { "observer" } else { "participant" };
+            Some(format!("server.{number}={address}:0:{role}\n"))
         };
         members.iter().zip(1..).filter_map(line).chain(["version=0".into()]).collect::<String>()
     };

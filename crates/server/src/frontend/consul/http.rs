@@ -265,7 +265,7 @@ impl Exchange<'_> {
         } else {
             match self.service.dispatcher().keyspace_status(self.call.keyspace).await {
                 Ok(status) => (status.leader.is_some(), status.last_contact.as_millis()),
-                Err(_) => (false, u32::MAX.into()),
+                Err(_) => (false, node::event::KeyspaceStatus::NO_CONTACT.as_millis()),
             }
         };
         reply.headers.extend([

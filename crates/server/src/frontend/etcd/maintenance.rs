@@ -32,7 +32,12 @@ impl MaintenanceService {
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
         let call = call_of(&request)?;
-        let (status, header) = self.dispatcher.status(&call.about(call.listener())).await?;
+        let (mut status, header) = self.dispatcher.status(&call.about(call.listener())).await?;
+        if call.listener() != KeyspaceId::DEFAULT {
+            // This node may hold none of the keyspace's shards, or only some.
+            let health = self.dispatcher.keyspace_status(call.listener()).await;
+            status.leader = health.ok().and_then(|it| it.leader);
+        }
         let mut response = Response::new(status_to_wire(&self.dispatcher, &status, header));
         let protocol = MetadataValue::from_static(status.protocol.name());
         response.metadata_mut().insert(PROTOCOL, protocol);
@@ -121,7 +126,7 @@ impl MaintenanceService {
         else {
             return Err(mismatch());
         };
-        let (status, _) = self.dispatcher.status(&call.about(KeyspaceId::DEFAULT)).await?;
+        let (status, _) = self.dispatcher.status(call).await?;
         let state = Summary { alarms, ..Summary::default() };
         Ok(alarm::listed(&state.alarms_with_disks(&status.full_disks), kind, header))
     }

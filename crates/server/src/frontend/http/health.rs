@@ -5,7 +5,7 @@ use crate::auth::service::{CONSUL, ZOOKEEPER};
 use api::etcd::error::Status as Why;
 use api::etcd::maintenance::alarm::word;
 use base::KeyspaceId;
-use etcd::{Alarm, AlarmKind};
+use etcd::AlarmKind;
 use futures_util::future::join_all;
 use http::StatusCode;
 use node::event::KeyspaceStatus;
@@ -150,7 +150,6 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     let status = in_time(probe, until, probe.status()).await?;
     let excluded = |name: &str| values(query, "exclude").any(|excluded| excluded == name);
     let alarms = status.state.alarms_with_disks(&status.full_disks);
-    let has_no_local_alarm = alarms.is_empty();
     let mut alarms = alarms.iter().map(|alarm| word(alarm.kind));
     if let Some(alarm) = alarms.find(|name| !excluded(name)) {
         return Err(format!("ALARM {alarm}"));
@@ -159,12 +158,12 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         return Ok(());
     }
     let status = in_time(probe, until, probe.keyspace_status()).await?;
-    let check_space = |is_full: bool| match is_full && !excluded(word(AlarmKind::NoSpace)) {
-        true => Err(format!("ALARM {}", word(AlarmKind::NoSpace))),
-        false => Ok(()),
+    let check_alarm = |status: &KeyspaceStatus| match status.alarm.map(word) {
+        Some(alarm) if !excluded(alarm) => Err(format!("ALARM {alarm}")),
+        _ => Ok(()),
     };
-    // The shard that is full may be on other nodes.
-    check_space(status.is_full && has_no_local_alarm)?;
+    // The shard with the alarm may be on other nodes.
+    check_alarm(&status)?;
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
@@ -174,9 +173,8 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         if check.applies(probe) && !excluded(check.name()) {
             let outcome = in_time(probe, until, async {
                 check.run(probe).await?;
-                check_space(
-                    probe.dispatcher.keyspace_status(service.id()).await.is_ok_and(|it| it.is_full),
-                )
+                let status = probe.dispatcher.keyspace_status(service.id()).await;
+                status.as_ref().map_or(Ok(()), check_alarm)
             });
             let outcome = outcome.await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;
@@ -221,8 +219,7 @@ fn check_vote(status: &KeyspaceStatus) -> Result<(), String> {
 }
 
 async fn check_corruption(probe: &Probe) -> Result<(), String> {
-    let corrupt = |alarm: &Alarm| alarm.kind == AlarmKind::Corrupt;
-    match probe.status().await?.state.alarms.iter().any(corrupt) {
+    match probe.keyspace_status().await?.alarm == Some(AlarmKind::Corrupt) {
         true => Err(format!("alarm activated: {}", word(AlarmKind::Corrupt))),
         false => Ok(()),
     }

@@ -4,7 +4,7 @@
 //! place in the log. Applying that raises the alarm and uses up the write's number; it looks at no limit, so replicas with
 //! different limits stay equal (docs/decisions/0069-quota.md).
 
-use crate::codec::{Codec, Read, invalid, read_flags};
+use crate::codec::{Codec, Read, invalid};
 use crate::summary::{Alarm, AlarmKind};
 use alloc::vec::Vec;
 use base::NodeId;
@@ -48,8 +48,20 @@ pub enum Shortage {
 pub struct Refusal {
     /// The reason.
     pub shortage: Shortage,
-    /// Whether the alarm may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
-    pub may_latch: bool,
+    /// What it does to the shard's alarm.
+    pub effect: AlarmEffect,
+}
+
+/// What a [`Refusal`] does to the alarm.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub enum AlarmEffect {
+    /// It is raised until the shard has room again.
+    Raise = 0,
+    /// It may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
+    Latch = 1,
+    /// Nothing, because the node has seen it active. That state may be old, and the alarm disarmed since.
+    Keep = 2,
 }
 
 /// What a node does with a write.
@@ -59,13 +71,8 @@ pub enum Admission {
     Fits(u64),
     /// It fits unless the writes in flight take effect. The client must try again.
     Undecided,
-    /// It does not fit.
-    Refused {
-        /// What the log gets in its place.
-        refusal: Refusal,
-        /// The alarm is active already, so a write without a number needs no entry.
-        is_reported: bool,
-    },
+    /// It does not fit, and the log gets this in its place.
+    Refused(Refusal),
 }
 
 impl Space {
@@ -130,12 +137,18 @@ impl Codec for Shortage {
 impl Codec for Refusal {
     fn put(&self, out: &mut Vec<u8>) {
         self.shortage.put(out);
-        out.put_u8(self.may_latch.into());
+        out.put_u8(self.effect as u8);
     }
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let shortage = Shortage::take(reader)?;
-        Ok(Self { shortage, may_latch: read_flags(reader, 1, "refusal flags")? != 0 })
+        let effect = match reader.u8()? {
+            0 => AlarmEffect::Raise,
+            1 => AlarmEffect::Latch,
+            2 => AlarmEffect::Keep,
+            other => return invalid("effect of a refusal", other),
+        };
+        Ok(Self { shortage, effect })
     }
 }
 

@@ -120,6 +120,19 @@ pub enum ServerError {
          obsolete; to rejoin, add it again unless `member list` shows it, and start it with an empty directory"
     )]
     Removed,
+    /// The node began a cluster of one on an empty directory, while the cluster that it had founded before still runs.
+    #[error(
+        "this node has founded a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
+         move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, to give \
+         up the earlier cluster: stop all its members, and delete {}",
+        marker.display()
+    )]
+    FoundedTwice {
+        /// The IP address of that member.
+        caller: String,
+        /// The file that keeps the directory from being started.
+        marker: std::path::PathBuf,
+    },
     /// The node has never voted, and the cluster has another id for it. Start it again with these settings.
     #[error("this node starts again as the member {}, and discards its directory, which has never voted", joining.me)]
     Rejoin {

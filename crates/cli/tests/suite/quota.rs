@@ -70,6 +70,9 @@ fn full_keyspaces_of_zookeeper_and_consul_are_reported_and_take_writes_after_the
         assert!(
             metrics.contains(&format!("trimaran_keyspace_alarms{{keyspace=\"{keyspace}\"}} 1"))
         );
+        let health =
+            std::io::read_to_string(consul::send(endpoint, "GET /health", "", TIMEOUT).unwrap());
+        assert!(health.unwrap().contains(r#""health":"true""#), "etcd's clients are served");
         let event = format!("of {keyspace} refuses writes");
         wait_until("it is an event", || at(endpoint, &["events"]).out.contains(&event));
         at(endpoint, &["--keyspace", keyspace, "alarm", "disarm"]).ok();
@@ -98,7 +101,7 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
         assert!(call(&["alarm", "list"]).ok().contains("alarm:NOSPACE"));
         assert_reported(endpoint, keyspace);
 
-        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains("delete keys, or"));
+        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains("delete keys"));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
         call(&["alarm", "disarm"]).ok();
         wait_until("it takes writes", || put("after", "v"));

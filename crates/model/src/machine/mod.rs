@@ -11,7 +11,7 @@ pub mod snapshot;
 use crate::codec::{Codec, Read, invalid};
 use crate::contract::{Command, DataModel, Executed, Response};
 use crate::digest::digest;
-use crate::quota::{Admission, Refusal, Shortage, Space};
+use crate::quota::{Admission, AlarmEffect, Refusal, Shortage, Space};
 use crate::request::envelope::Envelope;
 use crate::request::error::{RequestError, Unavailable, UnknownOutcome};
 use crate::request::version::Version;
@@ -129,8 +129,9 @@ impl<M: DataModel> Machine<M> {
     }
 
     /// Raises the alarm for a write that did not fit.
-    fn refuse(&mut self, Refusal { shortage, may_latch }: Refusal) -> Executed<M::Response> {
-        if !(may_latch && self.data.latch_alarm(shortage.alarm())) {
+    fn refuse(&mut self, Refusal { shortage, effect }: Refusal) -> Executed<M::Response> {
+        let is_latched = effect == AlarmEffect::Latch && self.data.latch_alarm(shortage.alarm());
+        if !is_latched && effect != AlarmEffect::Keep {
             self.shortage = Some(shortage);
         }
         Executed { response: self.data.no_space(), is_dropped: false }
@@ -147,11 +148,14 @@ impl<M: DataModel> Machine<M> {
         match space.shortage(stored, growth) {
             Some(shortage) => {
                 let is_lasting = self.shortage.is_some_and(|it| space.confirms(it, stored));
-                let is_reported = is_lasting || self.data.summary().is_read_only();
-                // The state of this node may be old, and the alarm that it shows disarmed since.
-                let may_latch =
-                    !is_reported && !space.is_sharded && matches!(shortage, Shortage::Quota { .. });
-                Admission::Refused { refusal: Refusal { shortage, may_latch }, is_reported }
+                let effect = if is_lasting || self.data.summary().is_read_only() {
+                    AlarmEffect::Keep
+                } else if !space.is_sharded && matches!(shortage, Shortage::Quota { .. }) {
+                    AlarmEffect::Latch
+                } else {
+                    AlarmEffect::Raise
+                };
+                Admission::Refused(Refusal { shortage, effect })
             }
             None if stored + growth + in_flight > space.quota => Admission::Undecided,
             None => Admission::Fits(growth),

@@ -16,6 +16,7 @@ use crate::replica::write::pending::WriteOrigin;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::{GroupId, Incarnation, NodeId, Time};
+use metadata::keyspace::Shard;
 use metadata::member::Role;
 use metadata::state::Metadata;
 use metadata::state::change::Change;
@@ -139,9 +140,12 @@ pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bo
                 && !members.voters().into_iter().any(is_predecessor)
         })
     };
-    let assigned = metadata.keyspaces().shards().filter(|shard| shard.nodes.contains(&me));
-    let mut holders = assigned.flat_map(|shard| &shard.holders);
+    // A group promotes a learner that lacks few entries, and those may be all that it has.
+    let holds = |shard: &Shard| match shard.moving {
+        true => !shard.holders.iter().any(|holder| is_predecessor(holder.node)),
+        false => host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me)),
+    };
     (!metadata.has_role(me, Role::Voter)
         || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
-        && !holders.any(|holder| is_predecessor(holder.node))
+        && metadata.keyspaces().shards().filter(|shard| shard.nodes.contains(&me)).all(holds)
 }

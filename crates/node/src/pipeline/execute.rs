@@ -23,7 +23,7 @@ use metadata::member::Role;
 use metadata::state::change::Change;
 use model::contract::Command as _;
 use model::machine::entry::{encode_fence, encode_refusal};
-use model::quota::Admission;
+use model::quota::{Admission, AlarmEffect};
 use model::{BadRequest, Consistency, RequestError, Summary, Unavailable};
 use service::{Command, Query, State};
 
@@ -83,10 +83,11 @@ pub(crate) fn write(
             Ok(None)
         }
         Admission::Undecided => Err(Unavailable::TooManyRequests.into()),
-        Admission::Refused { is_reported: true, .. } if !numbered => {
+        // Only a number must be used up in the log.
+        Admission::Refused(refusal) if refusal.effect == AlarmEffect::Keep && !numbered => {
             Ok(state.map(|it| Response::Service(it.no_space())))
         }
-        Admission::Refused { refusal, .. } => {
+        Admission::Refused(refusal) => {
             write_small(host, now, (id, request), encode_refusal(&request.envelope(), refusal), out)
         }
     }

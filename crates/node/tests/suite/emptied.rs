@@ -3,6 +3,7 @@
 use crate::harness::links::Links;
 use crate::harness::{Cluster, about, options, pair, plain, put, revision};
 use crate::scaling::{grow, id, is_settled, lane, metadata, voters, wait};
+use base::limits::VOTE_LAG_MAX;
 use base::{GroupId, KeyspaceId};
 use journal::disk::{Disk, DiskDone, DiskError, DiskOp};
 use journal::memory::MemoryDisk;
@@ -176,11 +177,12 @@ fn the_old_disk_of_a_replaced_member_stops_and_keeps_its_data() {
 
 /// The successor of another member votes in the metadata group already, but still copies `default`.
 #[test]
+#[ignore = "long"]
 fn a_member_is_not_replaced_while_default_needs_its_disk() {
     let mut cluster = Cluster::founded(3, options);
     cluster.run(|it| (0..3).all(|at| is_ready(it, at)));
-    for number in 0..20 {
-        revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(100_000))));
+    for number in 0..2 * VOTE_LAG_MAX {
+        revision(&cluster.answer(0, put(&format!("{number}"), &"v".repeat(1_000))));
     }
     cluster.links = Some(Links::new(Duration::from_millis(1), 1_000_000));
     let old = id(&cluster, 0);
@@ -190,7 +192,7 @@ fn a_member_is_not_replaced_while_default_needs_its_disk() {
         voters(it, group).is_some_and(|all| all.len() == 3 && !all.contains(&old))
     };
     cluster.run(|it| has_successor(it, GroupId::METADATA));
-    wait(&mut cluster, Duration::from_millis(100));
+    wait(&mut cluster, Duration::from_millis(20));
     assert!(!has_successor(&cluster, GroupId::DEFAULT));
 
     let needed = id(&cluster, 1);

@@ -13,7 +13,7 @@ use metadata::users::{Caller, UsersChange};
 use metadata::version::{Supported, Version};
 use model::contract::DataModel;
 use model::machine::entry::{self, Payload};
-use model::quota::{Refusal, Shortage};
+use model::quota::{AlarmEffect, Refusal, Shortage};
 use model::{Alarm, AlarmKind, Envelope, KeyRange};
 
 fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M::Command>) {
@@ -34,7 +34,10 @@ fn assert_commands<M: DataModel<Command: PartialEq>>(name: &str, commands: Vec<M
     let mut bodies: Vec<Bytes> = commands.into_iter().map(encode).collect();
     bodies.push(entry::encode_fence(&envelope, 6));
     for shortage in [Shortage::Quota { node: NodeId(9), needed: 7 }, Shortage::Memory(NodeId(9))] {
-        bodies.push(entry::encode_refusal(&envelope, Refusal { shortage, may_latch: true }));
+        bodies.push(entry::encode_refusal(
+            &envelope,
+            Refusal { shortage, effect: AlarmEffect::Latch },
+        ));
     }
     assert_unchanged(name, &bodies);
 }

@@ -1,5 +1,6 @@
 //! Serves incoming peer connections: performs the handshake, checks the peer and reads frames.
 
+use super::admission;
 use super::frame;
 use super::handshake::{self, HandshakeError, JOINING};
 use super::join;
@@ -96,7 +97,7 @@ impl PeerAcceptor {
         secure: bool,
         from: SocketAddr,
     ) -> Result<Option<(Stream, Hello, Arc<RemoteNode>)>, HandshakeError> {
-        let PeerConnections { options, identity, .. } = &*self.peers;
+        let PeerConnections { options, identity, founding, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
         let exchange = async {
             let security = options.tls.security.as_deref().filter(|_| secure);
@@ -104,6 +105,13 @@ impl PeerAcceptor {
             let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |hello: &Hello, peer: Option<&_>| {
+                if founding.is_alone()
+                    && hello.cluster == identity.cluster
+                    && admission::is_of_a_node(peer, &options.tls)
+                {
+                    founding.on_caller(from.ip());
+                    return Err(HandshakeError::UnknownNode(hello.node));
+                }
                 self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;
                 let remote =
                     self.peers.get(hello.node).filter(|_| hello.cluster == identity.cluster);

@@ -11,6 +11,19 @@ pub(super) fn check<'a>(
     tls: &PeerTls,
     mut urls: impl Iterator<Item = &'a Target>,
 ) -> Result<(), String> {
+    check_with(peer, tls, |peer| urls.any(|url| peer.covers(url.host())))
+}
+
+/// Whether the certificate could be that of a node, at whatever host.
+pub(super) fn is_of_a_node(peer: Option<&Peer>, tls: &PeerTls) -> bool {
+    check_with(peer, tls, |_| true).is_ok()
+}
+
+fn check_with(
+    peer: Option<&Peer>,
+    tls: &PeerTls,
+    covers_host: impl FnOnce(&Peer) -> bool,
+) -> Result<(), String> {
     // Without TLS there is no certificate.
     let Some(peer) = peer.filter(|_| !tls.is_unverified) else { return Ok(()) };
     let PeerNames { common_names, hosts } = &tls.names;
@@ -26,7 +39,7 @@ pub(super) fn check<'a>(
                 return Ok(());
             }
         }
-        return match urls.any(|url| peer.covers(url.host())) {
+        return match covers_host(peer) {
             true => Ok(()),
             false => {
                 Err(describe_certificate(peer) + ", and covers no host in that node's peer URLs")

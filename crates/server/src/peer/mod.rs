@@ -6,6 +6,7 @@
 mod accept;
 mod admission;
 mod dial;
+pub(crate) mod founding;
 mod frame;
 mod handshake;
 pub(crate) mod join;

@@ -1,6 +1,7 @@
 //! Tracks the other nodes and their send queues.
 
 use super::admission;
+use super::founding::Founding;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
 use crate::lane::event_loop::Execution;
@@ -68,6 +69,7 @@ pub(crate) struct PeerConnections {
     pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
+    pub(crate) founding: Arc<Founding>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
@@ -170,14 +172,25 @@ impl PeerConnections {
     ) -> (Self, NewPeers) {
         let (new_peers, dialled) = mpsc::unbounded_channel();
         let (inbox, counted, remotes) = (Arc::clone(inbox), counted.clone(), RwLock::default());
-        let all =
-            Self { identity, options, inbox, clocks: Arc::default(), counted, remotes, new_peers };
+        let all = Self {
+            identity,
+            options,
+            inbox,
+            clocks: Arc::default(),
+            founding: Arc::default(),
+            counted,
+            remotes,
+            new_peers,
+        };
         all.replace(peers);
         (all, dialled)
     }
 
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
+        if !peers.is_empty() {
+            self.founding.set_alone(false);
+        }
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *remotes);
         for peer in peers {

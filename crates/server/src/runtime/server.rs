@@ -21,6 +21,7 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
+use crate::peer::founding::{Founding, check_marker};
 use crate::peer::join::find_current_id;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -63,6 +64,7 @@ pub struct Server {
     ended: Mutex<mpsc::UnboundedReceiver<ServerError>>,
     /// Set once the sockets are served.
     probe: Option<Probe>,
+    founding: Arc<Founding>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -88,6 +90,7 @@ pub async fn run(
         () = supervise(&server) => Ok(()),
         error = server.ended() => Err(error),
         Some(rejoin) = find_current_id(&config) => Err(rejoin),
+        Some(error) = async { server.founding.find_earlier(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
     };
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
@@ -114,7 +117,10 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
+        check_marker(&config.data_dir)?;
+        let is_new = origin_in(&config.data_dir).is_none();
         let (disk, booted) = open(config)?;
+        let is_alone = is_new && booted.peers.is_empty();
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));
@@ -126,6 +132,7 @@ impl Server {
         let options = PeerOptions { silence, tls: transport.peer.clone() };
         let (peers, new_peers) =
             PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
+        peers.founding.set_alone(is_alone);
         let peers = Arc::new(peers);
 
         let authenticator = Authenticator::new(cluster, &config.token_kind)?
@@ -172,6 +179,7 @@ impl Server {
         inbox: &Arc<Inbox>,
         (peers, node_view, authenticator, metrics): Shared<'_>,
     ) -> Result<Self, ServerError> {
+        let founding = Arc::clone(&peers.founding);
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
@@ -214,6 +222,7 @@ impl Server {
             left: has_left,
             ended: Mutex::new(ended),
             probe: None,
+            founding,
             threads: vec![lane_thread, log_thread, work_thread],
             services: None,
             runtime: None,

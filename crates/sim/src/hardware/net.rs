@@ -29,29 +29,32 @@ pub enum Cut {
 
 /// Some of the directed links of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Links(u64);
+pub struct Links([u16; Self::NODES_MAX]);
 
 impl Links {
+    /// Links of further nodes are never among them.
+    const NODES_MAX: usize = u16::BITS as usize;
+
     /// With this one.
     #[must_use]
-    pub const fn and(self, from: usize, to: usize) -> Self {
-        Self(self.0 | Self::bit(from, to))
+    pub fn and(mut self, from: usize, to: usize) -> Self {
+        if let Some(receivers) = self.0.get_mut(from).filter(|_| to < Self::NODES_MAX) {
+            *receivers |= 1 << to;
+        }
+        self
     }
 
     /// Whether this one is among them.
     #[must_use]
-    pub const fn has(self, from: usize, to: usize) -> bool {
-        self.0 & Self::bit(from, to) != 0
+    pub fn has(self, from: usize, to: usize) -> bool {
+        to < Self::NODES_MAX && self.0.get(from).is_some_and(|receivers| receivers & 1 << to != 0)
     }
 
     /// All of them.
     pub fn all(self) -> impl Iterator<Item = (usize, usize)> {
-        (0..64).filter(move |bit| self.0 & (1 << bit) != 0).map(|bit| (bit / 8, bit % 8))
-    }
-
-    /// A cluster has at most seven nodes.
-    const fn bit(from: usize, to: usize) -> u64 {
-        1 << (from * 8 + to)
+        let pairs =
+            (0..Self::NODES_MAX).flat_map(|from| (0..Self::NODES_MAX).map(move |to| (from, to)));
+        pairs.filter(move |(from, to)| self.has(*from, *to))
     }
 }
 

@@ -184,6 +184,7 @@ impl Params {
         let bytes = match self.theme {
             Theme::Shards if self.churn == 0 => prng.between(8_000, 30_000),
             Theme::ZooKeeper => prng.between(3_000, 8_000),
+            Theme::Large if self.churn == 0 => prng.between(8_000, 30_000),
             Theme::Consul | Theme::Apis => prng.between(8_000, 16_000),
             _ => return,
         };

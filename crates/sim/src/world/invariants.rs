@@ -110,6 +110,13 @@ impl Invariants {
                     wrong("replacement", "is ready after a lost disk, but does not vote".into())
                 }
             }
+            Note::Assigned { group, .. } => {
+                let keyspace = lane.metadata()?.keyspaces().of_shard(*group)?;
+                if keyspace.has_automatic_replicas {
+                    self.replicas.on_automatic(*group, keyspace.replicas);
+                }
+                None
+            }
             Note::GivenUp { node } => {
                 self.replicas.on_given_up(*node);
                 None

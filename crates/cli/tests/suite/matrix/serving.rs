@@ -72,7 +72,11 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
     // As with etcd, a client repeats the request while a watch lags.
     let mut reported = BTreeMap::new();
     let until = Instant::now() + super::health::SOON;
-    while reported != revisions {
+    // A revision may have grown since: the key of a lock goes a moment after its lease.
+    while !revisions
+        .iter()
+        .all(|(id, read)| reported.get(id).is_some_and(|it| (*read..=read + 1).contains(it)))
+    {
         assert!(Instant::now() < until, "{reported:?} instead of {revisions:?}");
         send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         while let Ok(response) = timeout(Duration::from_millis(50), responses.message()).await {

@@ -69,6 +69,7 @@ fn keyspace_remedy(cluster: &ClusterFacts, keyspace: &Keyspace, held: &Held) -> 
     let deletion = match name.as_str() {
         "zookeeper" => "delete znodes",
         _ if is_like_default(keyspace) => QuotaUsage::of(cluster).deletion(),
+        _ if keyspace.shards.len() > 1 => "delete keys (a range needs del --each-shard)",
         _ => "delete keys",
     };
     let larger = held.quota.max(held.stored).saturating_mul(2 * keyspace.shards.len() as u64);

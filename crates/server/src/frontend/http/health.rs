@@ -158,12 +158,10 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
         return Ok(());
     }
     let status = in_time(probe, until, probe.keyspace_status()).await?;
-    let check_alarm = |status: &KeyspaceStatus| match status.alarm.map(word) {
-        Some(alarm) if !excluded(alarm) => Err(format!("ALARM {alarm}")),
-        _ => Ok(()),
-    };
     // The shard with the alarm may be on other nodes.
-    check_alarm(&status)?;
+    if let Some(alarm) = status.alarm.map(word).filter(|name| !excluded(name)) {
+        return Err(format!("ALARM {alarm}"));
+    }
     if status.leader.is_none() {
         return Err("RAFT NO LEADER".into());
     }
@@ -171,12 +169,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
     for (check, service) in [(HealthCheck::ZooKeeper, ZOOKEEPER), (HealthCheck::Consul, CONSUL)] {
         if check.applies(probe) && !excluded(check.name()) {
-            let outcome = in_time(probe, until, async {
-                check.run(probe).await?;
-                let status = probe.dispatcher.keyspace_status(service.id()).await;
-                status.as_ref().map_or(Ok(()), check_alarm)
-            });
-            let outcome = outcome.await;
+            let outcome = in_time(probe, until, check.run(probe)).await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;
         }
     }

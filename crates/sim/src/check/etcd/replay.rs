@@ -80,7 +80,8 @@ impl Replay {
                     Ok((envelope, _)) if envelope.auth_revision < fence => None,
                     Ok((_, Payload::Room)) => None,
                     Ok((envelope, Payload::Refusal(refusal))) => {
-                        let latched = refusal.may_latch.then(|| refusal.shortage.alarm());
+                        let latched = (refusal.effect == model::quota::AlarmEffect::Latch)
+                            .then(|| refusal.shortage.alarm());
                         let reply = model.refuse(envelope.sequence, entry.log_time, latched);
                         let is_refused =
                             reply.is_ok_and(|it| it.result == Err(etcd::KvError::NoSpace));

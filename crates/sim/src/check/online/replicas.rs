@@ -1,4 +1,4 @@
-//! Checks that a shard's replica count drops only when a member was declared dead, and that the number of voters
+//! Checks that a shard's replica count drops only when a member was declared dead or too few are left, and that the number of voters
 //! falls only when an operator asks for it.
 
 use crate::record::Violation;
@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaCountChecker {
     shards: BTreeMap<GroupId, ShardReplicas>,
+    /// The lowest automatic number of replicas for which each shard was assigned. It falls with the members.
+    lowest_automatic: BTreeMap<GroupId, usize>,
     /// Members that were removed because they were dead.
     given_up: BTreeSet<NodeId>,
 }
@@ -28,6 +30,12 @@ impl ReplicaCountChecker {
         self.given_up.insert(node);
     }
 
+    /// Records that a shard was assigned while its keyspace had this automatic number of replicas.
+    pub fn on_automatic(&mut self, group: GroupId, replicas: usize) {
+        let lowest = self.lowest_automatic.entry(group).or_insert(replicas);
+        *lowest = replicas.min(*lowest);
+    }
+
     /// Checks a new membership reported by a shard's leader.
     pub fn on_members(&mut self, group: GroupId, members: &Members) -> Option<Violation> {
         if group <= GroupId::DEFAULT || members.is_joint() {
@@ -42,7 +50,8 @@ impl ReplicaCountChecker {
         let shard = self.shards.entry(group).or_insert_with(first);
         let before = core::mem::replace(&mut shard.holders, holders.clone());
         let mut lost = before.iter().filter(|node| !holders.contains(node));
-        let fewer = holders.len() < before.len().min(shard.least);
+        let automatic = self.lowest_automatic.get(&group).copied().unwrap_or(usize::MAX);
+        let fewer = holders.len() < before.len().min(shard.least).min(automatic);
         let alive = lost.find(|node| !self.given_up.contains(node)).filter(|_| fewer)?;
         let what = format!(
             "{group} was on {before:?} and is on {holders:?}: {alive} was never declared dead"

@@ -57,9 +57,9 @@ impl<'a> Substitutes<'a> {
             *self.load.entry(substitute).or_default() += 1;
             nodes.push(substitute);
         }
-        // A move to a dead node would never end.
+        // A move to a dead node would never end. It is given up if it only adds replicas: otherwise it would cost one.
         let is_complete = |node: &NodeId| shard.since(*node) <= Some(shard.settled);
-        if !nodes.is_empty() {
+        if shard.holders.iter().all(|holder| shard.nodes.contains(&holder.node)) {
             lost.retain(|node| is_complete(node) || !self.has_presence(*node, Presence::Dead));
         }
         // A holder without a substitute stays. A drained one is of more use than a dead one.

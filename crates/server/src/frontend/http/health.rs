@@ -167,7 +167,7 @@ pub(super) async fn check_all(probe: &Probe, query: &str) -> Result<(), String> 
     }
     check_vote(&status)?;
     in_time(probe, until, check_read(probe)).await.map_err(|why| format!("RANGE ERROR:{why}"))?;
-    for (check, service) in [(HealthCheck::ZooKeeper, ZOOKEEPER), (HealthCheck::Consul, CONSUL)] {
+    for check in [HealthCheck::ZooKeeper, HealthCheck::Consul] {
         if check.applies(probe) && !excluded(check.name()) {
             let outcome = in_time(probe, until, check.run(probe)).await;
             outcome.map_err(|why| format!("{} ERROR:{why}", check.name().to_uppercase()))?;

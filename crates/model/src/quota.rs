@@ -104,6 +104,14 @@ pub fn is_history_too_large(limit: u64, held: u64, history: u64) -> bool {
 }
 
 impl Shortage {
+    /// The bytes of the quota that must be free for it to end.
+    pub(crate) const fn needed(self) -> u64 {
+        match self {
+            Self::Quota { needed, .. } => needed,
+            Self::Memory(_) => 0,
+        }
+    }
+
     /// The alarm that reports it.
     #[must_use]
     pub const fn alarm(self) -> Alarm {

@@ -147,7 +147,10 @@ impl<M: DataModel> Machine<M> {
         let stored = self.data.stored_bytes();
         match space.shortage(stored, growth) {
             Some(shortage) => {
-                let is_lasting = self.shortage.is_some_and(|it| space.confirms(it, stored));
+                // A smaller need takes the place of a larger one, because a compaction may meet it.
+                let is_lasting = self.shortage.is_some_and(|it| {
+                    space.confirms(it, stored) && it.needed() <= shortage.needed()
+                });
                 let effect = if is_lasting || self.data.summary().is_read_only() {
                     AlarmEffect::Keep
                 } else if !space.is_sharded && matches!(shortage, Shortage::Quota { .. }) {

@@ -124,7 +124,7 @@ fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>
     });
 }
 
-/// Whether this node votes in the groups of all members if it should, and none of its groups counts on a predecessor of it.
+/// Whether this node votes in every group in which it should, and no group counts on a predecessor of it.
 /// Until then the loss of another member may cost a quorum.
 pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bool {
     let me = host.own.me;
@@ -141,11 +141,14 @@ pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bo
         })
     };
     // A group promotes a learner that lacks few entries, and those may be all that it has.
-    let holds = |shard: &Shard| match shard.moving {
+    let is_done = |shard: &Shard| match shard.moving {
         true => !shard.holders.iter().any(|holder| is_predecessor(holder.node)),
-        false => host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me)),
+        false => {
+            !shard.nodes.contains(&me)
+                || host.groups.get(shard.group).is_some_and(|it| it.log.members().votes(me))
+        }
     };
     (!metadata.has_role(me, Role::Voter)
         || votes_in(GroupId::METADATA) && votes_in(GroupId::DEFAULT))
-        && metadata.keyspaces().shards().filter(|shard| shard.nodes.contains(&me)).all(holds)
+        && metadata.keyspaces().shards().all(is_done)
 }

@@ -19,6 +19,8 @@ pub(crate) struct SpaceLimits {
     pub(crate) quota: Option<u64>,
     /// Bytes that all replicas of the node may hold together.
     pub(crate) data_bytes: Option<u64>,
+    /// Whether history is kept for a period, which ends early if space is short.
+    pub(crate) has_retention: bool,
 }
 
 /// The limits of this node, and how near it and its peers are to them.
@@ -69,7 +71,6 @@ impl Quotas {
     /// stops the growth of the shard.
     pub(crate) fn space_of(&self, groups: &Groups, Replica { log, .. }: &Replica) -> Space {
         let group = log.sender.group;
-        let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
         let holds = |node: NodeId| log.members().votes(node) || log.members().learns(node);
         let peers = self.short_peers.iter().filter(|(node, _)| holds(**node));
         let mut holders =
@@ -77,8 +78,7 @@ impl Quotas {
         Space {
             node: log.me,
             quota: self.quota_of(groups, group),
-            // Without the metadata it may be, and its alarm must not wait for a command that cannot reach it.
-            is_sharded: keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1),
+            is_sharded: is_sharded(groups, group),
             history_max: holders.clone().filter_map(|(_, it)| it.history_max).min(),
             out_of_memory: holders.find(|(_, it)| it.is_full).map(|(node, _)| node),
         }
@@ -98,6 +98,11 @@ impl Quotas {
         }
     }
 
+    /// Whether the leader of a group compacts its history when space is short. Otherwise only clients do.
+    fn compacts(&self, groups: &Groups, group: GroupId) -> bool {
+        self.limits.has_retention || is_sharded(groups, group)
+    }
+
     /// The groups that this node leads and that have more history than one of their holders has memory for.
     pub(crate) fn with_too_much_history(&self, groups: &Groups) -> Vec<GroupId> {
         if self.history_max.is_none() && self.short_peers.is_empty() {
@@ -107,7 +112,9 @@ impl Quotas {
             let most = self.space_of(groups, replica).history_max;
             most.is_some_and(|most| replica.machine().summary().history > most)
         };
-        let led = groups.range(GroupId::DEFAULT..).filter(|(_, it)| it.log.leads());
+        let led = groups
+            .range(GroupId::DEFAULT..)
+            .filter(|(group, it)| it.log.leads() && self.compacts(groups, *group));
         led.filter(|(_, it)| has_too_much(it)).map(|(group, _)| group).collect()
     }
 
@@ -127,7 +134,7 @@ impl Quotas {
         for (group, replica) in groups.range(GroupId::DEFAULT..) {
             let summary = replica.machine().summary();
             self.used += summary.bytes;
-            if !replica.is_dormant {
+            if summary.history > 0 && !replica.is_dormant && self.compacts(groups, group) {
                 history += summary.history;
                 longest = longest.max(summary.history);
             }
@@ -146,6 +153,13 @@ impl Quotas {
             groups.get_mut(group).into_iter().for_each(|it| it.state.space = Some(space));
         }
     }
+}
+
+/// Whether a group's keyspace has other shards. Without the metadata it may, and its alarm must not wait for a command
+/// that cannot reach it.
+fn is_sharded(groups: &Groups, group: GroupId) -> bool {
+    let keyspace = groups.metadata().and_then(|it| it.keyspaces().of_shard(group));
+    keyspace.map_or(group != GroupId::DEFAULT, |it| it.shards.len() > 1)
 }
 
 /// The node whose memory limit has raised the alarm of a replica's shard.

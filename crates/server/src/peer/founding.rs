@@ -7,34 +7,34 @@ use crate::auth::probe::Probe;
 use crate::error::ServerError;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
 
-/// The file that keeps such a directory from being started again. It holds the address of the caller.
-const MARKER_FILE: &str = "node.refounded";
+/// The file that exists while a node watches for such a call. After one it holds the caller's address, and keeps the
+/// directory from being started again.
+const MARKER_FILE: &str = "node.founded";
 
-/// After this time a cluster is in use, and a stray node of an abandoned one must not stop it.
+/// After a run of this length a cluster is in use, and a stray node of an abandoned one must not stop it.
 const WATCH_TIME: Duration = Duration::from_secs(600);
 
-/// Whether this process may have founded a cluster for the second time.
+/// Whether this node may have founded a cluster for the second time.
 #[derive(Debug, Default)]
 pub(crate) struct Founding {
     /// It has founded a cluster lately, which has never had another member.
-    is_alone: AtomicBool,
+    is_alone: watch::Sender<bool>,
     /// The address of the last caller that belongs to a cluster with the same id.
     caller: watch::Sender<Option<IpAddr>>,
 }
 
 impl Founding {
     pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.is_alone.store(is_alone, Ordering::Relaxed);
+        self.is_alone.send_replace(is_alone);
     }
 
     pub(super) fn is_alone(&self) -> bool {
-        self.is_alone.load(Ordering::Relaxed)
+        *self.is_alone.borrow()
     }
 
     pub(super) fn on_caller(&self, from: IpAddr) {
@@ -43,32 +43,52 @@ impl Founding {
 
     /// Waits for a member of an earlier cluster, and marks the directory. `None` if none has called in time.
     pub(crate) async fn find_earlier(&self, probe: &Probe, data_dir: &Path) -> Option<ServerError> {
-        let mut callers = self.caller.subscribe();
-        let find = async {
-            loop {
-                callers.changed().await.ok()?;
-                // A member that was just added may call before the transport knows it.
-                let is_only = probe.members().await.is_ok_and(|(_, members)| members.len() == 1);
-                if is_only && self.is_alone() {
-                    return *callers.borrow();
-                }
+        let marker = data_dir.join(MARKER_FILE);
+        let mark = |content: &str| {
+            if let Err(why) = std::fs::write(&marker, content) {
+                warn!(%why, "cannot mark the data directory");
             }
         };
-        let caller = timeout(WATCH_TIME, find).await;
-        // It stays set after a call, so that no message of the other cluster reaches this one.
-        let caller = caller.inspect_err(|_| self.set_alone(false)).ok()??.to_string();
-        if let Err(why) = std::fs::write(data_dir.join(MARKER_FILE), &caller) {
-            warn!(%why, "cannot mark the data directory");
+        if self.is_alone() {
+            mark("");
         }
-        Some(ServerError::FoundedTwice { caller, marker: data_dir.join(MARKER_FILE) })
+        let mut is_alone = self.is_alone.subscribe();
+        let caller = tokio::select! {
+            Some(caller) = self.stranger(probe) => caller.to_string(),
+            _ = timeout(WATCH_TIME, is_alone.wait_for(|it| !it)) => {
+                self.set_alone(false);
+                // It does not exist at later starts.
+                let _ = std::fs::remove_file(&marker);
+                return None;
+            }
+        };
+        mark(&caller);
+        Some(ServerError::FoundedTwice { caller, marker })
+    }
+
+    /// The address of the first caller that is no member.
+    async fn stranger(&self, probe: &Probe) -> Option<IpAddr> {
+        let mut callers = self.caller.subscribe();
+        loop {
+            callers.changed().await.ok()?;
+            // A member that was just added may call before the transport knows it.
+            let is_only = probe.members().await.is_ok_and(|(_, members)| members.len() == 1);
+            if is_only && self.is_alone() {
+                return *callers.borrow();
+            }
+        }
     }
 }
 
-/// Fails for a directory that [`Founding::find_earlier`] has marked.
-pub(crate) fn check_marker(data_dir: &Path) -> Result<(), ServerError> {
+/// Whether the node in this directory still watched for an earlier cluster when it stopped.
+///
+/// # Errors
+/// [`Founding::find_earlier`] has found one.
+pub(crate) fn was_watching(data_dir: &Path) -> Result<bool, ServerError> {
     let marker = data_dir.join(MARKER_FILE);
     match std::fs::read_to_string(&marker) {
+        Ok(caller) if caller.is_empty() => Ok(true),
         Ok(caller) => Err(ServerError::FoundedTwice { caller, marker }),
-        Err(_) => Ok(()),
+        Err(_) => Ok(false),
     }
 }

@@ -21,7 +21,7 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
-use crate::peer::founding::{Founding, check_marker};
+use crate::peer::founding::{Founding, was_watching};
 use crate::peer::join::find_current_id;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -117,8 +117,7 @@ impl Server {
     ) -> Result<Self, ServerError> {
         let transport = TlsContexts::load(config)?;
         let root_password = config.root_password()?;
-        check_marker(&config.data_dir)?;
-        let is_new = origin_in(&config.data_dir).is_none();
+        let is_new = was_watching(&config.data_dir)? || origin_in(&config.data_dir).is_none();
         let (disk, booted) = open(config)?;
         let is_alone = is_new && booted.peers.is_empty();
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;

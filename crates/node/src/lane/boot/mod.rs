@@ -354,7 +354,11 @@ fn assemble(
         protocol: bootstrap.protocol,
         timing: options.timing,
         retention: retention(options),
-        space: SpaceLimits { quota: options.quota, data_bytes: options.data_bytes_max },
+        space: SpaceLimits {
+            quota: options.quota,
+            data_bytes: options.data_bytes_max,
+            has_retention: options.keep_history.is_some(),
+        },
         limits: Limits {
             service: model::Limits {
                 session_ttl_min: session_ttl_min(options.timing.election),

@@ -3,7 +3,7 @@
 use super::site::REPLACE_AFTER;
 use super::{Keyspace, Site, WayIn, rows};
 use crate::harness::plain;
-use crate::scaling::{id, metadata, voters};
+use crate::scaling::{id, lane, metadata, voters};
 use base::GroupId;
 use base::limits::REPLICAS_USUAL;
 use metadata::keyspace::KeyspaceChange;
@@ -33,16 +33,23 @@ fn replicas_follow_the_size_of_the_cluster(site: &mut Site) {
 /// The largest cluster loses one member, and then two at once although only one is spare.
 fn dead_holders_are_replaced_while_members_are_left(site: &mut Site) {
     let rounds: &[usize] = if site.running().len() == 9 { &[1, 2] } else { &[1] };
+    let wanted = Keyspace::ALL.map(|keyspace| site.voters(keyspace));
     for deaths in rounds {
+        // The keyspace with one shard always has a spare member.
         let holders = site.nodes(Keyspace::Consul, WayIn::Follower);
-        holders.into_iter().take(*deaths).for_each(|at| site.cluster.kill(at));
+        let of_one_shard = site.nodes(Keyspace::OneShard, WayIn::Follower)[0];
+        let others = holders
+            .into_iter()
+            .filter(|at| !lane(&site.cluster, *at).holds(site.group(Keyspace::OneShard)));
+        let victims: Vec<_> = [of_one_shard].into_iter().chain(others).take(*deaths).collect();
+        victims.into_iter().for_each(|at| site.cluster.kill(at));
         site.wait(REPLACE_AFTER + Duration::from_secs(2));
         site.settle();
         let running: Vec<_> = site.running().into_iter().map(|at| id(&site.cluster, at)).collect();
-        for keyspace in Keyspace::ALL {
+        for (keyspace, wanted) in Keyspace::ALL.into_iter().zip(wanted) {
             let all = voters(&site.cluster, site.group(keyspace)).unwrap();
             let alive = all.iter().filter(|node| running.contains(node)).count();
-            assert_eq!(alive, all.len().min(running.len()), "{keyspace:?}");
+            assert_eq!(alive, wanted.min(running.len()), "{keyspace:?}");
         }
     }
     site.assert_serves();

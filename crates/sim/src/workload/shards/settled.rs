@@ -6,6 +6,7 @@ use crate::workload::{Driver, Workload};
 use crate::world::{Observed, World};
 use etcd::{Command, DeleteRange, KeyRange};
 use metadata::keyspace::{Keyspace, ServiceKind};
+use model::contract::Response as _;
 use node::event::{Body, Caller, Request, Response};
 
 /// The deadline of each check, in election timeouts.
@@ -23,7 +24,7 @@ impl Workload for SettledWorkload {
     fn on_observed(&mut self, observed: &Observed, _world: &mut World) {
         if let Observed::Response { id, response, .. } = observed
             && let Some(sent) = self.pending.take(*id)
-            && matches!(response, Response::Error(_))
+            && is_failure(response)
         {
             self.unsent.push((sent.node, sent.kind));
         }
@@ -54,6 +55,13 @@ impl Workload for SettledWorkload {
             let again = driver.world.now() + election;
             driver.run_until(self, again, |it, _| it.unsent.is_empty());
         }
+    }
+}
+
+fn is_failure(response: &Response) -> bool {
+    match response {
+        Response::Service(response) => !response.is_ok(),
+        other => matches!(other, Response::Error(_)),
     }
 }
 

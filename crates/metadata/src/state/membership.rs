@@ -31,10 +31,17 @@ impl Metadata {
     }
 
     /// How many members vote at most. It is below the limit if that many votes would give half of them or more to one
-    /// zone, and fewer would not: zones of 4, 2 and 1 members have 5 votes.
+    /// zone, and fewer would not: zones of 4, 2 and 1 members have 5 votes. Members that are dead or drained
+    /// give up their votes, so the rule must also hold without them.
     pub fn voters_max(&self) -> usize {
+        let stays =
+            |it: &Member| it.presence != Presence::Dead && !self.keyspaces.is_drained(it.id);
+        self.voters_max_of(|_| true).min(self.voters_max_of(stays))
+    }
+
+    fn voters_max_of(&self, counts: impl Fn(&Member) -> bool) -> usize {
         let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
-        for member in self.all().filter(|member| member.may_hold()) {
+        for member in self.all().filter(|member| member.may_hold() && counts(member)) {
             *sizes.entry(&member.site.zone).or_default() += 1;
         }
         // A member without a zone may be about to publish one.

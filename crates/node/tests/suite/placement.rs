@@ -199,3 +199,26 @@ fn moves_that_wait_for_one_member_do_not_hold_up_the_repair_of_other_shards() {
         lacking.iter().all(|old| keyspaces.shard(old.group).unwrap().since(dead).is_none())
     });
 }
+
+/// The vote went to the largest zone, which then had four of seven.
+#[test]
+#[ignore = "long"]
+fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
+    for is_drained in [true, false] {
+        let mut cluster = started(9, |name, seed| in_zone("abcababaa", name, seed));
+        let node = id(&cluster, 1);
+        if is_drained {
+            cluster
+                .answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+        } else {
+            cluster.kill(1);
+        }
+        wait(&mut cluster, 4 * REPLACE_AFTER);
+        let zone = |node: &NodeId| metadata(&cluster).member(*node).unwrap().site.zone.clone();
+        let voters = voters(&cluster, GroupId::DEFAULT).unwrap();
+        let mut zones: Vec<_> = voters.iter().map(zone).collect();
+        zones.sort();
+        assert_eq!(zones.concat(), "aabbc");
+        assert!(!voters.contains(&node));
+    }
+}

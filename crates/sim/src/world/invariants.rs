@@ -40,8 +40,8 @@ impl Invariants {
             replicas: ReplicaCountChecker::default(),
             voters: VoterCountChecker::default(),
             voters_wanted: match params.repair.voters.map_or(usize::MAX, usize::from) {
-                // Of four votes, one of three zones would have half.
-                4 if params.zones == 3 => 3,
+                // More votes can give one of three zones half of them, once members are dead or drained.
+                wanted if params.zones == 3 => wanted.min(3),
                 wanted => wanted,
             },
             changes_members: params.changes_members(),

@@ -53,9 +53,11 @@ impl Founding {
             mark("");
         }
         let mut is_alone = self.is_alone.subscribe();
+        // The value must not stay borrowed, because it is set below.
+        let has_peer = async { drop(is_alone.wait_for(|it| !it).await) };
         let caller = tokio::select! {
             Some(caller) = self.stranger(probe) => caller.to_string(),
-            _ = timeout(WATCH_TIME, is_alone.wait_for(|it| !it)) => {
+            _ = timeout(WATCH_TIME, has_peer) => {
                 self.set_alone(false);
                 // It does not exist at later starts.
                 let _ = std::fs::remove_file(&marker);

@@ -139,7 +139,9 @@ fn the_emptied_founder_of_a_cluster_that_began_with_one_member_stops_and_says_ho
     };
     let call = |at: usize, words: &[&str]| run(&[&["--endpoints", &clients[at]], words].concat());
     let start = |at: usize, join: Option<usize>| {
-        let running = Running::start(server(at, join));
+        let mut command = server(at, join);
+        command.stderr(std::process::Stdio::null());
+        let running = Running::start(command);
         let port = clients[at].rsplit_once(':').unwrap().1.parse().unwrap();
         wait_until("it is ready", || {
             consul::call(port, "GET /readyz", "", PATIENCE).is_some_and(|it| it.status == 200)

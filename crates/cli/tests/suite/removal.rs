@@ -22,7 +22,7 @@ fn sharded(name: &str, nodes: usize) -> (Cluster, Vec<String>) {
     let cluster = Cluster::up_with(name, nodes, &[]);
     let endpoints = cluster.endpoints();
     let shards = SHARDS.to_string();
-    at(&endpoints, &["keyspace", "create", "orders", "--shards", &shards]).ok();
+    at(&endpoints, &["keyspace", "create", "orders", "--shards", &shards, "--replicas", "3"]).ok();
     (cluster, endpoints)
 }
 

@@ -156,3 +156,23 @@ fn a_keyspace_that_may_have_keys_is_deleted_only_by_force() {
     assert!(removal.err.contains("orders may have keys"), "{removal:?}");
     at(&cluster, &["keyspace", "rm", "orders", "--force"]).ok();
 }
+
+/// The client waited for a linearizable list of the keyspaces.
+#[test]
+fn shard_takes_writes_while_the_voters_have_no_quorum() {
+    let cluster = Cluster::up("shards-no-voters", 3);
+    let at = |name: &str, words: &[&str]| {
+        let endpoint = cluster.node(name).endpoint;
+        crate::harness::run(&[&["--endpoints", &endpoint], words].concat()).ok()
+    };
+    at("n1", &["keyspace", "create", "orders", "--shards", "1", "--replicas", "1"]);
+    at("n1", &["--keyspace", "orders", "put", "key", "before"]);
+    let shards = at("n1", &["shard", "ls", "orders"]);
+    let names = ["n1", "n2", "n3"];
+    let holder = names.into_iter().find(|name| shards.contains(name)).unwrap();
+    at(holder, &["--keyspace", "orders", "get", "key"]);
+    for name in names.into_iter().filter(|name| *name != holder) {
+        cluster.dev(&["kill", name]).ok();
+    }
+    at(holder, &["--keyspace", "orders", "put", "key", "after"]);
+}

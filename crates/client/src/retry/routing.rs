@@ -135,12 +135,18 @@ impl Client {
             let map = ShardMap::single(leader, members.into_values().collect());
             return Ok(self.context.shard_map.store(map));
         };
-        let list = |connection| async {
-            KeyspacesClient::new(connection).list(ListKeyspacesRequest::default()).await
-        };
-        let all = self.read(list).await?.keyspaces;
+        // A shard works without a leader of the metadata. Only that knows for sure that a keyspace does not exist.
+        let mut found = None;
+        for serializable in [true, false] {
+            let list = |connection| async move {
+                KeyspacesClient::new(connection).list(ListKeyspacesRequest { serializable }).await
+            };
+            found = self.read(list).await?.keyspaces.into_iter().find(|it| it.name == *name);
+            if found.is_some() {
+                break;
+            }
+        }
         // If the keyspace does not exist, the call itself gets that error.
-        let found = all.into_iter().find(|keyspace| keyspace.name == *name);
         Ok(self.context.shard_map.store(ShardMap::of(&found.unwrap_or_default(), member)))
     }
 

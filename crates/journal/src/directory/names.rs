@@ -7,11 +7,14 @@ use crate::disk::{Disk, DiskError, DiskOp};
 /// The files that say whose directory it is, and whether that node may vote.
 const IDENTITY_FILES: [&str; 3] = [identity::FILE, identity::NEXT_FILE, identity::NON_VOTING_FILE];
 
+/// The marker of a new cluster of one that watches for an earlier cluster with its id.
+pub const FOUNDED_FILE: &str = "node.founded";
+
 /// Whether a node makes files of exactly this name.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
-        || [lost::MARK_FILE, lost::DIVERGED_FILE].contains(&name)
+        || [lost::MARK_FILE, lost::DIVERGED_FILE, FOUNDED_FILE].contains(&name)
         || lost::is_log(name)
         || lost::is_quarantined(name)
         || checkpoint::group_of(name).is_some()

@@ -2,19 +2,19 @@
 //!
 //! The founder of a cluster that began with one member asks nobody before it founds. On an empty disk it founds a second
 //! cluster, with the same ids. It learns that only when a member of the first one calls, as each does every few seconds.
+//!
+//! [`FOUNDED_FILE`] exists while the node watches for such a call. After one it holds the caller's address, and keeps the
+//! directory from being started again.
 
 use crate::auth::probe::Probe;
 use crate::error::ServerError;
+use node::lane::boot::FOUNDED_FILE;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
-
-/// The file that exists while a node watches for such a call. After one it holds the caller's address, and keeps the
-/// directory from being started again.
-const MARKER_FILE: &str = "node.founded";
 
 /// After a run of this length a cluster is in use, and a stray node of an abandoned one must not stop it.
 const WATCH_TIME: Duration = Duration::from_secs(600);
@@ -43,7 +43,7 @@ impl Founding {
 
     /// Waits for a member of an earlier cluster, and marks the directory. `None` if none has called in time.
     pub(crate) async fn find_earlier(&self, probe: &Probe, data_dir: &Path) -> Option<ServerError> {
-        let marker = data_dir.join(MARKER_FILE);
+        let marker = data_dir.join(FOUNDED_FILE);
         let mark = |content: &str| {
             if let Err(why) = std::fs::write(&marker, content) {
                 warn!(%why, "cannot mark the data directory");
@@ -87,7 +87,7 @@ impl Founding {
 /// # Errors
 /// [`Founding::find_earlier`] has found one.
 pub(crate) fn was_watching(data_dir: &Path) -> Result<bool, ServerError> {
-    let marker = data_dir.join(MARKER_FILE);
+    let marker = data_dir.join(FOUNDED_FILE);
     match std::fs::read_to_string(&marker) {
         Ok(caller) if caller.is_empty() => Ok(true),
         Ok(caller) => Err(ServerError::FoundedTwice { caller, marker }),

@@ -4,6 +4,7 @@ use crate::world::{World, put, range};
 use proto::client::MaintenanceClient;
 use proto::client::WatchClient;
 use proto::etcdserverpb as wire;
+use server::error::ServerError;
 use std::fs;
 use std::time::Instant;
 use tokio::sync::mpsc;
@@ -150,7 +151,7 @@ fn slow_watcher_blocks_no_write_and_later_gets_all_events_in_order() {
     wait_until(|| number(&world, "etcd_debugging_mvcc_slow_watcher_total") < 1.0);
 }
 
-/// It has forgotten what it promised, so it follows and never leads.
+/// It has forgotten what it promised, so its id is retired.
 #[test]
 fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
     let mut world = World::new("emptied", 3);
@@ -174,8 +175,13 @@ fn leadership_is_not_moved_to_a_node_whose_disk_was_emptied() {
     world.nodes[emptied].kill();
     fs::remove_dir_all(&world.nodes[emptied].config.data_dir).unwrap();
     world.nodes[emptied].start();
-    world.ready();
-    assert_eq!(world.get(emptied, "k").as_deref(), Some("kept"));
+    let why = world.run(world.nodes[emptied].server.as_ref().unwrap().ended());
+    assert!(
+        matches!(&why, ServerError::Rejoin { joining, .. } if joining.me.0 != target_id),
+        "{why}"
+    );
+    world.nodes[emptied].kill();
+    assert_eq!(world.get(leader(&world), "k").as_deref(), Some("kept"));
     let refused = loop {
         let mut upkeep = MaintenanceClient::new(world.channel(leader(&world)));
         let refused = world.run(upkeep.move_leader(wire::MoveLeaderRequest { target_id }));

@@ -113,6 +113,7 @@ fn corruption_on_a_majority_halts_the_group_without_wrong_responses() {
         let refused = it.checker == "start" && it.what.contains("is damaged");
         refused
             || it.checker == "start" && it.what.contains("damaged checkpoints")
+            || it.checker == "members" && it.what.contains("does not vote again")
             || it.checker == "live"
     };
     for report in &caught {

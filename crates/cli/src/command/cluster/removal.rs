@@ -34,19 +34,23 @@ pub(crate) async fn remove(
         without = ask_until_gone(id, context) => without?,
         Err(why) = report_progress(id, name, context, out) => return Err(why),
     };
-    let after = holders(context.client.keyspaces().await?.keyspaces);
-    let fewer = |(group, nodes): &(&u64, &Vec<u64>)| {
-        after.get(*group).is_some_and(|now| now.len() < nodes.len())
-    };
-    match before.iter().filter(fewer).count() {
-        0 => {}
-        count => {
-            let text = format!(
-                "{name} was unreachable and was removed without draining; shards that lost a replica: {count}\n  \
-                 try: trimaran status --wait\n"
-            );
-            write(out, text)?;
+    let mut lacking = 0;
+    for keyspace in context.client.keyspaces().await?.keyspaces {
+        let has_fewer =
+            |it: &&Shard| before.get(&it.group).is_some_and(|nodes| it.nodes.len() < nodes.len());
+        let fewer: Vec<&Shard> = keyspace.shards.iter().filter(has_fewer).collect();
+        let replicas = keyspace.replicas as usize;
+        lacking += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
+        if fewer.iter().any(|it| it.nodes.len() >= replicas) {
+            write(out, format!("{} has one replica fewer now: {replicas}\n", keyspace.name))?;
         }
+    }
+    if lacking > 0 {
+        let text = format!(
+            "{name} was unreachable and was removed without draining; shards that lost a replica: {lacking}\n  \
+             try: trimaran status --wait\n"
+        );
+        write(out, text)?;
     }
     Ok(without)
 }

@@ -9,6 +9,7 @@ rows!(
     every_way_in_writes_reads_and_watches,
     writes_find_the_new_leader_when_the_old_one_is_cut_off_from_its_followers,
     weak_reads_at_one_node_never_go_back,
+    watches_go_on_soon_after_the_leader_falls_silent,
 );
 
 /// Long enough for a leader to notice that it has no quorum, and for its followers to elect another.
@@ -65,5 +66,27 @@ fn weak_reads_at_one_node_never_go_back(site: &mut Site) {
         site.cluster.heal();
         site.settle();
         assert_eq!(client.read(site, KEY, Consistency::EVENTUAL), Ok(Some("new".into())));
+    }
+}
+
+fn watches_go_on_soon_after_the_leader_falls_silent(site: &mut Site) {
+    for keyspace in Keyspace::ALL {
+        let leader = site.nodes(keyspace, WayIn::Leader)[0];
+        let writer = site.client(keyspace, WayIn::Follower).unwrap();
+        let others = site.running().into_iter().filter(|at| *at != leader);
+        let watches: Vec<_> =
+            others.map(|at| (at, Client { keyspace, at }.watch(site, KEY))).collect();
+        site.wait(Duration::from_secs(1));
+        site.cluster.cut = Some(leader);
+        site.wait(Duration::from_secs(2));
+        assert_eq!(writer.write(site, KEY, "after the cut"), Ok(()), "{writer:?}");
+        site.wait(Duration::from_secs(1));
+        for (at, watch) in watches {
+            let mut events = site.cluster.watched.iter().filter(|(key, _)| *key == watch);
+            let has_change = events.any(|(_, event)| matches!(event, WatchEvent::Changes { .. }));
+            assert!(has_change, "{keyspace:?} at {at}");
+        }
+        site.cluster.cut = None;
+        site.settle();
     }
 }

@@ -54,7 +54,9 @@ impl Metadata {
         };
         let most = self.voters_limit().min(sizes.values().sum());
         let best = (1..=most).rev().find(survives_any_zone);
-        best.filter(|best| *best < most).unwrap_or(self.voters_limit())
+        // If all members fit, the next one that joins may vote. The votes of the others must not come back.
+        let has_others = self.all().any(|member| member.may_hold() && !counts(member));
+        best.filter(|best| *best < most || has_others).unwrap_or(self.voters_limit())
     }
 
     /// Whether one more member may vote.

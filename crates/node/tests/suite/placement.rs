@@ -222,3 +222,22 @@ fn no_zone_has_half_of_the_votes_after_a_member_is_drained_or_dead() {
         assert!(!voters.contains(&node));
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn surplus_votes_go_without_a_standby_and_do_not_return_to_drained_members() {
+    let mut cluster = started(7, |name, seed| in_zone("abcabca", name, seed));
+    let zones = |cluster: &mut Cluster| {
+        wait(cluster, 4 * REPLACE_AFTER);
+        let zone = |node: &NodeId| metadata(cluster).member(*node).unwrap().site.zone.clone();
+        let mut zones: Vec<_> =
+            voters(cluster, GroupId::DEFAULT).unwrap().iter().map(zone).collect();
+        zones.sort();
+        zones.concat()
+    };
+    cluster.kill(1);
+    assert_eq!(zones(&mut cluster), "aabcc");
+    let node = id(&cluster, 6);
+    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+    assert_eq!(zones(&mut cluster), "aabcc");
+}

@@ -44,14 +44,6 @@ impl Founding {
     /// Waits for a member of an earlier cluster, and marks the directory. `None` if none has called in time.
     pub(crate) async fn find_earlier(&self, probe: &Probe, data_dir: &Path) -> Option<ServerError> {
         let marker = data_dir.join(FOUNDED_FILE);
-        let mark = |content: &str| {
-            if let Err(why) = std::fs::write(&marker, content) {
-                warn!(%why, "cannot mark the data directory");
-            }
-        };
-        if self.is_alone() {
-            mark("");
-        }
         let mut is_alone = self.is_alone.subscribe();
         // The value must not stay borrowed, because it is set below.
         let has_peer = async { drop(is_alone.wait_for(|it| !it).await) };
@@ -64,7 +56,7 @@ impl Founding {
                 return None;
             }
         };
-        mark(&caller);
+        mark(data_dir, &caller);
         Some(ServerError::FoundedTwice { caller, marker })
     }
 
@@ -79,6 +71,13 @@ impl Founding {
                 return *callers.borrow();
             }
         }
+    }
+}
+
+/// Writes the marker: empty for a node that watches, or with the address of a caller.
+pub(crate) fn mark(data_dir: &Path, caller: &str) {
+    if let Err(why) = std::fs::write(data_dir.join(FOUNDED_FILE), caller) {
+        warn!(%why, "cannot mark the data directory");
     }
 }
 

@@ -21,7 +21,7 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
-use crate::peer::founding::{Founding, was_watching};
+use crate::peer::founding::{Founding, mark, was_watching};
 use crate::peer::join::find_current_id;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -120,6 +120,9 @@ impl Server {
         let is_new = was_watching(&config.data_dir)? || origin_in(&config.data_dir).is_none();
         let (disk, booted) = open(config)?;
         let is_alone = is_new && booted.peers.is_empty();
+        if is_alone {
+            mark(&config.data_dir, "");
+        }
         let Booted { lane, cluster, me, incarnation, peers, damaged, .. } = booted;
         let inbox = Arc::new(Inbox::new());
         let node_view = Arc::new(NodeView::new(cluster, me));

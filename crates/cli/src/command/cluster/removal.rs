@@ -42,7 +42,7 @@ pub(crate) async fn remove(
         let replicas = keyspace.replicas as usize;
         lacking += fewer.iter().filter(|it| it.nodes.len() < replicas).count();
         if fewer.iter().any(|it| it.nodes.len() >= replicas) {
-            write(out, format!("{} has one replica fewer now: {replicas}\n", keyspace.name))?;
+            write(out, format!("{} has fewer replicas now: {replicas}\n", keyspace.name))?;
         }
     }
     if lacking > 0 {

@@ -55,6 +55,12 @@ impl VoterSelection<'_> {
         let may_move = |it: &Member| moving.is_empty() || moving.contains(&it.id);
         let is_dead = |it: &Member| it.presence == Presence::Dead && !view.is_reachable(it.id);
         if let Some(dead) = voters.iter().find(|it| may_act && is_dead(it) && may_move(it)) {
+            if moving.is_empty()
+                && voters.len() > view.metadata.voters_max()
+                && self.is_possible(members::Change::Remove(dead.id))
+            {
+                return Some((Some(dead.id), None, Reason::Dead { node: dead.id }));
+            }
             let to = self.successor(Some(dead))?;
             return Some((Some(dead.id), Some(to.id), Reason::Dead { node: dead.id }));
         }

@@ -71,5 +71,6 @@ fn member_can_be_drained_while_three_are_left(site: &mut Site) {
     let response = site.cluster.answer(0, plain(drain));
     assert!(!matches!(response, Response::KeyspaceUnchanged(_)), "{response:?}");
     site.cluster.run(|it| !metadata(it).keyspaces().has_holder(node));
+    site.settle();
     site.assert_serves();
 }

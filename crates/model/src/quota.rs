@@ -1,4 +1,4 @@
-//! The rule of the quota, for every data model: whether a write fits, and when a shard has room again.
+//! The rule of the quota, for every data model: whether a write fits, and when a shard has free space again.
 //!
 //! The node that proposes a write decides, with its own [`Space`]. If the write does not fit, a [`Refusal`] takes its
 //! place in the log. Applying that raises the alarm and uses up the write's number; it looks at no limit, so replicas with
@@ -29,7 +29,7 @@ pub struct Space {
     pub out_of_memory: Option<NodeId>,
 }
 
-/// Why a shard refuses to grow. It is reported as an alarm, which the leader clears once there is room.
+/// Why a shard refuses to grow. It is reported as an alarm, which the leader clears once there is free space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Shortage {
     /// A write did not fit in the quota.
@@ -56,7 +56,7 @@ pub struct Refusal {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum AlarmEffect {
-    /// It is raised until the shard has room again.
+    /// It is raised until the shard has free space again.
     Raise = 0,
     /// It may stay until it is disarmed: see [`crate::contract::DataModel::latch_alarm`].
     Latch = 1,

@@ -69,6 +69,20 @@ impl Summary {
     }
 }
 
+impl AlarmKind {
+    /// The inverse of `kind as u8`.
+    ///
+    /// # Errors
+    /// No kind has this code.
+    pub fn from_code(code: u8) -> Read<Self> {
+        match code {
+            1 => Ok(Self::NoSpace),
+            2 => Ok(Self::Corrupt),
+            other => invalid("kind of alarm", other),
+        }
+    }
+}
+
 impl Codec for Alarm {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_varint(self.member);
@@ -77,11 +91,6 @@ impl Codec for Alarm {
 
     fn take(reader: &mut Reader) -> Read<Self> {
         let member = reader.varint()?;
-        let kind = match reader.u8()? {
-            1 => AlarmKind::NoSpace,
-            2 => AlarmKind::Corrupt,
-            other => return invalid("kind of alarm", other),
-        };
-        Ok(Self { member, kind })
+        Ok(Self { member, kind: AlarmKind::from_code(reader.u8()?)? })
     }
 }

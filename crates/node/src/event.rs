@@ -497,7 +497,7 @@ pub enum Note {
         group: GroupId,
         /// The name of its keyspace.
         keyspace: String,
-        /// The gravest of its alarms.
+        /// Its most severe alarm.
         kind: model::AlarmKind,
         /// The node whose memory limit has raised it, if one has.
         out_of_memory: Option<NodeId>,
@@ -636,7 +636,7 @@ pub enum RepairStep {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplacementObstacle {
     /// Another process runs as that member.
-    Twin,
+    DuplicateProcess,
     /// This shard has no majority without the lost disk.
     Shard(GroupId),
     /// The cluster has weighted votes or flexible quorums.

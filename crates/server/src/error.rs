@@ -120,14 +120,14 @@ pub enum ServerError {
          obsolete; to rejoin, add it again unless `member list` shows it, and start it with an empty directory"
     )]
     Removed,
-    /// The node began a cluster of one on an empty directory, while the cluster that it had founded before still runs.
+    /// The node began a cluster of one on an empty directory, while the cluster that it had bootstrapped before still runs.
     #[error(
-        "this node has founded a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
+        "this node has bootstrapped a new, empty cluster, but a member of its earlier cluster still runs at {caller}\n  try: \
          move the data directory away, and start with --join HOST:PORT, the client address of such a member\n  or, to give \
          up the earlier cluster: stop all its members, and delete {}",
         marker.display()
     )]
-    FoundedTwice {
+    BootstrappedTwice {
         /// The IP address of that member.
         caller: String,
         /// The file that keeps the directory from being started.

@@ -57,12 +57,12 @@ impl State {
         each!(State(it) = self => Ok(it.apply(index, log_time, body, is_awaited)?.map(|it| it.map(Into::into))))
     }
 
-    /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has words for alarms, so its
+    /// Reads the state as it is; `None` if the query is for another service. Only etcd's API has alarms, so its
     /// query lists those of every service.
     #[must_use]
     pub fn query(&self, query: &Query) -> Option<ServiceResponse> {
         if matches!(query, Query::Etcd(etcd::Query::Alarms)) {
-            return Some(self.in_etcd_words(etcd::OpResult::Alarms(self.summary().alarms)));
+            return Some(self.etcd_response(etcd::OpResult::Alarms(self.summary().alarms)));
         }
         each!(State(it) = self, Query(query) = query => Some(it.query(query).into()), else None)
     }
@@ -70,12 +70,12 @@ impl State {
     /// The response to a command of another service. There is one only to etcd's command to disarm: the alarms of other
     /// services clear by themselves, so it succeeds and changes nothing.
     #[must_use]
-    pub fn answer_foreign(&self, command: &Command) -> Option<ServiceResponse> {
+    pub fn respond_to_other_service(&self, command: &Command) -> Option<ServiceResponse> {
         let disarms = matches!(command, Command::Etcd(etcd::Command::Alarm(it)) if !it.raise);
-        disarms.then(|| self.in_etcd_words(etcd::OpResult::Alarm(Vec::new())))
+        disarms.then(|| self.etcd_response(etcd::OpResult::Alarm(Vec::new())))
     }
 
-    fn in_etcd_words(&self, result: etcd::OpResult) -> ServiceResponse {
+    fn etcd_response(&self, result: etcd::OpResult) -> ServiceResponse {
         etcd::Response { revision: self.revision(), result: Ok(result) }.into()
     }
 

@@ -101,7 +101,11 @@ fn full_keyspaces_of_etcd_take_writes_through_the_proxy_after_the_remedy() {
         assert!(call(&["alarm", "list"]).ok().contains("alarm:NOSPACE"));
         assert_reported(endpoint, keyspace);
 
-        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains("delete keys"));
+        let deletion = match shards {
+            "1" => "delete keys, or",
+            _ => "delete keys (a range needs del --each-shard), or",
+        };
+        assert!(remedy(endpoint, &format!("keyspace set {keyspace}")).contains(deletion));
         (0..stored).for_each(|number| drop(call(&["del", &format!("k{number}")]).ok()));
         call(&["alarm", "disarm"]).ok();
         wait_until("it takes writes", || put("after", "v"));

@@ -8,13 +8,13 @@ use crate::disk::{Disk, DiskError, DiskOp};
 const IDENTITY_FILES: [&str; 3] = [identity::FILE, identity::NEXT_FILE, identity::NON_VOTING_FILE];
 
 /// The marker of a new cluster of one that watches for an earlier cluster with its id.
-pub const FOUNDED_FILE: &str = "node.founded";
+pub const BOOTSTRAPPED_FILE: &str = "node.bootstrapped";
 
 /// Whether a node makes files of exactly this name.
 #[must_use]
 pub fn is_own(name: &str) -> bool {
     IDENTITY_FILES.contains(&name)
-        || [lost::MARK_FILE, lost::DIVERGED_FILE, FOUNDED_FILE].contains(&name)
+        || [lost::MARK_FILE, lost::DIVERGED_FILE, BOOTSTRAPPED_FILE].contains(&name)
         || lost::is_log(name)
         || lost::is_quarantined(name)
         || checkpoint::group_of(name).is_some()

@@ -331,11 +331,16 @@ impl Shard {
     /// Whether the reachable nodes are a majority both of all holders and of those from before the current move. New
     /// holders may have no data yet.
     pub fn has_majority(&self, is_reachable: impl Fn(NodeId) -> bool) -> bool {
-        let of = |holders: Vec<&Holder>| {
-            2 * holders.iter().filter(|holder| is_reachable(holder.node)).count() > holders.len()
+        let of = |nodes: Vec<NodeId>| {
+            2 * nodes.iter().filter(|node| is_reachable(**node)).count() > nodes.len()
         };
-        let old = self.holders.iter().filter(|holder| holder.since <= self.settled);
-        of(self.holders.iter().collect()) && of(old.collect())
+        of(self.holders.iter().map(|holder| holder.node).collect())
+            && of(self.complete_holders().collect())
+    }
+
+    /// The holders from before the current move. The others may have no data yet.
+    pub fn complete_holders(&self) -> impl Iterator<Item = NodeId> {
+        self.holders.iter().filter(|holder| holder.since <= self.settled).map(|holder| holder.node)
     }
 
     /// The index at which a node became a holder.

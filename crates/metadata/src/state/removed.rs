@@ -13,9 +13,7 @@ impl Keyspaces {
         is_member: impl Fn(NodeId) -> bool,
     ) -> bool {
         self.shards().any(|shard| {
-            let whole = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
-            let whole = whole.filter(|holder| is_member(holder.node));
-            shard.nodes == [node] || whole.map(|holder| holder.node).eq([node])
+            shard.nodes == [node] || shard.complete_holders().filter(|it| is_member(*it)).eq([node])
         })
     }
 

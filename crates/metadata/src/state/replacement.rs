@@ -22,8 +22,7 @@ impl Metadata {
     ) -> Option<GroupId> {
         let counts = |other: NodeId| other != node && self.has(other) && is_up(other);
         let needs = |shard: &&Shard| {
-            let complete = shard.holders.iter().filter(|holder| holder.since <= shard.settled);
-            let complete: Vec<NodeId> = complete.map(|holder| holder.node).collect();
+            let complete: Vec<NodeId> = shard.complete_holders().collect();
             let others = complete.iter().filter(|other| counts(**other)).count();
             complete.contains(&node) && 2 * others <= complete.len()
         };

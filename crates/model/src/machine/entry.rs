@@ -4,7 +4,7 @@
 //! ```text
 //! body      format u8 = 2 | envelope | service u8 | service 0: auth revision v | 254: nothing | 255: refusal
 //!           | otherwise: its command
-//! refusal   node v | 1 and needed bytes v, or 2 for memory | may latch u8
+//! refusal   node v | 1 and needed bytes v, or 2 for memory | effect on the alarm u8
 //! ```
 
 use crate::codec::{Codec, Read, invalid};
@@ -22,7 +22,7 @@ const FORMAT: u8 = 2;
 const FENCE: u8 = 0;
 
 /// In place of a service: the entry ends a shortage, or is a refusal.
-const ROOM: u8 = 254;
+const CLEAR_ALARM: u8 = 254;
 const REFUSAL: u8 = 255;
 
 /// What an entry does.
@@ -32,8 +32,8 @@ pub enum Payload<C> {
     Fence(u64),
     /// Takes the place of a command that did not fit, and raises the alarm.
     Refusal(Refusal),
-    /// The shard has room again: clears that alarm.
-    Room,
+    /// Clears that alarm, because the shard has free space again.
+    ClearAlarm,
     /// A command of the data model.
     Command(C),
 }
@@ -61,9 +61,9 @@ pub fn encode_refusal(envelope: &Envelope, refusal: Refusal) -> Bytes {
     out.into()
 }
 
-/// Encodes [`Payload::Room`].
-pub(super) fn encode_room(envelope: &Envelope) -> Bytes {
-    begin(envelope, ROOM).into()
+/// Encodes [`Payload::ClearAlarm`].
+pub(super) fn encode_clear_alarm(envelope: &Envelope) -> Bytes {
+    begin(envelope, CLEAR_ALARM).into()
 }
 
 fn begin(envelope: &Envelope, service: u8) -> Vec<u8> {
@@ -80,7 +80,7 @@ pub fn decode<M: DataModel>(body: Bytes) -> Read<(Envelope, Payload<M::Command>)
     let envelope = take_envelope(&mut reader)?;
     let payload = match reader.u8()? {
         FENCE => Payload::Fence(reader.varint()?),
-        ROOM => Payload::Room,
+        CLEAR_ALARM => Payload::ClearAlarm,
         REFUSAL => Payload::Refusal(Refusal::take(&mut reader)?),
         service if service == M::SERVICE => Payload::Command(M::Command::take(&mut reader)?),
         other => return invalid("service of a command", other),

@@ -36,7 +36,7 @@ pub struct Machine<M: DataModel> {
     log_time: u64,
     /// The minimum auth revision at which a request must have been authorized.
     fence: u64,
-    /// Why the shard last refused a write, until its leader has found room.
+    /// Why the shard last refused a write, until its leader finds free space.
     shortage: Option<Shortage>,
     sequences: Sequences<M::Response>,
     data: M,
@@ -114,7 +114,7 @@ impl<M: DataModel> Machine<M> {
                 self.fence = self.fence.max(auth_revision);
                 Ok(None)
             }
-            Payload::Room => {
+            Payload::ClearAlarm => {
                 self.shortage = None;
                 Ok(None)
             }
@@ -165,10 +165,10 @@ impl<M: DataModel> Machine<M> {
         }
     }
 
-    /// The entry with which a leader clears the alarm, if the shard has room again.
+    /// The entry with which a leader clears the alarm, if the shard has free space again.
     pub fn end_of_shortage(&self, space: &Space) -> Option<Bytes> {
         let has_ended = !space.confirms(self.shortage?, self.data.stored_bytes());
-        has_ended.then(|| entry::encode_room(&self.own_envelope()))
+        has_ended.then(|| entry::encode_clear_alarm(&self.own_envelope()))
     }
 
     /// Why the shard refuses to grow, unless its data model has latched the alarm.
@@ -233,7 +233,7 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn needs_no_space(&self, body: &Bytes) -> Option<bool> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::Room => true,
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => true,
             Payload::Command(command) => command.needs_no_space(),
         })
     }
@@ -242,7 +242,7 @@ impl<M: DataModel> Machine<M> {
     #[must_use]
     pub fn since(&self, body: &Bytes) -> Option<Version> {
         self.decode(body).ok().map(|(_, payload)| match payload {
-            Payload::Fence(_) | Payload::Refusal(_) | Payload::Room => Version::V1,
+            Payload::Fence(_) | Payload::Refusal(_) | Payload::ClearAlarm => Version::V1,
             Payload::Command(command) => command.since(),
         })
     }

@@ -22,7 +22,7 @@ use metadata::state::Metadata;
 use metadata::state::change::Change;
 
 /// For how many election timeouts no other process may have been heard under the member's id.
-const SILENT_ELECTIONS: u32 = 2;
+const OLD_DISK_SILENCE_ELECTIONS: u32 = 2;
 
 /// The requests that this node has received as the metadata leader: at most one for each member.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ struct Request {
     /// Since when no other disk of the member was heard, and no replacement was proposed.
     quiet_since: Time,
     /// Whether another disk of the member was heard meanwhile.
-    has_twin: bool,
+    has_duplicate: bool,
 }
 
 impl Replacements {
@@ -53,8 +53,8 @@ impl Replacements {
         incarnation: Incarnation,
         out: &mut Vec<Action>,
     ) {
-        let patience = host.election_timeout() * SILENT_ELECTIONS;
-        // After a gap this node may have missed the heartbeats of a twin too.
+        let patience = host.election_timeout() * OLD_DISK_SILENCE_ELECTIONS;
+        // After a gap this node may have missed the heartbeats of a duplicate process too.
         self.requests.retain(|_, request| now.since(request.repeated) < patience);
         let log = host.groups.get(GroupId::METADATA).map(|replica| &replica.log);
         let log = log.filter(|log| log.protocol().status().serves);
@@ -65,11 +65,11 @@ impl Replacements {
         let unsettled = unsettled_groups(metadata, from);
         let has_fixed_members = !log.members().is_majority();
         unsettled.iter().for_each(|group| host.track_leader(now, *group));
-        let first = Request { incarnation, repeated: now, quiet_since: now, has_twin: false };
+        let first = Request { incarnation, repeated: now, quiet_since: now, has_duplicate: false };
         let known = self.requests.get(&from).filter(|it| it.incarnation == incarnation);
         let mut request = Request { repeated: now, ..known.copied().unwrap_or(first) };
         let obstacle = if now.since(request.quiet_since) < patience {
-            request.has_twin.then_some(ReplacementObstacle::Twin)
+            request.has_duplicate.then_some(ReplacementObstacle::DuplicateProcess)
         } else if has_fixed_members {
             Some(ReplacementObstacle::FixedMembership)
         } else if let Some(group) = self.group_that_needs(host, now, from, &unsettled) {
@@ -90,7 +90,7 @@ impl Replacements {
         let request = self.requests.get_mut(&from).filter(|it| it.incarnation != incarnation);
         if let Some(request) = base::mutant!(LiveTwinReplaced, request, None) {
             request.quiet_since = now;
-            request.has_twin = true;
+            request.has_duplicate = true;
         }
     }
 
@@ -126,7 +126,7 @@ fn propose(host: &mut ReplicaHost, now: Time, old: NodeId, out: &mut Vec<Action>
 
 /// Whether this node votes in every group in which it should, and no group counts on a predecessor of it.
 /// Until then the loss of another member may cost a quorum.
-pub(crate) fn has_taken_its_place(host: &ReplicaHost, metadata: &Metadata) -> bool {
+pub(crate) fn votes_in_all_its_groups(host: &ReplicaHost, metadata: &Metadata) -> bool {
     let me = host.own.me;
     if !metadata.has(me) {
         return host.own.bootstrap.joined.is_none();

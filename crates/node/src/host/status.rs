@@ -1,4 +1,4 @@
-//! Computes the [`KeyspaceStatus`], from which every API words its answers about health.
+//! Computes the [`KeyspaceStatus`], from which every API builds its health responses.
 
 use super::ReplicaHost;
 use super::leaders::RemoteLead;
@@ -85,7 +85,7 @@ impl ReplicaHost {
         self.status.leaderless = leaderless;
     }
 
-    /// The gravest reason for which a shard refuses writes. Full disks count as a lack of space.
+    /// The most severe alarm of a shard. Full disks count as a lack of space.
     pub(crate) fn alarm(&self, replica: &Replica) -> Option<AlarmKind> {
         let full = self.blocking_full_disks(replica);
         replica.machine().summary().alarms_with_disks(&full).iter().map(|it| it.kind).max()
@@ -173,7 +173,6 @@ impl ReplicaHost {
 fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
     KeyspaceStatus {
         leader: report.leader,
-        leaderless_shards: usize::from(report.leader.is_none()),
         last_contact: report.last_contact.saturating_add(age).min(KeyspaceStatus::NO_CONTACT),
         voters: report.voters.clone(),
         followers: None,

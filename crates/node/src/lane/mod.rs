@@ -18,7 +18,7 @@ pub(crate) mod requests;
 
 use crate::control::ControlPlane;
 use crate::control::failure_detector::{FailureDetector, on_capacity, on_link};
-use crate::control::replacement::has_taken_its_place;
+use crate::control::replacement::votes_in_all_its_groups;
 use crate::control::scheduler::JobScheduler;
 use crate::event::{
     Action, Class, ClientInput, ClientOutput, CloseReason, Event, Halt, NO_TERM, Note,
@@ -317,7 +317,8 @@ impl Lane {
     }
 
     fn has_its_votes(&self) -> bool {
-        self.may_vote() && self.host.metadata().is_none_or(|it| has_taken_its_place(&self.host, it))
+        self.may_vote()
+            && self.host.metadata().is_none_or(|it| votes_in_all_its_groups(&self.host, it))
     }
 
     fn flush_frames(&mut self, out: &mut Vec<Action>) {

@@ -44,7 +44,7 @@ pub(crate) fn write(
     let replica = host.groups.get(group).ok_or(BadRequest::NoSuchKeyspace)?;
     let state = replica.machine().service();
     if replica.machine().kind() != Some(command.service()) {
-        let response = state.and_then(|it| it.answer_foreign(&command));
+        let response = state.and_then(|it| it.respond_to_other_service(&command));
         return Ok(Some(Response::Service(response.ok_or(BadRequest::NoSuchKeyspace)?)));
     }
     let rejection = state.and_then(|it| it.rejection(&command));

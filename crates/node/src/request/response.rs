@@ -260,14 +260,12 @@ impl core::fmt::Display for MoveObstacle {
     }
 }
 
-/// The health of a keyspace as one node knows it, from its own replicas or from the nodes that have some. Every API words
-/// its answers about health from this value.
+/// The health of a keyspace as one node knows it, from its own replicas or from the nodes that have some. Every API builds
+/// its health responses from this value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyspaceStatus {
     /// The leader of its first shard; `None` unless every shard has a leader.
     pub leader: Option<NodeId>,
-    /// The shards of which this node knows no leader.
-    pub leaderless_shards: usize,
     /// The longest time since this node heard of the leader of a shard; zero for the leader itself.
     pub last_contact: Duration,
     /// The voters of its only shard. Empty if it has several, or no replica answers.
@@ -276,7 +274,7 @@ pub struct KeyspaceStatus {
     pub followers: Option<FollowerCounts>,
     /// A local replica counts for no quorum, because it may have forgotten its votes.
     pub lacks_vote: bool,
-    /// The gravest reason for which some shard refuses writes.
+    /// The most severe alarm of some shard.
     pub alarm: Option<model::AlarmKind>,
 }
 
@@ -297,7 +295,6 @@ impl KeyspaceStatus {
     pub(crate) fn and(self, other: &Self) -> Self {
         Self {
             leader: other.leader.and(self.leader),
-            leaderless_shards: self.leaderless_shards + other.leaderless_shards,
             last_contact: self.last_contact.max(other.last_contact),
             lacks_vote: self.lacks_vote || other.lacks_vote,
             alarm: self.alarm.max(other.alarm),

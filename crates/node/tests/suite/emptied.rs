@@ -155,7 +155,7 @@ fn a_member_is_not_replaced_while_its_old_disk_is_heard() {
     let original = cluster.start_elsewhere(2, disk);
     wait(&mut cluster, LONG);
     assert!(metadata(&cluster).has(old) && !is_ready(&cluster, 2));
-    assert!(cluster.notes.contains(&(2, Note::NotReplaced(ReplacementObstacle::Twin))));
+    assert!(cluster.notes.contains(&(2, Note::NotReplaced(ReplacementObstacle::DuplicateProcess))));
     cluster.kill(original);
     cluster.run(|it| is_ready(it, 2));
 }

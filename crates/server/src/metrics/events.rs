@@ -249,7 +249,7 @@ pub(crate) fn describe_repair(step: RepairStep) -> (&'static str, String) {
 
 pub(crate) fn describe_obstacle(obstacle: ReplacementObstacle) -> String {
     match obstacle {
-        ReplacementObstacle::Twin => "another process runs as this member: stop one of them".into(),
+        ReplacementObstacle::DuplicateProcess => "another process runs as this member: stop one of them".into(),
         ReplacementObstacle::Shard(group) => format!(
             "{group} has no majority without the lost disk: start its other holders, put the disk back, or delete its keyspace"
         ),

@@ -97,7 +97,7 @@ impl PeerAcceptor {
         secure: bool,
         from: SocketAddr,
     ) -> Result<Option<(Stream, Hello, Arc<RemoteNode>)>, HandshakeError> {
-        let PeerConnections { options, identity, founding, .. } = &*self.peers;
+        let PeerConnections { options, identity, bootstrap_guard, .. } = &*self.peers;
         socket::tune_peer(&socket, options.silence)?;
         let exchange = async {
             let security = options.tls.security.as_deref().filter(|_| secure);
@@ -105,11 +105,11 @@ impl PeerAcceptor {
             let accepted = accepted.await.map_err(|_| HandshakeError::Slow)?;
             let mut connection = accepted.map_err(HandshakeError::before_hello)?;
             let admit = |hello: &Hello, peer: Option<&_>| {
-                if founding.is_alone()
+                if bootstrap_guard.is_alone()
                     && hello.cluster == identity.cluster
                     && admission::is_of_a_node(peer, &options.tls)
                 {
-                    founding.on_caller(from.ip());
+                    bootstrap_guard.on_caller(from.ip());
                     return Err(HandshakeError::UnknownNode(hello.node));
                 }
                 self.peers.admit(hello.node, peer).map_err(HandshakeError::Certificate)?;

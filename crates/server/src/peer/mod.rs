@@ -5,8 +5,8 @@
 
 mod accept;
 mod admission;
+pub(crate) mod bootstrap_guard;
 mod dial;
-pub(crate) mod founding;
 mod frame;
 mod handshake;
 pub(crate) mod join;

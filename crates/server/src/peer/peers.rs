@@ -1,7 +1,7 @@
 //! Tracks the other nodes and their send queues.
 
 use super::admission;
-use super::founding::Founding;
+use super::bootstrap_guard::BootstrapGuard;
 use super::link::LinkMonitor;
 use super::send_queue::SendQueue;
 use crate::lane::event_loop::Execution;
@@ -69,7 +69,7 @@ pub(crate) struct PeerConnections {
     pub(super) options: PeerOptions,
     pub(super) inbox: Arc<Inbox>,
     pub(crate) clocks: Arc<PeerClocks>,
-    pub(crate) founding: Arc<Founding>,
+    pub(crate) bootstrap_guard: Arc<BootstrapGuard>,
     pub(super) counted: LiveMetrics,
     remotes: RwLock<BTreeMap<NodeId, Arc<RemoteNode>>>,
     /// Peers still to be dialled; bounded by the number of peers.
@@ -177,7 +177,7 @@ impl PeerConnections {
             options,
             inbox,
             clocks: Arc::default(),
-            founding: Arc::default(),
+            bootstrap_guard: Arc::default(),
             counted,
             remotes,
             new_peers,
@@ -189,7 +189,7 @@ impl PeerConnections {
     /// Replaces the set of peers. Those with unchanged URLs keep their connections.
     pub(crate) fn replace(&self, peers: Vec<Peer>) {
         if !peers.is_empty() {
-            self.founding.set_alone(false);
+            self.bootstrap_guard.set_alone(false);
         }
         let mut remotes = self.remotes.write().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *remotes);

@@ -21,7 +21,7 @@ use crate::os::socket;
 use crate::os::threads;
 use crate::os::threads::{Breakdown, Handle};
 use crate::os::watch_runtime::watch_runtime;
-use crate::peer::founding::{Founding, mark, was_watching};
+use crate::peer::bootstrap_guard::{BootstrapGuard, mark, was_watching};
 use crate::peer::join::find_current_id;
 use crate::peer::{LocalIdentity, NewPeers, PeerAcceptor, PeerConnections, PeerOptions, dial};
 use crate::runtime::driver::{DIVERGED, Driver, Waiters};
@@ -64,7 +64,7 @@ pub struct Server {
     ended: Mutex<mpsc::UnboundedReceiver<ServerError>>,
     /// Set once the sockets are served.
     probe: Option<Probe>,
-    founding: Arc<Founding>,
+    bootstrap_guard: Arc<BootstrapGuard>,
     /// The lane's thread comes first: the others exit when it drops their queues.
     threads: Vec<Handle>,
     services: Option<JoinHandle<()>>,
@@ -90,7 +90,7 @@ pub async fn run(
         () = supervise(&server) => Ok(()),
         error = server.ended() => Err(error),
         Some(rejoin) = find_current_id(&config) => Err(rejoin),
-        Some(error) = async { server.founding.find_earlier(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
+        Some(error) = async { server.bootstrap_guard.detect_earlier_cluster(server.probe.as_ref()?, &config.data_dir).await } => Err(error),
     };
     let stopping = tokio::task::spawn_blocking(move || server.stop());
     stopping.await.map_err(|_| ServerError::BrokeDown("stopping"))?;
@@ -134,7 +134,7 @@ impl Server {
         let options = PeerOptions { silence, tls: transport.peer.clone() };
         let (peers, new_peers) =
             PeerConnections::new(identity, options, peers, &inbox, &metrics.counted);
-        peers.founding.set_alone(is_alone);
+        peers.bootstrap_guard.set_alone(is_alone);
         let peers = Arc::new(peers);
 
         let authenticator = Authenticator::new(cluster, &config.token_kind)?
@@ -181,7 +181,7 @@ impl Server {
         inbox: &Arc<Inbox>,
         (peers, node_view, authenticator, metrics): Shared<'_>,
     ) -> Result<Self, ServerError> {
-        let founding = Arc::clone(&peers.founding);
+        let bootstrap_guard = Arc::clone(&peers.bootstrap_guard);
         let (ready, is_ready) = watch::channel(false);
         let (left, has_left) = watch::channel(false);
         let (breakdown, ended) = mpsc::unbounded_channel();
@@ -224,7 +224,7 @@ impl Server {
             left: has_left,
             ended: Mutex::new(ended),
             probe: None,
-            founding,
+            bootstrap_guard,
             threads: vec![lane_thread, log_thread, work_thread],
             services: None,
             runtime: None,

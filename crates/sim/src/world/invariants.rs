@@ -11,7 +11,7 @@ use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
 use base::{GroupId, NodeId};
 use consensus::kind::ProtocolKind;
-use node::event::Note;
+use node::event::{Note, RepairStep};
 use std::collections::BTreeMap;
 
 /// The checkers that run in every world, whatever its workloads.
@@ -40,8 +40,8 @@ impl Invariants {
             replicas: ReplicaCountChecker::default(),
             voters: VoterCountChecker::default(),
             voters_wanted: match params.repair.voters.map_or(usize::MAX, usize::from) {
-                // More votes can give one of three zones half of them, once members are dead or drained.
-                wanted if params.zones == 3 => wanted.min(3),
+                // Of four votes, one of three zones would have half.
+                4 if params.zones == 3 => 3,
                 wanted => wanted,
             },
             changes_members: params.changes_members(),
@@ -114,6 +114,14 @@ impl Invariants {
                 let keyspace = lane.metadata()?.keyspaces().of_shard(*group)?;
                 if keyspace.has_automatic_replicas {
                     self.replicas.on_automatic(*group, keyspace.replicas);
+                }
+                None
+            }
+            // The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
+            Note::Repair(RepairStep::Vote { from: Some(_), to: None, .. }) => {
+                let metadata = lane.metadata()?;
+                if metadata.voters_max() < metadata.voters_limit() {
+                    self.voters.on_removal_requested();
                 }
                 None
             }

@@ -42,7 +42,7 @@ pub(super) struct StreamWatch {
     /// A notification is due as soon as the node reports progress.
     due: bool,
     /// It has had no notification of its own since the last progress request.
-    pub(super) is_asked: bool,
+    pub(super) awaits_progress: bool,
     /// The newest revision of any event sent.
     pub(super) last_sent: Revision,
     /// Events below this revision are not sent (again).
@@ -88,7 +88,7 @@ impl StreamWatch {
             notify: create.progress_notify,
             quiet: true,
             due: false,
-            is_asked: false,
+            awaits_progress: false,
             last_sent: Revision::ZERO,
             next: from.unwrap_or(Revision::ZERO),
         }
@@ -149,7 +149,7 @@ impl StreamWatch {
     /// creation and its events may still be waiting.
     pub(super) fn answers(&mut self, revision: Revision) -> bool {
         let open = matches!(self.state, WatchPhase::Behind | WatchPhase::Live);
-        open && self.next <= revision.next() && mem::take(&mut self.is_asked)
+        open && self.next <= revision.next() && mem::take(&mut self.awaits_progress)
     }
 
     /// Whether to send a progress notification for `revision`: not if events were sent meanwhile, or if the watch

@@ -263,7 +263,7 @@ impl WatchStream {
     /// A stream without watches gets no response.
     fn request_progress(&mut self) -> Vec<StreamOut> {
         let keys: Vec<WatchKey> = self.keys().collect();
-        self.watches.values_mut().for_each(|watch| watch.is_asked = true);
+        self.watches.values_mut().for_each(|watch| watch.awaits_progress = true);
         self.pending_progress = (!keys.is_empty()).then(|| keys.clone());
         if keys.is_empty() { Vec::new() } else { vec![StreamOut::Progress { keys }] }
     }

@@ -58,11 +58,18 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
     let opened =
         WatchClient::new(channel.clone()).watch(of_many(UnboundedReceiverStream::new(queue))).await;
     let mut responses = opened.unwrap().into_inner();
-    let mut revisions = BTreeMap::new();
-    for (watch_id, key) in (1..).zip([KEY, "a", "b", "c", "d", "e"]) {
-        let range = of_many(RangeRequest { key: key.into(), ..Default::default() });
-        let read = KvClient::new(channel.clone()).range(range).await.unwrap();
-        revisions.insert(watch_id, read.get_ref().header.unwrap().revision);
+    let keys = || (1..).zip([KEY, "a", "b", "c", "d", "e"]);
+    let read_revisions = async || {
+        let mut revisions = BTreeMap::new();
+        for (watch_id, key) in keys() {
+            let range = of_many(RangeRequest { key: key.into(), ..Default::default() });
+            let read = KvClient::new(channel.clone()).range(range).await.unwrap();
+            revisions.insert(watch_id, read.get_ref().header.unwrap().revision);
+        }
+        revisions
+    };
+    let mut revisions = read_revisions().await;
+    for (watch_id, key) in keys() {
         let create = WatchCreateRequest { watch_id, key: key.into(), ..Default::default() };
         send(RequestUnion::CreateRequest(create));
         assert!(timeout(PATIENCE, responses.message()).await.unwrap().unwrap().unwrap().created);
@@ -72,16 +79,14 @@ async fn assert_each_watch_learns_its_revision(port: u16) {
     // As with etcd, a client repeats the request while a watch lags.
     let mut reported = BTreeMap::new();
     let until = Instant::now() + super::health::SOON;
-    // A revision may have grown since: the key of a lock goes a moment after its lease.
-    while !revisions
-        .iter()
-        .all(|(id, read)| reported.get(id).is_some_and(|it| (*read..=read + 1).contains(it)))
-    {
+    while reported != revisions {
         assert!(Instant::now() < until, "{reported:?} instead of {revisions:?}");
         send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         while let Ok(response) = timeout(Duration::from_millis(50), responses.message()).await {
             let response = response.unwrap().unwrap();
             reported.insert(response.watch_id, response.header.unwrap().revision);
         }
+        // The key of a lock is deleted a moment after its lease ends.
+        revisions = read_revisions().await;
     }
 }

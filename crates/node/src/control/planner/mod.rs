@@ -128,6 +128,10 @@ impl PlannerView<'_> {
         self.is_reachable(node) && !is_full && !host.stall.has(host.own.me, node)
     }
 
+    fn has_presence(&self, node: NodeId, presence: metadata::member::Presence) -> bool {
+        self.metadata.member(node).is_some_and(|it| it.presence == presence)
+    }
+
     fn is_reachable(&self, node: NodeId) -> bool {
         node == self.host.own.me || self.host.connectivity.hears(self.now, node)
     }

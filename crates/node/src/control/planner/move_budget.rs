@@ -70,22 +70,21 @@ impl MoveBudget {
 
 /// The nodes that a shard is assigned to, and that may have no complete replica yet.
 fn arriving(shard: &Shard) -> impl Iterator<Item = NodeId> {
-    shard.nodes.iter().copied().filter(|node| shard.since(*node) > Some(shard.settled))
-}
-
-fn is_up(view: &PlannerView<'_>, node: NodeId) -> bool {
-    view.metadata.member(node).is_some_and(|it| it.presence == Presence::Up)
+    shard.nodes.iter().copied().filter(|node| shard.complete_holders().all(|it| it != *node))
 }
 
 /// Whether a shard is moving, and has both a majority to copy from and living nodes to copy to.
 fn may_copy(view: &PlannerView<'_>, shard: &Shard) -> bool {
-    let is_alive = |node| is_up(view, node) || view.is_reachable(node);
+    let is_alive = |node| view.has_presence(node, Presence::Up) || view.is_reachable(node);
     shard.moving && arriving(shard).all(is_alive) && shard.has_majority(is_alive)
 }
 
 /// Whether a move of the shard may have to wait for a member that is not declared dead.
 fn is_obstructed(view: &PlannerView<'_>, shard: &Shard) -> bool {
-    shard.holders.iter().any(|it| is_up(view, it.node) && !view.is_reachable(it.node))
+    shard
+        .holders
+        .iter()
+        .any(|it| view.has_presence(it.node, Presence::Up) && !view.is_reachable(it.node))
         || !arriving(shard).all(|node| view.can_take_replica(node))
 }
 

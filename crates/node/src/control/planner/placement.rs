@@ -230,6 +230,10 @@ fn with_substitutes(
     let has_late_member = view.metadata.all().any(is_late);
     for keyspace in view.metadata.keyspaces().all() {
         for shard in &keyspace.shards {
+            // The number of replicas may have changed while the plan was computed.
+            if changes.get(&shard.group).is_some_and(|it| it.replicas.len() != keyspace.replicas) {
+                changes.remove(&shard.group);
+            }
             let can_follow =
                 changes.get(&shard.group).is_some_and(|it| substitutes.can_follow(shard, it));
             if can_follow || !substitutes.is_needed(shard, keyspace.replicas) {

@@ -35,7 +35,7 @@ impl<'a> Substitutes<'a> {
     /// Whether a planned placement leaves the offline holders their replicas, and adds only nodes that can take one.
     pub(super) fn can_follow(&self, shard: &Shard, planned: &Placed) -> bool {
         let is_offline =
-            |node: NodeId| self.has_presence(node, Presence::Offline) && self.may_keep(node);
+            |node: NodeId| self.view.has_presence(node, Presence::Offline) && self.may_keep(node);
         let mut leaving = shard.nodes.iter().filter(|node| !planned.replicas.contains(node));
         let mut arriving = planned.replicas.iter().filter(|node| !shard.nodes.contains(node));
         !leaving.any(|node| is_offline(*node))
@@ -58,21 +58,17 @@ impl<'a> Substitutes<'a> {
             nodes.push(substitute);
         }
         // A move to a dead node would never end. It is given up if it only adds replicas: otherwise it would cost one.
-        let is_complete = |node: &NodeId| shard.since(*node) <= Some(shard.settled);
+        let is_complete = |node: &NodeId| shard.complete_holders().any(|it| it == *node);
         if shard.holders.iter().all(|holder| shard.nodes.contains(&holder.node)) {
-            lost.retain(|node| is_complete(node) || !self.has_presence(*node, Presence::Dead));
+            lost.retain(|node| is_complete(node) || !self.view.has_presence(*node, Presence::Dead));
         }
         // A holder without a substitute stays. A drained one is of more use than a dead one.
-        lost.sort_by_key(|node| self.has_presence(*node, Presence::Dead));
+        lost.sort_by_key(|node| self.view.has_presence(*node, Presence::Dead));
         lost.truncate(replicas.saturating_sub(nodes.len()));
         let leader = nodes.iter().find(|node| **node == shard.leader).or(nodes.first()).copied();
         nodes.extend(lost);
         nodes.sort_unstable();
         Placed { replicas: nodes, leader }
-    }
-
-    fn has_presence(&self, node: NodeId, presence: Presence) -> bool {
-        self.view.metadata.member(node).is_some_and(|it| it.presence == presence)
     }
 
     fn may_keep(&self, node: NodeId) -> bool {

@@ -16,7 +16,7 @@ pub(crate) struct LeaderReport {
     pub(crate) term: u64,
     /// How long ago the sender heard of a leader; zero for the leader itself. It travels in milliseconds.
     pub(crate) last_contact: Duration,
-    /// The gravest reason for which the shard refuses writes.
+    /// The most severe alarm of the shard.
     pub(crate) alarm: Option<AlarmKind>,
     /// Empty if the keyspace has several shards.
     pub(crate) voters: Vec<NodeId>,
@@ -40,9 +40,7 @@ impl LeaderReport {
         let last_contact = Duration::from_millis(body.varint()?);
         let alarm = match body.u8()? {
             0 => None,
-            1 => Some(AlarmKind::NoSpace),
-            2 => Some(AlarmKind::Corrupt),
-            got => return Err(CodecError::Invalid { what: "kind of alarm", got: got.into() }),
+            code => Some(AlarmKind::from_code(code)?),
         };
         let count = body.varint()?;
         // A joint configuration has two sets of voters.

@@ -189,7 +189,7 @@ fn put_message(frame: &mut Vec<u8>, message: &PeerMessage) -> u8 {
 
 fn put_obstacle(frame: &mut Vec<u8>, obstacle: ReplacementObstacle) -> u8 {
     match obstacle {
-        ReplacementObstacle::Twin => frame.put_u8(1),
+        ReplacementObstacle::DuplicateProcess => frame.put_u8(1),
         ReplacementObstacle::FixedMembership => frame.put_u8(2),
         ReplacementObstacle::Shard(group) => {
             frame.put_u8(3);
@@ -201,7 +201,7 @@ fn put_obstacle(frame: &mut Vec<u8>, obstacle: ReplacementObstacle) -> u8 {
 
 fn take_obstacle(body: &mut Reader) -> Result<ReplacementObstacle, CodecError> {
     match body.u8()? {
-        1 => Ok(ReplacementObstacle::Twin),
+        1 => Ok(ReplacementObstacle::DuplicateProcess),
         2 => Ok(ReplacementObstacle::FixedMembership),
         3 => Ok(ReplacementObstacle::Shard(GroupId(body.varint()?))),
         got => Err(CodecError::Invalid { what: "why not replaced", got: u64::from(got) }),
@@ -613,7 +613,7 @@ mod tests {
             envelope(PeerMessage::Part { id, plain: Bytes::from_static(b"chunk") }),
             envelope(PeerMessage::Gone { id }),
             envelope(PeerMessage::ReplacementRequest),
-            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Twin)),
+            envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::DuplicateProcess)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::FixedMembership)),
             envelope(PeerMessage::ReplacementRefused(ReplacementObstacle::Shard(GroupId(300)))),
             envelope(PeerMessage::Successor {

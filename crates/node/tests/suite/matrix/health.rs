@@ -26,7 +26,7 @@ fn status(site: &mut Site, client: Client) -> KeyspaceStatus {
 fn every_way_in_names_the_real_leader_and_voters(site: &mut Site) {
     for client in site.clients() {
         let status = status(site, client);
-        assert_eq!((status.leaderless_shards, status.lacks_vote, status.alarm), (0, false, None));
+        assert_eq!((status.leader.is_some(), status.lacks_vote, status.alarm), (true, false, None));
         assert!(status.last_contact < Duration::from_millis(500), "{client:?}: {status:?}");
         if client.keyspace == Keyspace::ManyShards {
             continue;

@@ -54,9 +54,19 @@ impl Metadata {
         };
         let most = self.voters_limit().min(sizes.values().sum());
         let best = (1..=most).rev().find(survives_any_zone);
-        // If all members fit, the next one that joins may vote. The votes of the others must not come back.
+        // If all members fit, the next one that joins may vote. But drained ones must not give their zone half.
         let has_others = self.all().any(|member| member.may_hold() && !counts(member));
-        best.filter(|best| *best < most || has_others).unwrap_or(self.voters_limit())
+        let is_needed = |best: &usize| *best < most || has_others && self.has_dominant_zone();
+        best.filter(is_needed).unwrap_or(self.voters_limit())
+    }
+
+    /// Whether one zone could get half of the votes if every member that is not dead may vote.
+    fn has_dominant_zone(&self) -> bool {
+        let living = || self.all().filter(|it| it.may_hold() && it.presence != Presence::Dead);
+        let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+        living().for_each(|member| *sizes.entry(&member.site.zone).or_default() += 1);
+        let votes = self.voters_limit().min(living().count());
+        sizes.values().any(|size| 2 * size >= votes)
     }
 
     /// Whether one more member may vote.

@@ -241,3 +241,13 @@ fn surplus_votes_go_without_a_standby_and_do_not_return_to_drained_members() {
     cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
     assert_eq!(zones(&mut cluster), "aabcc");
 }
+
+#[test]
+fn drained_member_keeps_its_vote_if_no_zone_can_get_half_of_the_votes() {
+    let mut cluster = started(5, |name, seed| in_zone("abcde", name, seed));
+    wait(&mut cluster, Duration::from_secs(1));
+    let node = id(&cluster, 1);
+    cluster.answer(0, plain(Body::ChangeKeyspaces(KeyspaceChange::Drain { node, on: true })));
+    wait(&mut cluster, REPLACE_AFTER);
+    assert_eq!(voters(&cluster, GroupId::DEFAULT).unwrap().len(), 5);
+}

@@ -11,8 +11,10 @@ use crate::record::history::Timestamp;
 use crate::record::{Violation, name};
 use base::{GroupId, NodeId};
 use consensus::kind::ProtocolKind;
+use metadata::member::Role;
+use metadata::state::Metadata;
 use node::event::{Note, RepairStep};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The checkers that run in every world, whatever its workloads.
 #[derive(Debug)]
@@ -29,6 +31,8 @@ pub(crate) struct Invariants {
     changes_members: bool,
     /// Whether they do so because a disk was lost.
     has_replacements: bool,
+    /// The changes of roles after which a surplus vote was removed. A repeated proposal counts once.
+    surplus_votes: BTreeSet<base::Index>,
 }
 
 impl Invariants {
@@ -46,6 +50,7 @@ impl Invariants {
             },
             changes_members: params.changes_members(),
             has_replacements: false,
+            surplus_votes: BTreeSet::new(),
         }
     }
 
@@ -67,6 +72,17 @@ impl Invariants {
         host.applied_entries(|group, entry| found.extend(self.logs.record(node, group, entry, at)));
         host.new_states(|group, state| found.extend(self.agreement.state(node, group, state)));
         found
+    }
+
+    /// The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
+    fn on_surplus_vote(&mut self, metadata: &Metadata) {
+        let voters = metadata.with_role(Role::Voter).count();
+        if (3..metadata.voters_limit()).contains(&metadata.voters_max())
+            && (4..=self.voters_wanted).contains(&voters)
+            && self.surplus_votes.insert(metadata.roles_changed())
+        {
+            self.voters.on_removal_requested();
+        }
     }
 
     /// Checks a node's note. `nodes` maps ids to nodes.
@@ -117,12 +133,8 @@ impl Invariants {
                 }
                 None
             }
-            // The zones may allow fewer voters once members are dead or drained. Each such step may cost one vote.
             Note::Repair(RepairStep::Vote { from: Some(_), to: None, .. }) => {
-                let metadata = lane.metadata()?;
-                if metadata.voters_max() < metadata.voters_limit() {
-                    self.voters.on_removal_requested();
-                }
+                self.on_surplus_vote(lane.metadata()?);
                 None
             }
             Note::GivenUp { node } => {

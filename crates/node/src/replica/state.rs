@@ -60,7 +60,12 @@ impl AppliedState {
         group_time: Time,
         is_awaited: &dyn Fn() -> bool,
     ) -> Result<Option<Response>, CodecError> {
+        let before = self.service().and_then(State::shortage);
         let response = self.machine.apply(entry, is_awaited)?;
+        if self.service().and_then(State::shortage).is_some_and(|it| Some(it) != before) {
+            // Only a measurement from after the refusal may clear its alarm.
+            self.space = None;
+        }
         (self.place, self.log_time) = (entry.place(self.place.ballot), entry.log_time);
         self.timeline.push(entry, self.place.ballot);
         if let Some((table, log_time)) = session_table(&self.machine) {

@@ -342,3 +342,24 @@ fn history_is_compacted_before_it_fills_the_memory_of_any_holder() {
         site.wait(Duration::from_millis(20));
     }
 }
+
+/// The leader cleared the alarm at once, because it judged by the memory that was free at its last tick.
+#[test]
+fn memory_alarm_lasts_if_the_limit_is_reached_between_two_ticks() {
+    for keyspace in Keyspace::ALL {
+        let site = &mut Site::founded(1);
+        site.cluster.options = |name: &str, seed| BootOptions {
+            data_bytes_max: Some(QUOTA / 4),
+            ..crate::harness::options(name, seed)
+        };
+        site.cluster.kill(0);
+        site.cluster.start(0);
+        site.settle();
+        let client = Client { keyspace, at: 0 };
+        client.write(site, KEY, "awake").unwrap();
+        site.wait(MOMENT / 4);
+        client.fill_from(site, 0, false);
+        site.wait(MOMENT);
+        assert_ne!(client.alarms(site), [], "{keyspace:?}");
+    }
+}

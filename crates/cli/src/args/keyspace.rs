@@ -135,7 +135,7 @@ pub(crate) enum ShardCommand {
     /// Move a shard to other members and wait until they hold it
     ///
     /// The placement lasts until the cluster has a reason to move the shard again, such as a member that joins, leaves
-    /// or is drained. A move that makes the members' shares uneven is such a reason, and is undone at once.
+    /// or is drained. A move that the cluster would undo at once, to even out members or zones, is refused.
     Move {
         /// Name of the keyspace
         keyspace: String,

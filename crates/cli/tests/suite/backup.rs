@@ -442,3 +442,19 @@ fn a_save_leaves_the_temporary_file_of_a_running_one_alone() {
     running.unlock().expect("it was locked");
     ours(&at, &["snapshot", "save", text(&file)]).ok();
 }
+
+/// Each shard waited for the frozen member again, without a word.
+#[test]
+#[ignore = "long"]
+fn a_frozen_member_is_named_and_then_skipped() {
+    let (cluster, at) = filled("backup-frozen", 3);
+    ours(&at, &["keyspace", "create", "orders", "--shards", "12", "--replicas", "1"]).ok();
+    let file = home("backup-frozen-home").join("all.snap");
+    let frozen = cluster.node("n3").pid.expect("it runs");
+    send(frozen, Signal::STOP);
+    wait_until("the others serve", || ours(&at, &["put", "k", "v"]).code == Some(0));
+    let saved = run(&["--endpoints", &at, "snapshot", "save", text(&file)]);
+    send(frozen, Signal::CONT);
+    assert_eq!(saved.code, Some(5), "{saved:?}");
+    assert_eq!(saved.err.matches("no copy from").count(), 2, "{saved:?}");
+}

@@ -3,9 +3,9 @@
 use crate::connections::page;
 use crate::harness::{Cluster, Output, PATIENCE, Running, command, run, text, wait_until};
 use crate::proxy::proxy;
-use client::wire::AuthUserChangePasswordRequest;
+use client::wire::{AuthUserChangePasswordRequest, WatchCreateRequest};
 use client::{Client, Code, Error, Event, ShardWatch};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
@@ -228,4 +228,24 @@ fn the_busiest_shard_is_listed_first_and_each_request_is_counted_once() {
             && pages.iter().any(|page| page.contains(&format!("{hot}{shard}\"")))
             && pages.iter().map(|page| page.matches(hot).count()).max() == Some(10)
     });
+}
+
+/// The watch went to the shard's leader instead, and was 13 s late when that one froze.
+#[test]
+fn a_watch_of_one_key_stays_at_the_given_member() {
+    let runtime = Runtime::new().expect("a runtime");
+    let cluster = Cluster::up("watch-member", 3);
+    let all = cluster.endpoints();
+    call(&all, "keyspace create orders").ok();
+    let serving = all.iter().map(|endpoint| {
+        runtime.block_on(async {
+            let orders = client(std::slice::from_ref(endpoint), "orders");
+            // The client then knows the leader, and that it responds.
+            write(&orders, "0").await;
+            let request = WatchCreateRequest { key: "k0".into(), ..Default::default() };
+            let created = orders.send_watch(request).next().await.expect("it opens");
+            created.header.expect("a header").member_id
+        })
+    });
+    assert_eq!(serving.collect::<BTreeSet<u64>>().len(), 3);
 }

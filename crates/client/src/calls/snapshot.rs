@@ -5,6 +5,7 @@ use crate::error::Error;
 use base::checksum::{Digest, SHA256_BYTES, Sha256};
 use proto::client::BackupsClient;
 use proto::client::MaintenanceClient;
+use proto::etcdserverpb::StatusRequest;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use proto::trimaranpb::SaveRequest;
 use tokio::time::timeout;
@@ -62,6 +63,11 @@ impl Client {
                 return Err(unreachable(format!("{}: no connection in time", slot.name)));
             }
         };
+        // A frozen member accepts the connection. Any response shows that it runs, also an error.
+        let mut maintenance = MaintenanceClient::new(self.context.metadata.on(channel.clone()));
+        if timeout(self.timeouts.command, maintenance.status(StatusRequest {})).await.is_err() {
+            return Err(unreachable(format!("{}: no response in time", slot.name)));
+        }
         self.context.metadata.log_in(&channel).await.map_err(Error::of)?;
         Ok(channel)
     }

@@ -151,12 +151,17 @@ impl WatchStream {
     /// Opens the stream on the first member that accepts it.
     async fn reopen(&mut self) -> Result<OpenStream, Error> {
         loop {
-            let route = match self.client.resolve_route(&self.request.key).await {
-                Err(error) if !self.created => return Err(error),
-                route => route.unwrap_or_default(),
+            // Any member relays a watch and follows a change of leader at once, whereas this client needs a ping to notice
+            // a frozen one. Only the watches of all shards are too many for one member.
+            let leader = match self.client.shard {
+                None => None,
+                Some(_) => match self.client.resolve_route(&self.request.key).await {
+                    Err(error) if !self.created => return Err(error),
+                    route => route.unwrap_or_default().leader,
+                },
             };
             let mut tried = Vec::new();
-            let mut targets = self.client.targets(route.leader).into_iter();
+            let mut targets = self.client.targets(leader).into_iter();
             while let Some(target) = targets.next() {
                 // A paused member accepts the connection and never responds. Only the last one is waited for.
                 let limit = if targets.len() > 0 { self.client.timeouts.dial } else { TIMEOUT_MAX };

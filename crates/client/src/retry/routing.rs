@@ -96,8 +96,7 @@ impl Client {
         self.cached_route(key).unwrap_or_default()
     }
 
-    /// The route for a key, fetching the map if needed. Writes need the shard because sequence numbers are per shard;
-    /// watches need it because only its replicas can serve them.
+    /// The route for a key, fetching the map if needed. Writes need the shard because sequence numbers are per shard.
     pub(crate) async fn resolve_route(&self, key: &[u8]) -> Result<KeyRoute, Error> {
         let route = match self.cached_route(key) {
             Some(route) => route,

@@ -150,7 +150,15 @@ impl Keyspaces {
             let added = nodes.iter().filter(|node| shard.since(**node).is_none());
             shard.holders.len() + added.count() <= HOLDERS_MAX
         };
-        if let Some(shard) = self.shard_mut(group).filter(|it| fit && has_room(it)) {
+        // The number of replicas may have risen since the assignment was planned.
+        let replicas = self.of_shard(group).map_or(0, |keyspace| keyspace.replicas);
+        let keeps_enough = |shard: &Shard| {
+            let complete = shard.complete_holders().filter(|node| shard.nodes.contains(node));
+            nodes.len() >= complete.count().min(replicas)
+        };
+        if let Some(shard) =
+            self.shard_mut(group).filter(|it| fit && has_room(it) && keeps_enough(it))
+        {
             if shard.nodes != nodes {
                 (shard.moving, shard.assigned) = (true, index);
                 shard.nodes = nodes.to_vec();
@@ -491,5 +499,16 @@ pub(super) mod tests {
         all.put(&mut bytes);
         let mut reader = Reader::new(bytes::Bytes::from(bytes));
         assert_eq!(Keyspaces::take(&mut reader), Ok(all));
+    }
+
+    /// A plan for two replicas was applied after the automatic number had risen to three, and dropped a live one.
+    #[test]
+    fn a_stale_assignment_drops_no_replica_that_is_needed() {
+        let mut all = keyspaces();
+        assign(&mut all, 6, &[1, 2]);
+        assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2, 3]));
+        all.replicate(KeyspaceId::named("orders"), 2).unwrap();
+        assign(&mut all, 7, &[1, 2]);
+        assert_eq!(all.shard(GROUP).unwrap().nodes, nodes(&[1, 2]));
     }
 }

@@ -79,9 +79,13 @@ impl Params {
         self.fault_time = self.election * 16;
         self.faults.down = self.election * some(prng.between(3, 8));
         self.faults.members = self.election * one_of(prng, &[8, 1_000]);
-        // A shard may have a single replica.
-        self.faults.losses = 0;
         self.faults.log_corruption = 0;
+        // A separate random stream leaves the other parameters unchanged.
+        self.faults.losses = one_of(&mut prng.clone().fork(), &[0, 0, 0, 2_000]);
+        if self.faults.losses > 0 {
+            // A member is either replaced by the operator or emptied.
+            self.faults.members = self.election * 1_000;
+        }
     }
 
     /// Fewer voters than nodes, and so little patience that ordinary faults make members dead.

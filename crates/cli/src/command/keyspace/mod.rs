@@ -83,11 +83,13 @@ async fn set_quota(
 fn only(mut cluster_status: ClusterStatus, name: &str) -> Result<ClusterStatus, Failure> {
     cluster_status.keyspaces.retain(|it| it.name == name);
     if cluster_status.keyspaces.is_empty() {
-        return Err(Failure::error(format!(
-            "keyspace {name:?} does not exist\n  try: trimaran keyspace ls"
-        )));
+        return Err(unknown(name));
     }
     Ok(cluster_status)
+}
+
+fn unknown(name: &str) -> Failure {
+    Failure::error(format!("keyspace {name:?} does not exist\n  try: trimaran keyspace ls"))
 }
 
 async fn create(
@@ -200,9 +202,7 @@ pub(super) async fn shard(
             write(out, rebalance::describe_plan(&all, &drained)?)
         }
         ShardCommand::Move { keyspace: name, shard: number, members } => {
-            let cluster_status = only(all, name)?;
-            let shards =
-                cluster_status.keyspace(name).map(|it| it.shards.as_slice()).unwrap_or_default();
+            let shards = &all.keyspace(name).ok_or_else(|| unknown(name))?.shards;
             let Some(shard) = shards.get(*number) else {
                 let last = shards.len().saturating_sub(1);
                 return Err(Failure::error(format!(
@@ -212,6 +212,12 @@ pub(super) async fn shard(
             let mut to = Vec::with_capacity(members.len());
             for it in members {
                 to.push(member(std::slice::from_ref(it), context).await?);
+            }
+            if rebalance::would_undo(&all, shard.group, &to) {
+                return Err(Failure::error(format!(
+                    "nothing was moved: the cluster would move {name} {number} away again, to even out members or zones\n  \
+                     try: members with fewer shards (`trimaran node ls`), or another --weight or --zone for them"
+                )));
             }
             context.client.place(shard.group, &to).await?;
             let there = |cluster_status: &ClusterStatus| {

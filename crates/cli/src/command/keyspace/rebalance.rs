@@ -1,4 +1,4 @@
-//! `shard rebalance --dry-run`: prints the moves that the cluster's own planner would make.
+//! Predicts the moves that the cluster's own planner would make, for `shard rebalance --dry-run` and `shard move`.
 
 use crate::failure::Failure;
 use client::own::Shard;
@@ -6,17 +6,14 @@ use client::wire::Member;
 use cluster::place::{Node, NodeId, Placed, domains};
 use cluster::plan::plan;
 use diagnosis::cluster_status::ClusterStatus;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 /// A shard and its display name.
 type Named<'a> = (String, &'a Shard);
 
-/// Describes the moves that the planner would make if the `drained` members held no shards.
-pub(super) fn describe_plan(
-    cluster_status: &ClusterStatus,
-    drained: &[u64],
-) -> Result<String, Failure> {
+/// The members that may hold shards, as the planner sees them.
+fn nodes(cluster_status: &ClusterStatus, drained: &[u64]) -> Vec<Node> {
     let node = |(member, domain): (&Member, u32)| Node {
         id: NodeId(member.id),
         weight: member.weight.max(1),
@@ -24,8 +21,11 @@ pub(super) fn describe_plan(
         stays: !drained.contains(&member.id) && !member.is_dead,
     };
     let able = || cluster_status.members.iter().filter(|it| !it.is_learner && !it.name.is_empty());
-    let nodes: Vec<Node> =
-        able().zip(domains(able().map(|it| it.zone.as_str()))).map(node).collect();
+    able().zip(domains(able().map(|it| it.zone.as_str()))).map(node).collect()
+}
+
+/// The shards that are planned together.
+fn by_replicas(cluster_status: &ClusterStatus) -> BTreeMap<usize, Vec<Named<'_>>> {
     let mut by_replicas: BTreeMap<usize, Vec<Named>> = BTreeMap::new();
     for keyspace in &cluster_status.keyspaces {
         let replicas = keyspace.shards.iter().map(|shard| shard.nodes.len()).max();
@@ -33,8 +33,41 @@ pub(super) fn describe_plan(
         let named = shards.map(|(at, shard)| (format!("{} {at}", keyspace.name), shard));
         by_replicas.entry(replicas.unwrap_or_default()).or_default().extend(named);
     }
-    let (mut text, mut copies, mut handovers) = (String::new(), 0, 0);
-    for (replicas, shards) in by_replicas {
+    by_replicas
+}
+
+/// Whether the planner would move the shard of `group` again if it were on the members `to`.
+pub(super) fn would_undo(cluster_status: &ClusterStatus, group: u64, to: &[u64]) -> bool {
+    let nodes = nodes(cluster_status, &cluster_status.drained);
+    let shards = by_replicas(cluster_status).remove(&to.len()).unwrap_or_default();
+    let Some(moved) = shards.iter().position(|(_, shard)| shard.group == group) else {
+        return false;
+    };
+    let wanted: Vec<NodeId> = to.iter().copied().map(NodeId).collect();
+    let after = |(_, shard): &Named| match shard.group == group {
+        true => Placed { replicas: wanted.clone(), leader: None },
+        false => placed(shard),
+    };
+    let after: Vec<Placed> = shards.iter().map(after).collect();
+    // The cluster itself refuses members that cannot hold a shard, and gives the reason.
+    let is_able = |id: &NodeId| nodes.iter().any(|node| node.id == *id && node.stays);
+    let is_valid =
+        wanted.iter().filter(|id| is_able(id)).collect::<BTreeSet<_>>().len() == to.len();
+    let planned =
+        plan(&nodes, &after, to.len()).ok().and_then(|it| it.shards.into_iter().nth(moved));
+    is_valid && planned.is_some_and(|it| !wanted.iter().all(|id| it.replicas.contains(id)))
+}
+
+/// Describes the moves that the planner would make if the `drained` members held no shards.
+pub(super) fn describe_plan(
+    cluster_status: &ClusterStatus,
+    drained: &[u64],
+) -> Result<String, Failure> {
+    let nodes = nodes(cluster_status, drained);
+    let mut text = String::new();
+    let mut copies = 0;
+    let mut handovers = 0;
+    for (replicas, shards) in by_replicas(cluster_status) {
         let there: Vec<Placed> = shards.iter().map(|(_, shard)| placed(shard)).collect();
         let planned =
             plan(&nodes, &there, replicas).map_err(|why| Failure::error(why.to_string()))?;
@@ -70,7 +103,7 @@ fn names(cluster_status: &ClusterStatus, ids: &[u64]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::describe_plan;
+    use super::{describe_plan, would_undo};
     use client::own::{Keyspace, Shard};
     use client::wire::Member;
     use diagnosis::cluster_status::ClusterStatus;
@@ -99,5 +132,12 @@ mod tests {
         assert!(without.contains("orders 2: n3 n4 -> n"), "{without}");
         assert!(without.ends_with("transfers: 0\n") && without.contains("copy: 2"), "{without}");
         assert!(describe_plan(&even, &[2, 3, 4]).is_err(), "one node for two replicas");
+    }
+
+    #[test]
+    fn a_move_that_the_planner_would_undo_is_known_beforehand() {
+        let crowded = cluster_status(&[&[1], &[2]]);
+        assert!(!would_undo(&crowded, 3, &[4]));
+        assert!(would_undo(&crowded, 3, &[1]) || would_undo(&crowded, 2, &[2]));
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this many failed connections, a member is skipped for further shards.
+/// After this many failed connections, a member is skipped for further shards. A frozen one fails by a timeout.
 const CONNECTS_MAX: u32 = 2;
 
 /// The group of the keyspace `default`.
@@ -275,6 +275,7 @@ impl<'a> Saving<'a> {
                 else {
                     return Ok(());
                 };
+                note!("{what}: no copy from {holder}: {error}");
                 if matches!(error, client::Error::Unreachable { .. }) {
                     *self.unreachable.entry(holder.clone()).or_default() += 1;
                 }

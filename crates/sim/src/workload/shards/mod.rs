@@ -281,7 +281,7 @@ impl ShardWorkload {
                 name: NAME.into(),
                 service: ServiceKind::Etcd,
                 shards: self.prng.between(2, 5) as usize,
-                replicas: Some(self.prng.between(1, most) as usize),
+                replicas: Some(self.prng.between(replicas_min(world), most) as usize),
                 partition: Partition { delimiter: b'/', depth: 1 },
                 protocol: Some(self.protocol),
             };
@@ -298,7 +298,8 @@ impl ShardWorkload {
             1 => KeyspaceChange::Drain { node: any(&mut self.prng), on: true },
             2 => KeyspaceChange::Drain { node: any(&mut self.prng), on: false },
             3 if !world.params.changes_members() => {
-                let replicas = self.prng.between(1, nodes.min(replicas_max(world))) as usize;
+                let replicas =
+                    self.prng.between(replicas_min(world), nodes.min(replicas_max(world))) as usize;
                 KeyspaceChange::Replicate { keyspace: id(), replicas }
             }
             _ => {
@@ -453,6 +454,11 @@ impl ShardWorkload {
             None => ShardCheck::Stable,
         }
     }
+}
+
+/// A shard must outlive the loss of a disk.
+fn replicas_min(world: &World) -> u64 {
+    if world.params.theme == Theme::Large && world.params.faults.losses > 0 { 3 } else { 1 }
 }
 
 fn replicas_max(world: &World) -> u64 {

@@ -4,7 +4,8 @@ use crate::record::{Violation, name};
 use crate::workload::pending::Pending;
 use crate::workload::{Driver, Workload};
 use crate::world::{Observed, World};
-use etcd::{Command, DeleteRange, KeyRange};
+use bytes::Bytes;
+use etcd::{Command, DeleteRange, KeyRange, Put};
 use metadata::keyspace::{Keyspace, ServiceKind};
 use model::contract::Response as _;
 use node::event::{Body, Caller, Request, Response};
@@ -46,7 +47,7 @@ impl Workload for SettledWorkload {
         {
             let what = format!("{} takes no write at {}", keyspace.name, name(*node));
             for (node, keyspace) in core::mem::take(&mut self.unsent) {
-                let request = empty_write(&keyspace, node);
+                let request = write(&keyspace, node, driver.world.params.may_exceed_quota());
                 self.pending.send(node, node, (keyspace, request), &mut driver.world);
             }
             if !driver.run_until(self, end, |it, _| it.pending.is_empty()) {
@@ -70,13 +71,43 @@ fn fail(world: &mut World, what: &str) {
     world.violations.push(Violation::new("settled", what));
 }
 
-/// A write that goes through the log and changes nothing. With several shards, each node writes to another.
-fn empty_write(keyspace: &Keyspace, node: usize) -> Request {
-    let body = if keyspace.service == ServiceKind::Etcd {
-        let range = KeyRange::One(format!("absent-{node}").into());
-        Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into())
-    } else {
-        Body::Fence(0)
+/// A write that needs space; or one that changes nothing, if the keyspace `may_be_full`. With several shards, each node
+/// writes to another.
+fn write(keyspace: &Keyspace, node: usize, may_be_full: bool) -> Request {
+    let key = Bytes::from(format!("settled-{node}"));
+    let value = Bytes::from_static(b"value");
+    let body = match keyspace.service {
+        ServiceKind::Etcd if may_be_full => {
+            let range = KeyRange::One(key);
+            Body::Write(Command::DeleteRange(DeleteRange { range, want_previous: false }).into())
+        }
+        ServiceKind::Etcd => {
+            let put = Put { key, value: Some(value), lease: Some(0), want_previous: false };
+            Body::Write(Command::Put(put).into())
+        }
+        ServiceKind::Consul if !may_be_full => {
+            let pair = consul::Target::Pair {
+                key: format!("settled-{node}").into(),
+                value,
+                flags: 0,
+                session: None,
+            };
+            let ops = vec![consul::Op::new(consul::Verb::Set, pair)];
+            Body::Write(
+                consul::Command::from(consul::Action::Txn { ops, wants_rows: false }).into(),
+            )
+        }
+        ServiceKind::ZooKeeper if !may_be_full => {
+            let connect = zookeeper::Command::Connect {
+                id: 0,
+                secret: value,
+                timeout_ms: 10_000,
+                seen: 0,
+                source: 0,
+            };
+            Body::Write(connect.into())
+        }
+        _ => Body::Fence(0),
     };
     Request::new(Caller::Node, keyspace.id, body)
 }

@@ -7,5 +7,6 @@
 extern crate alloc;
 
 pub mod consul;
+pub mod dns;
 pub mod etcd;
 pub mod zookeeper;

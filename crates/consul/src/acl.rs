@@ -4,6 +4,7 @@ use crate::uuid::Uuid;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::checksum::{Digest, Sha256};
+use model::Access;
 
 /// The id of the policy that allows everything.
 pub const MANAGEMENT: Uuid = Uuid(1);
@@ -131,6 +132,17 @@ impl AclPolicy {
 }
 
 impl Token {
+    /// Whether it may read anything at all, and write anything at all, with these policies.
+    pub fn access<'a>(&self, policies: impl Iterator<Item = &'a AclPolicy>) -> Access {
+        let has_identity = !self.service_identities.is_empty() || !self.node_identities.is_empty();
+        let mut access = Access { read: has_identity, write: has_identity };
+        for rule in policies.flat_map(|policy| &policy.rules) {
+            access.read |= rule.grant != Grant::Deny;
+            access.write |= rule.grant == Grant::Write;
+        }
+        access
+    }
+
     fn identity(&self, resource: Resource, name: &str) -> Option<Match> {
         let (services, nodes) = (&self.service_identities, &self.node_identities);
         let (own, reads_all) = match resource {

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use bytes::Bytes;
 use core::ops::ControlFlow;
+use model::Protection;
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
 use model::{Access, KeyRange, Limits, Need, Summary, Version, record};
@@ -43,6 +44,7 @@ impl model::machine::Policy<Data> for Policy {
 
 impl DataModel for Data {
     const SERVICE: u8 = 4;
+    const HAS_ACLS: bool = true;
     type Command = Command;
     type Query = Query;
     type Response = Response;
@@ -92,6 +94,10 @@ impl DataModel for Data {
 
     fn revision(&self) -> Revision {
         self.table.revision
+    }
+
+    fn protection(&self) -> Protection {
+        self.table.protection()
     }
 
     fn summary(&self) -> Summary {

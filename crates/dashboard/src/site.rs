@@ -1,20 +1,18 @@
 //! Sorts the requests of browsers, and refuses those that the page of another site could have caused.
 //!
 //! - **Cross-site requests.** A call needs a header of its own. Another site can send that only after a preflight, which fails.
-//! - **DNS rebinding.** Without TLS, `Host` must be an IP address, `localhost`, or a name that the operator gave the node.
+//! - **DNS rebinding.** The listener's guard has checked `Host` before.
 //! - **Frames and injected markup.** Every response forbids frames, and all scripts and hosts but the page's own.
 
 use crate::files;
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, ORIGIN, REFERRER_POLICY,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
 };
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
-use ingress::authority::host_of;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde_json::json;
-use std::net::IpAddr;
 
 /// The header that every call of the page has.
 pub const CALL_HEADER: &str = "trimaran-dashboard";
@@ -42,8 +40,7 @@ const WRITES: [&str; 2] = ["/v3/kv/txn", "/v3/lease/revoke"];
 pub struct Site {
     /// Whether calls that change something are refused.
     pub is_read_only: bool,
-    /// The host names by which it may be called without TLS, besides `localhost`.
-    pub hosts: Vec<String>,
+
     /// Whether it is the page of `trimaran dev`, with the fault controls.
     pub is_dev: bool,
 }
@@ -71,13 +68,10 @@ pub fn has_path(path: &str) -> bool {
 }
 
 impl Site {
-    /// Sorts a request whose path is the dashboard's. `is_secure`: it came over TLS, so the browser has verified the host name.
-    pub fn route(&self, parts: &Parts, is_secure: bool) -> Route {
+    /// Sorts a request whose path is the dashboard's.
+    pub fn route(&self, parts: &Parts) -> Route {
         let refuse = |status, message| Route::Done(Box::new(error(status, message)));
-        if !is_secure && !self.knows_host(parts) {
-            let message = "the dashboard does not know this host name; use an IP address, or add it to --host-whitelist";
-            return refuse(StatusCode::MISDIRECTED_REQUEST, message);
-        }
+
         let Some(call) = parts.uri.path().strip_prefix("/ui/api") else {
             return Route::Done(Box::new(self.file(parts)));
         };
@@ -104,12 +98,6 @@ impl Site {
         }
     }
 
-    fn knows_host(&self, parts: &Parts) -> bool {
-        let host = host_of(parts);
-        let mut names = self.hosts.iter().map(String::as_str).chain(["localhost"]);
-        host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(&host))
-    }
-
     fn file(&self, parts: &Parts) -> Response<Bytes> {
         if ![Method::GET, Method::HEAD].contains(&parts.method) {
             return error(StatusCode::METHOD_NOT_ALLOWED, "use GET");
@@ -124,15 +112,6 @@ impl Site {
         files::get(path, &parts.headers, self.is_dev)
             .unwrap_or_else(|| error(StatusCode::NOT_FOUND, "the dashboard has no such file"))
     }
-}
-
-/// Makes a request for [`Route::Gateway`] one that the gateway takes. That refuses any `Origin` which the operator has not listed.
-pub fn address_to_gateway(parts: &mut Parts, path: &'static str) {
-    if let Some(Ok(host)) = parts.uri.authority().map(|it| HeaderValue::from_str(it.as_str())) {
-        parts.headers.insert(HOST, host);
-    }
-    parts.uri = Uri::from_static(path);
-    parts.headers.remove(ORIGIN);
 }
 
 /// Adds the headers that every response under `/ui` has.
@@ -177,36 +156,14 @@ mod tests {
     use http::Request;
 
     /// The route, or the status of a finished response.
-    fn route(site: &Site, line: &str, headers: &[(&str, &str)], is_secure: bool) -> String {
+    fn route(site: &Site, line: &str, headers: &[(&str, &str)]) -> String {
         let (method, uri) = line.split_once(' ').unwrap();
         let request = Request::builder().method(method).uri(uri);
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
-        match site.route(&request.body(()).unwrap().into_parts().0, is_secure) {
+        match site.route(&request.body(()).unwrap().into_parts().0) {
             Route::Done(response) => response.status().as_str().into(),
             route => format!("{route:?}"),
         }
-    }
-
-    #[test]
-    fn unlisted_host_is_rejected_without_tls_to_prevent_dns_rebinding() {
-        let site = Site { hosts: vec!["db.example".into(), "*".into()], ..Site::default() };
-        for (host, expected) in [
-            ("127.0.0.1:2379", "200"),
-            ("[::1]:2379", "200"),
-            ("LOCALHOST", "200"),
-            ("db.example:2379", "200"),
-            ("evil.example:2379", "421"),
-            ("127.0.0.1.evil.example", "421"),
-            ("localhost.evil.example", "421"),
-            ("", "421"),
-        ] {
-            assert_eq!(route(&site, "GET /ui/", &[("host", host)], false), expected, "{host}");
-            assert_eq!(route(&site, "GET /ui/", &[("host", host)], true), "200", "{host}");
-        }
-        assert_eq!(
-            route(&site, "GET http://evil.example/ui/", &[("host", "localhost")], false),
-            "421"
-        );
     }
 
     #[test]
@@ -219,24 +176,23 @@ mod tests {
             "POST /ui/api/v3/kv/txn",
             "POST /ui/api/dev",
         ] {
-            assert_eq!(route(&site, line, &[], true), "403", "{line}");
+            assert_eq!(route(&site, line, &[]), "403", "{line}");
             assert_eq!(
-                route(&site, line, &[(CALL_HEADER, "1"), ("sec-fetch-site", "same-site")], true),
+                route(&site, line, &[(CALL_HEADER, "1"), ("sec-fetch-site", "same-site")]),
                 "403"
             );
             assert_ne!(
-                route(&site, line, &[(CALL_HEADER, "1"), ("sec-fetch-site", "same-origin")], true),
+                route(&site, line, &[(CALL_HEADER, "1"), ("sec-fetch-site", "same-origin")]),
                 "403"
             );
         }
-        assert_eq!(route(&site, "OPTIONS /ui/api/v3/kv/txn", &[], true), "403");
+        assert_eq!(route(&site, "OPTIONS /ui/api/v3/kv/txn", &[]), "403");
     }
 
     #[test]
     fn only_dashboard_calls_are_routed_and_read_only_rejects_writes() {
         let site = Site { is_read_only: true, ..Site::default() };
-        let call =
-            |path: &str| route(&site, &format!("POST /ui/api{path}"), &[(CALL_HEADER, "1")], true);
+        let call = |path: &str| route(&site, &format!("POST /ui/api{path}"), &[(CALL_HEADER, "1")]);
         assert!(READS.into_iter().all(|path| call(path) == format!("Gateway({path:?})")));
         assert!(WRITES.into_iter().all(|path| call(path) == "403"));
         for path in

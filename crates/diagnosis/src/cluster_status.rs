@@ -30,6 +30,30 @@ pub struct ClusterStatus {
     stalled_moves: BTreeMap<u64, proto::trimaranpb::StalledMove>,
 }
 
+/// A way into a keyspace that needs no credentials.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the variants describe their fields")]
+pub enum Gap {
+    /// The anonymous token of this keyspace may read something, and perhaps also write.
+    AnonymousToken { keyspace: String, writes: bool },
+    /// A peer port has no TLS, although this keyspace has ACLs.
+    PeerPort { keyspace: String },
+}
+
+impl std::fmt::Display for Gap {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::AnonymousToken { keyspace, writes } => {
+                let rights = if *writes { "read and write" } else { "read" };
+                write!(f, "the anonymous token of {keyspace} has rights to {rights}")
+            }
+            Self::PeerPort { keyspace } => {
+                write!(f, "a peer port without TLS bypasses the ACLs of {keyspace}")
+            }
+        }
+    }
+}
+
 impl ClusterStatus {
     /// Whether the leader of some group says that this member needs more than five seconds for its entries.
     pub fn lags(&self, member: u64) -> bool {
@@ -100,6 +124,35 @@ impl ClusterStatus {
     /// The status of a group, if any member reported it.
     pub fn of(&self, group: u64) -> Option<&Held> {
         self.held.get(&group)
+    }
+
+    /// The keyspaces that use the ACLs of their data model, each with the status of its shard.
+    pub fn with_acls(&self) -> impl Iterator<Item = (&str, &Held)> {
+        let all = self
+            .keyspaces
+            .iter()
+            .filter_map(|it| Some((it.name.as_str(), self.of(it.shards.first()?.group)?)));
+        all.filter(|(_, held)| held.has_acls)
+    }
+
+    /// What needs no credentials although a keyspace has ACLs or the cluster has users.
+    pub fn gaps(&self) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        for (name, held) in self.with_acls() {
+            if held.anonymous_reads {
+                gaps.push(Gap::AnonymousToken {
+                    keyspace: name.into(),
+                    writes: held.anonymous_writes,
+                });
+            }
+        }
+        let is_plain = |it: &Member| it.peer_urls.iter().any(|url| url.starts_with("http://"));
+        if let Some((name, _)) =
+            self.with_acls().next().filter(|_| self.members.iter().any(is_plain))
+        {
+            gaps.push(Gap::PeerPort { keyspace: name.into() });
+        }
+        gaps
     }
 
     /// Looks up a keyspace by name.

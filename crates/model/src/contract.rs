@@ -11,6 +11,7 @@ use crate::request::rights::Need;
 use crate::request::shards::{Route, Shards};
 use crate::request::version::Version;
 use crate::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
+use crate::summary::Protection;
 use crate::summary::{Alarm, Summary};
 use alloc::vec::Vec;
 use base::Revision;
@@ -197,6 +198,9 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
     const SERVICE: u8;
     /// Whether a keyspace may have more than one shard. Its requests must then implement [`Operation::route`].
     const SHARDED: bool = false;
+    /// Whether it has ACLs of its own. While [`DataModel::protection`] says that they are in use, they also hold against
+    /// the commands that administer a cluster without users.
+    const HAS_ACLS: bool;
     /// Its writes.
     type Command: Command;
     /// Its reads.
@@ -257,6 +261,9 @@ pub trait DataModel: Checkpoint + Default + Clone + Debug {
 
     /// The current statistics.
     fn summary(&self) -> Summary;
+
+    /// What its own ACLs protect.
+    fn protection(&self) -> Protection;
 
     /// A hash of everything that clients can see.
     fn hash(&self) -> u64;

@@ -32,4 +32,4 @@ pub use request::key_range::KeyRange;
 pub use request::rights::{Access, Need};
 pub use request::shards::{Route, Shards};
 pub use request::version::Version;
-pub use summary::{Alarm, AlarmKind, Limits, Summary};
+pub use summary::{Alarm, AlarmKind, Limits, Protection, Summary};

@@ -1,6 +1,7 @@
 //! What operators set for a keyspace, and what they see of it.
 
 use crate::codec::{Codec, Read, invalid};
+use crate::request::rights::Access;
 use alloc::vec::Vec;
 use base::codec::{Reader, Writer};
 use base::{NodeId, Revision};
@@ -30,6 +31,20 @@ pub struct Summary {
     pub history: u64,
     /// The active alarms. They block either writes that need space or all writes.
     pub alarms: Vec<Alarm>,
+}
+
+/// What the ACLs of a keyspace protect: those of its data model, not the permissions of users.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Protection {
+    /// Whether they deny anybody anything.
+    pub has_acls: bool,
+    /// What they allow a caller without credentials, also if the cluster requires users.
+    pub anonymous: Access,
+}
+
+impl Protection {
+    /// A keyspace without ACLs.
+    pub const NONE: Self = Self { has_acls: false, anonymous: Access::NONE };
 }
 
 /// The condition that an alarm reports.

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use base::Revision;
 use base::codec::{Reader, Writer};
 use bytes::Bytes;
+use model::Protection;
 use model::chunk::{SnapshotError, refuse_if};
 use model::codec::{Codec, Read, invalid};
 use model::contract::{self, Checkpoint, DataModel, Executed, NotRetained, Operation, Page};
@@ -60,6 +61,7 @@ pub(crate) type Events = Arc<[Count]>;
 
 impl DataModel for Data {
     const SERVICE: u8 = 2;
+    const HAS_ACLS: bool = false;
     type Command = Command;
     type Query = Query;
     type Response = Count;
@@ -121,6 +123,10 @@ impl DataModel for Data {
 
     fn revision(&self) -> Revision {
         self.now.revision
+    }
+
+    fn protection(&self) -> Protection {
+        Protection::NONE
     }
 
     fn summary(&self) -> Summary {

@@ -115,6 +115,12 @@ impl ServiceKind {
         matches!(self, Self::Consul)
     }
 
+    /// Whether its data model has ACLs of its own.
+    #[must_use]
+    pub const fn has_acls(self) -> bool {
+        each!(self => own::Data::HAS_ACLS)
+    }
+
     /// Whether its keyspaces may have more than one shard.
     #[must_use]
     pub const fn is_sharded(self) -> bool {

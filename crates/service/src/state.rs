@@ -182,6 +182,12 @@ impl State {
         each!(State(it) = self => it.revision())
     }
 
+    /// What the ACLs of its data model protect.
+    #[must_use]
+    pub fn protection(&self) -> model::Protection {
+        each!(State(it) = self => it.protection())
+    }
+
     /// The current statistics.
     #[must_use]
     pub fn summary(&self) -> Summary {

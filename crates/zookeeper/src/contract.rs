@@ -11,6 +11,7 @@ use base::Revision;
 use base::codec::Reader;
 use bytes::Bytes;
 use core::ops::ControlFlow;
+use model::Protection;
 use model::codec::{self, Codec};
 use model::contract::{self, DataModel, Executed, NotRetained, Operation, Page};
 use model::session::{SessionChange, SessionQuery, SessionStatus, Sessions};
@@ -22,6 +23,7 @@ pub struct WatchFilter;
 
 impl DataModel for Data {
     const SERVICE: u8 = 3;
+    const HAS_ACLS: bool = true;
     type Command = Command;
     type Query = Query;
     type Response = Response;
@@ -80,6 +82,10 @@ impl DataModel for Data {
 
     fn revision(&self) -> Revision {
         self.zxid
+    }
+
+    fn protection(&self) -> Protection {
+        Protection { has_acls: self.has_acls(), anonymous: Access::NONE }
     }
 
     fn summary(&self) -> Summary {

@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use base::consistency::Level;
 use bytes::Bytes;
 use consul::{Action, Command, Meta, Op, Query, Read, Response, Secret};
+use core::cell::OnceCell;
 use core::time::Duration;
 use model::Consistency;
 use serde_json::Value as Json;
@@ -18,6 +19,12 @@ use serde_json::Value as Json;
 /// The limit on a key, and on the name or id of a node, a service or a check.
 const KEY_BYTES_MAX: usize = 8 << 10;
 const NAME_BYTES_MAX: usize = 1024;
+
+/// The limit on the memory of a parsed body beside its texts, and what each object and each other value takes of it. A
+/// transaction with 128 services of 64 pairs of metadata needs less than half.
+const JSON_BYTES_MAX: usize = 4 << 20;
+const OBJECT_BYTES: usize = 704;
+const VALUE_BYTES: usize = 112;
 
 /// For how long a blocking query is held by default, and at most.
 const WAIT: Duration = Duration::from_secs(300);
@@ -30,13 +37,15 @@ pub(super) struct Request<'a> {
     pub(super) params: Params<'a>,
     pub(super) body: Bytes,
     pub(super) context: &'a Context,
+    /// The body, once it is parsed.
+    pub(super) json: OnceCell<Json>,
 }
 
 pub(super) struct Params<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 /// A JSON object. Its names are compared without case and underscores, and a missing field has its zero value.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Fields(BTreeMap<String, Json>);
+pub(super) struct Fields<'a>(BTreeMap<String, &'a Json>);
 
 pub(super) fn decode_path(path: &str) -> Checked<Cow<'_, str>> {
     percent_encoding::percent_decode_str(path)
@@ -163,16 +172,23 @@ impl Request<'_> {
         }
     }
 
-    pub(super) fn json(&self) -> Checked<Json> {
+    pub(super) fn json(&self) -> Checked<&Json> {
         if self.body.trim_ascii().is_empty() {
-            return Ok(Json::Null);
+            return Ok(&Json::Null);
         }
-        serde_json::from_slice(&self.body)
-            .map_err(|why| bad(format!("Request decode failed: {why}")))
+        if parsed_bytes(&self.body) > JSON_BYTES_MAX {
+            return Err(Reply::error(
+                413,
+                "Request body too large: it has too many objects and values",
+            ));
+        }
+        let json = serde_json::from_slice(&self.body)
+            .map_err(|why| bad(format!("Request decode failed: {why}")))?;
+        Ok(self.json.get_or_init(|| json))
     }
 
-    pub(super) fn fields(&self) -> Checked<Fields> {
-        Fields::of(&self.json()?, "the body")
+    pub(super) fn fields(&self) -> Checked<Fields<'_>> {
+        Fields::of(self.json()?, "the body")
     }
 
     pub(super) fn query(&self, read: Read) -> Query {
@@ -226,6 +242,8 @@ impl Request<'_> {
     ) -> Checked<Call> {
         let known =
             self.params.get("index").map(|_| self.params.number("index")).transpose()?.flatten();
+        // As in Consul, a caller without a token is not told that there is more.
+        let may_know_of_more = !matches!(self.context.secret.as_deref(), Some("" | "anonymous"));
         let render = move |response: &Response| {
             let reply = unless_refused(response, &render);
             let index = reply.tag.unwrap_or(response.index.0);
@@ -234,7 +252,7 @@ impl Request<'_> {
             } else {
                 reply
             };
-            if response.is_filtered {
+            if response.is_filtered && may_know_of_more {
                 reply.with_header("x-consul-results-filtered-by-acls", true)
             } else {
                 reply
@@ -258,6 +276,24 @@ impl Request<'_> {
             render: Box::new(move |response| unless_refused(response, &render)),
         })
     }
+}
+
+/// About how much memory this JSON takes as a tree, beside its texts. That can be a hundred times its size.
+fn parsed_bytes(json: &[u8]) -> usize {
+    let mut bytes = 0;
+    let mut is_in_text = false;
+    let mut rest = json.iter();
+    while let Some(byte) = rest.next() {
+        match byte {
+            b'"' => is_in_text = !is_in_text,
+            b'\\' => _ = rest.next(),
+            b'{' if !is_in_text => bytes += OBJECT_BYTES,
+            b'[' if !is_in_text => bytes += 2 * VALUE_BYTES,
+            b',' if !is_in_text => bytes += VALUE_BYTES,
+            _ => {}
+        }
+    }
+    bytes
 }
 
 pub(super) fn unless_refused(
@@ -313,16 +349,16 @@ fn is_zero(value: &Json) -> bool {
     }
 }
 
-impl Fields {
-    pub(super) fn of(value: &Json, name: &str) -> Checked<Self> {
-        let loose = |(name, value): (&String, &Json)| {
-            (name.to_ascii_lowercase().replace('_', ""), value.clone())
+impl<'a> Fields<'a> {
+    pub(super) fn of(value: &'a Json, name: &str) -> Checked<Self> {
+        let loose = |(name, value): (&String, &'a Json)| {
+            (name.to_ascii_lowercase().replace('_', ""), value)
         };
         Ok(Self(entries_of(value, name)?.map(loose).collect()))
     }
 
-    pub(super) fn get(&self, name: &str) -> &Json {
-        self.0.get(&name.to_ascii_lowercase()).unwrap_or(&Json::Null)
+    pub(super) fn get(&self, name: &str) -> &'a Json {
+        self.0.get(&name.to_ascii_lowercase()).copied().unwrap_or(&Json::Null)
     }
 
     /// Whether it has another value than the zero of its type, which Go's clients send for what is not set.
@@ -331,7 +367,7 @@ impl Fields {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.values().all(is_zero)
+        self.0.values().copied().all(is_zero)
     }
 
     /// Refuses the request if one of these fields is set.

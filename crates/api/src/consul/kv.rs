@@ -163,7 +163,7 @@ pub(super) fn txn(request: &Request) -> Checked<Call> {
         return Err(bad("Missing operations"));
     }
     let body = request.json()?;
-    let items = items_of(&body, "the body")?;
+    let items = items_of(body, "the body")?;
     if items.len() > TXN_OPS {
         return Err(Reply::error(
             413,

@@ -1,4 +1,5 @@
-//! Consul's HTTP API, version 1: [`route`] turns a request into a [`Call`], which also says how to answer.
+//! Consul's HTTP API, version 1: [`route`] turns a request into a [`Call`], and an [`Exchange`] leads from there
+//! to the reply.
 //!
 //! `input`, `reply` and `call` are shared. Each other file has the endpoints below one path, and `format` the JSON of the
 //! catalog. What is left out gets status 501 and a text that says so (docs/consul/differences.md).
@@ -17,7 +18,10 @@ mod session;
 
 use alloc::format;
 use alloc::vec::Vec;
+pub use call::exchange::{Contact, Exchange, Served, Step, Wait, WaitEnd};
+pub use call::tokens::{Holder, TokenCheck, TokenStep, Tokens};
 pub use call::{Blocking, Call, Cluster, ClusterMember, Context, Host, Render, Settings};
+use core::cell::OnceCell;
 use input::{Params, Request};
 pub use reply::Reply;
 use reply::{Checked, left_out};
@@ -149,7 +153,8 @@ pub fn route(
     if body.len() > context.settings.value_bytes_max {
         return Err(Reply::too_large(body.len(), context.settings.value_bytes_max));
     }
-    let request = Request { name, params: Params::parse(query), body, context };
+    let request =
+        Request { name, params: Params::parse(query), body, context, json: OnceCell::new() };
     request.refuse_unsupported()?;
     let call = endpoint(&request)?;
     Ok(if request.params.has("pretty") { call.pretty() } else { call })
@@ -159,4 +164,18 @@ pub fn route(
 #[must_use]
 pub fn token_in(query: &str) -> Option<alloc::string::String> {
     Params::parse(query).get("token").map(Into::into)
+}
+
+/// The reply to a request with this method and path if its token may write nothing, unless such a token can be enough.
+/// It needs neither the body nor the log.
+#[must_use]
+pub fn refusal_of_reader(method: &str, path: &str) -> Option<fn() -> Reply> {
+    match (method, path.strip_prefix(PREFIX)?) {
+        // A transaction may consist of reads.
+        ("PUT", "txn") => None,
+        // Only with ACLs is there such a token.
+        ("PUT", "acl/bootstrap") => Some(acl::already_bootstrapped),
+        ("PUT" | "DELETE", _) => Some(|| consul::Refusal::Denied.into()),
+        _ => None,
+    }
 }

@@ -262,6 +262,12 @@ impl Status {
         Code::InvalidArgument,
         "trimaran: the read is marked serializable, but its consistency metadata accepts only linearizable",
     );
+    /// See [`Forbidden::NotOwner`].
+    pub const NOT_OWNER: Self = Self::new(
+        Code::PermissionDenied,
+        "trimaran: this could bypass the ACLs of ZooKeeper's or Consul's keyspace. Run it on this member's machine, as the \
+         user that runs the member or as root. For other callers, enable authentication there",
+    );
     /// A session token is of another keyspace.
     pub const SESSION_OF_OTHER_KEYSPACE: Self = Self::new(
         Code::InvalidArgument,
@@ -395,6 +401,7 @@ impl From<RequestError> for Status {
                 Forbidden::Unauthenticated => Self::USER_EMPTY,
                 Forbidden::Denied => Self::PERMISSION_DENIED,
                 Forbidden::TokenInvalid => Self::INVALID_TOKEN,
+                Forbidden::NotOwner => Self::NOT_OWNER,
             },
             RequestError::Unavailable(why) => match why {
                 Unavailable::NoLeader => Self::NO_LEADER,

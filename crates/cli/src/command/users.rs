@@ -5,10 +5,11 @@ use crate::args::{
     AuthCommand, GrantPermissionArgs, RevokePermissionArgs, RoleCommand, UserAddArgs, UserCommand,
     UserGetArgs,
 };
+use crate::command::cluster::shards::cluster_status;
 use crate::command::context::ClientContext;
 use crate::failure::Failure;
 use crate::os::password;
-use crate::output::{Out, write};
+use crate::output::{Out, note, write};
 use crate::print::etcdctl::users as print;
 use crate::print::etcdctl::users::NameList;
 use client::Error;
@@ -20,6 +21,7 @@ use client::wire::{
     AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest,
     AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest, ResponseHeader,
 };
+use diagnosis::cluster_status::ClusterStatus;
 use std::ffi::OsString;
 
 const ROOT: &str = "root";
@@ -32,6 +34,8 @@ pub(super) async fn auth(
     let client = &context.client;
     match command {
         AuthCommand::Enable => {
+            // Afterwards this needs a user. etcd has no such status.
+            let status = cluster_status(context).await.ok();
             let header = loop {
                 match client.auth_enable(AuthEnableRequest {}).await {
                     Ok(response) => break response.header,
@@ -42,6 +46,14 @@ pub(super) async fn auth(
                     Err(error) => return Err(error.into()),
                 }
             };
+            for gap in status.iter().flat_map(ClusterStatus::gaps) {
+                note!("still open without a user: {gap}");
+            }
+            if status.is_some_and(|it| it.keyspace(server::config::ZOOKEEPER_KEYSPACE).is_some()) {
+                note!(
+                    "still open without a user: ZooKeeper's sessions and four-letter words, but no znodes"
+                );
+            }
             done(context, out, header, "Authentication Enabled".to_owned())
         }
         AuthCommand::Disable => {

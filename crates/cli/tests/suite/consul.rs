@@ -249,3 +249,36 @@ fn doctor_lists_the_services_and_sessions_that_would_outlive_their_host() {
     assert!(unknown.contains("services, sessions"), "{report}");
     has_both(doctor(secret.as_str().expect("a secret")));
 }
+
+/// Any caller of the client port got the keys by `snapshot save`, or deleted them by `keyspace rm`. A proxy stands for
+/// all callers that the node cannot recognize as its owner.
+#[test]
+fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
+    let home = directory("consul-owner");
+    let (_node, at) = node(&home.join("data"), &["--listen-consul-urls=http://127.0.0.1:0"]);
+    let (_proxy, guest) = proxy(&[format!("--endpoints={at}")]);
+    served(&at, "PUT /v1/kv/secret", "v");
+    ours(&guest, &["keyspace", "set", "consul", "--quota", "9000000"]).ok();
+    let root = served(&at, "PUT /v1/acl/bootstrap", "").json();
+    for line in
+        ["keyspace rm consul --yes", "keyspace set consul --quota 1000000", "user add root:pw"]
+    {
+        let refused = failure(ours(&guest, &Vec::from_iter(line.split(' '))));
+        assert!(refused.contains("could bypass the ACLs"), "{line}: {refused}");
+    }
+    let through_gateway = http(&at, "POST /v3/auth/user/add", r#"{"name":"root","password":"pw"}"#);
+    assert_eq!(through_gateway.status, 403);
+
+    ours(&at, &["snapshot", "save", text(&home.join("all.snap"))]).ok();
+    let anonymous = format!(
+        "PUT /v1/acl/token/00000000-0000-0000-0000-000000000002?token={}",
+        root["SecretID"].as_str().expect("a secret")
+    );
+    served(&at, &anonymous, r#"{"Policies":[{"Name":"global-management"}]}"#).json();
+    let gap = "the anonymous token of consul has rights to read and write";
+    let doctor = ours(&at, &["doctor"]);
+    assert!(doctor.out.contains(gap), "{doctor:?}");
+    ours(&at, &["user", "add", "root:pw"]).ok();
+    let enabled = ours(&at, &["auth", "enable"]);
+    assert!(enabled.code == Some(0) && enabled.err.contains(gap), "{enabled:?}");
+}

@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use model::{Access, Protection};
 
 fn conflict<T>(text: &str) -> Result<T, Refusal> {
     Err(Refusal::Conflict(text.into()))
@@ -18,6 +19,13 @@ fn conflict<T>(text: &str) -> Result<T, Refusal> {
 impl Table {
     pub(super) fn has_acl(&self) -> bool {
         self.get(&Topic::Acl.key()).is_some()
+    }
+
+    pub(crate) fn protection(&self) -> Protection {
+        let rows = self.permit(Some(Secret::of(""))).unwrap_or_default().0;
+        let token = rows.first().and_then(|row| row.token());
+        let access = token.map(|it| it.access(rows.iter().filter_map(|row| row.policy())));
+        Protection { has_acls: self.has_acl(), anonymous: access.unwrap_or(Access::NONE) }
     }
 
     /// Looks up a caller's token. While ACLs are not enabled, tokens are ignored.

@@ -17,6 +17,7 @@ use crate::store::Change;
 use crate::store::pair::Pair;
 use base::Revision;
 use bytes::Bytes;
+use model::Protection;
 use model::contract::{DataModel, Executed, NotRetained, Page};
 use model::digest::digest;
 use model::session::{ALL_SESSIONS, SessionChange, Sessions};
@@ -24,6 +25,7 @@ use model::{Alarm, KeyRange, Summary};
 
 impl DataModel for Data {
     const SERVICE: u8 = 1;
+    const HAS_ACLS: bool = false;
     const SHARDED: bool = true;
     type Command = Command;
     type Query = Query;
@@ -114,6 +116,10 @@ impl DataModel for Data {
 
     fn revision(&self) -> Revision {
         self.store.revision()
+    }
+
+    fn protection(&self) -> Protection {
+        Protection::NONE
     }
 
     fn summary(&self) -> Summary {

@@ -8,7 +8,6 @@ mod call;
 mod input;
 mod methods;
 mod output;
-mod policy;
 
 pub use allowance::{Allowance, Reserved};
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use http::request::Parts;
 use http::{Method, Response};
 pub use input::RequestBody;
 pub use output::ResponseBody;
-pub use policy::GatewayPolicy;
+pub(crate) use output::refusal;
 use std::fmt;
 use std::sync::Arc;
 use tokio::io::{DuplexStream, duplex};
@@ -32,7 +31,6 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 
 /// The gateway of one client connection.
 pub struct Gateway {
-    policy: Arc<GatewayPolicy>,
     serve_grpc: Box<dyn Fn(DuplexStream) + Send + Sync>,
     /// Opened at the first call.
     connection: Mutex<Option<SendRequest<Bytes>>>,
@@ -52,14 +50,11 @@ pub fn has_path(path: &str) -> bool {
 
 impl Gateway {
     /// `serve_grpc` must start a task that serves gRPC on the stream, for the client of this connection.
-    pub fn new(
-        policy: Arc<GatewayPolicy>,
-        serve_grpc: impl Fn(DuplexStream) + Send + Sync + 'static,
-    ) -> Arc<Self> {
-        Arc::new(Self { policy, serve_grpc: Box::new(serve_grpc), connection: Mutex::default() })
+    pub fn new(serve_grpc: impl Fn(DuplexStream) + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self { serve_grpc: Box::new(serve_grpc), connection: Mutex::default() })
     }
 
-    /// Serves one request. Dropping the future or the body of its response cancels the call.
+    /// Serves one request that has passed [`crate::guard::Guard`]. Dropping the future or the body of its response cancels the call.
     pub async fn serve(
         self: Arc<Self>,
         mut parts: Parts,
@@ -67,11 +62,7 @@ impl Gateway {
         allowance: Allowance,
     ) -> Response<ResponseBody> {
         strip_metadata_prefix(&mut parts.headers);
-        let shared = match self.policy.check(&parts) {
-            Ok(headers) => headers,
-            Err((http, why)) => return output::refusal(http, &why),
-        };
-        let mut response = match (methods::find(parts.uri.path()), &parts.method) {
+        match (methods::find(parts.uri.path()), &parts.method) {
             (None, _) => output::error(&Status::not_found("Not Found"), false),
             (Some(_), &Method::OPTIONS) => Response::default(),
             (Some(method), &Method::POST) => {
@@ -85,9 +76,7 @@ impl Gateway {
                 );
                 output::error(&why, false)
             }
-        };
-        response.headers_mut().extend(shared);
-        response
+        }
     }
 
     /// The connection to the host. The host closes one that has had no known caller for a while.

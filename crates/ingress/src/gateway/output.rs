@@ -128,7 +128,7 @@ pub(super) fn error(why: &Status, is_stream: bool) -> Response<ResponseBody> {
 }
 
 /// An error whose HTTP status does not follow from its code.
-pub(super) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> {
+pub(crate) fn refusal(http: StatusCode, why: &Status) -> Response<ResponseBody> {
     let mut response = error(why, false);
     *response.status_mut() = http;
     response

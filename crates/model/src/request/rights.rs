@@ -13,6 +13,8 @@ pub struct Access {
 }
 
 impl Access {
+    /// No access.
+    pub const NONE: Self = Self { read: false, write: false };
     /// Read-only access.
     pub const READ: Self = Self { read: true, write: false };
     /// Write-only access.

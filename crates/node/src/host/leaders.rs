@@ -191,6 +191,7 @@ impl ReplicaHost {
             term: log.term(),
             last_contact: now.since(contact),
             alarm: self.alarm(replica),
+            has_acls: replica.protection().map(|it| it.has_acls),
             voters: if is_only_shard { log.members().voters() } else { Vec::new() },
         }
     }

@@ -136,7 +136,7 @@ impl ReplicaHost {
     }
 
     /// The status of a keyspace that had only this shard.
-    fn shard_status(&self, now: Time, group: GroupId) -> Option<KeyspaceStatus> {
+    pub(crate) fn shard_status(&self, now: Time, group: GroupId) -> Option<KeyspaceStatus> {
         let Some(replica) = self.groups.get(group).filter(|_| self.is_informed(group)) else {
             return match self.remote_lead(now, group) {
                 RemoteLead::Unknown => None,
@@ -178,5 +178,6 @@ fn reported(report: &LeaderReport, age: Duration) -> KeyspaceStatus {
         followers: None,
         lacks_vote: false,
         alarm: report.alarm,
+        has_acls: report.has_acls,
     }
 }

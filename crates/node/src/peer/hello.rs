@@ -9,8 +9,8 @@ use core::fmt;
 
 /// The version of the handshake and the frames. A release keeps it, or it cannot talk to the previous one: it adds
 /// kinds of messages instead.
-pub const VERSION: u16 = 3;
-const VERSION_MIN: u16 = 3;
+pub const VERSION: u16 = 4;
+const VERSION_MIN: u16 = 4;
 const MAGIC: [u8; 8] = *b"TRIMPEER";
 
 /// The handshake that each side of a peer connection sends first.

@@ -9,6 +9,7 @@
 
 use crate::event::{Action, RequestError, Response, Served, WatchOpen};
 use crate::host::ReplicaHost;
+use crate::pipeline::acl_guard;
 use crate::pipeline::subrequests::{Continuation, Subrequests};
 use crate::replica::Replica;
 use crate::replica::log::pending_changes::pending_changes;
@@ -113,7 +114,10 @@ impl Authorizer {
         }
         let auth_revision = match request.auth_revision {
             Some(auth_revision) => auth_revision,
-            None if !users.enabled() => users.revision(),
+            None if !users.enabled() => {
+                acl_guard::check(host, now, &request)?;
+                users.revision()
+            }
             None => {
                 let granted = self.rights.of_request(users, &request)?;
                 if request.consistency.is_weak()
@@ -150,7 +154,10 @@ impl Authorizer {
         now: Time,
     ) -> bool {
         let mut resumed = false;
-        while self.waiting.front().is_some_and(|it| confirmed(host) >= Some(it.since))
+        let is_ready = |host: &mut ReplicaHost, it: &WaitingRequest| {
+            acl_guard::is_decidable(host, now, &it.request) && confirmed(host) >= Some(it.since)
+        };
+        while self.waiting.front().is_some_and(|it| is_ready(host, it))
             && let Some(WaitingRequest { id, request, .. }) = self.waiting.pop_front()
         {
             if !host.requests.finish(id) {
@@ -163,7 +170,8 @@ impl Authorizer {
                 Err(why) => host.requests.reject(id, why),
             }
         }
-        let requested = !self.waiting.is_empty() && request_confirmation(host, now);
+        let is_unconfirmed = self.waiting.iter().any(|it| confirmed(host) < Some(it.since));
+        let requested = is_unconfirmed && request_confirmation(host, now);
         resumed || requested
     }
 
@@ -366,6 +374,7 @@ fn required_confirmation(host: &ReplicaHost, now: Time, request: &Request) -> Op
         {
             Some(now)
         }
+        _ if acl_guard::needs_current_metadata(host, now, request) => Some(now),
         _ => (!users_are_trusted(host)).then_some(Time::ZERO),
     }
 }

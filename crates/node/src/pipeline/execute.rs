@@ -418,6 +418,7 @@ pub(crate) fn shards(host: &ReplicaHost, now: Time) -> Response {
             quota: host.quotas.quota_of(&host.groups, group),
             stored: replica.machine().service().map_or(bytes, State::stored_bytes),
             out_of_memory: out_of_memory(replica),
+            protection: replica.protection(),
             stalled: host.stall.of(host.own.me, members),
             behind: replica.lagging_voters(now),
             full: host.space.full_of(host.own.me, members),

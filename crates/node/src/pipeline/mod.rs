@@ -1,6 +1,7 @@
 //! The stages that a request passes on its way to a replica: [`authorizer`], [`router`] and [`execute`]. Watches pass
 //! the [`watch_table`]. The stages reach replicas through `host`, and may use everything below it.
 
+mod acl_guard;
 pub(crate) mod authorizer;
 pub(crate) mod connection;
 pub(crate) mod execute;

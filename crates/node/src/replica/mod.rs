@@ -112,6 +112,14 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
+    /// What the ACLs of its data model protect. After a restart that is unknown until the log is applied again.
+    pub(crate) fn protection(&self) -> Option<model::Protection> {
+        self.machine()
+            .service()
+            .filter(|_| self.reads.has_recovered())
+            .map(service::State::protection)
+    }
+
     /// `process` is a random number that keeps responses to an earlier process from matching requests of this one.
     pub(crate) fn new(
         log: ReplicatedLog,

@@ -28,6 +28,9 @@ use service::{Command, Filter, Query, ServiceKind};
 pub struct Request {
     /// The caller.
     pub caller: Caller,
+    /// Set by a driver that serves other people than the owner of the node's data directory, unless it knows that the
+    /// caller is that owner. Only the node that authorizes the request reads it.
+    pub is_guest: bool,
     /// The target keyspace; `default` for requests about the cluster or a node.
     pub keyspace: KeyspaceId,
     /// The shard of that keyspace to which the caller restricts the request; `None` leaves the choice to its keys.
@@ -175,6 +178,7 @@ impl Request {
                 None
             },
             caller,
+            is_guest: false,
             keyspace,
             shard: None,
             consistency: Consistency::LINEARIZABLE,

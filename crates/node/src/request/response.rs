@@ -203,6 +203,8 @@ pub struct ShardStatus {
     pub stored: u64,
     /// The node whose memory limit has raised an alarm.
     pub out_of_memory: Option<NodeId>,
+    /// What the ACLs of its data model protect; `None` if the replica cannot tell yet.
+    pub protection: Option<model::Protection>,
     /// The voters whose disks have stalled. They are reachable but acknowledge no writes.
     pub stalled: Vec<NodeId>,
     /// The voters that lack entries written five seconds ago, according to the leader.
@@ -276,6 +278,8 @@ pub struct KeyspaceStatus {
     pub lacks_vote: bool,
     /// The most severe alarm of some shard.
     pub alarm: Option<model::AlarmKind>,
+    /// Whether the ACLs of its data model are in use; `None` if no replica that is heard can tell.
+    pub has_acls: Option<bool>,
 }
 
 /// The other voters of a shard, as its leader sees them.

@@ -222,6 +222,15 @@ pub struct Held {
     /// The member whose memory limit has raised an alarm; 0 if none has.
     #[prost(uint64, tag = "22")]
     pub out_of_memory: u64,
+    /// Whether the ACLs of its data model are in use.
+    #[prost(bool, tag = "23")]
+    pub has_acls: bool,
+    /// Whether those let a caller without credentials read something, also if the cluster requires users.
+    #[prost(bool, tag = "24")]
+    pub anonymous_reads: bool,
+    /// The same for writing.
+    #[prost(bool, tag = "25")]
+    pub anonymous_writes: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StalledMove {

@@ -24,6 +24,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ingress::authority::FRAME_BYTES_MAX;
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved, ResponseBody};
+use ingress::guard::{Guard, Target};
 use ingress::sniff::WireProtocol;
 use ingress::task;
 use socket2::{SockRef, TcpKeepalive};
@@ -181,7 +182,7 @@ impl Frontend {
         closing: watch::Receiver<()>,
     ) -> Arc<Gateway> {
         let (frontend, client) = (Arc::clone(self), Arc::clone(client));
-        Gateway::new(Arc::default(), move |stream| {
+        Gateway::new(move |stream| {
             let (frontend, client, closing) =
                 (Arc::clone(&frontend), Arc::clone(&client), closing.clone());
             task::spawn(async move {
@@ -193,6 +194,9 @@ impl Frontend {
     async fn http1(&self, socket: Socket, client: &Client, gateway: &Arc<Gateway>) {
         let service = service_fn(|request: Request<Incoming>| async move {
             let (parts, body) = request.into_parts();
+            if let Some(refused) = self.refusal(&parts) {
+                return Ok(refused);
+            }
             if consul::has_path(parts.uri.path()) {
                 return Ok(consul::serve(client, parts, body.into_data_stream()).await);
             }
@@ -251,6 +255,11 @@ impl Frontend {
         }
     }
 
+    /// The response to a request that a web page may have caused. A proxy allows no origin.
+    fn refusal(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+        Guard::default().check(parts, Target::Api, self.security.is_some()).err().map(|it| *it)
+    }
+
     /// The response to a request that is not gRPC.
     async fn page(
         &self,
@@ -284,6 +293,9 @@ impl Frontend {
         let _charge = client.account.charge(CALL_BYTES).ok()?;
         let (parts, body) = request.into_parts();
         let page = async {
+            if let Some(refused) = self.refusal(&parts) {
+                return refused;
+            }
             match consul::has_path(parts.uri.path()) {
                 true => consul::serve(&client, parts, pieces(body)).await,
                 false => self.page(&client, gateway, parts, RequestBody::of_http2(body)).await,

@@ -1,6 +1,7 @@
 //! Says who calls, about which keyspace and until when. Every [`Request`] for the lane is built here.
 
 use crate::os::clock;
+use crate::os::peer_user::PeerUser;
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
 use api::etcd::header::Header;
@@ -29,6 +30,8 @@ pub(crate) struct Call {
     origin: Option<(IpAddr, KeyspaceId)>,
     /// A write that is retried with the same number takes effect once.
     number: Option<Number>,
+    /// Whether the caller is known to own the node.
+    is_owner: bool,
 }
 
 /// A request or a watch that a [`Call`] has built. The dispatcher takes no other.
@@ -48,13 +51,29 @@ impl Call {
             return Err(Status::OTHER_KEYSPACE);
         }
         let origin = Some((origin.caller_address(headers), origin.keyspace));
-        Ok(Self { caller, keyspace, shard: None, deadline: None, origin, number: None })
+        Ok(Self {
+            caller,
+            keyspace,
+            shard: None,
+            deadline: None,
+            origin,
+            number: None,
+            is_owner: false,
+        })
     }
 
     /// A call of the node itself, which has every right.
     pub(super) const fn of_node(keyspace: KeyspaceId) -> Self {
         let caller = Caller::Node;
-        Self { caller, keyspace, shard: None, deadline: None, origin: None, number: None }
+        Self {
+            caller,
+            keyspace,
+            shard: None,
+            deadline: None,
+            origin: None,
+            number: None,
+            is_owner: false,
+        }
     }
 
     pub(crate) const fn caller(&self) -> &Caller {
@@ -68,6 +87,11 @@ impl Call {
     /// The same call by a user who has logged in.
     pub(super) fn by(&self, caller: Caller) -> Self {
         Self { caller, ..self.clone() }
+    }
+
+    /// Finds out whether a caller without a user owns the node. That is slow, and matters only for administration.
+    pub(crate) async fn with_user_of(self, socket: &PeerUser) -> Self {
+        Self { is_owner: self.caller == Caller::Anonymous && socket.is_owner().await, ..self }
     }
 
     /// The same call about another keyspace.
@@ -111,6 +135,7 @@ impl Call {
         let sequence = self.number.map(|Number { client, sequence }| (client, sequence));
         let request = Request::new(self.caller.clone(), self.keyspace, body);
         Authenticated(Request {
+            is_guest: !self.is_owner,
             shard: self.shard,
             sequence,
             wall_ms: clock::wall_ms(),

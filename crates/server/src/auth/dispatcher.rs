@@ -178,6 +178,21 @@ impl Dispatcher {
         }
     }
 
+    /// Audits a call that was refused before it became a request, whether or not its caller is known.
+    pub(super) fn audit_refusal(&self, call: &Call, operation: &str, why: &Status) {
+        if *why != Status::PERMISSION_DENIED {
+            return call
+                .address()
+                .into_iter()
+                .for_each(|from| self.audit_stranger(operation, from, why));
+        }
+        let request = call.read(StateQuery::Users(UsersQuery::Right(Need::Root)));
+        if let Some(mut record) = self.audit().and_then(|audit| audit.record(&request)) {
+            record.rename(operation, "");
+            record.end(Err(&why.text));
+        }
+    }
+
     /// Logs and audits certificate errors, but not closed connections.
     pub(crate) fn log_tls_failure(&self, from: SocketAddr, why: &std::io::Error) {
         if let Some(why) = tls::TlsFailure::of(why) {

@@ -16,7 +16,7 @@ pub use base::limits::{REQUEST_BYTES_MAX, TXN_OPS_MAX, URL_BYTES_MAX, URLS_MAX, 
 pub use base::{KeyspaceId, NodeId};
 use bounds::PASSWORD_BYTES_MAX;
 pub use dashboard::site::Site as DashboardConfig;
-pub use ingress::gateway::GatewayPolicy;
+pub use ingress::guard::Guard;
 pub use listen::{Address, Listen};
 pub use metadata::bootstrap::MemberSpec;
 pub use metadata::bootstrap::QuorumSpec;
@@ -40,8 +40,10 @@ pub struct ServerConfig {
     pub listen_client: Vec<Listen>,
     /// Where it serves HTTP and no gRPC. If there are such listeners, only they have the JSON gateway.
     pub listen_http: Vec<Listen>,
-    /// Who may call the JSON gateway; `None` turns it off.
-    pub gateway: Option<GatewayPolicy>,
+    /// Who may call its HTTP listeners. The node adds the names that it advertises.
+    pub guard: Guard,
+    /// Whether it has the JSON gateway.
+    pub has_gateway: bool,
     /// The dashboard, which is served wherever the gateway is; `None` turns it off.
     pub dashboard: Option<DashboardConfig>,
     /// Where it listens for other nodes.
@@ -299,6 +301,14 @@ impl ServerConfig {
         }
     }
 
+    /// [`Self::guard`], with the host names of the advertised URLs.
+    pub(crate) fn completed_guard(&self) -> Guard {
+        let of_keyspaces = self.advertise_keyspace_urls.iter().map(|(_, url)| url);
+        let urls = self.advertise_client_urls.iter().chain(of_keyspaces);
+        let own_names = urls.map(|url| tls::Target::new(url).host().to_owned()).collect();
+        Guard { own_names, ..self.guard.clone() }
+    }
+
     /// The password of the user `root`: the first line of the configured file, if any.
     pub fn root_password(&self) -> Result<Option<String>, ServerError> {
         let Some(path) = &self.root_password else { return Ok(None) };
@@ -322,7 +332,8 @@ impl ServerConfig {
             data_dir: data_dir.into(),
             listen_client: Vec::new(),
             listen_http: Vec::new(),
-            gateway: Some(GatewayPolicy::default()),
+            guard: Guard::default(),
+            has_gateway: true,
             dashboard: Some(DashboardConfig::default()),
             listen_peer: Vec::new(),
             listen_metrics: Vec::new(),

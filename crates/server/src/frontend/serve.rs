@@ -11,6 +11,7 @@ use super::zookeeper;
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::users;
 use crate::config::{ConsulConfig, Keepalive, ZooKeeperSettings};
+use crate::os::peer_user::PeerUser;
 use crate::os::process::files_max;
 use crate::os::socket::tune_client;
 use crate::transport::budget::share::Budgets;
@@ -22,7 +23,8 @@ use crate::transport::slots::{ConnectionSlots, Http1Slot};
 use base::KeyspaceId;
 use bytes::Bytes;
 use ingress::authority::{AuthorityRewriter, FRAME_BYTES_MAX};
-use ingress::gateway::{Gateway, GatewayPolicy};
+use ingress::gateway::Gateway;
+use ingress::guard::Guard;
 use ingress::sniff::{SniffedPrefix, WireProtocol};
 use ingress::task;
 use std::io;
@@ -69,14 +71,14 @@ pub(crate) struct Endpoint {
     /// Without these three it serves only health, metrics and versions.
     pub(crate) serves_grpc: bool,
     pub(crate) serves_consul: bool,
-    pub(crate) gateway: Option<Arc<GatewayPolicy>>,
+    pub(crate) has_gateway: bool,
     /// It makes its calls through the gateway.
     pub(crate) dashboard: Option<Arc<Dashboard>>,
 }
 
 impl Endpoint {
     const fn is_for_probes(&self) -> bool {
-        !self.serves_grpc && !self.serves_consul && self.gateway.is_none()
+        !self.serves_grpc && !self.serves_consul && !self.has_gateway
     }
 }
 
@@ -86,6 +88,8 @@ pub(crate) struct ServeOptions {
     /// The runtime for connections with watches.
     pub(crate) watch_runtime: Handle,
     pub(crate) keepalive: Keepalive,
+    /// Who may call the HTTP listeners.
+    pub(crate) guard: Arc<Guard>,
     /// The password of `root` for a cluster without users. No client is served until that user exists.
     pub(crate) root_password: Option<String>,
     /// The common names and addresses of the proxies that may name their callers.
@@ -108,6 +112,7 @@ pub(crate) async fn serve(
     }
     let hot_meters = Method::ALL.map(|it| Arc::clone(dispatcher.metrics().calls.of(&it.path())));
     let ServeOptions {
+        guard,
         watch_runtime,
         keepalive,
         root_password,
@@ -127,8 +132,7 @@ pub(crate) async fn serve(
     let consul = consul::start(&mut tasks, consul, &dispatcher, (&slots, &budgets));
     let accepting = listeners.into_iter().map(|(listener, endpoint)| {
         let http_routes = (!endpoint.is_for_probes()).then(|| http_routes.clone());
-        let dashboard = endpoint.dashboard.clone().map(|it| (it, endpoint.security.is_some()));
-        let mut http = HttpRoutes::new(&dispatcher, endpoint.keyspace, http_routes, dashboard);
+        let mut http = HttpRoutes::new(&dispatcher, &endpoint, http_routes, Arc::clone(&guard));
         http.consul = consul.clone().filter(|_| endpoint.serves_consul);
         let shared = ServiceContext {
             dispatcher: Arc::new(dispatcher.clone()),
@@ -168,6 +172,7 @@ async fn serve_connection(
     if tune_client(&socket).is_err() {
         return;
     }
+    let peer_user = socket.local_addr().map(|local| Arc::new(PeerUser::new(local, from)));
     let closing = shared.dispatcher.closing();
     let sniffed = timeout(HANDSHAKE_TIMEOUT, accept_and_sniff(&endpoint, socket));
     let sniffed = slots.silent.run(from.ip(), sniffed);
@@ -192,7 +197,10 @@ async fn serve_connection(
     let is_secure = socket.is_secure();
     let mut stream =
         ClientSocket { start, ..client_socket(Either::Left(socket), protocol, &shared) };
-    let gateway = endpoint.gateway.clone().map(|policy| gateway(policy, from, &client, &shared));
+    let gateway = endpoint.has_gateway.then(|| gateway(from, &client, &shared));
+    // Not for the gateway, which a health check of this very process can call.
+    let mut client = client;
+    client.peer_user = peer_user.ok();
     if protocol == WireProtocol::Http1 {
         let limits = (Http1Slot::new(slots, from.ip()), shared.budgets);
         return http1::serve(stream, client, limits, (shared.http, gateway)).await;
@@ -229,14 +237,9 @@ fn client_socket(
 }
 
 /// The JSON gateway of a connection. Its calls arrive over a connection in memory, as gRPC calls of the same client.
-fn gateway(
-    policy: Arc<GatewayPolicy>,
-    from: SocketAddr,
-    client: &Origin,
-    shared: &ServiceContext,
-) -> Arc<Gateway> {
+fn gateway(from: SocketAddr, client: &Origin, shared: &ServiceContext) -> Arc<Gateway> {
     let (client, shared) = (client.clone(), ServiceContext { serves_grpc: true, ..shared.clone() });
-    Gateway::new(policy, move |stream| {
+    Gateway::new(move |stream| {
         let stream = client_socket(Either::Right(stream), WireProtocol::Http2, &shared);
         task::spawn(http2(stream, from, (client.clone(), None), shared.clone()));
     })

@@ -155,6 +155,7 @@ impl Server {
         let (watch_handle, keepalive) = (watch_runtime.handle().clone(), config.keepalive);
         let trusted_proxies = config.trusted_proxies.as_slice().into();
         let options = ServeOptions {
+            guard: Arc::new(config.completed_guard()),
             watch_runtime: watch_handle,
             keepalive,
             root_password,
@@ -393,24 +394,23 @@ fn open_sockets(
         }));
     }
     task::spawn(dial(Arc::clone(peers), new_peers, clock::random()));
-    let gateway = config.gateway.clone().map(Arc::new);
-    let beside_grpc = gateway.clone().filter(|_| listeners.http.is_empty());
+    let beside_grpc = config.has_gateway && listeners.http.is_empty();
     let mut endpoints = Vec::new();
     let has_consul = !config.consul.listen.is_empty();
-    for (all, security, (serves_grpc, serves_consul), gateway) in [
+    for (all, security, (serves_grpc, serves_consul), has_gateway) in [
         (listeners.client, &transport.client, (true, has_consul), beside_grpc),
-        (listeners.http, &transport.client, (false, has_consul), gateway),
-        (listeners.consul, &transport.client, (false, true), None),
-        (listeners.metrics, &transport.metrics, (false, false), None),
+        (listeners.http, &transport.client, (false, has_consul), config.has_gateway),
+        (listeners.consul, &transport.client, (false, true), false),
+        (listeners.metrics, &transport.metrics, (false, false), false),
     ] {
         for bound in all {
             let (listener, Listen { secure, keyspace, .. }) = bound.register()?;
-            let (security, gateway) = (security.clone().filter(|_| secure), gateway.clone());
-            let dashboard = dashboard.clone().filter(|_| gateway.is_some());
+            let security = security.clone().filter(|_| secure);
+            let dashboard = dashboard.clone().filter(|_| has_gateway);
             let serves_consul = serves_consul && keyspace == KeyspaceId::DEFAULT;
             endpoints.push((
                 listener,
-                Endpoint { security, keyspace, serves_grpc, serves_consul, gateway, dashboard },
+                Endpoint { security, keyspace, serves_grpc, serves_consul, has_gateway, dashboard },
             ));
         }
     }

@@ -1,5 +1,6 @@
 //! What a connection knows about its client before the first call.
 
+use crate::os::peer_user::PeerUser;
 use base::KeyspaceId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::HeaderMap;
@@ -15,6 +16,8 @@ use tracing::{debug, info};
 pub(crate) struct Origin {
     pub(crate) from: IpAddr,
     pub(crate) keyspace: KeyspaceId,
+    /// The user of its socket, for a client that may own the node.
+    pub(crate) peer_user: Option<Arc<PeerUser>>,
     peer: Option<Peer>,
     /// Private, so that only a verified certificate can name a user.
     common_name: Option<Arc<str>>,
@@ -33,7 +36,14 @@ enum Trust {
 impl Origin {
     /// A client without a certificate.
     pub(crate) const fn plain(from: IpAddr, keyspace: KeyspaceId) -> Self {
-        Self { from, keyspace, peer: None, common_name: None, trust: Trust::Nothing }
+        Self {
+            from,
+            keyspace,
+            peer_user: None,
+            peer: None,
+            common_name: None,
+            trust: Trust::Nothing,
+        }
     }
 
     /// Adds the certificate that the client of `stream` presented, if any.
@@ -76,6 +86,11 @@ impl Origin {
             return String::from_utf8(name).ok().map(Cow::Owned);
         }
         (!headers.contains_key(VIA)).then_some(Cow::Borrowed(own))
+    }
+
+    /// The user of the caller's socket. That of a proxy says nothing about its callers.
+    pub(crate) fn caller_user(&self, headers: &HeaderMap) -> Option<Arc<PeerUser>> {
+        self.peer_user.clone().filter(|_| !headers.contains_key(VIA))
     }
 
     /// Waits until its certificate is revoked.

@@ -13,6 +13,11 @@ const CHILDREN_MAX: usize = 100;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 impl Data {
+    /// Whether the ACL of some znode denies something.
+    pub(crate) const fn has_acls(&self) -> bool {
+        self.znodes.protected > 0
+    }
+
     /// The children of a znode whose names are not before `from`.
     pub(super) fn child_page(
         &self,

@@ -1,6 +1,6 @@
 //! The tree of znodes, and its indexes of those that are deleted without a request.
 
-use crate::acl::{self, Acl, Acls};
+use crate::acl::{self, Acl, Acls, Scheme, permission};
 use crate::path::Path;
 use crate::request::Mode;
 use crate::response::Stat;
@@ -71,6 +71,8 @@ pub(crate) struct Znodes {
     pub(super) digest: u64,
     /// The accounted memory.
     pub(super) bytes: u64,
+    /// How many have an ACL that denies something.
+    pub(super) protected: u64,
 }
 
 impl Item for Shared {
@@ -138,6 +140,14 @@ impl Znode {
         self.data.as_ref().map_or(0, Bytes::len)
     }
 
+    /// The list of members is read-only from the start.
+    fn is_protected(&self) -> bool {
+        let of_world = self.acls.iter().filter(|it| it.identity.scheme == Scheme::World);
+        let granted = of_world.fold(0, |all, it| all | it.permissions) & permission::ALL;
+        granted != permission::ALL
+            && !(granted == permission::READ && self.path.bytes() == super::CONFIG)
+    }
+
     fn cost(&self) -> u64 {
         (ZNODE_COST + self.path.bytes().len() + self.length() + acl::bytes_of(&self.acls)) as u64
     }
@@ -186,12 +196,14 @@ impl Znodes {
         if let Some(old) = old {
             self.digest = self.digest.wrapping_sub(old.digest());
             self.bytes -= old.cost();
+            self.protected -= u64::from(old.is_protected());
             old.as_ephemeral().map(|it| self.ephemerals.remove(&it.0));
             old.as_expiring().map(|it| self.expiring.remove(&it.0));
         }
         if let Some(new) = new {
             self.digest = self.digest.wrapping_add(new.digest());
             self.bytes += new.cost();
+            self.protected += u64::from(new.is_protected());
             new.as_ephemeral().into_iter().for_each(|it| self.ephemerals.insert(it));
             new.as_expiring().into_iter().for_each(|it| self.expiring.insert(it));
         }

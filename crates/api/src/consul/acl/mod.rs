@@ -90,6 +90,11 @@ fn new_token(response: &Response, secret: &str) -> Reply {
     one_token(response, if stored == Some(Secret::of(secret)) { secret } else { HIDDEN })
 }
 
+/// Installers look for this text.
+pub(super) fn already_bootstrapped() -> Reply {
+    Reply::error(403, "Permission denied: ACL bootstrap no longer allowed")
+}
+
 pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
     let secret = secret_or_new(request, &request.fields()?, "BootstrapSecret")?;
     let token = Token {
@@ -101,9 +106,7 @@ pub(super) fn bootstrap(request: &Request) -> Checked<Call> {
     };
     let render = move |response: &Response| match response.refusal() {
         None => new_token(response, &secret),
-        Some(Refusal::Exists) => {
-            Reply::error(403, "Permission denied: ACL bootstrap no longer allowed")
-        }
+        Some(Refusal::Exists) => already_bootstrapped(),
         Some(why) => why.clone().into(),
     };
     Ok(Call::Write {

@@ -1,7 +1,7 @@
 //! Keys, sessions, services and checks.
 
 use super::{Agent, text_of};
-use api::consul::{Call, Host};
+use api::consul::Host;
 use consul::{Action, Health, Read, Report, Turn};
 use model::contract::DataModel;
 use serde_json::json;
@@ -132,27 +132,6 @@ fn check_turns_critical_only_when_a_second_runner_confirms_the_failure() {
     let (second, third) = (having(&agent, Some(Turn::Second)), having(&agent, None));
     assert_eq!(fails_at(&mut agent, third), Health::Passing);
     assert_eq!(fails_at(&mut agent, second), Health::Critical);
-}
-
-#[test]
-fn a_blocking_query_ends_only_when_its_own_result_changes() {
-    let mut agent = Agent::new();
-    agent.put("kv/dir/a", "1");
-    let Ok(Call::Read { query, blocking: Some(mut blocking), render, .. }) =
-        agent.route("GET", "kv/dir/?keys&index=2", "")
-    else {
-        panic!("it does not block");
-    };
-    let mut is_over = |agent: &Agent| {
-        let response = agent.machine.query(&query);
-        blocking.is_over(&response, &render(&response))
-    };
-    assert!(!is_over(&Agent::new()), "a replica that is behind");
-    assert!(!is_over(&agent));
-    agent.put("kv/dir/a", "2");
-    assert!(!is_over(&agent), "the keys are the same");
-    agent.call("DELETE", "kv/dir/a", "");
-    assert!(is_over(&agent));
 }
 
 #[test]

@@ -2,13 +2,15 @@
 
 mod acl;
 mod calls;
+mod exchange;
 mod peer;
 mod random;
 
-use api::consul::{Call, Context, Host, Reply, route};
+use api::consul::{Call, Context, Exchange, Host, Reply, Served, Step, WaitEnd, route};
+use base::consistency::Freshness;
 use base::{Index, KeyspaceId};
 use bytes::Bytes;
-use consul::{Action, Command, Machine, Response};
+use consul::{Action, Command, Machine, Query, Read, Refusal, Response};
 use model::contract::DataModel;
 use model::machine::snapshot::{Frozen, Restore};
 use serde_json::Value as Json;
@@ -55,15 +57,45 @@ impl Agent {
     }
 
     fn call(&mut self, method: &str, path: &str, body: &str) -> Reply {
-        match self.route(method, path, body) {
-            Err(reply) => reply,
-            Ok(Call::Read { query, render, .. }) => render(&self.machine.query(&query)),
-            Ok(
-                Call::Write { command, render }
-                | Call::Renew { otherwise: Some(command), render, .. },
-            ) => render(&self.apply(&command)),
-            Ok(Call::Renew { lookup, render, .. }) => render(&self.machine.query(&lookup)),
-            Ok(Call::Cluster { render, .. }) => render(&Default::default()),
+        let (mut exchange, mut step) = match self.route(method, path, body) {
+            Ok(call) => Exchange::begin(call),
+            Err(reply) => return reply,
+        };
+        loop {
+            step = match self.advance(&mut exchange, step) {
+                Step::Reply(reply) => return reply,
+                _ => exchange.on_wait_ended(WaitEnd::Deadline),
+            };
+        }
+    }
+
+    /// Performs the steps up to a wait or the reply.
+    fn advance(&mut self, exchange: &mut Exchange, mut step: Step) -> Step {
+        let served = |response| {
+            Ok(Served {
+                response,
+                freshness: Freshness { linearizable: true, ..Freshness::UNKNOWN },
+            })
+        };
+        loop {
+            step = match step {
+                // Only a leader has timers. Here a check's has always ended, so that its heartbeat is written.
+                Step::Read { query: Query { read: Read::Renew(timer), .. }, .. } => {
+                    let is_session = self
+                        .machine
+                        .query(&Read::Sessions(None).into())
+                        .rows
+                        .iter()
+                        .any(|row| row.session().is_some_and(|it| it.timer == timer));
+                    let failures = if is_session { Vec::new() } else { Refusal::Missing.into() };
+                    exchange.on_result(served(Response { failures, ..Response::default() }))
+                }
+                Step::Read { query, .. } => exchange.on_result(served(self.machine.query(&query))),
+                Step::Write(command) => exchange.on_result(served(self.apply(&command))),
+                Step::DescribeCluster => exchange.on_cluster(Ok(Default::default())),
+                Step::FindContact => exchange.on_contact(None),
+                Step::Wait(_) | Step::Reply(_) => return step,
+            };
         }
     }
 

@@ -17,6 +17,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use ingress::guard::{Guard, Target};
 use ingress::task;
 use std::convert::Infallible;
 use std::io;
@@ -110,7 +111,13 @@ async fn respond(
 ) -> Result<PageResponse, Infallible> {
     let whole = |response: Response<Bytes>| response.map(|body| Either::Left(Full::new(body)));
     let (parts, body) = request.into_parts();
-    let mut response = match (Site { is_dev: true, ..Site::default() }).route(&parts, false) {
+    let route = match Guard::default().check(&parts, Target::Dashboard, false) {
+        Ok(_) => Site { is_dev: true, ..Site::default() }.route(&parts),
+        Err(refused) => {
+            Route::Done(site::error(refused.status(), "use an IP address or localhost").into())
+        }
+    };
+    let mut response = match route {
         _ if !site::has_path(parts.uri.path()) => whole(redirect()),
         Route::Done(response) => whole(*response),
         Route::Dev => whole(controls.respond(&parts, body).await),

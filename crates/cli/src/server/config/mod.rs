@@ -19,8 +19,8 @@ use crate::args::env::{Environment, NoEnv, ProcessEnv};
 use crate::failure::Failure;
 use crate::os::program::Program;
 use server::config::{
-    DashboardConfig, GatewayPolicy, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX,
-    ServerConfig, TXN_OPS_MAX, has_node, name_in,
+    DashboardConfig, Guard, Keepalive, Listen, ProtocolKind, REQUEST_BYTES_MAX, ServerConfig,
+    TXN_OPS_MAX, has_node, name_in,
 };
 use settings::Settings;
 use std::path::PathBuf;
@@ -169,18 +169,19 @@ fn resolve_http(
 ) -> Result<(), String> {
     let has_gateway =
         settings.switch(&args.enable_grpc_gateway, "enable-grpc-gateway")?.unwrap_or(true);
-    let hosts = settings.list(&args.host_whitelist, "host-whitelist");
-    config.gateway = has_gateway.then(|| GatewayPolicy {
+    config.has_gateway = has_gateway;
+    config.guard = Guard {
         origins: settings.list(&args.cors, "cors"),
-        hosts: hosts.clone(),
-    });
+        hosts: settings.list(&args.host_whitelist, "host-whitelist"),
+        own_names: Vec::new(),
+    };
     let mode = settings.text(&args.ui, "ui", if has_gateway { "on" } else { "off" });
     let is_read_only = mode == "read-only";
     // In YAML, `on` and `off` are booleans.
     config.dashboard = match mode.as_str() {
         "off" | "false" => None,
         "on" | "true" | "read-only" if has_gateway => {
-            Some(DashboardConfig { is_read_only, hosts, is_dev: false })
+            Some(DashboardConfig { is_read_only, is_dev: false })
         }
         "on" | "true" | "read-only" => {
             return Err(format!(

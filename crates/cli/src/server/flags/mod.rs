@@ -55,8 +55,8 @@ pub(crate) struct ServerArgs {
     /// Origins of the web pages that may call the JSON gateway, or `*` [default: none]
     #[arg(long, value_name = "ORIGIN,…")]
     pub(crate) cors: Option<String>,
-    /// Host names by which the JSON gateway and the dashboard may be called [default: any for the gateway; for the
-    /// dashboard without TLS, IP addresses, localhost and the advertised names]
+    /// Host names by which the JSON gateway and Consul's API may be called [default: any; for browsers without TLS, IP
+    /// addresses, localhost and the advertised names]
     #[arg(long, value_name = "HOST,…")]
     pub(crate) host_whitelist: Option<String>,
     /// The dashboard at /ui, beside the JSON gateway: on, read-only or off [default: on]

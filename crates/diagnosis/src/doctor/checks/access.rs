@@ -1,5 +1,6 @@
 //! Checks access control and certificate expiry.
 
+use crate::cluster_status::Gap;
 use crate::doctor::facts::ClusterFacts;
 use crate::doctor::finding::{Finding, Found, Severity};
 use crate::health::Exposure;
@@ -28,6 +29,28 @@ pub(super) fn open(cluster: &ClusterFacts) -> Found {
     };
     let found: Vec<_> = cluster.health.exposures().into_iter().map(finding).collect();
     (cluster.health.has_users.is_some() || !found.is_empty()).then_some(found)
+}
+
+/// What stays open although a keyspace has ACLs.
+pub(super) fn gaps(cluster: &ClusterFacts) -> Found {
+    let status = cluster.health.cluster_status.as_ref()?;
+    status.with_acls().next()?;
+    let finding = |gap: Gap| {
+        let (severity, impact, remedy) = match gap {
+            Gap::AnonymousToken { writes, .. } => (
+                if writes { Severity::Warning } else { Severity::Notice },
+                "every caller of Consul's API has them, also if the cluster requires users",
+                "remove its policies: consul acl token update -id 00000000-0000-0000-0000-000000000002",
+            ),
+            Gap::PeerPort { .. } => (
+                Severity::Notice,
+                "anyone who can reach it can act as a node; on loopback that is every local user",
+                "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, and https:// in the peer URLs",
+            ),
+        };
+        Finding::new(severity, gap.to_string(), impact, remedy)
+    };
+    Some(status.gaps().into_iter().map(finding).collect())
 }
 
 /// Users who can log in but have no permissions.

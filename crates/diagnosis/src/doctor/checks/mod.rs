@@ -51,6 +51,7 @@ const CLUSTER: &[Check<ClusterFacts>] = &[
     ("upgrade", skew::upgrade),
     ("certificates", access::certificates),
     ("access", access::open),
+    ("acls", access::gaps),
     ("roles", access::without_roles),
     ("services", discovery::services),
     ("sessions", discovery::sessions),

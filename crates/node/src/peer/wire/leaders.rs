@@ -18,6 +18,8 @@ pub(crate) struct LeaderReport {
     pub(crate) last_contact: Duration,
     /// The most severe alarm of the shard.
     pub(crate) alarm: Option<AlarmKind>,
+    /// Whether the ACLs of its data model are in use; `None` if the sender cannot tell.
+    pub(crate) has_acls: Option<bool>,
     /// Empty if the keyspace has several shards.
     pub(crate) voters: Vec<NodeId>,
 }
@@ -29,6 +31,7 @@ impl LeaderReport {
         frame.put_varint(self.term);
         frame.put_varint(u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX));
         frame.put_u8(self.alarm.map_or(0, |kind| kind as u8));
+        frame.put_u8(self.has_acls.map_or(0, |it| 1 + u8::from(it)));
         frame.put_varint(self.voters.len() as u64);
         self.voters.iter().for_each(|node| frame.put_u64(node.0));
     }
@@ -42,13 +45,18 @@ impl LeaderReport {
             0 => None,
             code => Some(AlarmKind::from_code(code)?),
         };
+        let has_acls = match body.u8()? {
+            0 => None,
+            code @ (1 | 2) => Some(code == 2),
+            code => return Err(CodecError::Invalid { what: "use of ACLs", got: code.into() }),
+        };
         let count = body.varint()?;
         // A joint configuration has two sets of voters.
         if count > 2 * VOTERS_MAX as u64 {
             return Err(CodecError::Invalid { what: "count of voters", got: count });
         }
         let voters = (0..count).map(|_| body.u64().map(NodeId)).collect::<Result<_, _>>()?;
-        Ok(Self { group, leader, term, last_contact, alarm, voters })
+        Ok(Self { group, leader, term, last_contact, alarm, has_acls, voters })
     }
 }
 

@@ -599,6 +599,7 @@ mod tests {
                     LeaderReport::default(),
                     LeaderReport {
                         group: GroupId(2),
+                        has_acls: Some(true),
                         leader: Some(NodeId(1)),
                         term: 3,
                         alarm: Some(model::AlarmKind::NoSpace),

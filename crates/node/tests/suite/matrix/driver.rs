@@ -204,7 +204,7 @@ impl Client {
     }
 
     /// Opens a session of ZooKeeper's.
-    fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
+    pub(super) fn connect(self, site: &mut Site) -> Result<Attachment, Response> {
         let secret = "secret".into();
         let connect =
             zookeeper::Command::Connect { id: 0, secret, timeout_ms: 10_000, seen: 0, source: 0 };
@@ -276,7 +276,7 @@ fn on_pair(verb: consul::Verb, key: &str, session: Option<consul::Uuid>) -> serv
     consul::Command::from(consul::Action::Txn { ops, wants_rows: false }).into()
 }
 
-fn on_znode(session: Attachment, op: zookeeper::Op) -> service::Command {
+pub(super) fn on_znode(session: Attachment, op: zookeeper::Op) -> service::Command {
     let transactions = vec![vec![op]];
     zookeeper::Command::Write { session, credentials: [].into(), time_ms: 0, transactions }.into()
 }

@@ -3,6 +3,7 @@
 //! A row is a function of a [`Site`], which has all keyspaces. [`rows`] makes a test of it for each [`History`]. The nodes
 //! run in one thread with simulated time; the matrix of `cli` adds the proxy, the wire protocols and real processes.
 
+mod acls;
 mod driver;
 mod formats;
 mod health;

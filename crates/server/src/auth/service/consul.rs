@@ -1,69 +1,87 @@
-//! The way to Consul's keyspace: it finds out whose token a request has, and does what the node does with its own rights.
+//! The way to Consul's keyspace: it finds out whose token a request has, and submits requests with that token. What
+//! the node does with its own rights is a fixed list here.
 
 use super::CONSUL;
-use crate::auth::call::Call;
+use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::Dispatcher;
 use crate::os::clock;
 use crate::transport::identity::Origin;
-use api::consul::{Cluster, ClusterMember};
+use api::consul::{Cluster, ClusterMember, Holder, Served, TokenCheck, TokenStep, Tokens};
 use api::etcd::error::Status;
-use base::KeyspaceId;
-use base::consistency::Freshness;
-use consul::{Action, Command, Grant, Query, Read, Refusal, Secret};
+use base::{KeyspaceId, Revision};
+use consul::{Action, Command, Query, Read, Report, Secret};
 use http::{HeaderMap, HeaderValue, Uri};
 use metadata::member::Presence;
+use model::contract::Command as _;
 use model::{BadRequest, Forbidden};
 use node::event::{
-    Body, Caller, Consistency, Member, RequestError, Response, ServiceResponse, StateQuery,
+    Body, Caller, Consistency, Member, Request, RequestError, Response, ServiceResponse, StateQuery,
 };
-use std::collections::HashMap;
-use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-use tokio::time::Instant;
 
-/// The bound on the tokens whose holders are remembered, and how often each is looked up again. The state checks the
-/// token of every request, so an old entry only names the caller wrongly.
-const HOLDERS_MAX: usize = 16_384;
-const HOLDER_AGE_MAX: Duration = Duration::from_secs(1);
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Consul's keyspace, as one node reaches it.
 #[derive(Debug)]
 pub(crate) struct ConsulKeyspace {
     pub(crate) dispatcher: Dispatcher,
-    holders: Mutex<HashMap<[u8; 32], (Instant, Holder)>>,
+    tokens: Mutex<Tokens>,
 }
 
-/// What a token says about its caller.
-#[derive(Clone, Debug)]
-struct Holder {
-    caller: Caller,
-    /// The node that it names.
-    node: Option<Arc<str>>,
-    /// Whether it may write anything at all.
-    writes: bool,
-}
-
-/// The caller while ACLs are not enabled.
-const ANYBODY: Holder = Holder { caller: Caller::Anonymous, node: None, writes: true };
-
-/// A caller of Consul's API.
+/// A caller of Consul's API. Only this file can choose its token, which replaces that of each query and command.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsulCaller {
-    pub(crate) call: Call,
+    call: Call,
+    /// `None` for a user.
+    token: Option<CallerToken>,
+}
+
+#[derive(Clone, Debug)]
+struct CallerToken {
+    /// Empty for the anonymous token.
+    text: String,
+    secret: Secret,
+    holder: Holder,
+}
+
+impl ConsulCaller {
+    fn of_token(call: &Call, token: CallerToken) -> Self {
+        let caller =
+            token.holder.accessor.map(|it| Caller::Token { name: format!("token:{it}").into() });
+        Self { call: call.by(caller.unwrap_or(Caller::Anonymous)), token: Some(token) }
+    }
+
+    pub(crate) const fn call(&self) -> &Call {
+        &self.call
+    }
+
     /// The secret of its token, which is empty for the anonymous one; `None` for a user.
-    pub(crate) secret: Option<String>,
+    pub(crate) fn secret_text(&self) -> Option<&str> {
+        self.token.as_ref().map(|it| it.text.as_str())
+    }
+
     /// The node that its token names.
-    pub(crate) node: Option<Arc<str>>,
+    pub(crate) fn node(&self) -> Option<&str> {
+        self.token.as_ref()?.holder.node.as_deref()
+    }
+
+    /// Whether it is not known to have any right.
+    pub(crate) fn has_no_rights(&self) -> bool {
+        self.token.as_ref().is_some_and(|it| it.holder.has_no_rights())
+    }
+
+    fn secret(&self) -> Option<Secret> {
+        self.token.as_ref().map(|it| it.secret)
+    }
 }
 
 impl ConsulKeyspace {
     pub(crate) fn new(dispatcher: Dispatcher) -> Self {
-        Self { dispatcher, holders: Mutex::default() }
+        Self { dispatcher, tokens: Mutex::default() }
     }
 
-    fn holders(&self) -> MutexGuard<'_, HashMap<[u8; 32], (Instant, Holder)>> {
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
+    fn tokens(&self) -> MutexGuard<'_, Tokens> {
+        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The caller of a request, as far as this node remembers. Pass it to [`Self::confirm`] before using it.
@@ -99,9 +117,9 @@ impl ConsulKeyspace {
             };
         let call = call.about(CONSUL.id()).numbered(headers)?;
         Ok(if *call.caller() == Caller::Anonymous {
-            self.holder_of(call, secret)
+            self.holder_of(&call, secret)
         } else {
-            ConsulCaller { call, secret: None, node: None }
+            ConsulCaller { call, token: None }
         })
     }
 
@@ -113,140 +131,78 @@ impl ConsulKeyspace {
     ) -> Result<ConsulCaller, Status> {
         let call =
             Call::new(Caller::Anonymous, &Origin::plain(from, CONSUL.id()), &HeaderMap::new())?;
-        Ok(self.holder_of(call, secret.into()))
+        Ok(self.holder_of(&call, secret.into()))
     }
 
-    fn holder_of(&self, call: Call, secret: String) -> ConsulCaller {
-        let known = self.holders().get(&Secret::of(&secret).0).map(|(_, holder)| holder.clone());
-        let Holder { caller, node, .. } = known.unwrap_or(ANYBODY);
-        ConsulCaller { call: call.by(caller), secret: Some(secret), node }
+    fn holder_of(&self, call: &Call, text: String) -> ConsulCaller {
+        let secret = Secret::of(&text);
+        let holder = self.tokens().guess(&secret);
+        ConsulCaller::of_token(call, CallerToken { text, secret, holder })
     }
 
-    /// Looks up a caller's token, unless that was done a moment ago. A refusal is audited under the name `operation`.
+    /// Checks a caller's token, and if the request `writes`, that it may write something. A refusal is audited under
+    /// the name `operation`.
     pub(crate) async fn confirm(
         &self,
         caller: &mut ConsulCaller,
         operation: &str,
+        writes: bool,
     ) -> Result<(), RequestError> {
-        let Some(secret) = caller.secret.as_deref().map(Secret::of) else { return Ok(()) };
-        let known = self
-            .holders()
-            .get(&secret.0)
-            .filter(|(at, _)| at.elapsed() < HOLDER_AGE_MAX)
-            .map(|it| it.1.clone());
-        let holder = match known
-            .filter(|it| it.caller != Caller::Anonymous || !self.dispatcher.requires_users())
-        {
-            Some(holder) => holder,
-            None => self.refresh(secret, caller.call.address(), operation).await?,
-        };
-        (caller.call, caller.node) = (caller.call.by(holder.caller), holder.node);
-        Ok(())
+        let Some(token) = &caller.token else { return Ok(()) };
+        let verdict = self.check(token.secret, writes).await;
+        let holder = verdict.clone().unwrap_or_else(|_| self.tokens().guess(&token.secret));
+        if holder != token.holder {
+            *caller = ConsulCaller::of_token(&caller.call, CallerToken { holder, ..token.clone() });
+        }
+        if let Err(why @ RequestError::Forbidden(_)) = verdict {
+            self.dispatcher.audit_refusal(&caller.call, operation, &why.into());
+        }
+        verdict.map(drop)
     }
 
-    async fn refresh(
-        &self,
-        secret: Secret,
-        from: Option<IpAddr>,
-        operation: &str,
-    ) -> Result<Holder, RequestError> {
-        // This node may not have applied a token that was made a moment ago.
-        let mut found = self.look_up(secret, Consistency::EVENTUAL).await;
-        if matches!(found, Err(RequestError::Forbidden(_))) {
-            found = self.look_up(secret, Consistency::LINEARIZABLE).await;
-        }
-        let mut holders = self.holders();
-        if let (Err(RequestError::Forbidden(why)), Some(from)) = (&found, from) {
-            holders.remove(&secret.0);
-            let why = if *why == Forbidden::TokenInvalid {
-                Status::INVALID_TOKEN
-            } else {
-                Status::USER_EMPTY
+    async fn check(&self, secret: Secret, writes: bool) -> Result<Holder, RequestError> {
+        let requires_users = self.dispatcher.requires_users();
+        let check = TokenCheck {
+            secret,
+            writes,
+            requires_users,
+            now: clock::now(),
+            wall_ms: clock::wall_ms(),
+        };
+        let mut step = self.tokens().begin(&check);
+        loop {
+            let level = match step {
+                TokenStep::Lookup(level) => level,
+                TokenStep::Done(verdict) => return verdict,
             };
-            self.dispatcher.audit_stranger(operation, from, &why);
-        }
-        let holder = found?;
-        if holders.len() >= HOLDERS_MAX {
-            holders.clear();
-        }
-        holders.insert(secret.0, (Instant::now(), holder.clone()));
-        Ok(holder)
-    }
-
-    async fn look_up(&self, secret: Secret, level: Consistency) -> Result<Holder, RequestError> {
-        let query = Query { token: Some(secret), read: Read::OwnToken };
-        let response = match self.read(&Call::of_node(CONSUL.id()), query, level).await {
-            Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => consul::Response::default(),
-            other => other?.0,
-        };
-        match response.rows.first().and_then(|row| row.token()) {
-            // Its timer may begin again after a restart, and then deletes it late.
-            Some(token)
-                if token.ttl_ms > 0
-                    && token.created_ms.saturating_add(token.ttl_ms) <= clock::wall_ms() =>
-            {
-                Err(Forbidden::TokenInvalid.into())
-            }
-            Some(token) => {
-                let caller = Caller::Token { name: format!("token:{}", token.accessor).into() };
-                let mut rules =
-                    response.rows.iter().filter_map(|row| row.policy()).flat_map(|it| &it.rules);
-                let node = token.node_identities.first().map(|it| it.as_str().into());
-                let writes = node.is_some()
-                    || !token.service_identities.is_empty()
-                    || rules.any(|it| it.grant == Grant::Write);
-                Ok(Holder { caller, node, writes })
-            }
-            None if response.refusal() == Some(&Refusal::UnknownToken) => {
-                Err(Forbidden::TokenInvalid.into())
-            }
-            // Without ACLs, the rule for all other clients holds.
-            None if self.dispatcher.requires_users() => Err(Forbidden::Unauthenticated.into()),
-            None => Ok(ANYBODY),
+            let query = Query { token: Some(secret), read: Read::OwnToken };
+            let result = self.read_by(&Call::of_node(CONSUL.id()), query, level).await;
+            step = self.tokens().on_lookup(&check, level, result.map(|it| it.response));
         }
     }
 
-    /// Reads, and says how current the response is.
+    /// Reads with the caller's rights.
     pub(crate) async fn read(
         &self,
-        call: &Call,
-        query: Query,
-        level: Consistency,
-    ) -> Result<(consul::Response, Freshness), RequestError> {
-        own(self.dispatcher.try_served(call.read(query).with(level), 0).await?)
-    }
-
-    /// Writes a command of about so many bytes. That of a token which may write nothing does not reach the log.
-    pub(crate) async fn write(
-        &self,
-        call: &Call,
-        command: Command,
-        bytes: usize,
-    ) -> Result<consul::Response, RequestError> {
-        let cannot_write = |secret: &Secret| {
-            self.holders().get(&secret.0).is_some_and(|(_, holder)| !holder.writes)
-        };
-        let (doubtful, request) =
-            (command.token.filter(cannot_write), call.request(Body::Write(command.into())));
-        if let Some(secret) = doubtful
-            && !self.look_up(secret, Consistency::LINEARIZABLE).await?.writes
-        {
-            let record = self.dispatcher.audit().and_then(|audit| audit.record(&request));
-            record.into_iter().for_each(|mut it| {
-                it.end(Err(&Status::from(RequestError::from(Forbidden::Denied)).text))
-            });
-            return Err(Forbidden::Denied.into());
-        }
-        own(self.dispatcher.try_served(request, bytes).await?).map(|it| it.0)
-    }
-
-    /// Reads with the node's own rights. No client may get the response.
-    pub(crate) async fn read_as_node(
-        &self,
+        caller: &ConsulCaller,
         read: Read,
         level: Consistency,
-    ) -> Result<consul::Response, RequestError> {
-        self.read(&Call::of_node(CONSUL.id()), read.into(), level).await.map(|it| it.0)
+    ) -> Result<Served, RequestError> {
+        self.read_by(&caller.call, Query { token: caller.secret(), read }, level).await
+    }
+
+    /// Writes a command of about so many bytes with the caller's rights. That of a token which may write nothing does
+    /// not reach the log.
+    pub(crate) async fn write(
+        &self,
+        caller: &ConsulCaller,
+        command: Command,
+        bytes: usize,
+    ) -> Result<Served, RequestError> {
+        if caller.token.as_ref().is_some_and(|it| !it.holder.access.write) {
+            self.confirm(&mut caller.clone(), command.name(), true).await?;
+        }
+        self.write_by(&caller.call, Command { token: caller.secret(), ..command }, bytes).await
     }
 
     /// Reads this node's copy for a caller that [`Self::confirm`] has accepted. The state checks the token, so the
@@ -257,21 +213,83 @@ impl ConsulKeyspace {
         caller: &ConsulCaller,
         read: Read,
     ) -> Result<consul::Response, RequestError> {
-        let secret = caller.secret.as_deref().ok_or(Forbidden::Unauthenticated)?;
+        let secret = caller.secret().ok_or(Forbidden::Unauthenticated)?;
         let call = match caller.call.caller() {
             Caller::Token { .. } => Call::of_node(CONSUL.id()),
             _ => Call::of_node(CONSUL.id()).by(Caller::Anonymous),
         };
-        let query = Query { token: Some(Secret::of(secret)), read };
-        self.read(&call, query, Consistency::EVENTUAL).await.map(|it| it.0)
+        let query = Query { token: Some(secret), read };
+        self.read_by(&call, query, Consistency::EVENTUAL).await.map(|it| it.response)
     }
 
-    /// Writes what a node does by itself.
-    pub(crate) async fn write_as_node(
+    /// The health checks and their runners, if they have changed since this index.
+    pub(crate) async fn probes(&self, known: Revision) -> Result<consul::Response, RequestError> {
+        self.read_as_node(Read::Probes(known), Consistency::EVENTUAL).await
+    }
+
+    /// Adds this member to the runners of health checks. The response has its row.
+    pub(crate) async fn join_runners(&self) -> Result<consul::Response, RequestError> {
+        self.write_as_node(Action::Join(self.dispatcher.header().member_id.0)).await
+    }
+
+    /// Restarts the timer in that row. Returns false if it has ended.
+    pub(crate) async fn renew_runner(&self, timer: i64) -> Result<bool, RequestError> {
+        let response = self.read_as_node(Read::Renew(timer), Consistency::LINEARIZABLE).await?;
+        Ok(response.refusal().is_none())
+    }
+
+    /// Stores what this member has seen of the checks that it runs.
+    pub(crate) async fn report(&self, reports: Vec<Report>) -> Result<(), RequestError> {
+        let member = self.dispatcher.header().member_id.0;
+        self.write_as_node(Action::Reports { member, reports }).await.map(drop)
+    }
+
+    /// Waits until the keyspace has a leader.
+    pub(crate) async fn await_leader(&self) -> Result<(), RequestError> {
+        self.read_as_node(Read::Txn(Vec::new()), Consistency::LINEARIZABLE).await.map(drop)
+    }
+
+    async fn read_by(
         &self,
-        action: Action,
+        call: &Call,
+        query: Query,
+        level: Consistency,
+    ) -> Result<Served, RequestError> {
+        self.submit(call.read(query).with(level), 0).await
+    }
+
+    async fn write_by(
+        &self,
+        call: &Call,
+        command: Command,
+        bytes: usize,
+    ) -> Result<Served, RequestError> {
+        self.submit(call.request(Body::Write(command.into())), bytes).await
+    }
+
+    async fn submit(
+        &self,
+        request: Authenticated<Request>,
+        bytes: usize,
+    ) -> Result<Served, RequestError> {
+        match self.dispatcher.try_served(request, bytes).await? {
+            (Response::Service(ServiceResponse::Consul(response)), freshness) => {
+                Ok(Served { response, freshness })
+            }
+            _ => Err(BadRequest::NoSuchKeyspace.into()),
+        }
+    }
+
+    async fn read_as_node(
+        &self,
+        read: Read,
+        level: Consistency,
     ) -> Result<consul::Response, RequestError> {
-        self.write(&Call::of_node(CONSUL.id()), action.into(), 0).await
+        self.read_by(&Call::of_node(CONSUL.id()), read.into(), level).await.map(|it| it.response)
+    }
+
+    async fn write_as_node(&self, action: Action) -> Result<consul::Response, RequestError> {
+        self.write_by(&Call::of_node(CONSUL.id()), action.into(), 0).await.map(|it| it.response)
     }
 
     /// The members, and the leader and the voters of the keyspace, as this node knows them.
@@ -307,15 +325,6 @@ impl ConsulKeyspace {
                 .await?;
         }
         Ok(())
-    }
-}
-
-fn own(
-    (response, freshness): (Response, Freshness),
-) -> Result<(consul::Response, Freshness), RequestError> {
-    match response {
-        Response::Service(ServiceResponse::Consul(response)) => Ok((response, freshness)),
-        _ => Err(BadRequest::NoSuchKeyspace.into()),
     }
 }
 

@@ -1,9 +1,9 @@
-//! Serves Consul's clients. `http` is the API below `/v1/`, with `blocking` for its long reads; `checks` runs health checks,
+//! Serves Consul's clients. `http` is the API below `/v1/`, and `driver` performs the steps of its calls; `checks` runs health checks,
 //! and `dns` answers queries. `service` has what they share.
 
-mod blocking;
 mod checks;
 mod dns;
+mod driver;
 mod http;
 mod service;
 

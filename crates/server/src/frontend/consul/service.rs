@@ -38,6 +38,14 @@ pub(in crate::frontend) struct ConsulService {
     own_address: OnceCell<IpAddr>,
 }
 
+/// What a connection says about the host of a caller.
+#[derive(Debug)]
+pub(super) struct CallerHost {
+    host: Host,
+    /// The node that its certificate names.
+    node: Option<String>,
+}
+
 impl ConsulService {
     pub(super) fn new(
         config: ConsulConfig,
@@ -80,9 +88,8 @@ impl ConsulService {
         let _turn = self.preparing.lock().await;
         if !self.exists().await {
             CONSUL.ensure(self.dispatcher(), Some(call)).await?;
-            // This also waits for the first leader.
-            let _ =
-                self.keyspace.read_as_node(consul::Read::Nodes, Consistency::LINEARIZABLE).await;
+
+            let _ = self.keyspace.await_leader().await;
             let _ = self.keyspace.publish_members().await;
         }
         Ok(())
@@ -90,7 +97,7 @@ impl ConsulService {
 
     /// The host of a caller, by its address and by what its certificate names. A caller on loopback is on the host that
     /// its connection comes from, which is this node's unless it is a trusted proxy's.
-    pub(super) fn host_of(&self, origin: &Origin, headers: &HeaderMap) -> (Host, Option<String>) {
+    pub(super) fn host_of(&self, origin: &Origin, headers: &HeaderMap) -> CallerHost {
         let named = origin.caller_address(headers).to_canonical();
         let address =
             if named.is_loopback() && !origin.from.is_loopback() { origin.from } else { named };
@@ -98,14 +105,15 @@ impl ConsulService {
         let node = origin.caller_name(headers).and_then(|name| {
             Some(name.strip_suffix(&self.settings.domain)?.strip_suffix(".node.")?.to_owned())
         });
-        (Host::at(address, address.is_loopback() && !headers.contains_key(VIA)), node)
+        let host = Host::at(address, address.is_loopback() && !headers.contains_key(VIA));
+        CallerHost { host, node }
     }
 
     /// Completes [`Self::host_of`] with this node's own address and with what the caller's token names. `None` if the
     /// former is not known.
     pub(super) async fn resolve(
         &self,
-        (mut host, node): (Host, Option<String>),
+        CallerHost { mut host, node }: CallerHost,
         caller: &ConsulCaller,
     ) -> Option<Host> {
         if host.address.is_loopback() {
@@ -119,8 +127,7 @@ impl ConsulService {
             }
         }
         let name = caller
-            .node
-            .as_deref()
+            .node()
             .map(String::from)
             .or(node)
             .filter(|it| !it.is_empty() && !it.contains('\0'));

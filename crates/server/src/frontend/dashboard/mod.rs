@@ -48,8 +48,7 @@ impl Dashboard {
             config.advertise_client_urls.iter().map(|url| ("default".to_owned(), url.clone()));
         let endpoints: Vec<_> =
             default.chain(config.advertise_keyspace_urls.iter().cloned()).collect();
-        let mut site = config.dashboard.clone()?;
-        site.hosts.extend(endpoints.iter().map(|(_, url)| tls::Target::new(url).host().to_owned()));
+        let site = config.dashboard.clone()?;
         let surveyor = Arc::new(Surveyor::new(probe, peers));
         Some(Self { site, name: config.name.clone(), endpoints, surveyor })
     }

@@ -1,6 +1,6 @@
 //! Routes plain HTTP, over both versions of the protocol. Uses `dashboard` and `consul`.
 //!
-//! The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
+//! Every request first passes the guard against web pages. The `probes` need no user and are served on every port. All other routes are served only on client ports, and reach
 //! the lane through the [`Call`] that they extract. Routes get no request body, because no budget covers one. The
 //! JSON gateway gets its requests whole, and makes gRPC calls of them.
 
@@ -16,6 +16,7 @@ use crate::auth::probe::Probe;
 use crate::auth::status::refusal;
 use crate::frontend::consul::ConsulService;
 use crate::frontend::dashboard::{Dashboard, views};
+use crate::frontend::serve::Endpoint;
 use crate::transport::budget::share::{Share, Shares};
 use crate::transport::identity::Origin;
 use api::etcd::error::Status;
@@ -23,7 +24,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::response::Response;
-use base::KeyspaceId;
 use bytes::Bytes;
 use dashboard::site::{self, Route};
 use futures_util::FutureExt;
@@ -31,6 +31,7 @@ use futures_util::future::{BoxFuture, ready};
 use http::request::Parts;
 use http::{Request, StatusCode};
 use ingress::gateway::{self, Allowance, Gateway, RequestBody, Reserved};
+use ingress::guard::{Guard, Target};
 use std::sync::Arc;
 use tower_service::Service;
 
@@ -56,8 +57,11 @@ pub(super) struct HttpRoutes {
     probes: Router,
     /// `None` on a metrics port.
     clients: Option<Router>,
-    /// The dashboard, if this listener has it, and whether the listener uses TLS.
-    dashboard: Option<(Arc<Dashboard>, bool)>,
+    guard: Arc<Guard>,
+    /// Whether the listener uses TLS.
+    is_secure: bool,
+    /// The dashboard, if this listener has it.
+    dashboard: Option<Arc<Dashboard>>,
     /// Consul's API, if this listener has it.
     pub(super) consul: Option<Arc<ConsulService>>,
 }
@@ -65,14 +69,16 @@ pub(super) struct HttpRoutes {
 impl HttpRoutes {
     pub(super) fn new(
         dispatcher: &Dispatcher,
-        keyspace: KeyspaceId,
+        endpoint: &Endpoint,
         clients: Option<Router<Dispatcher>>,
-        dashboard: Option<(Arc<Dashboard>, bool)>,
+        guard: Arc<Guard>,
     ) -> Self {
-        let probe = Probe { dispatcher: dispatcher.clone(), keyspace };
+        let probe = Probe { dispatcher: dispatcher.clone(), keyspace: endpoint.keyspace };
         Self {
             dispatcher: dispatcher.clone(),
-            dashboard,
+            guard,
+            is_secure: endpoint.security.is_some(),
+            dashboard: endpoint.dashboard.clone(),
             consul: None,
             probes: probes::routes().fallback(NOT_FOUND).with_state(probe),
             clients: clients.map(|routes| {
@@ -88,34 +94,50 @@ impl HttpRoutes {
     /// Routes a request of a client. Returns its caller's share, unless it is a probe or comes from a stranger, and its
     /// response. The route runs only when that is awaited.
     pub(super) fn route(&self, client: Client<'_>, parts: Parts, body: RequestBody) -> Routed {
-        if let Some(consul) =
-            self.consul.as_ref().filter(|_| parts.uri.path().starts_with(api::consul::PREFIX))
-        {
-            return consul.route((client.0, client.1), parts, body);
+        let path = parts.uri.path();
+        let consul = self.consul.as_ref().filter(|_| path.starts_with(api::consul::PREFIX));
+        let target = match path {
+            _ if consul.is_some() || gateway::has_path(path) => Target::Api,
+            _ if site::has_path(path) => Target::Dashboard,
+            _ => Target::Page,
+        };
+        let (mut headers, refused) = match self.guard.check(&parts, target, self.is_secure) {
+            Ok(headers) => (headers, None),
+            Err(refused) => (http::HeaderMap::new(), Some(refused)),
+        };
+        let (share, response) = match (refused, consul) {
+            (Some(refused), _) => (None, ready(refused.map(Body::new)).boxed()),
+            (None, Some(consul)) => consul.route(client.0, client.1, parts, body),
+            (None, None) if target == Target::Dashboard => {
+                self.route_dashboard(client, parts, body)
+            }
+            (None, None) => self.route_api(client, parts, body),
+        };
+        if headers.is_empty() && target != Target::Dashboard {
+            return (share, response);
         }
-        if !site::has_path(parts.uri.path()) {
-            return self.route_api(client, parts, body);
-        }
-        let (share, response) = self.route_dashboard(client, parts, body);
-        let protected = response.map(|mut response| {
-            site::protect(response.headers_mut());
+        let completed = response.map(move |mut response| {
+            response.headers_mut().extend(headers.drain());
+            if target == Target::Dashboard {
+                site::protect(response.headers_mut());
+            }
             response
         });
-        (share, protected.boxed())
+        (share, completed.boxed())
     }
 
     fn route_dashboard(&self, client: Client<'_>, mut parts: Parts, body: RequestBody) -> Routed {
         let done = |response: Response<Bytes>| (None, ready(response.map(Body::from)).boxed());
-        let Some((dashboard, is_secure)) = self.dashboard.clone() else {
+        let Some(dashboard) = self.dashboard.clone() else {
             return done(site::error(
                 StatusCode::NOT_FOUND,
                 "this port has no dashboard; see --ui",
             ));
         };
-        let (is_session, is_view) = match dashboard.site.route(&parts, is_secure) {
+        let (is_session, is_view) = match dashboard.site.route(&parts) {
             Route::Done(response) => return done(*response),
             Route::Gateway(path) => {
-                site::address_to_gateway(&mut parts, path);
+                parts.uri = http::Uri::from_static(path);
                 return self.route_api(client, parts, body);
             }
             Route::Session => (true, false),

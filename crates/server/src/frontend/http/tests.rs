@@ -32,8 +32,7 @@ impl TestNode {
         let any = || vec![SocketAddr::from(([127, 0, 0, 1], 0)).into()];
         let hosts = vec!["t".to_owned(), "127.0.0.1".to_owned()];
         let config = ServerConfig {
-            dashboard: Some(dashboard::site::Site { hosts: hosts.clone(), ..Default::default() }),
-            gateway: Some(ingress::gateway::GatewayPolicy { hosts, origins: Vec::new() }),
+            guard: ingress::guard::Guard { hosts, ..Default::default() },
             listen_client: any(),
             listen_metrics: any(),
             initial_cluster: vec![(name.into(), vec!["http://127.0.0.1:1".into()])],

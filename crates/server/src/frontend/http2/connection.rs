@@ -4,6 +4,7 @@
 use super::relay::{HttpRequest, Relay};
 use super::response::{UnaryResponse, take_in_time};
 use super::routes::Routes;
+use super::routes::administers;
 use super::unary::{MessageReader, Method, Read, UnaryCall};
 use crate::auth::call::{Authenticated, Call};
 use crate::auth::dispatcher::{Batch, Dispatcher};
@@ -368,7 +369,14 @@ impl Connection {
         }
         self.queue();
         let relay = self.relay_for(share, respond);
+        let is_decisive =
+            administers(request.uri().path()) && !self.shared.dispatcher.requires_users();
+        let socket = is_decisive.then(|| self.client.caller_user(request.headers())).flatten();
         self.slow.push(Box::pin(unconstrained(async move {
+            let call = match socket {
+                Some(socket) => Box::pin(call.with_user_of(&socket)).await,
+                None => call,
+            };
             counted.code = relay.call(call, request).await;
             drop(counted);
             Slow::Ended

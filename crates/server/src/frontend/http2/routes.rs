@@ -140,6 +140,19 @@ routes! {
     }
 }
 
+/// Whether it may matter to a call with this path that its caller owns the node. A call that is missing here is refused.
+pub(super) fn administers(path: &str) -> bool {
+    let only_reads = ["/List", "/MemberList", "/Status", "/AuthStatus", "/Authenticate", "/Recent"];
+    let services = [
+        "/trimaranpb.",
+        "/etcdserverpb.Auth/",
+        "/etcdserverpb.Cluster/",
+        "/etcdserverpb.Maintenance/Downgrade",
+    ];
+    services.iter().any(|it| path.starts_with(it))
+        && !only_reads.iter().any(|it| path.ends_with(it))
+}
+
 fn unary<M: Message + 'static>(response: Response<M>) -> Response<Messages> {
     response.map(|message| stream::iter([Ok(outgoing(message))]).boxed())
 }

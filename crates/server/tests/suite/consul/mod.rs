@@ -1,6 +1,7 @@
 //! Consul's HTTP API on running nodes. `api`'s tests cover the calls themselves.
 
 mod checks;
+mod guards;
 
 use crate::world::World;
 use crate::world::consul::{Consul, eventually};

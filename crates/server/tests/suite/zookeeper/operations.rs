@@ -26,7 +26,7 @@ fn listen(world: &mut World) -> Vec<SocketAddr> {
         config.zookeeper.settings.session_timeout_min = 10 * LONG;
         config.zookeeper.settings.session_timeout_max = 10 * LONG;
         config.dashboard = Some(Default::default());
-        config.gateway = Some(Default::default());
+        config.has_gateway = true;
         config.password_cost = 4;
         let listeners = Listeners::bind(config).unwrap();
         let address = listeners.zookeeper_addresses()[0].address.tcp().unwrap();

@@ -1,49 +1,70 @@
 //! The front ends of all nodes: they pass the steps of each exchange to its node, and collect the replies.
 
-use super::exchange::{Exchange, Step};
 use super::requests::Asked;
 use crate::check::consul::Wait;
 use crate::record::Violation;
 use crate::workload::generate;
 use crate::workload::pending::Pending;
 use crate::world::{Observed, World};
-use api::consul::{Call, Reply};
+use api::consul::{Contact, Exchange, Reply, Served, Step, WaitEnd};
+use base::consistency::Freshness;
 use base::prng::Prng;
 use base::{KeyspaceId, Revision, Time, WatchKey};
-use consul::Query;
+use core::time::Duration;
+
 use model::contract::Change;
-use model::{Consistency, RequestError, Unavailable, UnknownOutcome};
+use model::{RequestError, UnknownOutcome};
 use node::event::{Body, Event, Events, Response, ServiceResponse, WatchEvent, WatchOpen};
 use std::collections::BTreeMap;
 
 pub(super) const KEYSPACE: &str = "consul";
 
-/// How often a read is sent whose response was lost, as in the server.
-const ATTEMPTS: usize = 4;
-
-/// The timer of the blocking query with this number.
-pub(super) struct WaitOver(pub(super) usize);
+/// The timers of the exchange with this number.
+pub(super) enum Timer {
+    /// The time limit of a blocking query.
+    Deadline(usize),
+    /// The pause before this wait is over.
+    Watch(usize, WatchKey, api::consul::Wait),
+    /// The node seems to have lost its leader.
+    Interrupt(usize),
+}
 
 /// A request that has no reply yet.
 pub(super) struct Open {
     pub(super) caller: usize,
     pub(super) asked: Asked,
     pub(super) sent: Time,
-    pub(super) exchange: Exchange,
+    /// Its time limit has passed.
+    pub(super) is_due: bool,
+    /// See [`crate::check::consul::Poll`].
+    pub(super) could_compare: bool,
+    exchange: Exchange,
     node: usize,
-    /// Its watch, which reports the changes after this revision.
-    watch: Option<(WatchKey, Revision)>,
+    waiting: Option<Waiting>,
 }
 
-/// A read in flight, and how many attempts it has had.
-struct Attempt(Query, Consistency, usize);
+/// A [`Step::Wait`] that has not ended.
+#[derive(Clone, Copy)]
+struct Waiting {
+    key: WatchKey,
+    /// Its watch reports the changes after this revision.
+    after: Revision,
+    /// False during the pause.
+    is_open: bool,
+}
+
+/// The step that a request to a node is for.
+enum Purpose {
+    Result,
+    Contact,
+}
 
 /// The requests that nodes are serving.
 #[derive(Default)]
 pub(super) struct Frontend {
     open: BTreeMap<usize, Open>,
     /// The actor is the number of the exchange.
-    pending: Pending<Option<Attempt>>,
+    pending: Pending<Purpose>,
     /// The waits that a change has ended.
     woken: Vec<Wait>,
     /// The replies that callers have yet to take.
@@ -65,7 +86,7 @@ impl Frontend {
 
     /// The waits that a change has ended, and those that go on.
     pub(super) fn waits(&self) -> Vec<Wait> {
-        let waiting = self.open.values().filter_map(|it| it.wait(it.watch?.1, None));
+        let waiting = self.open.values().filter_map(|it| it.wait(it.waiting?.after, None));
         self.woken.iter().copied().chain(waiting).collect()
     }
 
@@ -74,67 +95,112 @@ impl Frontend {
         let node = prng.pick(&world.up()).copied().unwrap_or(0);
         let number = world.number() as usize;
         let call = asked.route(caller, (number as u128) << 64 | u128::from(prng.next()));
-        if let Ok(Call::Read { blocking: Some(blocking), .. }) = &call {
-            world.set_timer(blocking.wait, WaitOver(number));
-        }
-        let known = if let Asked::Get { known, .. } = asked { known } else { Revision::ZERO };
-        let Some((exchange, step)) = call.ok().and_then(|it| Exchange::begin(it, known)) else {
-            return world
-                .violations
-                .push(Violation::new("consul/api", format!("refused: {asked:?}")));
+        let Ok((exchange, step)) = call.map(Exchange::begin) else {
+            return fail(world, format!("refused: {asked:?}"));
         };
-        self.open
-            .insert(number, Open { caller, asked, sent: world.now(), exchange, node, watch: None });
+        if let Some(limit) = exchange.time_limit() {
+            world.set_timer(limit, Timer::Deadline(number));
+            if prng.chance(1, 8) {
+                world.set_timer(
+                    prng.span(Duration::ZERO, world.params.election),
+                    Timer::Interrupt(number),
+                );
+            }
+        }
+        let sent = world.now();
+        let open = Open {
+            caller,
+            asked,
+            sent,
+            is_due: false,
+            could_compare: false,
+            exchange,
+            node,
+            waiting: None,
+        };
+        self.open.insert(number, open);
         self.perform(number, step, world);
     }
 
     fn perform(&mut self, number: usize, step: Step, world: &mut World) {
-        match step {
-            Step::Read(query, level) => self.read(number, Attempt(query, level, 1), world),
-            Step::Write(command) => {
-                let body = Body::Write(command.into());
-                self.request(number, (body, Consistency::LINEARIZABLE), None, world);
+        let Some(open) = self.open.get_mut(&number) else { return };
+        let request = |body| generate::request(KeyspaceId::named(KEYSPACE), body);
+        let request = match step {
+            Step::Read { query, level } => {
+                (Purpose::Result, request(Body::Read(query.into())).with(level))
             }
-            Step::Wait(filter, after) => {
-                let Some(open) = self.open.get_mut(&number) else { return };
+            Step::Write(command) => (Purpose::Result, request(Body::Write((*command).into()))),
+            Step::FindContact => (Purpose::Contact, request(Body::KeyspaceStatus)),
+            Step::Wait(wait) => {
+                open.could_compare = open.exchange.knows_result_of_client();
                 let key = WatchKey(world.number());
-                open.watch = Some((key, after));
-                let (caller, keyspace) = (world.default_caller(), KeyspaceId::named(KEYSPACE));
-                let (filter, from) = (filter.into(), Some(after.next()));
-                let watch = WatchOpen { caller, keyspace, shard: None, filter, from, credit: 1 };
-                world.deliver(open.node, Event::Watch { key, open: watch });
+                open.waiting = Some(Waiting { key, after: wait.after, is_open: false });
+                return match open.is_due {
+                    true => self.end_wait(number, WaitEnd::Deadline, world),
+                    false => world.set_timer(wait.pause, Timer::Watch(number, key, wait)),
+                };
             }
+            Step::DescribeCluster => return fail(world, "no caller asks about the cluster".into()),
             Step::Reply(reply) => {
-                self.replies.extend(self.open.remove(&number).map(|it| (it, reply)))
+                return self.replies.extend(self.open.remove(&number).map(|it| (it, reply)));
             }
+        };
+        let node = open.node;
+        if !self.pending.send(number, node, request, world) {
+            self.on_down(node);
         }
     }
 
-    fn read(&mut self, number: usize, attempt: Attempt, world: &mut World) {
-        let request = (Body::Read(attempt.0.clone().into()), attempt.1);
-        self.request(number, request, Some(attempt), world);
-    }
-
-    fn request(
-        &mut self,
-        number: usize,
-        (body, level): (Body, Consistency),
-        attempt: Option<Attempt>,
-        world: &mut World,
-    ) {
-        let Some(node) = self.open.get(&number).map(|it| it.node) else { return };
-        let request = generate::request(KeyspaceId::named(KEYSPACE), body).with(level);
-        if !self.pending.send(number, node, (attempt, request), world) {
-            self.on_down(node);
+    pub(super) fn on_timer(&mut self, timer: &Timer, world: &mut World) {
+        match timer {
+            Timer::Deadline(number) => {
+                self.open.get_mut(number).into_iter().for_each(|it| it.is_due = true);
+                self.end_wait(*number, WaitEnd::Deadline, world);
+            }
+            Timer::Interrupt(number) => self.end_wait(*number, WaitEnd::Interrupted, world),
+            Timer::Watch(number, key, wait) => {
+                let Some(Open { node, waiting: Some(waiting), .. }) = self.open.get_mut(number)
+                else {
+                    return;
+                };
+                if waiting.key != *key {
+                    return;
+                }
+                waiting.is_open = true;
+                let open = WatchOpen {
+                    caller: world.default_caller(),
+                    keyspace: KeyspaceId::named(KEYSPACE),
+                    shard: None,
+                    filter: wait.filter.clone().into(),
+                    from: Some(wait.after.next()),
+                    credit: 1,
+                };
+                world.deliver(*node, Event::Watch { key: *key, open });
+            }
         }
     }
 
     pub(super) fn on_observed(&mut self, observed: &Observed, world: &mut World) {
         match observed {
-            Observed::Response { id, response, .. } => {
-                if let Some(sent) = self.pending.take(*id) {
-                    self.on_response(sent.actor, sent.kind, response, world);
-                }
+            Observed::Response { id, response, served, .. } => {
+                let Some(sent) = self.pending.take(*id) else { return };
+                let Some(Open { exchange, .. }) = self.open.get_mut(&sent.actor) else { return };
+                let freshness = served.as_ref().map_or(Freshness::UNKNOWN, |it| it.freshness);
+                let step = match (sent.kind, response) {
+                    (Purpose::Result, Response::Service(ServiceResponse::Consul(it))) => {
+                        exchange.on_result(Ok(Served { response: it.clone(), freshness }))
+                    }
+                    (Purpose::Result, Response::Error(why)) => exchange.on_result(Err(*why)),
+                    (Purpose::Contact, Response::KeyspaceStatus(it)) => {
+                        exchange.on_contact(Some(Contact {
+                            has_leader: it.leader.is_some(),
+                            age: it.last_contact,
+                        }))
+                    }
+                    (Purpose::Contact, Response::Error(_)) => exchange.on_contact(None),
+                    (_, other) => return fail(world, format!("got {other:?}")),
+                };
+                self.perform(sent.actor, step, world);
             }
             Observed::Watch { key, event } => self.on_watch_event(*key, event, world),
             Observed::Down { node } => self.on_down(*node),
@@ -142,62 +208,28 @@ impl Frontend {
         }
     }
 
-    fn on_response(
-        &mut self,
-        number: usize,
-        attempt: Option<Attempt>,
-        response: &Response,
-        world: &mut World,
-    ) {
-        let result = match (response, attempt) {
-            (Response::Service(ServiceResponse::Consul(it)), _) => Ok(consul::Response::clone(it)),
-            (Response::Error(RequestError::Unknown(why)), Some(Attempt(query, level, count))) => {
-                if count < ATTEMPTS
-                    && !matches!(why, UnknownOutcome::TimedOut | UnknownOutcome::Stopped)
-                {
-                    return self.read(number, Attempt(query, level, count + 1), world);
-                }
-                Err(Unavailable::NoLeader.into())
-            }
-            (Response::Error(why), _) => Err(Clone::clone(why)),
-            (other, _) => {
-                return world
-                    .violations
-                    .push(Violation::new("consul/api", format!("got {other:?}")));
-            }
-        };
-        if let Some(step) = self.open.get_mut(&number).map(|it| it.exchange.on_result(result)) {
-            self.perform(number, step, world);
-        }
-    }
-
     fn on_watch_event(&mut self, key: WatchKey, event: &WatchEvent, world: &mut World) {
-        let found = self.open.iter().find(|(_, it)| it.watch.is_some_and(|(own, _)| own == key));
-        let Some((&number, open @ &Open { watch: Some((_, after)), .. })) = found else { return };
-        let change = match event {
+        let found = self.open.iter().find(|(_, it)| it.waiting.is_some_and(|it| it.key == key));
+        let Some((&number, open @ &Open { waiting: Some(waiting), .. })) = found else { return };
+        let end = match event {
             WatchEvent::Opened { .. } | WatchEvent::Progress { .. } => return,
             WatchEvent::Changes { revision, changes: Events::Consul(changes) } => {
                 let first = changes.first().map_or(*revision, Change::revision);
-                self.woken.extend(open.wait(after, Some(first)));
-                Some(after.next().max(*revision))
+                self.woken.extend(open.wait(waiting.after, Some(first)));
+                WaitEnd::Change(*revision)
             }
-            _ => None,
+            _ => WaitEnd::Interrupted,
         };
-        self.end_wait(number, change, world);
+        self.end_wait(number, end, world);
     }
 
-    pub(super) fn on_wait_over(&mut self, number: usize, world: &mut World) {
-        if let Some(open) = self.open.get_mut(&number) {
-            open.exchange.is_due = true;
-            self.end_wait(number, None, world);
-        }
-    }
-
-    fn end_wait(&mut self, number: usize, change: Option<Revision>, world: &mut World) {
+    fn end_wait(&mut self, number: usize, end: WaitEnd, world: &mut World) {
         let Some(open) = self.open.get_mut(&number) else { return };
-        let Some((key, _)) = open.watch.take() else { return };
-        world.deliver(open.node, Event::Unwatch { key });
-        let step = open.exchange.on_wait_ended(change);
+        let Some(Waiting { key, is_open, .. }) = open.waiting.take() else { return };
+        if is_open {
+            world.deliver(open.node, Event::Unwatch { key });
+        }
+        let step = open.exchange.on_wait_ended(end);
         self.perform(number, step, world);
     }
 
@@ -210,4 +242,8 @@ impl Frontend {
         let reply = Reply::from(RequestError::Unknown(UnknownOutcome::Stopped));
         self.replies.extend(lost.into_values().map(|open| (open, reply.clone())));
     }
+}
+
+fn fail(world: &mut World, what: String) {
+    world.violations.push(Violation::new("consul/api", what));
 }

@@ -2,7 +2,7 @@
 //! each must take its lock once more. Then all leave, and their sessions and checks must expire.
 
 mod caller;
-mod exchange;
+
 mod frontend;
 mod poller;
 mod requests;
@@ -18,7 +18,7 @@ use base::{GroupId, KeyspaceId, Revision};
 use caller::{Caller, Phase};
 use consul::{Health, NODE_CHECK, Read};
 use core::time::Duration;
-use frontend::{Frontend, KEYSPACE, WaitOver};
+use frontend::{Frontend, KEYSPACE};
 use metadata::keyspace::ServiceKind;
 use node::event::{Body, Response, ServiceResponse};
 use poller::Poller;
@@ -54,8 +54,8 @@ impl Workload for ConsulWorkload {
     fn on_message(&mut self, message: &Message, world: &mut World) {
         if let Some(CallerDue(index)) = message.get() {
             self.on_caller_timer(*index, world);
-        } else if let Some(WaitOver(number)) = message.get() {
-            self.frontend.on_wait_over(*number, world);
+        } else if let Some(timer) = message.get() {
+            self.frontend.on_timer(timer, world);
         } else if let Some(AdminDue) = message.get() {
             self.on_admin_timer(world);
         }

@@ -52,9 +52,10 @@ impl Poller {
         let (_, index) = reply.headers.iter().find(|(name, _)| *name == "x-consul-index")?;
         let index = Revision(index.parse().ok()?);
         self.known.insert(resource, index);
-        let (sent, answered, exchange) = (open.sent, world.now(), &open.exchange);
-        world.counts.queries_timed_out += u64::from(exchange.is_due);
-        world.counts.queries_woken += u64::from(exchange.could_compare && !exchange.is_due);
+        let sent = open.sent;
+        let answered = world.now();
+        world.counts.queries_timed_out += u64::from(open.is_due);
+        world.counts.queries_woken += u64::from(open.could_compare && !open.is_due);
         Some(Poll {
             resource,
             known,
@@ -64,7 +65,7 @@ impl Poller {
             answered,
             index,
             content: content_of(reply),
-            could_compare: exchange.could_compare,
+            could_compare: open.could_compare,
         })
     }
 }

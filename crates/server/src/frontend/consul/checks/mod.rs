@@ -9,9 +9,8 @@ mod probe;
 use super::service::ConsulService;
 use base::Revision;
 use bytes::Bytes;
-use consul::{Action, Check, RUNNER_TTL_MS, Read, Report, Response, Row, Turn, Value};
+use consul::{Check, RUNNER_TTL_MS, Report, Response, Row, Turn, Value};
 use monitor::{Limits, Monitor, Verdict};
-use node::event::Consistency;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +54,7 @@ pub(super) async fn run(service: Arc<ConsulService>) {
     let (member, limits) =
         (service.dispatcher().header().member_id.0, Limits::new(&service.config));
     let (index, assigned, mut tasks) = (Revision::ZERO, HashMap::new(), JoinSet::new());
-    tasks.spawn(stay_listed(Arc::clone(&service), member, is_needed));
+    tasks.spawn(stay_listed(Arc::clone(&service), is_needed));
     let mut runner =
         Runner { service, member, index, assigned, tasks, limits, verdicts, has_checks };
     loop {
@@ -66,12 +65,7 @@ pub(super) async fn run(service: Arc<ConsulService>) {
             sleep(4 * ROUND).await;
             continue;
         }
-        match runner
-            .service
-            .keyspace
-            .read_as_node(Read::Probes(runner.index), Consistency::EVENTUAL)
-            .await
-        {
+        match runner.service.keyspace.probes(runner.index).await {
             Ok(response) if response.index > runner.index => runner.assign(&response),
             // The keyspace was made anew, or another replica has answered.
             Ok(response) if response.revision < runner.index => runner.index = Revision::ZERO,
@@ -82,35 +76,22 @@ pub(super) async fn run(service: Arc<ConsulService>) {
         let reports: Vec<_> = verdicts.into_iter().filter_map(|it| runner.report(it)).collect();
         for reports in reports.chunks(REPORTS_MAX) {
             // A report that is lost is made again after the next probe.
-            let _ = runner
-                .service
-                .keyspace
-                .write_as_node(Action::Reports { member, reports: reports.to_vec() })
-                .await;
+            let _ = runner.service.keyspace.report(reports.to_vec()).await;
         }
     }
 }
 
 /// Keeps this member among the runners while there are checks.
-async fn stay_listed(
-    service: Arc<ConsulService>,
-    member: u64,
-    mut is_needed: watch::Receiver<bool>,
-) {
+async fn stay_listed(service: Arc<ConsulService>, mut is_needed: watch::Receiver<bool>) {
     let (keyspace, mut timer) = (&service.keyspace, None);
     while is_needed.wait_for(|it| *it).await.is_ok() {
         let attempt = async {
             let renewed = match timer {
-                Some(timer) => keyspace
-                    .read_as_node(Read::Renew(timer), Consistency::LINEARIZABLE)
-                    .await
-                    .ok()?
-                    .refusal()
-                    .is_none(),
+                Some(timer) => keyspace.renew_runner(timer).await.ok()?,
                 None => false,
             };
             if !renewed {
-                let joined = keyspace.write_as_node(Action::Join(member)).await.ok()?;
+                let joined = keyspace.join_runners().await.ok()?;
                 timer = joined.rows.first().and_then(|row| runner_in(row)).map(|(_, timer)| timer);
             }
             Some(())

@@ -3,11 +3,11 @@
 use crate::auth::dispatcher::Dispatcher;
 use crate::auth::service::CONSUL;
 use crate::auth::service::consul::{ConsulCaller, ConsulKeyspace};
+use api::dns::{Lookup, LookupError};
 use base::Revision;
-use consul::{Read, Refusal, Response};
+use consul::{Read, Refusal, Response, Row};
 use model::BadRequest;
 use node::event::RequestError;
-use simple_dns::RCODE;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -34,20 +34,13 @@ const READS_MAX: usize = 64;
 /// The time limit for checking the token. Only a refusal needs a leader.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A read about one name, which is in lower case.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Lookup {
-    Instances(String),
-    Node(String),
-}
-
 /// A result with the time at which it was found.
-type Dated<T> = Option<(Instant, Result<T, RCODE>)>;
+type Dated<T> = Option<(Instant, Result<T, LookupError>)>;
 
 /// A large response with the time at which it was read.
 type Cached = Arc<AsyncMutex<(Instant, Arc<Response>)>>;
 
-/// The catalog as DNS clients may see it. Errors are `Refused` for the token, and `ServerFailure` for all else.
+/// The catalog as DNS clients may see it.
 #[derive(Debug)]
 pub(super) struct Catalog {
     keyspace: ConsulKeyspace,
@@ -56,8 +49,8 @@ pub(super) struct Catalog {
     /// Whether the keyspace existed when it was last used.
     exists: AtomicBool,
     caller: AsyncMutex<Dated<Arc<ConsulCaller>>>,
-    /// The name of a node for each address. The state has no such index.
-    nodes: AsyncMutex<Dated<HashMap<IpAddr, String>>>,
+    /// The row of a node for each address. The state has no such index.
+    nodes: AsyncMutex<Dated<HashMap<IpAddr, Arc<Row>>>>,
     large: Mutex<HashMap<Lookup, Cached>>,
     recent: Mutex<RecentInstances>,
 }
@@ -102,7 +95,7 @@ impl Catalog {
         &self,
         from: IpAddr,
         lookup: Lookup,
-    ) -> Result<Arc<Response>, RCODE> {
+    ) -> Result<Arc<Response>, LookupError> {
         let entry = self.large().get(&lookup).cloned();
         // One query at a time reads what was large before. The others wait for its response.
         let mut last = match entry {
@@ -115,6 +108,7 @@ impl Catalog {
         let response = match lookup.clone() {
             Lookup::Instances(name) => self.instances(from, name).await?,
             Lookup::Node(name) => Arc::new(self.read(from, Read::Node(name)).await?),
+            Lookup::NodeAt(address) => Arc::new(self.node_at(from, address).await?),
         };
         let dated = || (Instant::now(), Arc::clone(&response));
         match (last.as_deref_mut(), response.rows.len() > ROWS_UNCACHED_MAX) {
@@ -133,7 +127,7 @@ impl Catalog {
     }
 
     /// Asks the lane each time, but that collects the rows only if they differ from those of the last response.
-    async fn instances(&self, from: IpAddr, name: String) -> Result<Arc<Response>, RCODE> {
+    async fn instances(&self, from: IpAddr, name: String) -> Result<Arc<Response>, LookupError> {
         let last = self.recent().get(&name);
         let known = last.as_ref().map_or(Revision::ZERO, |it| it.index);
         let response = self.read(from, Read::InstancesUnless(name.clone(), known)).await?;
@@ -144,65 +138,61 @@ impl Catalog {
         }))
     }
 
-    /// The name of a node that has this address.
-    pub(super) async fn node_at(
-        &self,
-        from: IpAddr,
-        address: IpAddr,
-    ) -> Result<Option<String>, RCODE> {
+    async fn node_at(&self, from: IpAddr, address: IpAddr) -> Result<Response, LookupError> {
         let mut known = self.nodes.lock().await;
         if known.as_ref().is_none_or(|(at, _)| at.elapsed() >= AGE_MAX) {
             let nodes = self.read(from, Read::Nodes).await.map(|all| {
-                let nodes = all.rows.iter().rev().filter_map(|row| row.node());
-                nodes.filter_map(|it| Some((it.address.parse().ok()?, it.name.clone()))).collect()
+                let rows = all.rows.into_iter().rev();
+                rows.filter_map(|row| Some((row.node()?.address.parse().ok()?, row))).collect()
             });
             *known = Some((Instant::now(), nodes));
         }
-        let (_, nodes) = known.as_ref().ok_or(RCODE::ServerFailure)?;
-        Ok(nodes.as_ref().map_err(|code| *code)?.get(&address).cloned())
+        let (_, nodes) = known.as_ref().ok_or(LookupError::Unknown)?;
+        let rows = nodes.as_ref().map_err(|why| *why)?.get(&address).cloned().into_iter().collect();
+        Ok(Response { rows, ..Response::default() })
     }
 
-    async fn read(&self, from: IpAddr, read: Read) -> Result<Response, RCODE> {
+    async fn read(&self, from: IpAddr, read: Read) -> Result<Response, LookupError> {
         let _turn = self.reads.acquire().await;
         // A read of a keyspace that this node does not know would ask the leader.
         if !self.exists.load(Relaxed) {
             match CONSUL.find(&self.keyspace.dispatcher).await {
                 Ok(Some(_)) => self.exists.store(true, Relaxed),
                 Ok(None) => return Ok(Response::default()),
-                Err(_) => return Err(RCODE::ServerFailure),
+                Err(_) => return Err(LookupError::Unknown),
             }
         }
         let caller = self.caller(from).await?;
         match self.keyspace.read_for_dns(&caller, read).await {
             Ok(response) => match response.refusal() {
                 None => Ok(response),
-                Some(Refusal::Denied | Refusal::UnknownToken) => Err(RCODE::Refused),
-                Some(_) => Err(RCODE::ServerFailure),
+                Some(Refusal::Denied | Refusal::UnknownToken) => Err(LookupError::Refused),
+                Some(_) => Err(LookupError::Unknown),
             },
             Err(RequestError::Bad(BadRequest::NoSuchKeyspace)) => {
                 self.exists.store(false, Relaxed);
                 Ok(Response::default())
             }
-            Err(RequestError::Forbidden(_)) => Err(RCODE::Refused),
-            Err(_) => Err(RCODE::ServerFailure),
+            Err(RequestError::Forbidden(_)) => Err(LookupError::Refused),
+            Err(_) => Err(LookupError::Unknown),
         }
     }
 
     /// A refusal is remembered too: each one costs a linearizable read and a line of the audit log.
-    async fn caller(&self, from: IpAddr) -> Result<Arc<ConsulCaller>, RCODE> {
+    async fn caller(&self, from: IpAddr) -> Result<Arc<ConsulCaller>, LookupError> {
         let mut known = self.caller.lock().await;
         let last = match &*known {
             Some((at, verdict)) if at.elapsed() < AGE_MAX => return verdict.clone(),
             Some((_, verdict)) => verdict.clone(),
-            None => Err(RCODE::ServerFailure),
+            None => Err(LookupError::Unknown),
         };
         let mut caller =
-            self.keyspace.recognize_secret(from, &self.secret).map_err(|_| RCODE::Refused)?;
+            self.keyspace.recognize_secret(from, &self.secret).map_err(|_| LookupError::Refused)?;
         let confirmed =
-            timeout(CONFIRM_TIMEOUT, self.keyspace.confirm(&mut caller, "DNS query")).await;
+            timeout(CONFIRM_TIMEOUT, self.keyspace.confirm(&mut caller, "DNS query", false)).await;
         let verdict = match confirmed {
             Ok(Ok(())) => Ok(Arc::new(caller)),
-            Ok(Err(RequestError::Forbidden(_))) => Err(RCODE::Refused),
+            Ok(Err(RequestError::Forbidden(_))) => Err(LookupError::Refused),
             // The state checks the token of every read, so an old verdict shows nothing that it should not.
             _ => last,
         };

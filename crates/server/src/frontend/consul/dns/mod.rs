@@ -1,13 +1,9 @@
 //! Answers DNS queries about services and nodes, from this node's copy of the catalog.
 //!
-//! `udp` and `tcp` pass each packet to `resolver`. It parses it with `message`, finds its `subject`, reads `catalog`, and
-//! has `records` make the answer.
+//! `udp` and `tcp` pass each packet to `resolver`. It reads from `catalog` what [`api::dns`] needs for the response.
 
 mod catalog;
-mod message;
-mod records;
 mod resolver;
-mod subject;
 mod tcp;
 mod udp;
 

@@ -1,14 +1,13 @@
 //! Turns a packet into its response, for both transports.
 
-use super::catalog::{Catalog, Lookup};
-use super::message::{Answer, BadPacket, Query, Transport, is_truncated};
-use super::records::Records;
-use super::subject::Subject;
+use super::catalog::Catalog;
 use crate::auth::dispatcher::Dispatcher;
 use crate::config::{ConsulConfig, ConsulSettings};
 use crate::metrics::DnsMetrics;
-use simple_dns::RCODE;
-use std::iter::once;
+use crate::os::clock;
+use api::dns::{LookupError, Outcome, Resolution, Transport};
+use std::sync::Arc;
+
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -41,65 +40,34 @@ impl Resolver {
         from: IpAddr,
         transport: Transport,
     ) -> Option<Vec<u8>> {
-        let (code, response) = match Query::parse(packet, transport) {
-            Ok(query) => {
-                let answer = timeout(ANSWER_TIMEOUT, self.answer(&query, from)).await;
-                let answer =
-                    answer.unwrap_or(Err(RCODE::ServerFailure)).unwrap_or_else(Answer::from);
-                (answer.code, query.respond(answer)?)
-            }
-            Err(BadPacket::Rejected(code, header)) => (code, header.into()),
-            Err(BadPacket::Dropped(reason)) => {
-                self.metrics().dropped(reason);
-                return None;
-            }
-        };
-        self.metrics().answered(name_of(code));
-        if is_truncated(&response) {
-            self.metrics().truncated("size");
-        }
-        Some(response)
-    }
-
-    async fn answer<'a>(&'a self, query: &'a Query<'a>, from: IpAddr) -> Result<Answer<'a>, RCODE> {
-        if let Some(code) = query.refusal() {
-            return Err(code);
-        }
-        let records = Records { query, settings: &self.settings };
-        let look_up = |lookup| self.catalog.look_up(from, lookup);
-        Ok(match Subject::of(&query.question.qname, &self.settings) {
-            Subject::Apex => records.apex(&*look_up(Lookup::Instances("consul".into())).await?),
-            Subject::Service { name, tag } => {
-                records.service(&*look_up(Lookup::Instances(name)).await?, tag.as_deref())
-            }
-            Subject::Node(name) => {
-                let response = look_up(Lookup::Node(name)).await?;
-                let node = response.rows.first().and_then(|row| row.node());
-                node.map_or_else(
-                    || records.missing(),
-                    |it| records.hosts(once(it.address.as_str())),
+        let outcome = match Resolution::begin(packet, transport, &self.settings) {
+            Ok(resolution) => {
+                let found = match resolution.lookup() {
+                    Some(lookup) => timeout(ANSWER_TIMEOUT, self.catalog.look_up(from, lookup))
+                        .await
+                        .unwrap_or(Err(LookupError::Unknown)),
+                    None => Ok(Arc::default()),
+                };
+                resolution.respond(
+                    found.as_deref().map_err(|why| *why),
+                    clock::wall_ms(),
+                    clock::random(),
                 )
             }
-            Subject::Address(address) => records.addresses(once(address)),
-            Subject::Reverse(address) => {
-                records.reverse(self.catalog.node_at(from, address).await?.as_deref())
+            Err(outcome) => outcome,
+        };
+        match outcome {
+            Outcome::Response { bytes, code, is_truncated } => {
+                self.metrics().answered(code);
+                if is_truncated {
+                    self.metrics().truncated("size");
+                }
+                Some(bytes)
             }
-            Subject::Missing => records.missing(),
-            Subject::Unsupported => RCODE::NotImplemented.into(),
-            // As from a Consul without recursors. A stub resolver then asks its next server.
-            Subject::Foreign => RCODE::ServerFailure.into(),
-        })
-    }
-}
-
-const fn name_of(code: RCODE) -> &'static str {
-    match code {
-        RCODE::NoError => "NOERROR",
-        RCODE::FormatError => "FORMERR",
-        RCODE::NameError => "NXDOMAIN",
-        RCODE::NotImplemented => "NOTIMP",
-        RCODE::Refused => "REFUSED",
-        RCODE::BADVERS => "BADVERS",
-        _ => "SERVFAIL",
+            Outcome::Dropped(reason) => {
+                self.metrics().dropped(reason);
+                None
+            }
+        }
     }
 }

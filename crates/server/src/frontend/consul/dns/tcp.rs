@@ -1,11 +1,11 @@
 //! Serves DNS over TCP (RFC 7766): a task for each connection, which answers its queries in order.
 
-use super::message::{DATAGRAM_BYTES_MAX, Transport};
 use super::resolver::Resolver;
 use crate::os::socket::tune_client;
 use crate::transport::evict::EvictOldest;
 use crate::transport::listen::{self, Listener};
 use crate::transport::slots::ConnectionSlots;
+use api::dns::{DATAGRAM_BYTES_MAX, Transport};
 use ingress::task;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Serves DNS over UDP, where a source address proves nothing: one task for each socket, with many queries in flight.
 
-use super::message::{DATAGRAM_BYTES_MAX, Transport, strip};
 use super::resolver::Resolver;
 use crate::transport::network::Network;
+use api::dns::{DATAGRAM_BYTES_MAX, Transport, strip};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};

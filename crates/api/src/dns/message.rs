@@ -3,12 +3,13 @@
 //! `simple_dns` reads and writes names and records. It refuses questions of types that it does not know, has the version
 //! and the extended code of EDNS in the wrong bytes, and does not truncate, so these three are done here.
 
+use alloc::vec::Vec;
 use simple_dns::{
     CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
 };
 
 /// The largest query, and the largest response over UDP: it fits in the least MTU of IPv6, so it is never fragmented.
-pub(super) const DATAGRAM_BYTES_MAX: usize = 1232;
+pub const DATAGRAM_BYTES_MAX: usize = 1232;
 
 /// What every client accepts over UDP.
 const DATAGRAM_BYTES_MIN: usize = 512;
@@ -29,8 +30,10 @@ const RECURSION_DESIRED: u8 = 0x01;
 
 /// The transport of a query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Transport {
+pub enum Transport {
+    /// A datagram, whose response has a small limit.
     Udp,
+    /// A stream.
     Tcp,
 }
 
@@ -96,7 +99,7 @@ impl<'a> Query<'a> {
     fn parse_sections(bytes: &'a mut [u8], transport: Transport) -> Option<Self> {
         let name_end = end_of_name(bytes, HEADER_BYTES)?;
         let field = bytes.get_mut(name_end..)?.first_chunk_mut()?;
-        let kind = u16::from_be_bytes(std::mem::replace(field, u16::from(TYPE::A).to_be_bytes()));
+        let kind = u16::from_be_bytes(core::mem::replace(field, u16::from(TYPE::A).to_be_bytes()));
         let mut packet = Packet::parse(bytes).ok()?;
         let mut question = packet.questions.pop()?;
         question.qtype = QTYPE::try_from(kind).unwrap_or(TYPE::Unknown(kind).into());
@@ -165,7 +168,7 @@ impl<'a> Query<'a> {
 
 /// Removes all records but OPT from a response and sets its TC flag, so that the client repeats the query over TCP. The
 /// result is no larger than the query.
-pub(super) fn strip(response: &mut Vec<u8>) -> Option<()> {
+pub fn strip(response: &mut Vec<u8>) -> Option<()> {
     let question_end = end_of_name(response, HEADER_BYTES)? + 4;
     let [high, low] = (DATAGRAM_BYTES_MAX as u16).to_be_bytes();
     let has_opt = response.get(question_end..)?.ends_with(&[0, 0, 41, high, low, 0, 0, 0, 0, 0, 0]);

@@ -2,13 +2,15 @@
 
 use super::message::{Answer, Query, name_bytes};
 use super::subject::to_hex;
-use crate::config::ConsulSettings;
-use crate::os::clock;
+use crate::consul::Settings;
+use alloc::collections::BTreeSet;
+use alloc::string::ToString;
+use alloc::vec::Vec;
+use base::prng::Prng;
 use consul::{Health, Instance, Node, Response};
+use core::net::IpAddr;
 use simple_dns::rdata::{CNAME, NS, PTR, RData, SOA, SRV};
 use simple_dns::{CLASS, Label, Name, QTYPE, RCODE, ResourceRecord, TYPE};
-use std::collections::HashSet;
-use std::net::IpAddr;
 
 /// The limits of RFC 1035, section 2.3.4.
 const LABEL_BYTES_MAX: usize = 63;
@@ -21,7 +23,11 @@ const NAME_SERVERS_MAX: usize = 3;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Records<'a> {
     pub(super) query: &'a Query<'a>,
-    pub(super) settings: &'a ConsulSettings,
+    pub(super) settings: &'a Settings,
+    /// The Unix time in milliseconds.
+    pub(super) wall_ms: u64,
+    /// It decides the order of instances.
+    pub(super) seed: u64,
 }
 
 impl<'a> Records<'a> {
@@ -37,10 +43,11 @@ impl<'a> Records<'a> {
                 self.found(self.start_of_authority().into_iter().collect())
             }
             QTYPE::TYPE(TYPE::NS) => {
-                let servers = healthy(members, None).into_iter().filter_map(|(it, _)| {
-                    let (target, address) = self.node_target(it.node)?;
-                    Some((RData::NS(NS(target.clone())), target, address))
-                });
+                let servers =
+                    healthy(members, None, self.seed).into_iter().filter_map(|(it, _)| {
+                        let (target, address) = self.node_target(it.node)?;
+                        Some((RData::NS(NS(target.clone())), target, address))
+                    });
                 self.with_addresses(servers.take(NAME_SERVERS_MAX))
             }
             _ => self.found(Vec::new()),
@@ -49,14 +56,14 @@ impl<'a> Records<'a> {
 
     /// For a service, from the response to [`consul::Read::Instances`].
     pub(super) fn service(self, all: &Response, tag: Option<&str>) -> Answer<'a> {
-        let instances = healthy(all, tag);
+        let instances = healthy(all, tag, self.seed);
         if instances.is_empty() {
             return self.missing();
         }
         if self.query.question.qtype != TYPE::SRV.into() {
             return self.hosts(instances.iter().map(|(it, _)| host_of(it)));
         }
-        let mut seen = HashSet::new();
+        let mut seen = BTreeSet::new();
         let locations = instances.iter().filter_map(|(it, weight)| {
             let (target, address) = match it.service.address.as_str() {
                 "" => self.node_target(it.node)?,
@@ -64,7 +71,11 @@ impl<'a> Records<'a> {
             };
             let port = u16::try_from(it.service.port).ok()?;
             let location = SRV { priority: 1, weight: *weight, port, target: target.clone() };
-            seen.insert((target.clone(), port)).then_some((RData::SRV(location), target, address))
+            seen.insert((target.to_string(), port)).then_some((
+                RData::SRV(location),
+                target,
+                address,
+            ))
         });
         self.with_addresses(locations.take(self.query.records_max()))
     }
@@ -82,7 +93,7 @@ impl<'a> Records<'a> {
 
     /// For a name of these addresses. `ANY` gets only one (RFC 8482).
     pub(super) fn addresses(self, addresses: impl Iterator<Item = IpAddr>) -> Answer<'a> {
-        let (kind, mut seen) = (self.query.question.qtype, HashSet::new());
+        let (kind, mut seen) = (self.query.question.qtype, BTreeSet::new());
         let count = if kind == QTYPE::ANY { 1 } else { self.query.records_max() };
         let data = addresses.filter(|it| seen.insert(*it)).map(address_data);
         let data = data.filter(|it| kind == QTYPE::ANY || kind == it.type_code().into());
@@ -110,10 +121,10 @@ impl<'a> Records<'a> {
         self,
         all: impl Iterator<Item = (RData<'a>, Name<'a>, Option<IpAddr>)>,
     ) -> Answer<'a> {
-        let (mut records, mut additional, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+        let (mut records, mut additional, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (data, target, address) in all {
             records.push(self.record(data));
-            if let Some(address) = address.filter(|_| seen.insert(target.clone())) {
+            if let Some(address) = address.filter(|_| seen.insert(target.to_string())) {
                 additional.push(ResourceRecord::new(target, CLASS::IN, 0, address_data(address)));
             }
         }
@@ -129,7 +140,7 @@ impl<'a> Records<'a> {
         let data = SOA {
             mname: name_of(&["ns", domain])?,
             rname: name_of(&["hostmaster", domain])?,
-            serial: (clock::wall_ms() / 1000) as u32,
+            serial: (self.wall_ms / 1000) as u32,
             refresh: 3600,
             retry: 600,
             expire: 86_400,
@@ -161,7 +172,8 @@ impl<'a> Records<'a> {
 
 /// The instances with this tag that are not critical, with their weights. The order is random: the chance to come first
 /// is proportional to the weight (Efraimidis and Spirakis, 2006), and weight 0 comes last.
-fn healthy<'r>(all: &'r Response, tag: Option<&str>) -> Vec<(Instance<'r>, u16)> {
+fn healthy<'r>(all: &'r Response, tag: Option<&str>, seed: u64) -> Vec<(Instance<'r>, u16)> {
+    let mut prng = Prng::new(seed);
     let tagged = all.instances().filter(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
     let ranked = tagged.filter_map(|it| {
         let weight = match it.status() {
@@ -170,8 +182,8 @@ fn healthy<'r>(all: &'r Response, tag: Option<&str>) -> Vec<(Instance<'r>, u16)>
             Health::Critical => return None,
         };
         let weight = u16::try_from(weight).unwrap_or(u16::MAX);
-        let uniform = (f64::from(clock::random() as u32) + 0.5) / 2_f64.powi(32);
-        Some((-uniform.ln() / f64::from(weight), (it, weight)))
+        let uniform = (f64::from(prng.next() as u32) + 0.5) / (f64::from(u32::MAX) + 1.0);
+        Some((-libm::log(uniform) / f64::from(weight), (it, weight)))
     });
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));

@@ -1,4 +1,8 @@
-//! What a request asks the node to do, and the rule by which a blocking query ends.
+//! What a request asks the node to do, and the rule by which a blocking query ends. `tokens` finds out who calls, and
+//! `exchange` leads from a call to its reply.
+
+pub(super) mod exchange;
+pub(super) mod tokens;
 
 use super::reply::Reply;
 use alloc::boxed::Box;
@@ -6,8 +10,9 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use base::Revision;
 use base::checksum::hash64;
-use consul::{Action, Command, Health, Node, Query, Response, Secret, Uuid};
+use consul::{Action, Command, Node, Query, Response, Secret, Uuid};
 use core::net::IpAddr;
 use core::time::Duration;
 use model::Consistency;
@@ -68,7 +73,7 @@ pub enum Call {
         command: Command,
         render: Render,
     },
-    /// Read `lookup`, and renew the timer that [`Call::timer`] finds in the response. If it finds none, or the timer has
+    /// Read `lookup`, and renew the timer in the response. If it has none, or the timer has
     /// ended, write `otherwise` if there is one. Render the last response, but in place of a renewal's that of `lookup`.
     Renew {
         lookup: Query,
@@ -86,11 +91,13 @@ pub enum Call {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Blocking {
     /// How long it may be held.
-    pub wait: Duration,
+    wait: Duration,
     /// The index or the hash of the client's result.
     known: u64,
     /// The hash of that result, once this node has seen it.
     content: Option<u64>,
+    /// Whether `known` has turned out to be an index.
+    is_index: bool,
 }
 
 /// What a node knows of its cluster.
@@ -180,17 +187,6 @@ pub(super) fn tags_of(address: &str) -> impl Iterator<Item = &'static str> {
 }
 
 impl Call {
-    /// The timer that a [`Call::Renew`] has to restart. `None` if there is none, or if the heartbeat changes its check.
-    #[must_use]
-    pub fn timer(found: &Response, otherwise: Option<&Command>) -> Option<i64> {
-        let row = found.rows.first()?;
-        let Some(check) = row.check() else {
-            return row.session().map(|it| it.timer).filter(|it| *it != 0);
-        };
-        let repeats = heartbeat_in(otherwise?) == Some((check.status, &check.output));
-        Some(check.ttl_timer).filter(|it| repeats && *it != 0)
-    }
-
     pub(super) fn pretty(mut self) -> Self {
         fn wrap<T: 'static>(render: &mut Render<T>) {
             let plain = core::mem::replace(render, Box::new(|_| Reply::text("")));
@@ -206,40 +202,31 @@ impl Call {
     }
 }
 
-fn heartbeat_in(command: &Command) -> Option<(Health, &String)> {
-    let Action::Txn { ops, .. } = &command.action else { return None };
-    if let consul::Target::Check(check) = &ops.first()?.target {
-        Some((check.status, &check.output))
-    } else {
-        None
-    }
-}
-
 impl Blocking {
     pub(super) const fn new(known: u64, wait: Duration) -> Self {
-        Self { wait, known, content: None }
+        Self { wait, known, content: None, is_index: false }
     }
 
     /// Whether to send this reply now. Pass it the result of every read, and read again after every later change.
-    pub fn is_over(&mut self, response: &Response, reply: &Reply) -> bool {
+    fn is_over(&mut self, response: &Response, reply: &Reply) -> bool {
         if !matches!(reply.status, 200 | 404) {
             return true;
         }
         if let Some(tag) = reply.tag {
             return tag != self.known;
         }
+        self.is_index = true;
         let content = Some(hash64(&reply.body) ^ u64::from(reply.status));
         if response.index.0 > self.known {
             return self.content != content;
         }
         // A replica that is behind the client has not seen the client's result yet.
-        self.content = content.filter(|_| !self.is_ahead_of(response));
+        self.content = content.filter(|_| !self.is_ahead_of(response.revision));
         false
     }
 
-    /// Whether the client has seen a later state than the one that gave this response.
-    #[must_use]
-    pub const fn is_ahead_of(&self, response: &Response) -> bool {
-        self.known > response.revision.0
+    /// Whether the client has seen a later state than this one.
+    const fn is_ahead_of(&self, revision: Revision) -> bool {
+        self.is_index && self.known > revision.0
     }
 }

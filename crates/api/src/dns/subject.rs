@@ -1,8 +1,11 @@
 //! Says what the name in a question stands for.
 
-use crate::config::ConsulSettings;
+use crate::consul::Settings;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use simple_dns::Name;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// What a name stands for. Its texts are in lower case.
 #[derive(Debug)]
@@ -26,7 +29,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    pub(super) fn of(name: &Name<'_>, settings: &ConsulSettings) -> Self {
+    pub(super) fn of(name: &Name<'_>, settings: &Settings) -> Self {
         let labels = name.as_bytes().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
         let labels: Vec<_> = labels.collect();
         let labels: Vec<_> = labels.iter().map(String::as_str).collect();

@@ -1,0 +1,75 @@
+//! The ACLs of one API are not void at another port.
+
+use super::{Client, Keyspace, Site, WayIn, rows};
+use base::KeyspaceId;
+use metadata::keyspace::KeyspaceChange;
+use metadata::users::UsersChange;
+use model::{Forbidden, RequestError};
+use node::event::{Body, Caller, MemberChange, Request, Response, StateQuery};
+use std::time::Duration;
+use zookeeper::{Acl, permission};
+
+rows!(
+    acls_of_zookeeper_leave_administration_to_the_owner,
+    acls_of_consul_leave_administration_to_the_owner
+);
+
+fn acls_of_zookeeper_leave_administration_to_the_owner(site: &mut Site) {
+    check(site, Keyspace::ZooKeeper, |site, client| {
+        let acls = [Acl::world(permission::ADMIN)].into();
+        let op = zookeeper::Op::SetAcl { path: "/".into(), acls, version: -1 };
+        super::driver::on_znode(client.connect(site).unwrap(), op)
+    });
+}
+
+fn acls_of_consul_leave_administration_to_the_owner(site: &mut Site) {
+    check(site, Keyspace::Consul, |_, _| {
+        let token = consul::Token { accessor: consul::Uuid(7), ..Default::default() };
+        consul::Command::from(consul::Action::Bootstrap(token.into())).into()
+    });
+}
+
+fn is_refused(site: &mut Site, at: usize, request: &Request, is_guest: bool) -> bool {
+    let response = site.cluster.answer(at, Request { is_guest, ..request.clone() });
+    assert!(
+        !matches!(response, Response::Error(RequestError::Unavailable(_))),
+        "at {at}: {response:?}"
+    );
+    matches!(response, Response::Error(RequestError::Forbidden(Forbidden::NotOwner)))
+}
+
+/// None of the requests changes anything if it is let through.
+fn check(site: &mut Site, keyspace: Keyspace, protect: fn(&mut Site, Client) -> service::Command) {
+    let request = |keyspace, body| Request::new(Caller::Anonymous, keyspace, body);
+    let of_cluster = |body| request(KeyspaceId::DEFAULT, body);
+    let backup = |of| request(of, Body::Read(StateQuery::Snapshot { partial: true }));
+    let set_quota = |keyspace| {
+        of_cluster(Body::ChangeKeyspaces(KeyspaceChange::SetQuota { keyspace, quota: None }))
+    };
+    let guarded = [
+        backup(KeyspaceId(site.group(keyspace).0)),
+        backup(keyspace.id()),
+        set_quota(keyspace.id()),
+        of_cluster(Body::ChangeMembers(MemberChange::Remove(base::NodeId(0xdead)))),
+        of_cluster(Body::ChangeUsers(UsersChange::DeleteUser("absent".into()))),
+    ];
+    for at in site.running() {
+        guarded.iter().for_each(|it| assert!(!is_refused(site, at, it, true), "at {at}: {it:?}"));
+    }
+
+    let client = site.client(keyspace, WayIn::Leader).unwrap();
+    let command = protect(site, client);
+    client.run(site, command).unwrap();
+    site.wait(Duration::from_secs(2));
+    let removal = of_cluster(Body::ChangeKeyspaces(KeyspaceChange::Remove(keyspace.id())));
+    for at in site.running() {
+        assert!(is_refused(site, at, &removal, true), "at {at}");
+        for it in &guarded {
+            let refusals = [true, false].map(|is_guest| is_refused(site, at, it, is_guest));
+            assert_eq!(refusals, [true, false], "at {at}: {it:?}");
+        }
+        for other in [backup(KeyspaceId::METADATA), set_quota(Keyspace::OneShard.id())] {
+            assert!(!is_refused(site, at, &other, true), "at {at}: {other:?}");
+        }
+    }
+}

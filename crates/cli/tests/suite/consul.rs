@@ -261,7 +261,7 @@ fn only_the_owner_of_a_node_administers_a_keyspace_with_acls() {
     ours(&guest, &["keyspace", "set", "consul", "--quota", "9000000"]).ok();
     let root = served(&at, "PUT /v1/acl/bootstrap", "").json();
     for line in
-        ["keyspace rm consul --yes", "keyspace set consul --quota 1000000", "user add root:pw"]
+        ["keyspace rm consul --force", "keyspace set consul --quota 1000000", "user add root:pw"]
     {
         let refused = failure(ours(&guest, &Vec::from_iter(line.split(' '))));
         assert!(refused.contains("could bypass the ACLs"), "{line}: {refused}");
